@@ -93,8 +93,7 @@ class Enrolment:
 
     def _same_node(self, certificate: Mapping[str, Any], node: str) -> None:
         try:
-            identity.check_claim(identity.node_of(certificate), node)
-            self._keyring.revocations.check(node, identity.lifetime_of(certificate)[0])
+            identity.check_claim(self._keyring.holder(certificate).node, node)
         except Refused as refusal:
             raise Refused(f"failed to verify the certificate for edgenode: {node}, err: {refusal}") from None
 

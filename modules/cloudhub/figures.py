@@ -23,6 +23,7 @@ ALL = (CONNECTED, REFUSED, FRAMES, CERTIFICATE_ENDS)
 _NAMED = {
     "refused_identity": "identity", "refused_upgrade": "upgrade", "refused_without_leadership": "standby",
     "refused_without_certificate": "no_certificate", "cut_expired": "expired", "cut_revoked": "identity",
+    "refused_expired": "expired",
 }  # fmt: skip
 _TLS = (
     ("expired", "expired"), ("issuer", "unknown_ca"), ("self-signed", "unknown_ca"), ("unknown_ca", "unknown_ca"),

@@ -80,23 +80,13 @@ class Fleet:
 
     # ---- coming and going --------------------------------------------------------------------------------------
 
-    def arrived(self, peer: Peer, certificate: dict[str, Any] | None) -> None:
-        """Admit it by its certificate, or close with 1008 and the reason."""
-        try:
-            node = identity.node_of(certificate)
-            identity.check_claim(node, peer.claims)
-            peer.begins, peer.ends = identity.lifetime_of(certificate or {})
-            self.revocations.check(node, peer.begins)
-        except Refused as refusal:
-            text = f"a connection as {peer.claims[:60]!r} was refused: {refusal}"
-            self.refused("refused_identity", identity.subject_of(certificate), text)
-            peer.close(WSCloseCode.POLICY_VIOLATION, refusal.reason)
-            return
+    def arrived(self, peer: Peer) -> None:
+        """It is who it claims to be (`reception.py`): its session begins, if we still lead."""
         if not self.leads():
             self.counters["refused_without_leadership"] += 1
             peer.close(WSCloseCode.SERVICE_RESTART, wire.spread_reason(0.0, "this process does not lead"))
             return
-        self._begin(peer, node)
+        self._begin(peer, peer.claims)
 
     def _begin(self, peer: Peer, node: str) -> None:
         session, replaced = self.sessions.begin(node, self._world.now(), peer.legacy)
@@ -138,7 +128,7 @@ class Fleet:
         for peer in list(self._peers.values()):
             peer.refill(passed * self._pace.rate, self._pace.burst)
             if wall > peer.ends:
-                self._dismiss(peer, "cut_expired", "its certificate has expired")
+                self._dismiss(peer, "cut_expired", identity.EXPIRED)
             elif peer.unread_since and now - peer.unread_since > unread:
                 self.counters["cut_slow"] += 1
                 peer.cut()

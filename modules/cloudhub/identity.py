@@ -9,6 +9,7 @@ from beehive.messages import wire
 
 ORGANISATION = "system:nodes"
 PREFIX = "system:node:"
+EXPIRED = "its certificate has expired"
 MOST_NAME = 64 - len(PREFIX)
 """A common name has at most 64 characters (X.509, ub-common-name)."""
 
@@ -48,6 +49,11 @@ def check_claim(node: str, claimed: str) -> None:
     """What it calls itself must agree with its certificate. Raises Refused."""
     if claimed != node:
         raise Refused(f"it says that it is {claimed[:60]!r}, its certificate says {node!r}")
+
+
+def counter_of(refusal: Refused) -> str:
+    """Where the refusal of a certificate is counted."""
+    return "refused_expired" if refusal.reason == EXPIRED else "refused_identity"
 
 
 def _pairs(subject: Iterable[Iterable[tuple[str, str]]]) -> Iterable[tuple[str, str]]:

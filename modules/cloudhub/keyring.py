@@ -3,9 +3,14 @@
 import hashlib
 import logging
 import ssl
+from collections.abc import Mapping
+from typing import Any
 
+from msgspec import Struct
+
+from beehive.errors import Refused
 from beehive.world import World
-from modules.cloudhub import pki
+from modules.cloudhub import identity, pki
 from modules.cloudhub.config import Config
 from modules.cloudhub.pki import Authority
 from modules.cloudhub.revocations import Revocations
@@ -13,6 +18,14 @@ from modules.cloudhub.tls import Contexts
 from modules.cloudhub.vault import Vault
 
 log = logging.getLogger(__name__)
+
+
+class Holder(Struct, frozen=True):
+    """A node, and from when to when its certificate is good, in seconds since the epoch."""
+
+    node: str
+    begins: float
+    ends: float
 
 
 class Keyring:
@@ -38,6 +51,14 @@ class Keyring:
         """Names the CA that signs now, so that nodes learn of another one."""
         return hashlib.sha256(self.authority.ca.certificate).hexdigest() if self.authority else ""
 
+    def holder(self, certificate: Mapping[str, Any]) -> Holder:
+        """Whose a certificate is that TLS once verified, if it still counts. Raises Refused."""
+        found = Holder(identity.node_of(certificate), *identity.lifetime_of(certificate))
+        if self._world.now() > found.ends:
+            raise Refused(identity.EXPIRED)
+        self.revocations.check(found.node, found.begins)
+        return found
+
     async def load(self) -> bool:
         """Read all; renew the hub's certificate when it is due. True: a CA that was believed is believed no more.
 
@@ -50,14 +71,14 @@ class Keyring:
         before, self.revocations = self.authority, revoked
         if authority == before and server.certificate == self._server:
             return False
+        retired = before is not None and not _believed(before) <= _believed(authority)
         for contexts in (self.websocket, self.https):
-            contexts.use(authority, server)
+            contexts.use(authority, server, retired=retired)
         self.authority, self._server = authority, server.certificate
         self.ends = {"hub_ca": pki.end_of(authority.ca.certificate), "hub": pki.end_of(server.certificate)}
-        if before is None:
-            return False
-        log.info("the hub has a new certificate, or trusts other CAs than before")
-        return not _believed(before) <= _believed(authority)
+        if before is not None:
+            log.info("the hub has a new certificate, or trusts other CAs than before")
+        return retired
 
 
 def _believed(authority: Authority) -> set[bytes]:

@@ -251,9 +251,7 @@ class _Running:
         )  # fmt: skip
         services = Services(enrolment, self._keyring, self._tickets, self._knows, self._world, fleet.refused)
         web = self._web = Web(application(services), self._keyring.https, timeout, fleet.handshake_failed)
-        reception = Reception(
-            fleet, self._keyring.websocket, timeout, config.unread, self._keyring.generation, fleet.handshake_failed
-        )  # fmt: skip
+        reception = Reception(fleet, self._keyring, timeout, config.unread)
         fleet.revoke(self._keyring.revocations)
         websocket, https = self._gates
         websocket.open(Room(config.handshakes, config.handshakes_per_address), reception.receive)

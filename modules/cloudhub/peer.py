@@ -37,7 +37,7 @@ class Fleet(Protocol):
 
     counters: Counter[str]
 
-    def arrived(self, peer: "Peer", certificate: dict[str, Any] | None) -> None:
+    def arrived(self, peer: "Peer") -> None:
         """Its upgrade is done; either `peer.admitted` or `peer.close` follows."""
 
     def frame(self, peer: "Peer", data: bytes) -> None:
@@ -67,10 +67,6 @@ def _silence(transport: asyncio.BaseTransport) -> float:
     if not about:
         return math.inf
     return int.from_bytes(about[_SINCE_DATA:], sys.byteorder) / 1000
-
-
-_NOBODY = asyncio.BufferedProtocol()
-"""Whom a connection that has ended speaks to."""
 
 
 class Peer(WSListener):
@@ -156,7 +152,7 @@ class Peer(WSListener):
     def on_ws_connected(self, transport: WSTransport) -> None:
         self._transport = transport
         transport.underlying_transport.set_write_buffer_limits(high=1, low=0)  # hear of the first byte that lies here
-        self._fleet.arrived(self, transport.underlying_transport.get_extra_info("peercert"))
+        self._fleet.arrived(self)
 
     def on_ws_frame(self, transport: WSTransport, frame: WSFrame) -> None:
         self.heard_at = self._clock()
@@ -178,7 +174,6 @@ class Peer(WSListener):
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:
         self._transport = None
-        transport.underlying_transport.set_protocol(_NOBODY)  # or TLS and picows keep each other, some 50 KB
         self._fleet.gone(self)
 
     def pause_writing(self) -> None:

@@ -152,11 +152,10 @@ class _Routes:
                 401, "refused_without_certificate", _address(request), "a report needs the node's client certificate"
             )
         try:
-            node = identity.node_of(certificate)
-            self._services.keyring.revocations.check(node, identity.lifetime_of(certificate)[0])
+            return self._services.keyring.holder(certificate).node
         except Refused as refusal:
-            raise self._refuse(403, "refused_identity", identity.subject_of(certificate), refusal.reason) from None
-        return node
+            whom = identity.subject_of(certificate)
+            raise self._refuse(403, identity.counter_of(refusal), whom, refusal.reason) from None
 
     def _refuse(self, status: int, counter: str, whom: str, why: str) -> _Answer:
         self._services.refused(counter, whom, f"a report by POST was refused: {why}")

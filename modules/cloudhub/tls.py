@@ -1,13 +1,15 @@
 """TLS of the two ports: 1.2 or later, our CAs and no other (spec/kubeedge.md 5.2).
 
-A port listens with one context for ever, its *outer* one; at each ClientHello that hands over to the context of the
-hour. So certificates and CAs change without a restart, and who is connected notices nothing.
+Each accepted socket is handed the context of the hour. So certificates and CAs change without a restart, and who is
+connected notices nothing.
+
+Under TLS 1.2 a session can be resumed by its id, which `ssl` cannot switch off, and then no certificate is looked at.
+Sessions end with their context, so none outlasts its CA; the certificate's own end is looked at in `Keyring.holder`.
 """
 
 import ssl
 import tempfile
 from pathlib import Path
-from typing import Any
 
 from modules.cloudhub import pki
 from modules.cloudhub.pki import Authority, Pair
@@ -17,7 +19,6 @@ def context(authority: Authority, server: Pair, client_certificate: ssl.VerifyMo
     """A server's context; `client_certificate` says whether a peer must show one of ours, or may."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     made.minimum_version = ssl.TLSVersion.TLSv1_2
-    # No resumption: a resumed session would not be judged by the CAs of the hour.
     made.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION | ssl.OP_NO_TICKET
     made.num_tickets = 0
     certificates = (authority.ca.certificate, *authority.trusted)
@@ -38,21 +39,16 @@ class Contexts:
     def __init__(self, client_certificate: ssl.VerifyMode) -> None:
         self._client_certificate = client_certificate
         self._current: ssl.SSLContext | None = None
-        self._outer: ssl.SSLContext | None = None
+        self.retirements = 0
+        """So often a CA was believed no more: a handshake that began at a lower count proves nothing."""
 
     @property
-    def outer(self) -> ssl.SSLContext:
-        """To listen with; there is one after the first `use`."""
-        assert self._outer is not None
-        return self._outer
+    def current(self) -> ssl.SSLContext:
+        """For the next handshake; there is one after the first `use`."""
+        assert self._current is not None
+        return self._current
 
-    def use(self, authority: Authority, server: Pair) -> None:
-        """From the next ClientHello on."""
+    def use(self, authority: Authority, server: Pair, *, retired: bool) -> None:
+        """From the next connection on; `retired`: a CA of before is not among these."""
         self._current = context(authority, server, self._client_certificate)
-        if self._outer is None:
-            self._outer = context(authority, server, self._client_certificate)
-            self._outer.sni_callback = self._hand_over
-
-    def _hand_over(self, connection: Any, _name: str | None, _outer: ssl.SSLContext) -> None:
-        """OpenSSL asks here whether or not the peer names a server."""
-        connection.context = self._current
+        self.retirements += retired

@@ -25,14 +25,21 @@ _GRACE = 1.0
 class _Protocol(H11Protocol):
     """Adds who the peer is, by its certificate, and an end to every connection."""
 
-    def __init__(self, config: uvicorn.Config, state: ServerState) -> None:
+    def __init__(self, config: uvicorn.Config, state: ServerState, contexts: Contexts) -> None:
         super().__init__(config=config, server_state=state, app_state={})
         self.ended = asyncio.Event()
+        self._contexts, self._retirements = contexts, contexts.retirements
 
     def connection_made(self, transport: Any) -> None:
         self.app_state = {"certificate": transport.get_extra_info("peercert")}
         self._deadline = self.loop.call_later(CONNECTION_LIFETIME, transport.abort)
         super().connection_made(transport)
+
+    def data_received(self, data: bytes) -> None:
+        if self._retirements == self._contexts.retirements:
+            super().data_received(data)
+        else:
+            self.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._deadline.cancel()
@@ -64,7 +71,7 @@ class Web:
 
     async def receive(self, one: socket.socket, address: str) -> None:
         """Until the connection has ended."""
-        protocol = _Protocol(self._config, self._state)
+        protocol = _Protocol(self._config, self._state, self._contexts)
         if await received(lambda: protocol, one, address, self._contexts, self._timeout, self._failed):
             self._open.add(protocol)
             try:

@@ -2,8 +2,7 @@
 
 Laws: one dial at a time; delays grow up to the cap, and begin anew only after a link that held; while a link was lost
 less than 10 s ago no wait is longer than 2.5 s, so that a short cut costs little; a close that names a spread is
-obeyed. A link that ends within 5 s was none: so ends that of a host that was revoked, or that shares its identity with
-another.
+obeyed. A link that ends within 5 s was none: so ends that of a host that shares its identity with another.
 """
 
 from collections.abc import Callable

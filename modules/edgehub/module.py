@@ -152,13 +152,15 @@ class EdgeHub:
     async def _dial(self, endpoint: Endpoint) -> Connection | None:
         """Every address once, in order; None when none works."""
         await self._network.await_identity(endpoint)
+        troubles: list[str] = []  # of all: a standby must not hide why the leader refuses
         for server in self._config.servers:
             try:
                 connection = await self._network.dial(server)
             except Unavailable as trouble:
                 self.counters["dial_failures"] += 1
+                troubles.append(str(trouble))
                 about = f"; {self._keeper.trouble}" if self._keeper.trouble else ""
-                self._trouble = f"the cloud cannot be reached: {trouble}{about}"
+                self._trouble = f"the cloud cannot be reached: {'; '.join(troubles)}{about}"
                 log.info("%s", self._trouble)
             else:
                 self._url = f"wss://{server}"

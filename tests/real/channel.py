@@ -1,10 +1,15 @@
 """What the tests of the channel share beside its two ends."""
 
 import asyncio
+import ssl
+from collections.abc import Awaitable
+from pathlib import Path
 
 import pytest
 from websockets.asyncio.client import ClientConnection
-from websockets.exceptions import ConnectionClosed
+from websockets.exceptions import ConnectionClosed, InvalidStatus
+
+from modules.edgehub import identity
 
 on_both_loops = pytest.mark.parametrize("anyio_backend", ["asyncio", "uvloop"], indirect=True)
 
@@ -23,3 +28,18 @@ async def closed(websocket: ClientConnection, timeout: float = 10.0) -> Connecti
                 await websocket.recv()
             except ConnectionClosed as end:
                 return end
+
+
+async def forbidden(connecting: Awaitable[ClientConnection]) -> str:
+    """The sentence with which an upgrade is answered 403."""
+    with pytest.raises(InvalidStatus) as refusal:
+        await connecting
+    assert refusal.value.response.status_code == 403
+    return refusal.value.response.body.decode().strip()
+
+
+def credulous(directory: Path) -> ssl.SSLContext:
+    """Shows this identity and believes any hub: so whoever refuses is the hub."""
+    _, context = identity.load(directory)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context

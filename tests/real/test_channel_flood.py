@@ -22,7 +22,7 @@ from modules.cloudhub.line import Room
 from modules.edgehub import identity
 from tests.modules.cloudhub.ends import Hub, hub, raw, report, until
 from tests.modules.cloudhub.test_ports import client
-from tests.real.channel import anyio_backend, closed
+from tests.real.channel import anyio_backend, closed, forbidden
 
 __all__ = ["anyio_backend"]
 
@@ -231,7 +231,7 @@ async def test_who_is_refused_again_and_again_is_in_the_log_once(
         await cloud.join("edge-a", tmp_path / "a")
         with caplog.at_level("WARNING", logger="modules.cloudhub.fleet"):
             for _ in range(5):
-                await closed(await raw(cloud.server, tmp_path / "a", claims="edge-b"))
+                await forbidden(raw(cloud.server, tmp_path / "a", claims="edge-b"))
             for writer in await dumb(cloud.server, 5, b"GET / HTTP/1.1\r\n\r\n"):
                 writer.close()
             await until(lambda: cloud.counted("handshakes_failed") == 5, "all have failed")

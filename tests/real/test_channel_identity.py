@@ -27,7 +27,7 @@ from modules.edgehub.join import Through, renew
 from tests.modules.cloudhub.ends import Hub, edge, hub, raw, report, until
 from tests.modules.cloudhub.test_pki import csr
 from tests.modules.cloudhub.test_ports import certificate, client
-from tests.real.channel import anyio_backend, closed
+from tests.real.channel import anyio_backend, closed, forbidden
 
 __all__ = ["anyio_backend"]
 
@@ -66,9 +66,7 @@ async def test_a_revoked_node_is_out_within_two_seconds_and_may_join_again(tmp_p
         assert end.rcvd is not None
         assert (end.rcvd.code, end.rcvd.reason) == (1008, "its certificate was revoked: stolen")
         assert (await cloud.peers.heard(NodeOffline)).node == "edge-a"
-        again = await closed(await raw(cloud.server, tmp_path / "a"))
-        assert again.rcvd is not None
-        assert again.rcvd.code == 1008
+        assert await forbidden(raw(cloud.server, tmp_path / "a")) == "its certificate was revoked: stolen"
         async with client(cloud, tmp_path / "a") as http:  # no new certificate for the old one
             answer = await certificate(http, "edge-a", csr())
             assert (answer.status_code, "was revoked" in answer.text) == (401, True)
@@ -89,11 +87,11 @@ async def test_a_long_reason_in_any_script_ends_no_other_nodes_session(tmp_path:
             await cloud.join(node, tmp_path / node)
         revoked, other = await raw(cloud.server, tmp_path / "edge-a"), await raw(cloud.server, tmp_path / "edge-b")
         await cloud.revoke("edge-a", reason)
-        for one in (revoked, await raw(cloud.server, tmp_path / "edge-a")):  # it comes again, and hears the same
-            end = await closed(one)
-            assert end.rcvd is not None
-            assert end.rcvd.code == 1008
-            assert end.rcvd.reason.startswith("its certificate was revoked: 设备于三月三日在上海仓库被盗")
+        end = await closed(revoked)
+        assert end.rcvd is not None
+        assert end.rcvd.code == 1008
+        for said in (end.rcvd.reason, await forbidden(raw(cloud.server, tmp_path / "edge-a"))):  # it comes again
+            assert said.startswith("its certificate was revoked: 设备于三月三日在上海仓库被盗")
         await (await other.ping())
 
 

@@ -1,11 +1,11 @@
 """Who is let in: by certificates over real TLS, and by join tokens."""
 
-import contextlib
+import asyncio
 import ssl
 from pathlib import Path
 
 import pytest
-from websockets.exceptions import ConnectionClosed
+from websockets.frames import Frame, Opcode
 
 from beehive.errors import Refused, Unavailable
 from beehive.messages import wire
@@ -14,7 +14,8 @@ from beehive.messages.uplink import CloudReached, LinkState
 from modules.edgehub import identity
 from modules.edgehub.join import join
 from tests.modules.cloudhub.ends import edge, hub, raw, report, until
-from tests.real.channel import anyio_backend, closed, on_both_loops
+from tests.real.channel import anyio_backend, credulous, forbidden, on_both_loops
+from tests.real.test_channel_tls import UPGRADE
 
 __all__ = ["anyio_backend"]
 
@@ -22,16 +23,13 @@ __all__ = ["anyio_backend"]
 # ---- identity ----------------------------------------------------------------------------------------------------
 
 
+@on_both_loops
 async def test_whoever_claims_to_be_another_node_is_refused(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         for claims in ("edge-b", ""):
-            websocket = await raw(cloud.server, tmp_path / "a", claims=claims)
-            end = await closed(websocket)
-            assert end.rcvd is not None
-            assert end.rcvd.code == 1008
-            assert "edge-a" in end.rcvd.reason
+            assert "edge-a" in await forbidden(raw(cloud.server, tmp_path / "a", claims=claims))
         assert cloud.counted("refused_identity") == 2
         assert (await cloud.online()).sessions == ()
         assert cloud.peers.all_of(NodeOnline) == []
@@ -41,12 +39,26 @@ async def test_what_a_refused_peer_says_is_not_heard(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
-        websocket = await raw(cloud.server, tmp_path / "a", claims="edge-b")
-        with contextlib.suppress(ConnectionClosed):
-            await websocket.send(wire.to_cloud(report(1), "edge-b", "m", 1.0).decode())
-        await closed(websocket)
+        context = credulous(tmp_path / "a")
+        reader, writer = await asyncio.open_connection("127.0.0.1", cloud.module.websocket_port, ssl=context)
+        headers = "".join(f"{name}: {value}\r\n" for name, value in (UPGRADE | {"node_id": "edge-b"}).items())
+        frame = Frame(Opcode.TEXT, wire.to_cloud(report(1), "edge-b", "m", 1.0)).serialize(mask=True)
+        writer.write(f"GET / HTTP/1.1\r\n{headers}\r\n".encode() + frame)
+        assert (await asyncio.wait_for(reader.read(), 10)).startswith(b"HTTP/1.1 403 ")
+        writer.close()
         await until(lambda: cloud.counted("refused_identity") == 1, "the refusal is counted")
         assert cloud.peers.all_of(Heard) == []
+
+
+async def test_a_host_shows_why_it_is_refused_though_a_standby_is_tried_last(tmp_path: Path) -> None:
+    async with hub(tmp_path / "1") as cloud, hub(tmp_path / "2") as standby:
+        await cloud.lead()
+        await cloud.join("edge-a", tmp_path / "a")
+        await cloud.revoke("edge-a", "stolen")
+        async with edge(tmp_path / "a", cloud.server, standby.server) as (uplink, host):
+            await until(lambda: uplink.counters["dial_failures"] > 1, "both were tried")
+            assert "403: its certificate was revoked: stolen" in (await host.ask(LinkState())).trouble
+            assert host.all_of(CloudReached) == []
 
 
 @on_both_loops

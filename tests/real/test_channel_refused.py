@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_der_private_key,
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
-from websockets.exceptions import ConnectionClosed, InvalidHandshake
+from websockets.exceptions import ConnectionClosed, InvalidHandshake, InvalidStatus
 
 from beehive.config import Duration
 from beehive.messages import wire
@@ -96,6 +96,8 @@ async def by_websocket(cloud: Hub, context: ssl.SSLContext, directory: Path) -> 
     """It connects as edge-a and says something; how it was turned away."""
     try:
         websocket = await raw(cloud.server, directory, context=context)
+    except InvalidStatus as refusal:
+        return str(refusal.response.status_code)
     except (OSError, EOFError, InvalidHandshake):
         return "at the handshake"
     with contextlib.suppress(ConnectionClosed):
@@ -135,7 +137,7 @@ async def test_a_certificate_that_does_not_count_opens_neither_port(
         with caplog.at_level(logging.WARNING, logger="modules.cloudhub.fleet"):
             for _ in range(3):
                 ended = await by_websocket(cloud, context, tmp_path / "a")
-                assert ended == ("1008" if reason == "identity" else "at the handshake")
+                assert ended == ("403" if reason == "identity" else "at the handshake")
             assert await by_post(cloud, context) == ("403" if reason == "identity" else "at the handshake")
             await until(lambda: refusals(cloud) == {reason: 4}, f"four refusals are counted as {reason}")
         assert cloud.peers.all_of(Heard) == []

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from websockets.exceptions import InvalidStatus
 
 from modules.cloudhub.peer import Peer
 from tests.modules.cloudhub.ends import hub, raw, until
@@ -21,7 +22,7 @@ def no_collector() -> Iterator[None]:
 
 def kept() -> Counter[str]:
     """Of what a session is made of, in the hub."""
-    kinds = ("Peer", "WSTransport", "WSProtocol", "WSUpgradeRequest")
+    kinds = ("Peer", "WSTransport", "WSProtocol", "_Websocket", "WSUpgradeRequest")
     return Counter(type(one).__name__ for one in gc.get_objects() if type(one).__name__ in kinds)
 
 
@@ -42,4 +43,15 @@ async def test_nothing_of_it_is_kept(way: str, tmp_path: Path, no_collector: Non
             newer = await raw(cloud.server, tmp_path / "a")
             await connection.wait_closed()
             await newer.close()
+        await until(lambda: kept() == before, "all is forgotten")
+
+
+@pytest.mark.long
+async def test_nothing_is_kept_of_who_was_refused(tmp_path: Path, no_collector: None) -> None:
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        await cloud.join("edge-a", tmp_path / "a")
+        before = kept()
+        with pytest.raises(InvalidStatus):
+            await raw(cloud.server, tmp_path / "a", claims="edge-b")
         await until(lambda: kept() == before, "all is forgotten")
