@@ -92,8 +92,9 @@ class Gate:
                 if error.errno in _NO_ROOM:
                     self._pause()
                 break
-            if self._receive is None or not self._line.arrive(origin(address[0]), connection):
-                connection.close()
+            out = connection if self._receive is None else self._line.arrive(origin(address[0]), connection)
+            if out is not None:
+                out.close()
                 self.turned_away += 1
             self._go_on()
 

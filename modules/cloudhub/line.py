@@ -2,7 +2,7 @@
 
 Laws: never more than `places` at once, never more than `places_each` for one address; whoever waits is served in the
 order of its own address, and addresses take turns; a full queue turns away only the address that fills it, or, when the
-whole queue is full, who comes last.
+whole queue is full, the last of the address of which most wait.
 """
 
 from collections import Counter, deque
@@ -58,14 +58,28 @@ class Line(Generic[T]):
         """How many places are taken."""
         return self._all_served
 
-    def arrive(self, address: str, one: T) -> bool:
-        """It stands in line now, or False: there is no room for it."""
-        queue = self._waiting.get(address, ())
-        if self._all_waiting >= self._room.queue or len(queue) >= self._room.queue_each:
-            return False
+    def arrive(self, address: str, one: T) -> T | None:
+        """Put it in line. Gives who must go for want of room: itself, another, or nobody."""
+        if len(self._waiting.get(address, ())) >= self._room.queue_each:
+            return one
         self._waiting.setdefault(address, deque()).append(one)
+        if self._all_waiting >= self._room.queue:
+            return self._drop(address)
         self._all_waiting += 1
-        return True
+        return None
+
+    def _drop(self, newest: str) -> T:
+        """The last of the longest queue; among equals who has just come, unless a place is free for it."""
+        waiting, room = self._waiting, self._room
+        longest = max(map(len, waiting.values()))
+        is_free = self._all_served < room.places and self._served[newest] < room.places_each
+        address = newest
+        if is_free or len(waiting[newest]) < longest:
+            address = next(one for one, queue in waiting.items() if len(queue) == longest)
+        last = waiting[address].pop()
+        if not waiting[address]:
+            del waiting[address]
+        return last
 
     def next(self) -> tuple[str, T] | None:
         """Who takes a place now; None when nobody may."""

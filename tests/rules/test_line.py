@@ -21,9 +21,13 @@ def test_laws(steps: list[str]) -> None:
     for number, step in enumerate(steps):
         if step in waiting:
             room = len(line) < ROOM.queue and len(waiting[step]) < ROOM.queue_each
-            assert line.arrive(step, number) is room
-            if room:
-                waiting[step].append(number)
+            waiting[step].append(number)
+            out = line.arrive(step, number)
+            assert (out is None) is room
+            if out is not None:
+                (loser,) = (queue for queue in waiting.values() if queue[-1:] == [out])
+                assert len(loser) == max(map(len, waiting.values()))
+                loser.pop()
         elif step == "leave" and served:
             line.left(served.pop(0))
         elif step == "next":
@@ -89,3 +93,23 @@ def test_what_one_host_can_choose_from_counts_as_one_address(one: str, other: st
 )
 def test_others_do_not(one: str, other: str) -> None:
     assert origin(one) != origin(other)
+
+
+def test_two_addresses_that_fill_the_queue_do_not_shut_the_port_for_all() -> None:
+    line: Line[int] = Line(Room(256, 64))
+    for number in range(5000):
+        line.arrive("ab"[number % 2], number)
+        line.next()
+    line.arrive("c", -1)
+    assert line.next() == ("c", -1)
+
+
+def test_who_can_be_served_at_once_gets_in_though_no_queue_is_longer_than_its_own() -> None:
+    line: Line[int] = Line(Room(3, 1, queue=2))
+    for number, address in enumerate("aabb"):
+        line.arrive(address, number)
+        line.next()
+    assert line.arrive("c", 4) == 1
+    assert line.next() == ("c", 4)
+    assert line.arrive("d", 5) is None
+    assert line.arrive("e", 6) == 6, "among equals who came first stays"
