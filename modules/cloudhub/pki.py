@@ -28,6 +28,8 @@ from modules.cloudhub.identity import ORGANISATION, common_name
 
 CA_LIFETIME = 100 * 364 * 86400.0
 SERVER_LIFETIME = 365 * 86400.0
+_UNREADABLE = (ValueError, TypeError, KeyError, UnsupportedAlgorithm, InvalidSignature, x509.InvalidVersion)
+"""What `cryptography` raises about bytes that are not what they should be, some only when a part is asked for."""
 _EARLIER = 3600.0
 """Certificates are good from an hour ago on, for clocks differ; short ones from a tenth of their life ago on."""
 _ALWAYS = 0.0
@@ -119,7 +121,7 @@ def csr_key(csr: bytes) -> ec.EllipticCurvePublicKey:
         request = x509.load_der_x509_csr(csr)
         key = request.public_key()
         good = request.is_signature_valid
-    except (ValueError, TypeError, UnsupportedAlgorithm, InvalidSignature) as error:
+    except _UNREADABLE as error:
         raise Refused(f"the body is not a certificate signing request in DER: {str(error)[:120]}") from None
     if not good:
         raise Refused("the signing request is not signed by its own key")
@@ -146,7 +148,7 @@ def is_good_server(ca: Pair, server: Pair, names: Sequence[str], now: float) -> 
         certificate, key = _opened(server)
         certificate.verify_directly_issued_by(_opened(ca)[0])
         covered = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (Refused, ValueError, TypeError, InvalidSignature, x509.ExtensionNotFound):
+    except (Refused, *_UNREADABLE, x509.ExtensionNotFound):
         return False
     begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
     lasting = now < end - min(end - begin, SERVER_LIFETIME) / 3
@@ -170,7 +172,7 @@ def split(concatenated: bytes) -> tuple[bytes, ...]:
     try:
         for one in found:
             x509.load_der_x509_certificate(one)
-    except ValueError as error:
+    except _UNREADABLE as error:
         raise Refused(f"a list of certificates in DER cannot be read: {error}") from None
     return tuple(found)
 
@@ -190,7 +192,8 @@ def _opened(pair: Pair) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
     try:
         certificate = x509.load_der_x509_certificate(pair.certificate)
         key = load_der_private_key(pair.key, None)
-    except (ValueError, TypeError, UnsupportedAlgorithm) as error:
+        _ = certificate.public_key(), certificate.subject
+    except _UNREADABLE as error:
         raise Refused(f"a certificate or its key cannot be read: {str(error)[:120]}") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise Refused("a private key is not an ECDSA key")

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
 Key = ec.EllipticCurvePrivateKey
 _PENDING_KEY = "node.key.pending"
+_UNREADABLE = (ValueError, TypeError, KeyError, UnsupportedAlgorithm, InvalidSignature, x509.InvalidVersion)
+"""What `cryptography` raises about bytes that are not what they should be, some only when a part is asked for."""
 _MOST_BYTES = 1 << 16
 
 
@@ -141,7 +143,7 @@ def _key(directory: Path) -> Key:
         key = load_pem_private_key(pending.read_bytes(), None)
         if isinstance(key, Key):
             return key
-    except (FileNotFoundError, NotADirectoryError, ValueError, TypeError):
+    except (FileNotFoundError, NotADirectoryError, *_UNREADABLE):
         pass
     except OSError as error:
         raise Unavailable(f"{pending} cannot be read: {error.strerror or error}") from None
@@ -193,9 +195,11 @@ async def _get(
 
 def _parsed(der: bytes) -> x509.Certificate:
     try:
-        return x509.load_der_x509_certificate(der)
-    except ValueError:
+        certificate = x509.load_der_x509_certificate(der)
+        _ = certificate.public_key(), certificate.subject
+    except _UNREADABLE:
         raise Refused("the cloud's answer is not a certificate in DER") from None
+    return certificate
 
 
 def _pem(der: bytes) -> bytes:
@@ -209,5 +213,5 @@ def _check(made: x509.Certificate, ca: x509.Certificate, key: Key, node: str) ->
         raise Refused(f"the cloud's certificate is for {names}, or for another key, not for {node}")
     try:
         made.verify_directly_issued_by(ca)
-    except (ValueError, TypeError, InvalidSignature):
+    except _UNREADABLE:
         raise Unavailable("the cloud's CA changed in the middle; try again") from None

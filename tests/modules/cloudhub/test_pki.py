@@ -1,9 +1,11 @@
 """What the hub signs: what the caller may be, and nothing of what its request says."""
 
 import asyncio
+import contextlib
 import datetime
 import ssl
 import time
+from collections.abc import Callable, Iterator
 
 import pytest
 from cryptography import x509
@@ -12,9 +14,10 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from beehive.errors import Refused
+from beehive.errors import Refused, Unavailable
 from modules.cloudhub import pki
 from modules.cloudhub.tls import context
+from modules.edgehub import join
 from tests.fakes.listening import listening
 
 NOW = 1767225600.0
@@ -120,3 +123,33 @@ def test_what_is_no_ca(pair: pki.Pair) -> None:
     with pytest.raises(Refused):
         pki.check_ca(pair)
     pki.check_ca(CA)
+
+
+def changed(data: bytes) -> Iterator[bytes]:
+    """With one byte changed, each in a few ways."""
+    for at, byte in enumerate(data):
+        for bits in (0x01, 0x04, 0x0F, 0x80):
+            yield data[:at] + bytes((byte ^ bits,)) + data[at + 1 :]
+
+
+KEY = ec.generate_private_key(ec.SECP256R1())
+SERVER = pki.make_server(CA, ["hub"], NOW)
+NODE = pki.sign_node(CA, csr(KEY), "edge-1", NOW, 86400.0)
+READERS: dict[str, tuple[bytes, Callable[[bytes], object]]] = {
+    "request": (csr(), pki.fingerprint),
+    "CA": (CA.certificate, lambda der: pki.check_ca(pki.Pair(der, CA.key))),
+    "key": (CA.key, lambda der: pki.check_ca(pki.Pair(CA.certificate, der))),
+    "hub": (SERVER.certificate, lambda der: pki.is_good_server(CA, pki.Pair(der, SERVER.key), ["hub"], NOW)),
+    "list": (CA.certificate, pki.split),
+    "at a host": (NODE, lambda der: join._check(join._parsed(der), join._parsed(CA.certificate), KEY, "edge-1")),
+}
+
+
+@pytest.mark.long
+@pytest.mark.filterwarnings("ignore::UserWarning")  # of serial numbers and names that are read all the same
+@pytest.mark.parametrize(("good", "read"), READERS.values(), ids=READERS.keys())
+def test_a_changed_byte_is_refused_or_harmless(good: bytes, read: Callable[[bytes], object]) -> None:
+    read(good)
+    for data in changed(good):
+        with contextlib.suppress(Refused, Unavailable):
+            read(data)
