@@ -3,6 +3,7 @@
 The first word of the token is the hash of the CA: so the CA that the cloud shows is the right one or is not taken.
 """
 
+import asyncio
 import hashlib
 import hmac
 import ssl
@@ -67,7 +68,7 @@ async def join(
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE  # the token's hash says whether it is the right CA, below
-    ca = (await _get(f"{url}/ca.crt", Through(context, timeout, proxy))).content
+    ca = await _get(f"{url}/ca.crt", Through(context, timeout, proxy))
     found = hashlib.sha256(ca).hexdigest()
     if not hmac.compare_digest(wanted, found):
         raise Refused(f"failed to validate CA certificate. tokenCAhash: {wanted}, CAhash: {found}; is {url} the cloud?")
@@ -82,7 +83,7 @@ async def renew(directory: Path, cloud_url: str, through: Through) -> None:
     """
     about = identity.read(directory)
     url = _checked(cloud_url or about.cloud, about.node)
-    ca = (await _get(f"{url}/ca.crt", through)).content
+    ca = await _get(f"{url}/ca.crt", through)
     await _certify(url, through, _key(directory), about.node, directory, ca, {}, about)
 
 
@@ -97,7 +98,7 @@ async def _certify(
     renewed: identity.About | None = None,
 ) -> None:
     answer = await _get(f"{url}/edge.crt", through, {**headers, "NodeName": node}, _request(key, node))
-    made = _parsed(answer.content)
+    made = _parsed(answer)
     _check(made, _parsed(ca), key, node)
     private = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
     begins, ends = made.not_valid_before_utc.timestamp(), made.not_valid_after_utc.timestamp()
@@ -169,28 +170,39 @@ def _request(key: Key, node: str) -> bytes:
     return csr.public_bytes(Encoding.DER)
 
 
-async def _get(
-    url: str, through: Through, headers: dict[str, str] | None = None, body: bytes = b""
-) -> "httpx.Response":
+async def _get(url: str, through: Through, headers: dict[str, str] | None = None, body: bytes = b"") -> bytes:
     import httpx  # noqa: PLC0415 - not for an edge that has joined
 
+    headers = {**(headers or {}), "Accept-Encoding": "identity"}
     try:
-        async with httpx.AsyncClient(
-            verify=through.context, timeout=through.timeout, proxy=through.proxy or None
-        ) as client:
-            answer = await client.request("GET", url, headers=headers, content=body or None)
+        async with (
+            asyncio.timeout(through.timeout),
+            httpx.AsyncClient(verify=through.context, timeout=through.timeout, proxy=through.proxy or None) as client,
+            client.stream("GET", url, headers=headers, content=body or None) as answer,
+        ):
+            content = await _beginning(answer)
     except ImportError:
         raise Unavailable(f"{url} cannot be reached: {NO_SOCKS}") from None
-    except (httpx.HTTPError, httpx.InvalidURL, ValueError) as error:
+    except (httpx.HTTPError, httpx.InvalidURL, ValueError, TimeoutError) as error:
         raise Unavailable(f"{url} does not answer: {str(error) or type(error).__name__}") from None
-    text = answer.text.strip()[:300] if answer.status_code != 200 else ""
+    text = content.decode(errors="replace").strip()[:300] if answer.status_code != 200 else ""
     if answer.status_code in (400, 401, 403, 404, 413):
         raise Refused(f"the cloud refuses: {text or answer.status_code}")
     if answer.status_code != 200:
         raise Unavailable(f"{url} answers {answer.status_code}: {text}")
-    if len(answer.content) > _MOST_BYTES:
-        raise Refused(f"{url} answers with {len(answer.content)} bytes, which is no certificate")
-    return answer
+    if len(content) > _MOST_BYTES:
+        raise Refused(f"{url} answers with more than {_MOST_BYTES} bytes, which is no certificate")
+    return content
+
+
+async def _beginning(answer: "httpx.Response") -> bytes:
+    """The body until it is too large, never unpacked: who sends it may be anybody."""
+    content = b""
+    async for part in answer.aiter_raw():
+        content += part
+        if len(content) > _MOST_BYTES:
+            break
+    return content
 
 
 def _parsed(der: bytes) -> x509.Certificate:

@@ -1,7 +1,10 @@
 """Who is let in: by certificates over real TLS, and by join tokens."""
 
 import asyncio
+import contextlib
+import gzip
 import ssl
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -11,6 +14,8 @@ from beehive.errors import Refused, Unavailable
 from beehive.messages import wire
 from beehive.messages.fleet import Heard, NodeOnline
 from beehive.messages.uplink import CloudReached, LinkState
+from beehive.world import World
+from modules.cloudhub import pki, tls
 from modules.edgehub import identity
 from modules.edgehub.join import join
 from tests.modules.cloudhub.ends import edge, hub, raw, report, until
@@ -89,8 +94,6 @@ async def test_the_hubs_own_certificate_is_no_nodes(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
-        from modules.cloudhub import pki  # noqa: PLC0415
-
         data = cloud.secrets.stored["beehive-hub"][1]
         chain = tmp_path / "server.pem"
         chain.write_bytes(pki.to_pem(data["cloudcoredata"]) + pki.key_to_pem(data["cloudcorekeydata"]))
@@ -185,3 +188,28 @@ async def test_a_token_in_the_wrong_format(tmp_path: Path, token: str) -> None:
 async def test_a_cloud_that_does_not_answer_may_later(tmp_path: Path) -> None:
     with pytest.raises(Unavailable, match="does not answer"):
         await join("https://127.0.0.1:1", "0" * 64 + ".a.b.c", "edge-a", tmp_path / "a")
+
+
+@pytest.mark.parametrize("encoding", [b"gzip", b"identity"])
+async def test_a_stranger_at_the_clouds_address_cannot_fill_a_hosts_memory(tmp_path: Path, encoding: bytes) -> None:
+    bomb = gzip.compress(bytes(48 << 20)) if encoding == b"gzip" else bytes(48 << 20)
+
+    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 200 OK\r\nContent-Encoding: %s\r\n\r\n" % encoding)
+        with contextlib.suppress(OSError):
+            for at in range(0, len(bomb), 1 << 16):
+                writer.write(bomb[at : at + (1 << 16)])
+                await writer.drain()
+                await asyncio.sleep(0)
+        writer.close()
+
+    ca = pki.make_ca(World().now())
+    context = tls.context(pki.Authority(ca), pki.make_server(ca, ["other"], World().now()), ssl.CERT_NONE)
+    async with await asyncio.start_server(answer, "127.0.0.1", 0, ssl=context) as server:
+        tracemalloc.start()
+        with pytest.raises(Refused):
+            await join(f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}", "0" * 64 + ".a.b.c", "a", tmp_path)
+        most = tracemalloc.get_traced_memory()[1]
+        tracemalloc.stop()
+    assert most < 16 << 20, f"{len(bomb)} bytes became {most >> 20} MiB"
