@@ -1,6 +1,7 @@
 """Who gets a certificate: by a join token, or by the one that the same node has (spec/kubeedge.md 5.8, 5.10)."""
 
 import asyncio
+import contextlib
 import logging
 from collections import Counter
 from collections.abc import Callable, Mapping
@@ -16,6 +17,8 @@ from modules.cloudhub.vault import Vault
 
 log = logging.getLogger(__name__)
 
+_REMEMBERED = 1.0
+"""Seconds for which tokens are refused by what was read last, unless the Secret is said to have changed."""
 
 Say = Callable[[str, str], None]
 """Logs a sentence about somebody, at most once a minute about each."""
@@ -56,6 +59,13 @@ class Enrolment:
         self._say = say
         self._one_at_a_time = asyncio.Lock()
         """Token uses are counted by compare and swap: we need not race against ourselves."""
+        self._clock = asyncio.get_running_loop().time
+        self._book: tokens.Book | None = None
+        self._book_until = 0.0
+
+    def tokens_changed(self) -> None:
+        """What was read last refuses nobody any more."""
+        self._book_until = 0.0
 
     def turn_away(self, who: Applicant) -> Issued | None:
         """The answer to who shows neither token nor certificate: its signing request is not waited for."""
@@ -104,6 +114,7 @@ class Enrolment:
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             no.clear()
             now, book = self._world.now(), tokens.read(data)
+            self._book, self._book_until = book, self._clock() + _REMEMBERED
             try:
                 noted = tokens.redeem(book, text, use, now, self._keyring.revocations.not_before(use.node))
             except Refused as refusal:
@@ -111,13 +122,21 @@ class Enrolment:
                 return None
             return None if noted is book else tokens.write(noted, now)
 
+        self._screen(text, use)
         async with self._one_at_a_time:
+            self._screen(text, use)  # by what was read while it waited
             try:
                 await self._vault.update(self._vault.names.tokens, change)
             except Refused as trouble:
                 raise Unavailable(trouble.reason) from None
         if no:
             raise no[0]
+
+    def _screen(self, text: str, use: tokens.Use) -> None:
+        """Raises Refused where the API server need not be asked: anybody can send tokens. It lets nobody in."""
+        if self._clock() < self._book_until:
+            with contextlib.suppress(tokens.Unlisted):
+                tokens.redeem(self._book, text, use, self._world.now(), self._keyring.revocations.not_before(use.node))
 
     def _refuse(self, status: int, who: Applicant, text: str) -> Issued:
         self._counters[f"enrolment_{status}"] += 1

@@ -114,6 +114,8 @@ class _Running:
         pace = Pace(self._config.messages_per_second, float(self._config.message_burst))
         self._fleet = hub.fleet = Fleet(endpoint, self._world, Sessions(first), group.create_task, pace)
         self._tickets = Tickets(endpoint, self._fleet.counters, self._fleet.leads)
+        lifetime, fleet = self._config.certificate_lifetime, self._fleet
+        self._enrolment = Enrolment(self._vault, self._keyring, self._world, lifetime, fleet.counters, fleet.say)
         self._show(hub.figures)
         self._reserved = 0
         self._open_since = 0.0
@@ -168,6 +170,8 @@ class _Running:
                 self._other_time.set()
                 if self._fleet.leads() and self._opening is None and not self._draining:
                     self._opening = self._group.create_task(self._lead())
+            case SecretChanged(name=self._config.secrets.tokens):
+                self._enrolment.tokens_changed()
             case SecretChanged(name=name) if name not in self._keyring.names:
                 pass
             case SecretChanged() | Lagged():
@@ -246,10 +250,7 @@ class _Running:
     def _open(self) -> None:
         config, fleet = self._config, self._fleet
         timeout = float(config.handshake_timeout)
-        enrolment = Enrolment(
-            self._vault, self._keyring, self._world, config.certificate_lifetime, fleet.counters, fleet.say
-        )  # fmt: skip
-        services = Services(enrolment, self._keyring, self._tickets, self._knows, self._world, fleet.refused)
+        services = Services(self._enrolment, self._keyring, self._tickets, self._knows, self._world, fleet.refused)
         web = self._web = Web(application(services), self._keyring.https, timeout, fleet.handshake_failed)
         reception = Reception(fleet, self._keyring, timeout, config.unread)
         fleet.revoke(self._keyring.revocations)

@@ -27,6 +27,10 @@ _FAILURE = "token validation failure, "
 """How KubeEdge's own refusals begin (spec/kubeedge.md 5.8)."""
 
 
+class Unlisted(Refused):
+    """Signed by this book's key, and not in it: revoked, or newer than the book."""
+
+
 class Use(Struct, frozen=True):
     """Who joined with a token."""
 
@@ -157,7 +161,7 @@ def _known(book: Book, text: str) -> Token:
     for token in book.tokens:
         if token.id == claims["jti"]:
             return token
-    raise Refused(f"{_FAILURE}err: the token was revoked")
+    raise Unlisted(f"{_FAILURE}err: the token was revoked")
 
 
 _LIST = len('"used":[]')

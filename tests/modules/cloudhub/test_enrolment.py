@@ -1,0 +1,46 @@
+"""What tokens that are no good cost the API server, and that good ones do not pay for it."""
+
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+
+from beehive.messages.objects import GetSecret, SecretChanged
+from tests.modules.cloudhub.ends import Secrets, hub
+from tests.modules.cloudhub.test_pki import csr
+from tests.modules.cloudhub.test_ports import certificate, client
+
+
+class Counting(Secrets):
+    reads = 0
+
+    def get(self, request: GetSecret) -> Any:
+        self.reads += request.name == "beehive-tokens"
+        return super().get(request)
+
+
+async def tried(http: httpx.AsyncClient, token: str) -> int:
+    return (await certificate(http, "edge-a", csr(), "Bearer " + token.partition(".")[2])).status_code
+
+
+@pytest.mark.parametrize("kind", ["none was made", "forged", "of another node"])
+async def test_bad_tokens_do_not_each_ask_the_api_server(tmp_path: Path, kind: str) -> None:
+    secrets = Counting()
+    async with hub(tmp_path, secrets) as cloud:
+        await cloud.lead()
+        token = "ca.x" if kind == "none was made" else secrets.token("edge-b") + "x" * (kind == "forged")
+        async with client(cloud) as http:
+            assert {await tried(http, token) for _ in range(30)} == {401}
+        assert secrets.reads < 10
+
+
+async def test_a_new_token_is_good_at_once_after_a_bad_one(tmp_path: Path) -> None:
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        async with client(cloud) as http:
+            assert await tried(http, "ca.x") == 401
+            first = cloud.secrets.token()
+            cloud.peers.publish(SecretChanged(name="beehive-tokens"))
+            assert await tried(http, first) == 200
+            assert await tried(http, cloud.secrets.token(token_id="t2")) == 200, "of a known key: before any news"
