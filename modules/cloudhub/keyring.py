@@ -29,7 +29,7 @@ class Holder(Struct, frozen=True):
 
 
 class Keyring:
-    """What the Secrets say; `load` reads them again."""
+    """What the Secrets say; `load` and `load_revocations` read them again."""
 
     def __init__(self, vault: Vault, config: Config, world: World) -> None:
         self.authority: Authority | None = None
@@ -59,16 +59,20 @@ class Keyring:
         self.revocations.check(found.node, found.begins)
         return found
 
+    async def load_revocations(self) -> Revocations:
+        """Read the list. Raises as `load` does."""
+        self.revocations = await self._vault.revocations()
+        return self.revocations
+
     async def load(self) -> bool:
-        """Read all; renew the hub's certificate when it is due. True: a CA that was believed is believed no more.
+        """Read the certificates; renew the hub's when it is due. True: a CA that was believed is believed no more.
 
         Raises Unavailable, or Refused for Secrets that cannot be used; then everything stays as it was.
         """
         now = self._world.now()
-        revoked = await self._vault.revocations()
         authority = await self._vault.authority(now)
         server = await self._vault.server(authority.ca, self._config.advertise, now)
-        before, self.revocations = self.authority, revoked
+        before = self.authority
         if authority == before and server.certificate == self._server:
             return False
         retired = before is not None and not _believed(before) <= _believed(authority)

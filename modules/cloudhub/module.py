@@ -6,8 +6,7 @@ import logging
 
 from msgspec import Struct
 
-from beehive.backoff import doubling
-from beehive.errors import NoAnswer, PeerFailed, Refused, RuntimeFailed, Unavailable
+from beehive.errors import NoAnswer, PeerFailed, RuntimeFailed
 from beehive.figures import CERTIFICATE_ENDS, Figures
 from beehive.journal import Journal
 from beehive.message import Envelope, Lagged
@@ -20,6 +19,7 @@ from modules.cloudhub import figures as shown
 from modules.cloudhub.config import Config
 from modules.cloudhub.enrolment import Enrolment
 from modules.cloudhub.fleet import TURN, Fleet, Pace
+from modules.cloudhub.follower import Follower
 from modules.cloudhub.gate import Gate
 from modules.cloudhub.keyring import Keyring
 from modules.cloudhub.line import Room
@@ -33,8 +33,6 @@ from modules.cloudhub.web import ROOM, Web
 log = logging.getLogger(__name__)
 
 _EPOCHS = "epochs"
-_FRESH = 3600.0
-"""Seconds: so often the Secrets are read even if nothing said that they changed, and certificates are renewed."""
 
 
 class Epochs(Struct, frozen=True):
@@ -125,8 +123,7 @@ class _Running:
         self._opening: asyncio.Task[None] | None = None
         self._other_time = asyncio.Event()
         """The leadership ends at another time than before."""
-        self._stale = asyncio.Event()
-        """The Secrets may say something else than the keyring."""
+        self._followers = [Follower(one, self._cannot_load) for one in (self._load_revocations, self._load_pki)]
         self._web: Web | None = None
 
     def _show(self, figures: Figures) -> None:
@@ -175,7 +172,8 @@ class _Running:
             case SecretChanged(name=name) if name not in self._keyring.names:
                 pass
             case SecretChanged() | Lagged():
-                self._stale.set()
+                for follower in self._followers:
+                    follower.stale.set()
             case Draining():
                 self._draining = True
                 self._close("this process stops")
@@ -211,39 +209,28 @@ class _Running:
 
     async def _lead(self) -> None:
         """Get the PKI, open, and keep it fresh until `_close`. One at a time."""
-        async with self._one_opening:
-            await self._load()
+        async with self._one_opening, asyncio.TaskGroup() as group:
+            for follower in self._followers:
+                await follower.catch_up()
+                group.create_task(follower.follow())
+            self._endpoint.ready()
             self._open()
-            while True:
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(_FRESH):
-                        await self._stale.wait()
-                known = self._keyring.generation()
-                if await self._load():
-                    self._fleet.send_away("a certificate authority is trusted no more")
-                self._fleet.revoke(self._keyring.revocations)
-                if self._keyring.generation() != known:
-                    await self._fleet.tell_ca(self._keyring.generation())
 
-    async def _load(self) -> bool:
-        """Read the Secrets; tries until it works. True: who is connected must show its certificate again."""
-        delays = doubling(0.25, 10.0)
-        while True:
-            self._stale.clear()
-            try:
-                again = await self._keyring.load()
-            except (Unavailable, Refused) as trouble:
-                self._cannot_load(str(trouble))
-                await asyncio.sleep(next(delays))
-            else:
-                self._endpoint.ready()
-                return again
+    async def _load_revocations(self) -> None:
+        self._fleet.revoke(await self._keyring.load_revocations())
+
+    async def _load_pki(self) -> None:
+        known = self._keyring.generation()
+        if await self._keyring.load():
+            self._fleet.send_away("a certificate authority is trusted no more")
+        if self._keyring.generation() != known:
+            await self._fleet.tell_ca(self._keyring.generation())
 
     def _cannot_load(self, trouble: str) -> None:
         """Who is open stays open, and ready: what is known still holds."""
         self._fleet.counters["keyring_failures"] += 1
         if self._open_since:
-            self._fleet.say("keyring", f"certificates and revocations are those of before: {trouble}")
+            self._fleet.say("keyring", f"certificates or revocations are those of before: {trouble}")
         else:
             self._endpoint.waiting_for(f"its certificates in the API server: {trouble}")
 
@@ -253,7 +240,6 @@ class _Running:
         services = Services(self._enrolment, self._keyring, self._tickets, self._knows, self._world, fleet.refused)
         web = self._web = Web(application(services), self._keyring.https, timeout, fleet.handshake_failed)
         reception = Reception(fleet, self._keyring, timeout, config.unread)
-        fleet.revoke(self._keyring.revocations)
         websocket, https = self._gates
         websocket.open(Room(config.handshakes, config.handshakes_per_address), reception.receive)
         https.open(ROOM, web.receive)

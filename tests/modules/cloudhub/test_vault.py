@@ -1,15 +1,18 @@
 """The hub's Secrets: made once, whoever else writes; and what to say when they cannot be had."""
 
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from beehive.errors import PeerFailed, Refused, Unavailable
 from beehive.message import Request
-from beehive.messages.objects import GetSecret, PutSecret
+from beehive.messages.objects import GetSecret, PutSecret, SecretChanged
+from beehive.world import World
+from modules.cloudhub import revocations
 from modules.cloudhub.config import Secrets as Names
 from modules.cloudhub.vault import Vault
-from tests.modules.cloudhub.ends import Secrets
+from tests.modules.cloudhub.ends import Secrets, hub, raw, until
 
 NOW = 1767225600.0
 
@@ -100,3 +103,19 @@ async def test_an_informer_that_fails_may_come_back() -> None:
 
     with pytest.raises(Unavailable, match="informer failed"):
         await Vault(ask, Names()).authority(NOW)
+
+
+async def test_a_revocation_counts_while_another_secret_cannot_be_written(tmp_path: Path) -> None:
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        await cloud.join("edge-a", tmp_path / "a")
+        websocket = await raw(cloud.server, tmp_path / "a")
+        cloud.secrets.denied = "forbidden"
+        cloud.secrets.write("beehive-hub", {})  # as when it is due
+        cloud.peers.publish(SecretChanged(name="beehive-hub"))
+        await until(lambda: cloud.counted("keyring_failures"), "it is in trouble")
+        revoked = revocations.Revocations().revoke("edge-a", World().now())
+        cloud.secrets.write("beehive-revoked", revocations.write(revoked))
+        cloud.peers.publish(SecretChanged(name="beehive-revoked"))
+        await until(lambda: cloud.counted("cut_revoked"), "it is out", 2)
+        await websocket.wait_closed()
