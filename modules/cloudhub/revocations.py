@@ -12,6 +12,8 @@ from msgspec import Struct
 from beehive.errors import Refused
 
 REVOKED = "revoked"
+_MOST_REASON = 200
+"""Characters that are kept: in a Secret that is full nobody can be revoked."""
 
 
 class Revocation(Struct, frozen=True, omit_defaults=True):
@@ -53,7 +55,7 @@ class Revocations:
 
     def revoke(self, node: str, now: float, reason: str = "") -> "Revocations":
         """Refuse what this node has now."""
-        return Revocations((*self.all(), Revocation(node, int(now) + 1, reason)))
+        return Revocations((*self.all(), Revocation(node, int(now) + 1, reason[:_MOST_REASON])))
 
 
 def read(data: Mapping[str, bytes]) -> Revocations:

@@ -3,7 +3,9 @@
 import asyncio
 import contextlib
 import logging
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from functools import partial
 from typing import Any
 
 from msgspec import Struct
@@ -30,6 +32,8 @@ _MOST_REQUEST = 16384
 """Of a signing request: anybody may send one, and it lies in memory until it is whole."""
 _LINGER, _MOST_LINGERING = 2.0, 8 << 20
 MOST_HEADERS = 16384
+MOST_POSTS = 4
+"""Of one node at once: each may hold a mebibyte until it is answered."""
 _DER = "application/octet-stream"
 
 
@@ -87,6 +91,7 @@ def application(services: Services) -> Starlette:
 class _Routes:
     def __init__(self, services: Services) -> None:
         self._services = services
+        self._posting: Counter[str] = Counter()
 
     def seam(self, handler: Handler) -> Handler:
         """A request that trips a bug spoils only itself (architecture.md 9)."""
@@ -133,16 +138,24 @@ class _Routes:
     # ---- what a host's tool reports ----------------------------------------------------------------------------
 
     async def verdict(self, request: Request) -> Response:
-        caller = self._caller(request)
-        body = await _body(request, wire.TOO_LARGE)
-        return await self._take(caller, lambda now: wire.verdict(body, now))
+        return await self._post(request, wire.verdict)
 
     async def task(self, request: Request) -> Response:
-        caller, path = self._caller(request), request.path_params
-        body = await _body(request, wire.TOO_LARGE)
-        return await self._take(
-            caller, lambda now: wire.task_status(path["type"], path["job"], path["node"], body, now)
-        )
+        path = request.path_params
+        return await self._post(request, partial(wire.task_status, path["type"], path["job"], path["node"]))
+
+    async def _post(self, request: Request, read: Callable[[bytes, float], wire.Post]) -> Response:
+        caller = self._caller(request)
+        if self._posting[caller] >= MOST_POSTS:
+            why = f"{caller} has {MOST_POSTS} reports under way; send it again"
+            raise self._refuse(503, "posts_refused", caller, why, **{"Retry-After": "5"})
+        self._posting[caller] += 1
+        try:
+            return await self._take(caller, partial(read, await _body(request, wire.TOO_LARGE)))
+        finally:
+            self._posting[caller] -= 1
+            if not self._posting[caller]:
+                del self._posting[caller]
 
     def _caller(self, request: Request) -> str:
         """The node that the client certificate belongs to."""
@@ -157,9 +170,9 @@ class _Routes:
             whom = identity.subject_of(certificate)
             raise self._refuse(403, identity.counter_of(refusal), whom, refusal.reason) from None
 
-    def _refuse(self, status: int, counter: str, whom: str, why: str) -> _Answer:
+    def _refuse(self, status: int, counter: str, whom: str, why: str, **headers: str) -> _Answer:
         self._services.refused(counter, whom, f"a report by POST was refused: {why}")
-        return _Answer(status, f"{why}\n")
+        return _Answer(status, f"{why}\n", **headers)
 
     async def _take(self, caller: str, read: Callable[[float], wire.Post]) -> Response:
         try:

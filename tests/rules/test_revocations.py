@@ -51,3 +51,7 @@ def test_no_secret_revokes_nothing() -> None:
 def test_a_damaged_list_is_not_an_empty_one(data: bytes) -> None:
     with pytest.raises(Refused, match="the list of revoked certificates cannot be read"):
         revocations.read({REVOKED: data})
+
+
+def test_a_reason_is_short_for_all_share_one_secret() -> None:
+    assert len(Revocations().revoke("edge-a", NOW, "x" * 100_000).all()[0].reason) == 200

@@ -12,7 +12,7 @@ import pytest
 from beehive.messages import wire
 from beehive.messages.fleet import Answer, Heard
 from beehive.messages.objects import ListNodes, Nodes
-from modules.cloudhub import tickets
+from modules.cloudhub import routes, tickets
 from modules.edgehub import identity
 from tests.fakes.jobs import a_node
 from tests.modules.cloudhub.ends import UID, hub, until
@@ -131,6 +131,7 @@ async def test_posts_that_nobody_answers_end_and_hold_nobody_up(
 ) -> None:
     """KubeEdge's cloud is dead after 65 of them (spec/kubeedge.md S2)."""
     monkeypatch.setattr(tickets, "PATIENCE", 0.3)
+    monkeypatch.setattr(routes, "MOST_POSTS", 66)  # one node stands for many
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -170,3 +171,23 @@ async def test_is_there_such_a_node(tmp_path: Path) -> None:
             ):
                 answer = await http.get(path)
                 assert (answer.status_code, answer.text) == (status, text)
+
+
+@pytest.mark.long
+async def test_a_node_has_a_few_reports_under_way_and_more_are_not_read(tmp_path: Path) -> None:
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        _, context = identity.load(await cloud.join("edge-a", tmp_path / "a"))
+        writers, said = [], []
+        for _ in range(6):
+            reader, writer = await asyncio.open_connection("127.0.0.1", cloud.module.https_port, ssl=context)
+            writer.write(b"POST /nodeupgrade HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 99\r\n\r\n")
+            writers.append(writer)
+            said.append(int((await reader.readline()).split()[1]))
+        async with client(cloud, await cloud.join("edge-b", tmp_path / "b")) as http:
+            assert (await http.post("/nodeupgrade", content=b"{")).status_code == 400, "another node is read"
+        for writer in writers:
+            writer.transport.abort()
+        assert said == [100] * 4 + [503] * 2
+        async with client(cloud, tmp_path / "a") as http:
+            assert (await http.post("/nodeupgrade", content=b"{")).status_code == 400, "its places are free again"
