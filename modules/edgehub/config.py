@@ -16,7 +16,8 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     identity: str = "/etc/beehive/pki"
     """Directory with `ca.crt`, `node.pem` and `identity.json`, as `beehive edge join` writes them."""
     cloud: str = ""
-    """URL of the hub's HTTPS port, where the certificate is renewed; empty for where this host joined."""
+    """URL of the hub's HTTPS port, where the certificate is renewed; empty for where this host got its last one.
+    After it the same port of each of `servers` is tried."""
     token_file: str = ""
     """File with a join token, by which a host whose certificate has expired joins again; empty: by hand only."""
     ca_file: str = ""

@@ -24,7 +24,7 @@ class About(Struct, frozen=True, omit_defaults=True):
 
     node: str
     cloud: str = ""
-    """Where it joined: the hub's HTTPS port, `https://host:10002`."""
+    """Where it got its certificate: the hub's HTTPS port, `https://host:10002`."""
     begins: float = 0.0
     """From when its certificate is good, in seconds since the epoch."""
     ends: float = 0.0
@@ -93,19 +93,11 @@ def do_not_look_at_the_clock(context: ssl.SSLContext) -> None:
 def store(directory: Path, about: About, ca: bytes, certificate: bytes, key: bytes) -> None:
     """Write it durably, who it is last. All PEM. Raises OSError.
 
-    Of another node or cloud nothing stays that could be mistaken for this one's.
+    Of another node nothing stays that could be mistaken for this one's. The cloud's address may change at any renewal.
     """
     Files().directory(directory)
-    if not _is_of(directory, about):
+    if read_or_none(directory).node != about.node:
         (directory / ABOUT).unlink(missing_ok=True)
     write_durably(directory / CA, ca, 0o600)
     write_durably(directory / PAIR, certificate + key, 0o600)
     write_durably(directory / ABOUT, msgspec.json.encode(about) + b"\n", 0o600)
-
-
-def _is_of(directory: Path, about: About) -> bool:
-    try:
-        former = read(directory)
-    except Unavailable:
-        return False
-    return (former.node, former.cloud) == (about.node, about.cloud)

@@ -76,22 +76,30 @@ class Keeper:
             self._counters["renewal_failures"] += 1
 
     async def _do(self, what: What, about: About) -> None:
+        troubles = []
+        for url in renewal.places(self._config.cloud or about.cloud, self._config.servers):
+            try:
+                await self._ask(what, url, about)
+            except (Refused, Unavailable) as trouble:
+                troubles.append(str(trouble))
+            else:
+                self._counters["renewals"] += 1
+                log.info("%s has a new certificate", about.node)
+                self._renewed()
+                return
+        why = "; ".join(dict.fromkeys(troubles))
+        raise Unavailable(f"its certificate ends at {rfc3339(about.ends)} and cannot be renewed: {why}")
+
+    async def _ask(self, what: What, url: str, about: About) -> None:
         from modules.edgehub import join  # noqa: PLC0415 - certificates only when they are made
 
         config = self._config
-        try:
-            if what is What.RENEW:
-                _, context = identity.load(self._directory, self._world.now(), config.ca_file)
-                await join.renew(self._directory, config.cloud, join.Through(context, proxy=config.proxy))
-            else:
-                url, token = config.cloud or about.cloud, self._token(about)
-                await join.join(url, token, about.node, self._directory, proxy=config.proxy, ca_file=config.ca_file)
-        except (Refused, Unavailable) as trouble:
-            until = f"its certificate ends at {rfc3339(about.ends)}"
-            raise Unavailable(f"{until} and cannot be renewed: {trouble}") from None
-        self._counters["renewals"] += 1
-        log.info("%s has a new certificate", about.node)
-        self._renewed()
+        if what is What.RENEW:
+            _, context = identity.load(self._directory, self._world.now(), config.ca_file)
+            await join.renew(self._directory, url, join.Through(context, proxy=config.proxy))
+        else:
+            token = self._token(about)
+            await join.join(url, token, about.node, self._directory, proxy=config.proxy, ca_file=config.ca_file)
 
     def _token(self, about: About) -> str:
         if not self._config.token_file:

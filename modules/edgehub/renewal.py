@@ -5,12 +5,15 @@ together does not renew together; when the cloud has another CA, within ten minu
 wrong; after its end only a token helps.
 """
 
+import re
+from collections.abc import Sequence
 from enum import Enum
 
 from msgspec import Struct
 
 from modules.edgehub.identity import About
 
+_PORT = re.compile(r":\d+$")
 _FROM, _TO = 0.7, 0.9
 _AFTER_ROTATION = 600.0
 """Seconds over which a fleet spreads itself when the cloud's CA changed."""
@@ -47,3 +50,11 @@ def decide(about: About, now: float, draw: float, other: OtherCa | None = None) 
     if now >= about.ends:
         return What.JOIN
     return What.RENEW if now >= due(about, draw, other) else What.WAIT
+
+
+def places(cloud: str, servers: Sequence[str]) -> list[str]:
+    """Where to ask, in order: at the URL `cloud`, then at its port of each of `servers`; only a leader answers."""
+    cloud = cloud.rstrip("/")
+    port = _PORT.search(cloud)
+    others = (f"https://{_PORT.sub('', server)}{port[0] if port else ''}" for server in servers)
+    return list(dict.fromkeys((cloud, *others))) if cloud else [cloud]

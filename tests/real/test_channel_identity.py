@@ -170,8 +170,9 @@ async def test_after_its_end_an_edge_joins_again_with_a_token_and_without_one_sa
 
 
 @pytest.mark.parametrize("cut", ["ca.crt", "node.pem", "identity.json"])
+@pytest.mark.parametrize("elsewhere", [False, True], ids=["where it joined", "at another address"])
 async def test_a_power_cut_in_the_middle_of_a_renewal_leaves_a_whole_identity(
-    tmp_path: Path, cut: str, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, cut: str, elsewhere: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
@@ -187,7 +188,9 @@ async def test_a_power_cut_in_the_middle_of_a_renewal_leaves_a_whole_identity(
         with monkeypatch.context() as patched:
             patched.setattr(identity, "write_durably", cut_before)
             with pytest.raises(Exception, match="the power is gone"):
-                await renew(tmp_path / "a", "", Through(context))
+                await renew(
+                    tmp_path / "a", cloud.url.replace("127.0.0.1", "localhost") if elsewhere else "", Through(context)
+                )
         async with edge(tmp_path / "a", cloud.server) as (_, host):
             await host.heard(CloudReached)
 

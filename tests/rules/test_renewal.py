@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from modules.edgehub.identity import About
-from modules.edgehub.renewal import OtherCa, What, decide, due
+from modules.edgehub.renewal import OtherCa, What, decide, due, places
 
 DAY = 86400.0
 MOMENTS = st.floats(1.0, 4e9)
@@ -58,3 +58,8 @@ def test_another_ca_is_fetched_within_ten_minutes_and_never_later_than_it_was_du
 
 def test_an_identity_that_says_nothing_of_its_end_is_left_alone() -> None:
     assert decide(About("edge-a"), 9e9, 0.0, OtherCa("another", 0.0)) is What.WAIT
+
+
+def test_each_replica_is_asked_once_at_the_port_that_is_known() -> None:
+    found = places("https://b:30002/", ("a:30000", "b:30000", "[fd00::1]:30000"))
+    assert found == ["https://b:30002", "https://a:30002", "https://[fd00::1]:30002"]
