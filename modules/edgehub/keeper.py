@@ -5,6 +5,7 @@ import contextlib
 import logging
 from collections import Counter
 from collections.abc import Callable
+from itertools import product
 from pathlib import Path
 
 from beehive.backoff import doubling
@@ -33,20 +34,26 @@ class Keeper:
         self._draw = world.random()
         self._other: OtherCa | None = None
         self._news = asyncio.Event()
+        self._offset: float | None = None
+        """From the loop's clock to the cloud's, when the last new certificate showed that the wall clock is wrong."""
+
+    def _now(self) -> float:
+        return self._world.now() if self._offset is None else _steady() + self._offset
 
     def cloud_has(self, ca: str) -> None:
         """The cloud said which CA it has; empty when it did not say."""
         if ca and (self._other is None or self._other.digest != ca):
-            self._other = OtherCa(ca, self._world.now())
+            self._other = OtherCa(ca, self._now())
             self._news.set()
 
     async def run(self) -> None:
         """For ever."""
         delays = doubling(_FIRST_DELAY, _LONGEST_DELAY)
+        began = _steady()
         while True:
             try:
                 about = identity.read(self._directory)
-                what = renewal.decide(about, self._world.now(), self._draw, self._other)
+                what = renewal.decide(about, self._now(), self._draw, self._other, _steady() - began)
                 if what is not What.WAIT:
                     await self._do(what, about)
                 self.trouble = ""
@@ -59,7 +66,7 @@ class Keeper:
 
     def _until_due(self) -> float:
         about = identity.read(self._directory)
-        left = renewal.due(about, self._draw, self._other) - self._world.now()
+        left = renewal.due(about, self._draw, self._other) - self._now()
         return min(_LOOK, max(0.05, left)) if about.ends else _LOOK
 
     async def _sleep(self, seconds: float) -> None:
@@ -77,18 +84,28 @@ class Keeper:
 
     async def _do(self, what: What, about: About) -> None:
         troubles = []
-        for url in renewal.places(self._config.cloud or about.cloud, self._config.servers):
+        ways = [what]
+        if what is What.EITHER:
+            ways = [What.RENEW, What.JOIN] if self._config.token_file else [What.RENEW]
+        for way, url in product(ways, renewal.places(self._config.cloud or about.cloud, self._config.servers)):
             try:
-                await self._ask(what, url, about)
+                await self._ask(way, url, about)
             except (Refused, Unavailable) as trouble:
                 troubles.append(str(trouble))
             else:
-                self._counters["renewals"] += 1
-                log.info("%s has a new certificate", about.node)
-                self._renewed()
+                self._got(identity.read(self._directory))
                 return
         why = "; ".join(dict.fromkeys(troubles))
         raise Unavailable(f"its certificate ends at {rfc3339(about.ends)} and cannot be renewed: {why}")
+
+    def _got(self, new: About) -> None:
+        self._counters["renewals"] += 1
+        log.info("%s has a new certificate", new.node)
+        self._offset, self._other = None, None  # the next link says again which CA the cloud has
+        if renewal.is_wrong(self._world.now(), new):
+            self._offset = renewal.made_at(new) - _steady()
+            log.warning("the clock of this host is wrong: in the cloud it is about %s", rfc3339(self._now()))
+        self._renewed()
 
     async def _ask(self, what: What, url: str, about: About) -> None:
         from modules.edgehub import join  # noqa: PLC0415 - certificates only when they are made
@@ -108,3 +125,7 @@ class Keeper:
             return Path(self._config.token_file).read_text(encoding="utf-8").strip()
         except (OSError, UnicodeDecodeError) as error:
             raise Refused(f"the token for {about.node} cannot be read: {error}") from None
+
+
+def _steady() -> float:
+    return asyncio.get_running_loop().time()

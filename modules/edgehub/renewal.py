@@ -2,7 +2,8 @@
 
 Laws: never before 70 % of its life and always by 90 %, at a moment of the node's own, so that a fleet that joined
 together does not renew together; when the cloud has another CA, within ten minutes; never by a clock that must be
-wrong; after its end only a token helps.
+wrong; after its end only a token helps. A new certificate says what time it is: who has a clock that stays behind
+gets one, and who finds its clock wrong by one counts the time from there.
 """
 
 import re
@@ -14,6 +15,8 @@ from msgspec import Struct
 from modules.edgehub.identity import About
 
 _PORT = re.compile(r":\d+$")
+TO_BE_SET = 600.0
+"""Seconds after the start in which a clock that is behind may still be set; up to twice as many, by the node's draw."""
 _FROM, _TO = 0.7, 0.9
 _AFTER_ROTATION = 600.0
 """Seconds over which a fleet spreads itself when the cloud's CA changed."""
@@ -25,6 +28,7 @@ class What(Enum):
     WAIT = "it is good"
     RENEW = "renew it with itself"
     JOIN = "it has expired: join again"
+    EITHER = "nobody knows how old it is: renew it, or else join again"
 
 
 class OtherCa(Struct, frozen=True):
@@ -43,10 +47,22 @@ def due(about: About, draw: float, other: OtherCa | None = None) -> float:
     return at
 
 
-def decide(about: About, now: float, draw: float, other: OtherCa | None = None) -> What:
-    """What to do at `now`."""
-    if not about.ends or now < about.begins:
+def made_at(about: About) -> float:
+    """About when the cloud made it: it lets a certificate begin an hour earlier, a short one a tenth of its life."""
+    return about.begins + min(3600.0, (about.ends - about.begins) / 10)
+
+
+def is_wrong(now: float, new: About) -> bool:
+    """A clock that says `now` when this certificate has just been made is too far off to renew it by."""
+    return now < new.begins or now - made_at(new) > 2.0 + (new.ends - new.begins) / 20
+
+
+def decide(about: About, now: float, draw: float, other: OtherCa | None = None, running: float = 0.0) -> What:
+    """What to do at `now`, `running` seconds after the start."""
+    if not about.ends:
         return What.WAIT
+    if now < about.begins:
+        return What.EITHER if running > TO_BE_SET * (1 + draw) else What.WAIT
     if now >= about.ends:
         return What.JOIN
     return What.RENEW if now >= due(about, draw, other) else What.WAIT

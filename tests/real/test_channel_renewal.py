@@ -1,13 +1,22 @@
 """A host keeps its certificate good whichever replica leads, and whatever its clock says."""
 
+import asyncio
+import contextlib
+import time
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from beehive.config import Duration
+from beehive.journal import Journal
 from beehive.world import World
 from modules.cloudhub.config import Https, Websocket
-from modules.edgehub import identity
+from modules.edgehub import identity, keeper, renewal
+from modules.edgehub.config import Config as EdgeConfig
+from modules.edgehub.module import EdgeHub
+from tests.fakes.alone import alone
 from tests.modules.cloudhub.ends import edge, hub, until
 from tests.real.channel import anyio_backend
 
@@ -33,3 +42,43 @@ async def test_a_host_renews_with_the_replica_that_leads(tmp_path: Path, expired
             async with edge(tmp_path / "a", *servers, token_file=str(tmp_path / "token")) as (uplink, _):
                 await until(lambda: uplink.counters["renewals"] or uplink._keeper.trouble, "it has tried")
                 assert (uplink._keeper.trouble, second.counted("certificates")) == ("", 1)
+
+
+@contextlib.asynccontextmanager
+async def host_with(
+    clock: Callable[[], float], directory: Path, server: str, **settings: Any
+) -> AsyncIterator[EdgeHub]:
+    config = EdgeConfig(servers=(server,), identity=str(directory), **settings)
+    uplink = EdgeHub(config, World(now=clock, random=lambda: 0.1), Journal(directory / "journal"))
+    async with alone(uplink, name="edgehub"):
+        yield uplink
+
+
+@pytest.mark.parametrize("days", [28, 40], ids=["it seems due", "it seems expired"])
+async def test_a_clock_that_is_ahead_renews_once(tmp_path: Path, days: int) -> None:
+    async with hub(tmp_path, certificate_lifetime=Duration(30 * 86400)) as cloud:
+        await cloud.lead()
+        directory, token = await cloud.join("edge-a", tmp_path / "a"), tmp_path / "token"
+        token.write_text(cloud.secrets.token())
+        async with host_with(lambda: time.time() + days * 86400, directory, cloud.server, token_file=str(token)) as one:
+            await until(lambda: one.counters["renewals"], "it renews")
+            await asyncio.sleep(1)
+            assert one.counters["renewals"] == 1
+
+
+@pytest.mark.parametrize("expired", [False, True], ids=["by its certificate", "by a token"])
+async def test_a_clock_that_stays_in_1970_renews_all_the_same(
+    tmp_path: Path, expired: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(renewal, "TO_BE_SET", 0.2)
+    monkeypatch.setattr(keeper, "_LOOK", 0.1)
+    async with hub(tmp_path, certificate_lifetime=Duration(4)) as cloud:
+        await cloud.lead()
+        directory, token = await cloud.join("edge-a", tmp_path / "a"), tmp_path / "token"
+        token.write_text(cloud.secrets.token() if expired else "")
+        await until(lambda: not expired or time.time() > identity.read(directory).ends, "it expires")
+        async with host_with(lambda: 30.0, directory, cloud.server, token_file=str(token)) as one:
+            await until(lambda: one.counters["renewals"] == 1, "it renews, not knowing how old its certificate is")
+            first = time.monotonic()
+            await until(lambda: one.counters["renewals"] == 2, "and again when that one is due")
+            assert time.monotonic() - first > 1.5
