@@ -57,6 +57,10 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """So many connections are received at once on the websocket's port; the others wait. Default 256."""
     handshakes_per_address: int = 64
     """So many of them may come from one address (a site behind NAT is one). Default 64."""
+    anonymous_per_second: float = 50.0
+    """Handshakes of one address on one port that fail or show no certificate; more wait. 0: no limit. Default 50."""
+    anonymous_burst: int = 1000
+    """So many of them at once cost nothing. Default 1000."""
     messages_per_second: float = 100.0
     """A node that says more, for longer than `message_burst` allows, is read more slowly; nothing is dropped."""
     message_burst: int = 500

@@ -39,12 +39,12 @@ def message_ids(first: str) -> Callable[[], str]:
 
 
 class Pace(Struct, frozen=True):
-    """How quickly one node is read."""
+    """How quickly one node is read, or one address received."""
 
     rate: float
-    """Messages a second."""
+    """So many a second."""
     burst: float
-    """Messages at once."""
+    """So many at once."""
 
 
 class Fleet:
@@ -68,6 +68,8 @@ class Fleet:
         self._peers: dict[str, Peer] = {}
         self._told: dict[str, tuple[str, int]] = {}
         """What each legacy node was told last: it must not hear the same twice."""
+        self._left: dict[str, tuple[float, float]] = {}
+        """The allowance with which a node went, and when: coming again earns it nothing."""
         self._said: dict[str, float] = {}
 
     def peer(self, node: str) -> Peer | None:
@@ -92,7 +94,9 @@ class Fleet:
         session, replaced = self.sessions.begin(node, self._world.now(), peer.legacy)
         former = self._peers.get(node)
         peer.admitted(node, session.epoch, self._seam.guarding(node=node))
-        peer.allowance = self._pace.burst
+        now = self._clock()
+        peer.allowance, since = (former.allowance, now) if former else self._left.pop(node, (self._pace.burst, now))
+        peer.refill((now - since) * self._pace.rate, self._pace.burst)
         self._peers[node] = peer
         self.counters["sessions"] += 1
         if replaced is not None and former is not None:
@@ -104,6 +108,7 @@ class Fleet:
         """Its connection ended; only the end of the newest means that the node is offline."""
         if peer.node and self.sessions.end(peer.node, peer.epoch):
             del self._peers[peer.node]
+            self._left[peer.node] = peer.allowance, self._clock()
             self._endpoint.publish(NodeOffline(node=peer.node, epoch=peer.epoch))
 
     def revoke(self, revocations: Revocations) -> None:

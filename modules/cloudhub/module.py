@@ -16,6 +16,7 @@ from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.world import World
 from modules.cloudhub import figures as shown
+from modules.cloudhub.brake import Brake
 from modules.cloudhub.config import Config
 from modules.cloudhub.enrolment import Enrolment
 from modules.cloudhub.fleet import TURN, Fleet, Pace
@@ -241,8 +242,10 @@ class _Running:
         web = self._web = Web(application(services), self._keyring.https, timeout, fleet.handshake_failed)
         reception = Reception(fleet, self._keyring, timeout, config.unread)
         websocket, https = self._gates
-        websocket.open(Room(config.handshakes, config.handshakes_per_address), reception.receive)
-        https.open(ROOM, web.receive)
+        pace = Pace(config.anonymous_per_second, config.anonymous_burst)
+        room = Room(config.handshakes, config.handshakes_per_address)
+        websocket.open(room, Brake(reception.receive, pace, fleet.handshake_failed).receive)
+        https.open(ROOM, Brake(web.receive, pace, fleet.handshake_failed).receive)
         self._open_since = self._world.now()
         log.info("open for edges")
 

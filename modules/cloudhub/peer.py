@@ -222,7 +222,9 @@ class Peer(WSListener):
     def refill(self, messages: float, most: float) -> None:
         """Time has passed: it may say so many messages more, `most` at once."""
         self.allowance = min(most, self.allowance + messages)
-        if self._throttled and self.allowance > 0:
+        if self.allowance <= 0.0:
+            self._slow_down()
+        elif self._throttled:
             self._throttled = False
             self._go_on()
 

@@ -73,11 +73,11 @@ class Reception:
         self._fleet, self._keyring, self._timeout, self._unread = fleet, keyring, timeout, unread
         self._contexts, self._failed = keyring.websocket, fleet.handshake_failed
 
-    async def receive(self, one: socket.socket, address: str) -> None:
-        """Until TLS is done: its cost is what must not come all at once. The upgrade has `timeout` of its own."""
+    async def receive(self, one: socket.socket, address: str) -> bool:
+        """Until TLS is done (True) or has failed: that must not come all at once. The upgrade has its own `timeout`."""
         one.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER)
         one.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(self._unread * 1000))
-        await received(self._protocol, one, address, self._contexts, self._timeout, self._failed)
+        return await received(self._protocol, one, address, self._contexts, self._timeout, self._failed) is not None
 
     def _protocol(self) -> asyncio.BaseProtocol:
         return _Websocket(partial(self._upgrade, self._contexts.retirements), self._timeout)

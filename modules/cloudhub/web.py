@@ -69,8 +69,8 @@ class Web:
         )
         self._config.load()
 
-    async def receive(self, one: socket.socket, address: str) -> None:
-        """Until the connection has ended."""
+    async def receive(self, one: socket.socket, address: str) -> bool:
+        """Until the connection has ended. True: it showed a certificate of ours."""
         protocol = _Protocol(self._config, self._state, self._contexts)
         if await received(lambda: protocol, one, address, self._contexts, self._timeout, self._failed):
             self._open.add(protocol)
@@ -79,6 +79,7 @@ class Web:
             finally:
                 if protocol.ended.is_set():
                     self._open.discard(protocol)
+        return bool(protocol.app_state.get("certificate"))
 
     def stop(self) -> None:
         """Let requests in hand be answered, a second long; then no connection is left."""
