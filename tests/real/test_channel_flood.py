@@ -7,6 +7,7 @@ import ssl
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -166,31 +167,35 @@ async def test_compression_is_not_spoken(tmp_path: Path) -> None:
 
 
 async def test_a_bomb_of_headers_ends_the_upgrade(tmp_path: Path) -> None:
-    async with connected(tmp_path) as (cloud, websocket):
-        for headers in ({"X": "x" * 1_000_000}, {f"X-{number}": "x" * 100 for number in range(5000)}):
-            _, context = identity.load(tmp_path / "a")
+    async with connected(tmp_path) as (cloud, _):
+        node, context = identity.load(tmp_path / "a")
+        good = {"node_id": node, "ConnectionUse": "msg"}
+        upgrade = partial(connect, f"wss://{cloud.server}/", ssl=context, proxy=None)
+        websocket = await upgrade(additional_headers=good | {"X": "x" * 1000})  # so only their size is wrong below
+        for bomb in ({"X": "x" * 1_000_000}, {f"X-{number}": "x" * 100 for number in range(5000)}):
             with pytest.raises((InvalidHandshake, OSError, ConnectionClosed, EOFError)):
-                await connect(f"wss://{cloud.server}/", ssl=context, additional_headers=headers, proxy=None)
+                await upgrade(additional_headers=good | bomb)
+        assert (cloud.counted("sessions"), cloud.counted("refused_upgrade")) == (2, 0)
         assert await echo(websocket) < 1.0
 
 
-async def test_tls_1_1_is_not_spoken_and_nothing_is_resumed(tmp_path: Path) -> None:
+async def test_tls_1_1_is_not_spoken_and_no_ticket_is_given(tmp_path: Path) -> None:
     async with connected(tmp_path) as (cloud, _):
         host, _, port = cloud.server.partition(":")
         old = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         old.load_verify_locations(tmp_path / "a" / identity.CA)
         old.load_cert_chain(tmp_path / "a" / identity.PAIR)
         with pytest.warns(DeprecationWarning, match="TLSv1_1"):
-            old.maximum_version = ssl.TLSVersion.TLSv1_1
+            old.minimum_version = old.maximum_version = ssl.TLSVersion.TLSv1_1
+        old.set_ciphers("ALL:@SECLEVEL=0")  # or it would not even ask
         with pytest.raises((ssl.SSLError, ConnectionError)):
             await asyncio.open_connection(host, int(port), ssl=old)
+        await until(lambda: cloud.counted("handshake_unsupported_protocol") == 1, "it is the hub that refuses")
         for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
             _, context = identity.load(tmp_path / "a")
             context.minimum_version = context.maximum_version = version
-            _, writer = await asyncio.open_connection(host, int(port), ssl=context)
-            session = writer.get_extra_info("ssl_object").session
-            assert not session.has_ticket
-            writer.close()
+            websocket = await raw(cloud.server, tmp_path / "a", context=context)  # TLS 1.3 sends its tickets late
+            assert not websocket.transport.get_extra_info("ssl_object").session.has_ticket
 
 
 @pytest.mark.parametrize("port", ["websocket", "https"])

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from cryptography import x509
+from websockets.exceptions import InvalidHandshake
 
 from beehive.config import Duration
 from beehive.journal import write_durably
@@ -19,7 +20,7 @@ from beehive.messages.fleet import Heard, NodeOffline, NodeOnline
 from beehive.messages.objects import PutSecret, SecretChanged
 from beehive.messages.uplink import CloudReached, LinkState
 from beehive.world import World
-from modules.cloudhub import pki
+from modules.cloudhub import figures, pki
 from modules.cloudhub.vault import Vault
 from modules.demo.children import COMMAND
 from modules.edgehub import identity
@@ -27,7 +28,7 @@ from modules.edgehub.join import Through, renew
 from tests.modules.cloudhub.ends import Hub, edge, hub, raw, report, until
 from tests.modules.cloudhub.test_pki import csr
 from tests.modules.cloudhub.test_ports import certificate, client
-from tests.real.channel import anyio_backend, closed, forbidden
+from tests.real.channel import anyio_backend, closed, credulous, forbidden
 
 __all__ = ["anyio_backend"]
 
@@ -256,8 +257,9 @@ async def test_a_ca_is_replaced_with_overlap_and_then_retired(tmp_path: Path) ->
         end = await closed(other)  # everybody shows again who it is
         assert end.rcvd is not None
         assert end.rcvd.code == 1012
-        with pytest.raises(Exception):  # noqa: B017, PT011
-            await closed(await raw(cloud.server, tmp_path / "left behind"))
+        with pytest.raises((OSError, EOFError, InvalidHandshake)):
+            await raw(cloud.server, tmp_path / "left behind", context=credulous(tmp_path / "left behind"))
+        await until(lambda: figures.refused(cloud.module.counters, 0)["unknown_ca",] == 1, "it is the hub that refuses")
         async with edge(tmp_path / "a", cloud.server) as (_, host):
             await host.heard(CloudReached)
 

@@ -26,6 +26,8 @@ COUNT = int(os.environ.get("BEEHIVE_EDGES", "300"))
 NODES = names(COUNT)
 PATIENCE = 60.0 + COUNT / 20
 """Seconds, on a machine that others use too."""
+OFFLINE_AFTER = f"{min(90.0, PATIENCE / 2):g}s"
+"""At most what is shipped, and less than the test waits: a fleet that comes back slowly is seen to be skipped."""
 PODS = "/api/v1/namespaces/kubeedge/pods"
 LEADERS = f"{PODS}?labelSelector=beehive%2Frole%3Dleader"
 
@@ -38,7 +40,7 @@ class Replicas:
         self.took: list[str] = []
         for number in range(2):
             self._add_pod(f"cloud-{number}")
-            cloud = field.add_cloud(taskmanager={"cloud": {"offlineAfter": f"{PATIENCE:g}s", "flush": "500ms"}})
+            cloud = field.add_cloud(taskmanager={"cloud": {"offlineAfter": OFFLINE_AFTER, "flush": "500ms"}})
             config = json.loads(cloud.config.read_text())
             config["informer"]["pod"] = f"cloud-{number}"
             cloud.config.write_text(json.dumps(config))

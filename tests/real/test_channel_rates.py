@@ -66,7 +66,7 @@ async def test_a_new_connection_brings_no_new_allowance(tmp_path: Path, way: str
             await cloud.peers.heard(NodeOffline)
         second = await raw(cloud.server, tmp_path / "a")
         for _ in range(6):
-            await second.ping()
+            await second.pong()
         await until(lambda: cloud.counted("throttled") == 1, "it has used up what was left", 2)
         await raw(cloud.server, tmp_path / "a")
         assert cloud.counted("throttled") == 2, "before its first word"

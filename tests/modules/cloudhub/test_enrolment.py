@@ -24,6 +24,7 @@ async def tried(http: httpx.AsyncClient, token: str) -> int:
     return (await certificate(http, "edge-a", csr(), "Bearer " + token.partition(".")[2])).status_code
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["none was made", "forged", "of another node"])
 async def test_bad_tokens_do_not_each_ask_the_api_server(tmp_path: Path, kind: str) -> None:
     secrets = Counting()

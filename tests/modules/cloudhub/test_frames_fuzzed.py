@@ -1,8 +1,10 @@
 """Recorded frames with faults in them, through the fleet: nothing trips it, and none leaves anything behind."""
 
 import asyncio
+import itertools
 import tracemalloc
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -41,24 +43,27 @@ def test_no_frame_trips_the_fleet(data: bytes, faults: list[tuple[int, int, byte
     asyncio.run(say())
 
 
+@pytest.mark.long
 def test_ten_thousand_bad_frames_leave_nothing_behind() -> None:
     async def say() -> None:
         made, node = fleet(), Connected("edge-a", legacy=True)
-        bad = [spoiled(data, [(number * 37, 5, b"%d" % number)]) for number, data in enumerate(FRAMES * 40)]
-        bad += [data.replace(b"edge-a", b"edge-%d" % number) for number, data in enumerate(FRAMES * 40)]
+        numbers = itertools.count()
 
         def all_of_them() -> int:
-            for data in bad:
-                made.frame(node, data)  # type: ignore[arg-type]
+            for data, number in zip(FRAMES * 40, numbers, strict=False):  # none was seen before
+                for bad in (
+                    spoiled(data, [(number * 37, 5, b"%d" % number)]),
+                    data.replace(b"edge-a", b"edge-%d" % number),
+                ):
+                    made.frame(node, bad)  # type: ignore[arg-type]
             node.heard.clear()
             node.told.clear()
             node.refused, node.closed = 0, ""
             return tracemalloc.get_traced_memory()[0]
 
-        all_of_them()
         tracemalloc.start()
         try:
-            first = all_of_them()
+            first = [all_of_them() for _ in range(10)][-1]  # until what the decoder remembers has reached its bound
             assert [all_of_them() for _ in range(4)][-1] - first < 64 * 1024
         finally:
             tracemalloc.stop()

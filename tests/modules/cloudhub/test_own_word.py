@@ -14,8 +14,12 @@ from beehive.module import Endpoint
 from beehive.router import Declaration
 from beehive.seam import Seam
 from beehive.world import World
+from modules.cloudhub.config import Config
 from modules.cloudhub.fleet import Fleet, Pace
+from modules.cloudhub.keyring import Keyring
+from modules.cloudhub.reception import Reception
 from modules.cloudhub.sessions import Sessions
+from modules.cloudhub.vault import Vault
 from tests.modules.cloudhub.ends import report
 from tests.vectors import KUBEEDGE
 
@@ -93,10 +97,13 @@ class Comes(Connected):
 async def test_who_calls_itself_by_many_names_fills_one_line_of_the_log(caplog: pytest.LogCaptureFixture) -> None:
     """And hides nobody: only so many peers are told of in a minute."""
     one = fleet()
+    keyring = Keyring(Vault(one._endpoint.ask, Config().secrets), Config(), World())
+    reception = Reception(one, keyring, 1.0, 1.0)
+    life = {"notBefore": "Jan  1 00:00:00 2020 GMT", "notAfter": "Jan  1 00:00:00 2120 GMT"}
     for name in (*(f"edge-{number}" for number in range(1500)), "last"):
         node = "edge-b" if name == "last" else "edge-a"
         subject = ((("commonName", f"system:node:{node}"),), (("organizationName", "system:nodes"),))
-        one.arrived(Comes(name), {"subject": subject})  # type: ignore[arg-type]
+        reception._admit(Comes(name), {"subject": subject, **life})  # type: ignore[arg-type]
     assert one.counters["refused_identity"] == 1501
     assert [line.partition(":")[0] for line in caplog.messages] == [
         "a connection as 'edge-0' was refused", "a connection as 'last' was refused",
