@@ -1,0 +1,80 @@
+"""The floor of `make bench NAME=wave`: what the calls of a wave cost a bare client, which decides nothing."""
+
+import asyncio
+import json
+import statistics
+import time
+from collections.abc import Mapping, Sequence
+
+import aiohttp
+
+from beehive.api.limits import MOST_NODES
+from beehive.api.nodeupgradejob import API_VERSION, FINALIZER, KIND
+from beehive.world import rfc3339
+from tests.fakes.jobs import NEW, OLD
+from tests.real.running.apiserver import ApiServer
+from tests.real.waving import JOBS
+
+_AT_ONCE = 64
+_NODES = "/api/v1/nodes/"
+
+
+class Bare:
+    """aiohttp and no more, 64 calls at once."""
+
+    def __init__(self, session: aiohttp.ClientSession) -> None:
+        self._session, self._lane = session, asyncio.Semaphore(_AT_ONCE)
+
+    async def create(self, path: str, body: object) -> None:
+        await self._call("POST", path, body, "application/json")
+
+    async def add(self, path: str, field: str, value: object) -> None:
+        await self._call("PATCH", path, [{"op": "add", "path": field, "value": value}], "application/json-patch+json")
+
+    async def _call(self, method: str, path: str, body: object, kind: str) -> None:
+        headers = {"Content-Type": kind}
+        async with self._lane, self._session.request(method, path, data=json.dumps(body), headers=headers) as answer:
+            said = await answer.read()
+            assert answer.status < 300, said
+
+
+async def floor(server: ApiServer, nodes: Sequence[str]) -> dict[str, float]:
+    """Two patches of each Node and two Events for it; and the writes before the first node. No cloud may run."""
+    headers = {"Authorization": f"Bearer {server.admin_token}"}
+    connector = aiohttp.TCPConnector(ssl=server.tls(), limit=_AT_ONCE)
+    async with aiohttp.ClientSession(server.url, headers=headers, connector=connector) as session:
+        bare, begun, cpu = Bare(session), time.monotonic(), time.process_time()
+        for flag in (True, False):
+            await asyncio.gather(*(bare.add(_NODES + one, "/spec/unschedulable", flag) for one in nodes))
+        patched = time.monotonic() - begun
+        events = (_event(one, turn) for one in nodes for turn in range(2))
+        await asyncio.gather(*(bare.create("/api/v1/namespaces/default/events", one) for one in events))
+        figures = {
+            "floor: Node patches, s": patched,
+            "floor: with Events, s": time.monotonic() - begun,
+            "floor: client CPU per node, ms": 1000 * (time.process_time() - cpu) / len(nodes),
+        }
+        tries = [await _before_the_first(bare, turn, nodes[:MOST_NODES]) for turn in range(3)]
+        return {**figures, "floor: writes before the first is told, s": statistics.median(tries)}
+
+
+async def _before_the_first(bare: Bare, turn: int, nodes: Sequence[str]) -> float:
+    """Seconds for what product.md 3.4 wants answered first, one after another: finalizer, Init, marks, a cordon."""
+    name, spec = f"floor-{turn}", {"version": NEW, "nodeNames": nodes}
+    job, since = f"{JOBS}/{name}", rfc3339(time.time())
+    pending = [{"nodeName": one, "phase": "Pending", "attempt": 1, "revision": 0, "since": since} for one in nodes]
+    marked = [{**one, "phase": "InProgress", "historicVersion": OLD} for one in pending]
+    await bare.create(JOBS, {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec})
+    begun = time.monotonic()
+    await bare.add(job, "/metadata/finalizers", [FINALIZER])
+    await bare.add(f"{job}/status", "/status", {"phase": "Init", "nodeStatus": pending})
+    await bare.add(f"{job}/status", "/status/nodeStatus", marked)
+    await bare.add(_NODES + nodes[turn], "/spec/unschedulable", True)
+    return time.monotonic() - begun
+
+
+def _event(node: str, turn: int) -> Mapping[str, object]:
+    return {
+        "apiVersion": "v1", "kind": "Event", "metadata": {"name": f"floor-{node}-{turn}"}, "type": "Normal",
+        "involvedObject": {"kind": "Node", "name": node}, "reason": "Floor", "message": "as many as a wave writes",
+    }  # fmt: skip
