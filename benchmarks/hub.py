@@ -12,7 +12,7 @@ How it is measured:
 * `report in`: one report from every node in turn, 20 times, so nearly each is a TCP segment, a wake-up of the loop and
   a TLS record by itself. `20 at once`: the nodes say their 20 one after another, so that what waits in a socket is
   read together: a flood, from which performance.md 3 has its figures and its goal.
-* A figure is the least of several tries in a row, as `timeit` advises: a neighbour on the machine, which takes cache
+* A figure is the least of several tries, as `timeit` advises: a neighbour on the machine, which takes cache
   and clock, can only add to what the code costs, and on shared machines it doubled single tries.
 * `picows alone` is no peer but the limit: the library under the hub, counting frames and no more.
 
@@ -23,6 +23,7 @@ import argparse
 import asyncio
 import os
 import platform
+import resource
 import subprocess
 import sys
 import tempfile
@@ -103,26 +104,50 @@ async def report(server: Server, nodes: list[WSTransport], reports: list[bytes],
     return server.cpu() - before
 
 
-async def measure(kind: str, fleet: Fleet, directory: Path) -> dict[str, float]:
-    """One round of one server."""
-    server, count = Server(kind, directory), len(fleet.names)
-    idle, began = server.resident(), server.cpu()
-    transports = await connect(fleet, server.port)
-    await server.does(f"connected {count}")
-    figures = {
-        "KB per idle node": (server.resident() - idle) / count / 1000,
-        "connect, CPU ms": (server.cpu() - began) / count * 1e3,
-    }
-    tries = [await push(server) for _ in range(PUSHES)]
-    figures[PUSH] = min(cpu for cpu, _ in tries) / count * 1e6
-    figures["push + answer to all, wall s"] = min(wall for _, wall in tries)
-    for name, at_once in ((REPORT, 1), (FLOOD, REPORTS)):
-        tries_in = [await report(server, transports, fleet.reports, at_once) for _ in range(TRIES)]
-        figures[name] = min(tries_in) / count / REPORTS * 1e6
-    for transport in transports:
-        transport.disconnect(False)
-    server.end()
-    return figures
+class Trial:
+    """One server with all nodes connected, and the least that was found for it so far."""
+
+    def __init__(self, kind: str, fleet: Fleet, directory: Path) -> None:
+        self.figures: dict[str, float] = {}
+        self._server, self._fleet, self._count = Server(kind, directory), fleet, len(fleet.names)
+        self._nodes: list[WSTransport] = []
+
+    async def begin(self) -> None:
+        server = self._server
+        idle, began = server.resident(), server.cpu()
+        self._nodes = await connect(self._fleet, server.port)
+        await server.does(f"connected {self._count}")
+        self._found("KB per idle node", (server.resident() - idle) / self._count / 1000)
+        self._found("connect, CPU ms", (server.cpu() - began) / self._count * 1e3)
+
+    async def try_push(self) -> None:
+        cpu, wall = await push(self._server)
+        self._found(PUSH, cpu / self._count * 1e6)
+        self._found("push + answer to all, wall s", wall)
+
+    async def try_reports(self) -> None:
+        for name, at_once in ((REPORT, 1), (FLOOD, REPORTS)):
+            cpu = await report(self._server, self._nodes, self._fleet.reports, at_once)
+            self._found(name, cpu / self._count / REPORTS * 1e6)
+
+    def end(self) -> None:
+        for transport in self._nodes:
+            transport.disconnect(False)
+        self._server.end()
+
+    def _found(self, name: str, figure: float) -> None:
+        self.figures[name] = min(figure, self.figures.get(name, figure))
+
+
+async def measure(fleet: Fleet, directory: Path) -> dict[str, dict[str, float]]:
+    """One round of all servers. They take turns at each try, so that a bad minute of the machine is bad for all."""
+    trials = {kind: Trial(kind, fleet, directory) for kind in KINDS}
+    for step in (Trial.begin, *[Trial.try_push] * PUSHES, *[Trial.try_reports] * TRIES):
+        for trial in trials.values():
+            await step(trial)
+    for trial in trials.values():
+        trial.end()
+    return {kind: trial.figures for kind, trial in trials.items()}
 
 
 async def storm(kind: str, fleet: Fleet, directory: Path) -> dict[str, float]:
@@ -182,11 +207,8 @@ async def _all(arguments: argparse.Namespace) -> dict[str, Any]:
     with tempfile.TemporaryDirectory(prefix="beehive-bench-") as name:
         directory = Path(name)
         fleet = Fleet(arguments.nodes, directory)
-        rounds: dict[str, list[dict[str, float]]] = {kind: [] for kind in KINDS}
-        for turn in range(arguments.rounds):
-            for index in range(len(KINDS)):
-                kind = KINDS[(turn + index) % len(KINDS)]
-                rounds[kind].append(await measure(kind, fleet, directory))
+        measured = [await measure(fleet, directory) for _ in range(arguments.rounds)]
+        rounds = {kind: [one[kind] for one in measured] for kind in KINDS}
         rows = _rows(rounds)
         _print(f"{arguments.nodes} nodes", rows)
         ratios = {
@@ -210,6 +232,8 @@ GOALS = {"KB per idle node": 60.0, PUSH: 45.0, REPORT: 12.0, FLOOD: 12.0}
 def main() -> None:
     """Measure, print, write."""
     arguments = _parsed()
+    _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
     if len(_CPUS) > 1:
         os.sched_setaffinity(0, _CPUS[:-1])
     result = uvloop.run(_all(arguments))
