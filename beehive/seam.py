@@ -29,7 +29,8 @@ class Seam:
         """For one item; `about` goes into the log line, should there be one."""
         return Guard(self, about)
 
-    def _sets_aside(self, error: Exception, about: dict[str, object]) -> str:
+    def sets_aside(self, error: Exception, **about: object) -> str:
+        """For who has caught it by itself; the id that is in the log."""
         incident = self._world.new_id()
         self.set_aside += 1
         self._log.error("%s was set aside (%s)", self._item, incident, exc_info=error, extra=about)
@@ -53,5 +54,5 @@ class Guard:
     def __exit__(self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None) -> bool:
         if not isinstance(error, Exception):
             return False
-        self.error, self.incident = error, self._seam._sets_aside(error, self._about)
+        self.error, self.incident = error, self._seam.sets_aside(error, **self._about)
         return True

@@ -34,8 +34,7 @@ TURN = 128
 
 def message_ids(first: str) -> Callable[[], str]:
     """Ids in the form of a UUID, each a little different from `first`: a real one costs as much as the message."""
-    head, numbers = first[:24], itertools.count(1)
-    return lambda: f"{head}{next(numbers) % (1 << 48):012x}"
+    return map(f"{first[:24]}%012x".__mod__, itertools.count(1)).__next__
 
 
 class Pace(Struct, frozen=True):
@@ -56,6 +55,7 @@ class Fleet:
         self.until = 0.0
         self.revocations = Revocations()
         self.counters: Counter[str] = Counter()
+        self.frames_in = self.frames_out = 0
         self.sessions = sessions
         self._endpoint = endpoint
         self._world = world
@@ -93,7 +93,7 @@ class Fleet:
     def _begin(self, peer: Peer, node: str) -> None:
         session, replaced = self.sessions.begin(node, self._world.now(), peer.legacy)
         former = self._peers.get(node)
-        peer.admitted(node, session.epoch, self._seam.guarding(node=node))
+        peer.admitted(node, session.epoch)
         now = self._clock()
         peer.allowance, since = (former.allowance, now) if former else self._left.pop(node, (self._pace.burst, now))
         peer.refill((now - since) * self._pace.rate, self._pace.burst)
@@ -153,31 +153,23 @@ class Fleet:
 
     def frame(self, peer: Peer, data: bytes) -> None:
         """One message from a peer; whatever it does spoils only itself (the seam of architecture.md 9)."""
-        guard = peer.guard
-        if guard is None:  # it was not let in
-            return
-        with guard:
-            self._frame(peer, data)
-        if guard.incident:
-            peer.guard = self._seam.guarding(node=peer.node)
-            self._set_aside(peer, None, "failed", f"internal error {guard.incident}")
-
-    def _frame(self, peer: Peer, data: bytes) -> None:
-        self.counters["frames_in"] += 1
+        self.frames_in += 1
+        node = peer.node
         try:
-            read = wire.from_edge(data)
+            read = wire.from_edge(data, node)
+            body = read.body
+            if isinstance(body, wire.Other):
+                self._other(peer, read, body)
+            elif read.node != node:
+                self._set_aside(peer, read, "about_another_node", f"{node} may not speak for {read.node}")
+            elif self._clock() >= self.until:
+                self.counters["without_leadership"] += 1
+            else:
+                peer.hand_on(Heard(node=node, epoch=peer.epoch, body=body, message_id=read.message_id))
         except Refused as refusal:
             self._set_aside(peer, None, "refused_frames", refusal.reason)
-            return
-        body, node = read.body, peer.node
-        if isinstance(body, wire.Other):
-            self._other(peer, read, body)
-        elif read.node != node:
-            self._set_aside(peer, read, "about_another_node", f"{node} may not speak for {read.node}")
-        elif self._clock() >= self.until:
-            self.counters["without_leadership"] += 1
-        else:
-            peer.hand_on(Heard(node=node, epoch=peer.epoch, body=body, message_id=read.message_id))
+        except Exception as error:  # a `with` costs a tenth of a message
+            self._set_aside(peer, None, "failed", f"internal error {self._seam.sets_aside(error, node=node)}")
 
     def _other(self, peer: Peer, read: wire.FromEdge, other: wire.Other) -> None:
         """Keepalives are life and nothing else; control operations are answered; the rest nobody knows here."""
@@ -206,11 +198,11 @@ class Fleet:
             self._write(peer, wire.answer(read, operation, text, self._new_id(), self._world.now()))
 
     def _write(self, peer: Peer, data: bytes) -> None:
-        if not peer.has_room():
+        if peer.unread_since and not peer.has_room():
             self.counters["cut_slow"] += 1
             peer.cut()
         elif peer.write(data):
-            self.counters["frames_out"] += 1
+            self.frames_out += 1
 
     def take_in(self, heard: Heard) -> Awaitable[None] | None:
         """To taskmanager; something to wait for when its inbox is full."""
@@ -247,10 +239,10 @@ class Fleet:
             self.counters["tell_without_leadership"] += 1
         elif peer is None:
             self.counters["tell_without_session"] += 1
+        elif peer.legacy:
+            self._tell_legacy(peer, tell)
         else:
-            data = self._spelt(peer, tell)
-            if data is not None:
-                self._write(peer, data)
+            self._write(peer, wire.to_edge(tell.body, tell.node, self._new_id(), self._world.now(), tell.answers))
 
     async def tell_ca(self, digest: str) -> None:
         """To all of our own edges that are connected: they renew, for what they have is not believed for ever."""
@@ -260,15 +252,12 @@ class Fleet:
             if nth % TURN == 0:
                 await asyncio.sleep(0)
 
-    def _spelt(self, peer: Peer, tell: Tell) -> bytes | None:
-        message_id, now = self._new_id(), self._world.now()
-        if not peer.legacy:
-            return wire.to_edge(tell.body, tell.node, message_id, now, tell.answers)
+    def _tell_legacy(self, peer: Peer, tell: Tell) -> None:
         if not isinstance(tell.body, StartTask) or self._told.get(tell.node) == (tell.body.uid, tell.body.attempt):
             self.counters["kept_from_legacy"] += 1
-            return None
+            return
         self._told[tell.node] = (tell.body.uid, tell.body.attempt)
-        return wire.to_legacy_edge(tell.body, tell.node, message_id, now)
+        self._write(peer, wire.to_legacy_edge(tell.body, tell.node, self._new_id(), self._world.now()))
 
     def refused(self, counter: str, whom: str, text: str) -> None:
         """Somebody who may not speak: counted, and said."""

@@ -64,7 +64,8 @@ class CloudHub:
     @property
     def counters(self) -> dict[str, int]:
         """What was refused, cut off, told; each only grows until a restart."""
-        return dict(self.fleet.counters) if self.fleet else {}
+        fleet = self.fleet
+        return dict(fleet.counters, frames_in=fleet.frames_in, frames_out=fleet.frames_out) if fleet else {}
 
     def claim(self) -> None:
         """Both ports, shut: who comes is sent away until this process leads. Raises RuntimeFailed when one is taken."""
@@ -135,8 +136,7 @@ class _Running:
             shown.REFUSED,
             lambda: shown.refused(dict(fleet.counters), sum(gate.turned_away for gate in self._gates)),
         )
-        frames = {("in",): "frames_in", ("out",): "frames_out"}
-        figures.derived(shown.FRAMES, lambda: {way: fleet.counters[name] for way, name in frames.items()})
+        figures.derived(shown.FRAMES, lambda: {("in",): fleet.frames_in, ("out",): fleet.frames_out})
         figures.derived(CERTIFICATE_ENDS, lambda: {(name,): end - now() for name, end in keyring.ends.items()})
 
     async def loop(self) -> None:

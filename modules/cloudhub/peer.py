@@ -20,7 +20,6 @@ from picows import WSCloseCode, WSFrame, WSListener, WSMsgType, WSTransport, WSU
 
 from beehive.messages import wire
 from beehive.messages.fleet import Heard
-from beehive.seam import Guard
 
 MOST_UNSENT = 192 * 1024
 """A peer for which so many bytes lie here is cut off. Below them the event loop's TCP transport holds 64 KiB of its own
@@ -72,6 +71,11 @@ def _silence(transport: asyncio.BaseTransport) -> float:
 class Peer(WSListener):
     """Made at the upgrade request."""
 
+    __slots__ = (
+        "_backlog", "_clock", "_fleet", "_parts", "_pumping", "_throttled", "_transport",
+        "allowance", "begins", "claims", "ends", "epoch", "heard_at", "legacy", "node", "refused", "unread_since",
+    )  # fmt: skip
+
     def __init__(self, fleet: Fleet, request: WSUpgradeRequest) -> None:
         super().__init__()
         headers = request.headers
@@ -79,8 +83,6 @@ class Peer(WSListener):
         self.legacy = headers.get(wire.PROTOCOL_HEADER) != wire.PROTOCOL
         self.node = ""
         """Once admitted: what its certificate says."""
-        self.guard: Guard | None = None
-        """The seam around each of its messages, once admitted."""
         self.epoch = 0
         self.begins, self.ends = 0.0, 0.0
         """From when to when its certificate is good, in seconds since the epoch."""
@@ -100,9 +102,9 @@ class Peer(WSListener):
 
     # ---- its life ----------------------------------------------------------------------------------------------
 
-    def admitted(self, node: str, epoch: int, guard: Guard) -> None:
+    def admitted(self, node: str, epoch: int) -> None:
         """It is this node, and this is its session."""
-        self.node, self.epoch, self.guard = node, epoch, guard
+        self.node, self.epoch = node, epoch
 
     def close(self, code: WSCloseCode, reason: str) -> None:
         """Say goodbye and end the connection; it gets no word in any more."""

@@ -73,7 +73,7 @@ ALLOWED_BREADTH = {
     "beehive/supervisor.py": "the supervisor",
     "modules/upgrader/tool": "the tool",
     "cmd/beehive_cli/ending.py": "the front door: a fault of ours ends in a sentence, never in a traceback",
-    "modules/cloudhub": "seam: one request",
+    "modules/cloudhub": "seams: one request, one message of a peer",
     "modules/demo": "the demo's own server, a seam per request",
 }
 """Where `except Exception` may stand (architecture.md 9); other seams use `beehive.seam`."""

@@ -25,7 +25,7 @@ from beehive.messages.tasks import (
     TaskSpec,
     Upstream,
 )
-from beehive.messages.wire import kubeedge
+from beehive.messages.wire import kubeedge, reading
 from tests.vectors import KUBEEDGE
 
 UID = "11111111-1111-4111-8111-111111111111"
@@ -496,9 +496,16 @@ def test_the_reason_of_a_close_fits_its_frame_and_ends_with_a_whole_character(ah
 
 
 def test_what_a_peer_makes_us_remember_has_an_end() -> None:
+    def says(job: str) -> None:
+        report = TaskReport(job=job, uid=UID, attempt=1, revision=1, action="Check")
+        wire.from_edge(wire.to_cloud(report, "edge", "m", NOW), "edge")
+
+    remembered = reading._resource_before_node
+    remembered.cache_clear()
+    with pytest.raises(Refused):
+        says("j" * 10_000)
+    assert remembered.cache_info().currsize == 0
     for number in range(5000):
-        wire.task_of(f"{wire.RESOURCE}/job-{number}/node/edge")
-        wire.task_of("x" * 10_000 + str(number))
-    kept = kubeedge._remembered.cache_info()
-    assert kept.currsize <= 4096
+        says(f"job-{number}")
+    assert remembered.cache_info().currsize <= 256
     assert kubeedge.task_of(f"{wire.RESOURCE}/{'j' * 10_000}/node/edge") == kubeedge.Task("j" * 10_000, "edge", False)

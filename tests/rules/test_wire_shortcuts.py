@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from beehive.api.nodeupgradejob import ActionResult
 from beehive.errors import Refused
 from beehive.messages import wire
 from beehive.messages.tasks import StartTask, TaskReport, TaskSpec
@@ -22,6 +23,7 @@ PARTS = (
     b"job-2", b"edge-a", b"Edge_A", TASK_RESOURCE, b"}", b"}}", b"{", b"\xff",
 )  # fmt: skip
 """What is put in the place of one another."""
+REPORT = next(body for body in UP if isinstance(body, TaskReport))
 FRAMES = [wire.to_cloud(body, "edge-a", "m", NOW) for body in UP] + [frame(name) for name in ALL]
 
 
@@ -32,15 +34,38 @@ def said(read: Callable[[bytes], wire.FromEdge], data: bytes) -> wire.FromEdge |
         return refusal.reason
 
 
-def test_a_message_of_our_own_edge_is_read_in_one_pass(monkeypatch: pytest.MonkeyPatch) -> None:
+def of_edge_a(data: bytes) -> wire.FromEdge:
+    return wire.from_edge(data, "edge-a")
+
+
+def test_a_report_of_our_own_edge_is_read_in_one_pass(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(reading, "in_parts")
-    for body in UP:
-        assert wire.from_edge(wire.to_cloud(body, "edge-a", "m", NOW)).body == body
+    assert of_edge_a(wire.to_cloud(REPORT, "edge-a", "m", NOW)).body == REPORT
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        {"job": "Job_1"}, {"uid": "-"}, {"uid": "a" * 65}, {"attempt": -2}, {"attempt": 1 << 31}, {"revision": -1},
+        {"wait_seconds": -1.0}, {"results": (ActionResult(action="Check", status="True"),) * 65},
+    ],
+)  # fmt: skip
+def test_what_cannot_be_is_refused_in_one_pass_too(wrong: dict[str, object]) -> None:
+    with pytest.raises(Refused):
+        of_edge_a(wire.to_cloud(msgspec.structs.replace(REPORT, **wrong), "edge-a", "m", NOW))
+
+
+def test_a_fleet_of_any_size_is_checked_once_for_each_job() -> None:
+    """What was remembered for each node was forgotten before its next report where there were more than 4,096."""
+    reading._resource_before_node.cache_clear()
+    for node in map("edge-{}".format, range(5000)):
+        assert wire.from_edge(wire.to_cloud(REPORT, node, "m", NOW), node).node == node
+    assert reading._resource_before_node.cache_info().misses == 1
 
 
 @pytest.mark.parametrize("data", FRAMES)
 def test_a_recorded_frame_is_read_alike(data: bytes) -> None:
-    assert said(wire.from_edge, data) == said(reading.in_parts, data)
+    assert said(of_edge_a, data) == said(reading.in_parts, data)
 
 
 @pytest.mark.parametrize("data", FRAMES)
@@ -48,18 +73,18 @@ def test_a_damaged_frame_is_read_alike_or_refused_alike(data: bytes) -> None:
     for there in filter(None, PARTS):
         for instead in PARTS if there in data else ():
             damaged = data.replace(there, instead, 1)
-            assert said(wire.from_edge, damaged) == said(reading.in_parts, damaged), damaged
+            assert said(of_edge_a, damaged) == said(reading.in_parts, damaged), damaged
 
 
-@given(REPORTS, NAMES)
+@given(REPORTS, NAMES | st.just("edge-a"))
 def test_a_report_is_read_alike(body: TaskReport, node: str) -> None:
     data = wire.to_cloud(body, node, "m", NOW)
-    assert said(wire.from_edge, data) == said(reading.in_parts, data)
+    assert said(of_edge_a, data) == said(reading.in_parts, data)
 
 
 def test_a_frame_beyond_a_mebibyte_is_refused_whatever_is_in_it() -> None:
     data = FRAMES[0].replace(b'"action":"Check"', b'"action":"' + b"x" * wire.MOST_BYTES + b'"')
-    assert said(wire.from_edge, data) == f"a frame of {len(data)} bytes is larger than {wire.MOST_BYTES}"
+    assert said(of_edge_a, data) == f"a frame of {len(data)} bytes is larger than {wire.MOST_BYTES}"
 
 
 TASKS = st.builds(

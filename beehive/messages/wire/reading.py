@@ -27,8 +27,10 @@ from beehive.messages.wire.kubeedge import (
     LEGACY_ATTEMPT,
     LEGACY_UID,
     Task,
+    is_name,
     legacy_report,
     legacy_task,
+    resource_of,
     task_of,
 )
 from beehive.messages.wire.writing import HELLO, OPERATIONS
@@ -40,32 +42,44 @@ MOST_RESULTS = 64
 
 
 class Own(Struct, frozen=True, gc=False):
-    """What one of our own edges says, in one pass of the decoder; KubeEdge's content beside it is not looked at."""
+    """A report of one of our own edges, in one pass of the decoder; KubeEdge's content beside it is not looked at."""
 
     header: Header
     route: Route
-    beehive: TaskReport | Hello | None = None
+    beehive: TaskReport | None = None
 
 
-def from_edge(data: bytes) -> FromEdge:
-    """A frame that a node sent. Raises Refused."""
-    return _at_once(data) or in_parts(data)
+def from_edge(data: bytes, sender: str = "") -> FromEdge:
+    """A frame that a node sent. Raises Refused.
 
-
-def _at_once(data: bytes) -> FromEdge | None:
-    """The usual case, in half the time; None for anything that `in_parts` must look at, and perhaps refuse."""
-    if len(data) > MOST_BYTES:
-        return None
+    With `sender`, the name of that node (`is_name`), the same is found in half the time where it is the usual: a
+    sound report about itself. Anything else `in_parts` looks at, and perhaps refuses.
+    """
+    if not sender or len(data) > MOST_BYTES:
+        return in_parts(data)
     try:
         own = _OWN.decode(data)
+        body, route, header = own.beehive, own.route, own.header
+        if (
+            body is not None
+            and route.operation == REPORT
+            and route.resource == _resource_before_node(body.job, body.uid, body.attempt) + sender
+            and len(body.results) <= MOST_RESULTS
+            and body.revision >= 0
+            and 0.0 <= body.wait_seconds < math.inf
+        ):
+            return Read(header.msg_id[:MOST_SAID_BACK], header.parent_msg_id or "", sender, body)
     except (msgspec.MsgspecError, ValueError, RecursionError):
-        return None
-    body, route = own.beehive, own.route
-    task = task_of(route.resource)
-    if body is None or task is None or route.operation != _UP[type(body)]:
-        return None
-    _check(body, task, route)
-    return Read(own.header.msg_id[:MOST_SAID_BACK], own.header.parent_msg_id or "", task.node, body)
+        pass
+    return in_parts(data)
+
+
+@lru_cache(256)
+def _resource_before_node(job: str, uid: str, attempt: int) -> str:
+    """All nodes of a job name the same attempt. Raises ValueError for one that cannot be, which is not remembered."""
+    if not (is_name(job) and _UID.fullmatch(uid) and attempt in _ATTEMPTS):
+        raise ValueError("no attempt can be called so")
+    return resource_of(job, "")
 
 
 def in_parts(data: bytes) -> FromEdge:
@@ -140,27 +154,16 @@ def _check(body: Upstream | Downstream, task: Task, route: Route) -> None:
             raise Refused(f"{what} carries more than {MOST_RESULTS} results, or a negative revision")
     elif isinstance(body, StartTask | ReportSeen):
         seconds = body.lease_seconds
-    if not (legacy or _is_uid(body.uid)) or not LEGACY_ATTEMPT <= body.attempt < 1 << 31:
+    if not (legacy or _UID.fullmatch(body.uid)) or body.attempt not in _ATTEMPTS:
         raise Refused(f"{what} carries a uid or an attempt that cannot be")
     if not 0.0 <= seconds < math.inf:
         raise Refused(f"{what} carries a duration that cannot be")
 
 
-def _is_uid(text: str) -> bool:
-    return len(text) <= _LONGEST_UID and _remembered_uid(text)
-
-
-@lru_cache(4096)
-def _remembered_uid(text: str) -> bool:
-    """All nodes of a job say the same one again and again; what they may make us remember has an end."""
-    return _UID.fullmatch(text) is not None
-
-
-_LONGEST_UID = 64
-_UID = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]*")
+_ATTEMPTS = range(LEGACY_ATTEMPT, 1 << 31)
+_UID = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,63}")
 _TEXT = msgspec.json.Decoder(str)
 _OWN = msgspec.json.Decoder(Own)
-_UP: dict[type, str] = {TaskReport: REPORT, Hello: HELLO}
 _REPORT = msgspec.json.Decoder(TaskReport)
 _HELLO = msgspec.json.Decoder(Hello)
 _DOWN: dict[str, msgspec.json.Decoder[Any]] = {name: msgspec.json.Decoder(kind) for kind, name in OPERATIONS.items()}

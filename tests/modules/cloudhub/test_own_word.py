@@ -1,7 +1,6 @@
 """Promise 9: a node can speak only for itself, whatever its frames say; without sockets."""
 
 import asyncio
-import logging
 from typing import Any
 
 import pytest
@@ -12,7 +11,6 @@ from beehive.messages.fleet import Heard, ListOnline, NodeOffline, NodeOnline
 from beehive.messages.tasks import TaskReport
 from beehive.module import Endpoint
 from beehive.router import Declaration
-from beehive.seam import Seam
 from beehive.world import World
 from modules.cloudhub.config import Config
 from modules.cloudhub.fleet import Fleet, Pace
@@ -29,16 +27,13 @@ class Connected:
 
     def __init__(self, node: str, *, legacy: bool) -> None:
         self.node, self.legacy, self.epoch, self.refused = node, legacy, 7, 0
-        self.guard = Seam("a message", World(), logging.getLogger(__name__)).guarding()
+        self.unread_since = 0.0
         self.heard: list[Heard] = []
         self.told: list[bytes] = []
         self.closed = ""
 
     def hand_on(self, heard: Heard) -> None:
         self.heard.append(heard)
-
-    def has_room(self) -> bool:
-        return True
 
     def write(self, data: bytes) -> bool:
         self.told.append(data)
