@@ -42,10 +42,10 @@ def refusal(reply: Reply) -> Stale | Missing | Denied | Away | None:
     if reply.status == 422 and definition.REFUSED in status_of(reply.body).message:
         return definition.OTHER
     if reply.status == 422:
-        return Denied(sentence(reply)) if _causes(reply) else Stale()
+        return _invalid(reply)
     if reply.status in {401, 429} or reply.status >= 500 or reply.status < 400:
         return Away(sentence(reply))
-    return Denied(sentence(reply), may_pass=reply.status == 403)
+    return Denied(sentence(reply), may_pass=reply.status != 413)
 
 
 def sentence(reply: Reply) -> str:
@@ -64,9 +64,12 @@ def status_of(body: bytes) -> Status:
         return _UNTOLD
 
 
-def _causes(reply: Reply) -> bool:
+def _invalid(reply: Reply) -> Stale | Denied:
+    """A failed test has no causes, the schema's name a field, and an admission policy's, which may be lifted, none."""
     details = status_of(reply.body).details
-    return bool(details and details.causes)
+    if not details or not details.causes:
+        return Stale()
+    return Denied(sentence(reply), may_pass=not any(cause.field for cause in details.causes))
 
 
 def retry_after(header: str | None, now: datetime) -> float | None:
