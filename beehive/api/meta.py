@@ -50,6 +50,8 @@ class Status(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
 class StatusDetails(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
     """More about a refusal; a schema violation has causes, a failed JSON Patch test has none (libraries.md trap 23)."""
 
+    name: str = ""
+    """Of the object that it is about."""
     causes: tuple["StatusCause", ...] | None = None
     retry_after_seconds: int = 0
 

@@ -31,19 +31,27 @@ def succeeded(reply: Reply) -> bool:
     return 200 <= reply.status <= 299
 
 
+def is_missing(reply: Reply) -> bool:
+    """The API server says that the object is not there. The 404 of a proxy, or of a path not served, names none."""
+    if reply.status != 404:
+        return False
+    told = status_of(reply.body)
+    return told.reason == "NotFound" and bool(told.details and told.details.name)
+
+
 def refusal(reply: Reply) -> Stale | Missing | Denied | Away | None:
     """What to tell who asked for a write; None when it was done."""
     if succeeded(reply):
         return None
     if reply.status == 409:
         return Stale()
-    if reply.status == 404:
+    if is_missing(reply):
         return Missing()
     if reply.status == 422 and definition.REFUSED in status_of(reply.body).message:
         return definition.OTHER
     if reply.status == 422:
         return _invalid(reply)
-    if reply.status in {401, 429} or reply.status >= 500 or reply.status < 400:
+    if reply.status in {401, 404, 429} or reply.status >= 500 or reply.status < 400:
         return Away(sentence(reply))
     return Denied(sentence(reply), may_pass=reply.status != 413)
 

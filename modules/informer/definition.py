@@ -8,6 +8,7 @@ fieldValidation=Strict another definition refuses the whole; with Beehive's noth
 
 from beehive.messages.objects import Denied, PatchJob, PatchJobStatus, PatchNode, PatchOperation
 
+PATH = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/nodeupgradejobs.operations.kubeedge.io"
 STRICT = {"fieldValidation": "Strict"}
 REFUSED = "strict decoding error"
 """Stands in the answer to a write that names a field which the definition lacks."""

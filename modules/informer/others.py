@@ -20,7 +20,7 @@ from beehive.messages.objects import (
     Secret,
     WriteAnswer,
 )
-from modules.informer.answers import refusal, sentence, succeeded
+from modules.informer.answers import is_missing, refusal, sentence, succeeded
 from modules.informer.client import JSON_PATCH, MERGE_PATCH, Client
 
 
@@ -44,7 +44,7 @@ class Others:
         """Read it; one that does not exist has no data and no version."""
         try:
             reply = await self._client.get(f"{self._secrets}/{quote(request.name, safe='')}")
-            if reply.status == 404:
+            if is_missing(reply):
                 return Secret({}, "")
             if not succeeded(reply):
                 hint = "; apply configs/rbac.yaml" if reply.status == 403 else ""

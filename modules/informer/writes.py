@@ -26,10 +26,10 @@ from beehive.messages.objects import (
     Stale,
     WriteAnswer,
 )
-from modules.informer.answers import Reply, refusal, sentence, succeeded
+from modules.informer.answers import Reply, is_missing, refusal, sentence, succeeded
 from modules.informer.cache import Cache, Change
 from modules.informer.client import JSON_PATCH, STRATEGIC_PATCH, Client, Grant
-from modules.informer.definition import STRICT, question
+from modules.informer.definition import PATH, STRICT, question
 from modules.informer.kinds import Kind
 
 T = TypeVar("T", NodeUpgradeJob, Node)
@@ -114,6 +114,8 @@ class Writer(Generic[T]):
             body = guarded((*asked, *request.operations), uid, version)
             patience = self._patience.get(name, 1.0)
             reply = await self._client.patch(address, body, JSON_PATCH, self._grant, patience, query)
+            if reply.status == 404 and not isinstance(request, PatchNode):
+                return Missing() if await self._is_job_gone(name, uid) else Away(sentence(reply))
             refused = refusal(reply)
             if not isinstance(refused, Stale):
                 return refused or self._stands(reply)
@@ -124,10 +126,15 @@ class Writer(Generic[T]):
             version = newer  # only a heartbeat came between: the decision holds
         return answer
 
+    async def _is_job_gone(self, name: str, uid: str) -> bool:
+        """A 404 names the job also where only its status is not served, and none once the definition is deleted."""
+        now = await self._as_it_is(name, uid)
+        return is_missing(await self._client.get(PATH)) if isinstance(now, Away) else isinstance(now, Missing)
+
     async def _as_it_is(self, name: str, uid: str) -> WriteAnswer:
         """The object now, read from the API server; Missing when another one stands under its name."""
         reply = await self._client.get(self._address(name))
-        if reply.status == 404:
+        if is_missing(reply):
             return Missing()
         if not succeeded(reply):
             return Away(sentence(reply))

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.messages.objects import Away, Denied, Missing, Stale
+from beehive.messages.objects import Away, Denied, Stale
 from modules.informer.answers import Reply, refusal, retry_after, sentence
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -38,7 +38,7 @@ def test_a_422_without_causes_is_a_failed_test_and_one_with_causes_is_for_good()
         (400, Denied),
         (401, Away),
         (403, Denied),
-        (404, Missing),
+        (404, Away),
         (405, Denied),
         (409, Stale),
         (410, Denied),

@@ -25,7 +25,7 @@ def connected(world: World, *nodes: str) -> Cluster:
     return cluster
 
 
-@pytest.mark.parametrize("reply", [WEBHOOK, POLICY])
+@pytest.mark.parametrize("reply", [WEBHOOK, POLICY, Reply(404, b"404 page not found")])
 async def test_word_is_stored_when_a_refusal_has_passed(world: World, reply: Reply) -> None:
     cluster = connected(world, "a")
     async with cluster.planner(SHIPPED):

@@ -1,0 +1,45 @@
+"""Only the API server's word that an object is gone is believed; proxies and servers that start say 404 too."""
+
+import json
+
+import pytest
+
+from beehive.messages.objects import Away, GetSecret, Missing, PatchJobStatus, PatchNode
+from tests.contracts.faults import Act, Proxy, answers, refuses
+from tests.contracts.informer import INIT, guards, leading, op
+from tests.contracts.place import Place
+
+NO_ROUTE = answers(404, "404 page not found")
+DEFINITION = "nodeupgradejobs.operations.kubeedge.io"
+
+
+def not_found(name: str) -> Act:
+    return answers(404, json.dumps({"kind": "Status", "code": 404, "reason": "NotFound", "details": {"name": name}}))
+
+
+@pytest.mark.parametrize("act", [NO_ROUTE, refuses(404, "NotFound", "could not find the requested resource")])
+@pytest.mark.parametrize("conflict", [False, True], ids=["the write", "the reading after a conflict"])
+async def test_404_that_names_no_object_tells_nothing(place: Place, proxy: Proxy, act: Act, conflict: bool) -> None:
+    job, node = await place.job(), await place.node()
+    async with leading(place) as peers:
+        proxy.fail(lambda request: request.method == "PATCH", refuses(409, "Conflict") if conflict else act)
+        proxy.fail(lambda request: request.method == "GET" and "/leases" not in request.path, act)
+        cordon = PatchNode(**guards(node), operations=(op("add", "/spec/unschedulable", True),))
+        assert isinstance(await peers.ask(cordon), Away)
+        assert isinstance(await peers.ask(PatchJobStatus(**guards(job), operations=INIT)), Away)
+        assert isinstance(await peers.ask(GetSecret(name="beehive-ca")), Away)
+
+
+async def test_job_whose_status_is_not_served_is_not_gone(place: Place, proxy: Proxy) -> None:
+    job = await place.job()
+    async with leading(place) as peers:
+        proxy.fail(lambda request: request.path.endswith("/status"), not_found(job["metadata"]["name"]))
+        assert isinstance(await peers.ask(PatchJobStatus(**guards(job), operations=INIT)), Away)
+
+
+async def test_job_is_gone_with_its_definition(place: Place, proxy: Proxy) -> None:
+    job = await place.job()
+    async with leading(place) as peers:
+        proxy.fail(lambda request: "/nodeupgradejobs/" in request.path, NO_ROUTE)
+        proxy.fail(lambda request: request.path.endswith(DEFINITION), not_found(DEFINITION))
+        assert await peers.ask(PatchJobStatus(**guards(job), operations=INIT)) == Missing()
