@@ -19,8 +19,8 @@ class CloudConfig(Struct, frozen=True, kw_only=True, rename="camel"):
     """Status writes that a job may make in quick succession before it must earn them; default 3."""
     retry_first: Duration = Duration(1)
     """Pause after the API server was away; doubles up to `retryCap`; default 1s."""
-    retry_cap: Duration = Duration(30)
-    """The longest pause between tries while the API server is away; default 30s."""
+    retry_cap: Duration = Duration(10)
+    """The longest pause between tries while the API server is away; default 10s."""
     ask_timeout: Duration = Duration(30)
     """How long an answer from the API server is waited for; default 30s."""
     cordons_at_once: Annotated[int, Meta(ge=1, title="a number of patches; give 1 or more")] = 64

@@ -202,7 +202,7 @@ async def test_refused_cordon_is_tried_until_the_deadline_and_then_it_is_the_fai
         await cluster.until(lambda: cluster.started() == ["b#1"], "the next one goes on", limit=130)
         assert phases(cluster.status())["a"] == "Failure/CordonFailed"
         assert "nodes.example.com denied" in cluster.entry("a").reason
-        assert 4 <= len(tries) <= 12
+        assert 12 <= len(tries) <= 16
         await cluster.say("b", success(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "the job ends")
 

@@ -4,11 +4,12 @@ from typing import Any
 
 import pytest
 
+from beehive.messages.objects import PatchJobStatus, PatchNode
 from beehive.world import World
 from modules.informer.answers import Reply, refusal
 from modules.taskmanager.config import CloudConfig
 from tests.fakes.jobs import success
-from tests.modules.taskmanager.cluster import Cluster
+from tests.modules.taskmanager.cluster import Cluster, Write, away
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -38,3 +39,17 @@ async def test_word_is_stored_when_a_refusal_has_passed(world: World, reply: Rep
         cluster.tampers = None
         await cluster.until(cluster.seen, "it stands", limit=BACK)
         assert cluster.entry("a").phase == "Successful"
+
+
+@pytest.mark.parametrize("outage", [302, 312, 322])
+@pytest.mark.parametrize("kind", [PatchJobStatus, PatchNode])
+async def test_back_within_seconds(world: World, kind: type[Write], outage: float) -> None:
+    cluster = connected(world, "a")
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest()
+        cluster.tampers = lambda request: away(request) if isinstance(request, kind) else None
+        await cluster.say("a", success(**MINE))
+        await cluster.rest(outage)
+        cluster.tampers = None
+        await cluster.until(lambda: cluster.seen() and not cluster.is_cordoned("a"), "all stands", limit=BACK)

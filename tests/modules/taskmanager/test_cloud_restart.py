@@ -226,7 +226,7 @@ async def test_five_minutes_without_the_api_server(world: World) -> None:
         assert cluster.seen() == []
         assert cluster.status().in_progress == 4
         cluster.tampers = None
-        await cluster.until(lambda: is_over(cluster), "it ends within seconds", limit=60)
+        await cluster.until(lambda: is_over(cluster), "it ends within seconds", limit=15)
         living.cancel()
         assert sorted(hosts.runs) == [f"{node}#1" for node in NODES]
         assert cluster.status().successful == 4
@@ -243,7 +243,7 @@ async def test_tries_while_the_api_server_is_away_become_rarer(world: World) -> 
         await cluster.say("a", success(**MINE))
         await cluster.rest(600)
         tries = len(cluster.peers.all_of(PatchJobStatus)) - before
-        assert 15 <= tries <= 35
+        assert 55 <= tries <= 65, "one each 10 s"
 
 
 # ---- leadership --------------------------------------------------------------------------------------------------
