@@ -1,6 +1,7 @@
 """Brings the nodes in line with the rule of `cordon.py`: many patches at once, one at a time for each node."""
 
 import logging
+import math
 from collections import OrderedDict
 from collections.abc import Iterator
 
@@ -10,6 +11,7 @@ from beehive.api.node import HISTORY, Node, version_of
 from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry
 from beehive.backoff import doubling
 from beehive.messages.objects import Away, Denied, Missing, Patched, PatchNode, Stale, WriteAnswer
+from beehive.world import World
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.alarm import Alarm
 from modules.taskmanager.cloud.background import Background
@@ -24,11 +26,13 @@ log = logging.getLogger(__name__)
 
 
 class Trouble(msgspec.Struct, frozen=True):
-    """A patch that was refused, and when it is tried again (on the loop's clock)."""
+    """A patch that does not stand, and when it is tried again (on the loop's clock)."""
 
     why: str
     tries: int
     at: float
+    refused: bool
+    """The API server said no; else it was away."""
 
 
 class UnderWay(msgspec.Struct, frozen=True):
@@ -44,11 +48,14 @@ class UnderWay(msgspec.Struct, frozen=True):
 class Cordons:
     """The node patches of one term."""
 
-    def __init__(self, books: Books, background: Background, alarm: Alarm, config: CloudConfig) -> None:
+    def __init__(self, books: Books, background: Background, alarm: Alarm, config: CloudConfig, world: World) -> None:
         self.owners: dict[str, Owner] = {}
         """Node -> the entry in flight that stands in a written status."""
         self.late: dict[str, Change] = {}
         """Node -> a success heard after its cordon was undone."""
+        self.stood_at: dict[str, float] = {}
+        """Node of `owners` that was ours to cordon -> when that stood, by the wall clock; infinite: not yet."""
+        self._world = world
         self._books = books
         self._background = background
         self._alarm = alarm
@@ -60,7 +67,7 @@ class Cordons:
 
     def refused(self) -> dict[str, str]:
         """Node -> why its cordon is refused."""
-        return {node: one.why for node, one in self._trouble.items() if node in self.owners}
+        return {node: one.why for node, one in self._trouble.items() if one.refused and node in self.owners}
 
     def stands(self, node: str) -> bool:
         """The cordon for the entry in flight on this node was made."""
@@ -69,6 +76,7 @@ class Cordons:
 
     def assign(self) -> None:
         """Read from the written statuses again whose the nodes are."""
+        former = self.owners
         self.owners = {
             entry.node_name: Owner(
                 desk.job.metadata.name, desk.uid, attempt_of(entry, desk.job.status), entry.historic_version
@@ -76,6 +84,10 @@ class Cordons:
             for desk, entry in self._books.in_flight()
             if not desk.deleting
         }
+        self.stood_at = {name: at for name, at in self.stood_at.items() if name in self.owners}
+        for name, owner in self.owners.items():
+            if former.get(name) != owner and not self.stands(name):
+                self.stood_at[name] = math.inf
 
     def mend(self) -> None:
         """Look at every node that the rule concerns."""
@@ -108,6 +120,8 @@ class Cordons:
     def _patch(self, name: str) -> None:
         node = self._books.nodes.get(name)
         late = self.late.get(name)
+        if self.stood_at.get(name) == math.inf and self.stands(name):
+            self.stood_at[name] = self._world.now()
         operations: Patch = ()
         if node is not None:
             operations = patch_of(node, self.owners.get(name), self._success(node))
@@ -169,16 +183,16 @@ class Cordons:
             case Stale(object=Node() as node) if node.metadata.resource_version != sent.version:
                 self._books.adopt_node(node)
             case Denied(reason=why) | Away(reason=why):
-                self._postpone(name, why)
+                self._postpone(name, why, refused=isinstance(answer, Denied))
             case _:
-                self._postpone(name, "it was changed by somebody else")
+                self._postpone(name, "it was changed by somebody else", refused=True)
         self.touch(name)
 
-    def _postpone(self, name: str, why: str) -> None:
+    def _postpone(self, name: str, why: str, refused: bool) -> None:
         former = self._trouble.get(name)
         tries = former.tries + 1 if former else 1
         delays = doubling(self._config.retry_first, self._config.retry_cap)
         pause = next(delay for index, delay in enumerate(delays, 1) if index == min(tries, 16))
-        self._trouble[name] = Trouble(why, tries, self._alarm.now + pause)
+        self._trouble[name] = Trouble(why, tries, self._alarm.now + pause, refused)
         if tries == 1:
             log.warning("node %s cannot be patched for now: %s", name, why)

@@ -56,7 +56,7 @@ class Term:
         self._breath = Breath(leads)
         self.telling = Telling(endpoint, self.books, world, figures, self._breath)
         self.listening = Listening(self.books, self.telling, self.background, self.alarm)
-        self._cordons = Cordons(self.books, self.background, self.alarm, config)
+        self._cordons = Cordons(self.books, self.background, self.alarm, config, world)
         self._writing = Writing(self.books, self.background, figures)
         figures.derived(shown.PENDING_REPORTS, self.books.unwritten)
         self._startable: dict[str, tuple[str, int]] = {}
@@ -179,6 +179,7 @@ class Term:
         self.listening.look_up()
         for desk in [desk for desk in self.books.desks.values() if desk.found()]:
             await self._follow(Written(desk, desk.base, self.listening.standing(desk)))
+            self._cordons.assign()  # its marks may be old by now: the plan must know that nobody was told
         planned = self._plan()
         self.alarm.plan_at = planned.look_again
         await self._breath.take()
@@ -200,6 +201,7 @@ class Term:
         news = News(
             reports=books.reports(),
             cordons=self._cordons.refused(),
+            cordoned_at=self._cordons.stood_at,
             free=frozenset(self.listening.free),
             critical=books.critical,
             digests=self._lookups.look(),

@@ -43,9 +43,22 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], scene: Scene) -> None:
             continue
         at = max(deadline(entry, job.spec), fleet.open_since + fleet.offline_after)
         if at <= scene.now:
+            at = _since_cordon(entry, job.spec, scene)
+        if at <= scene.now:
             entries[index] = _overdue(entry, job.spec, scene)
         else:
             scene.alarms.append(at)
+
+
+def _since_cordon(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: Scene) -> float:
+    """The deadline of a node that has not spoken: it is told when its cordon stands, and has its time from then on.
+
+    0.0 where that is not waited for.
+    """
+    stood = scene.news.cordoned_at.get(entry.node_name)
+    if stood is None or entry.revision or spec.abort or entry.node_name in scene.news.cordons:
+        return 0.0
+    return min(stood, scene.now) + (spec.timeout_seconds or DEFAULT_TIMEOUT)
 
 
 def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: Scene) -> NodeEntry:

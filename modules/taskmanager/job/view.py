@@ -32,6 +32,8 @@ class News(Struct, frozen=True):
     """Job uid -> node -> what it said, in any order."""
     cordons: Mapping[str, str] = {}
     """Node -> why its cordon is refused."""
+    cordoned_at: Mapping[str, float] = {}
+    """Marked node -> when this leader's cordon stood, in seconds since the epoch; infinite: it does not yet."""
     free: frozenset[str] = frozenset()
     """Nodes that were busy and said that they are free."""
     critical: frozenset[str] | None = frozenset()

@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from beehive.messages.objects import PatchJobStatus, PatchNode
+from beehive.messages.objects import Denied, PatchJobStatus, PatchNode
 from beehive.world import World
 from modules.informer.answers import Reply, refusal
 from modules.taskmanager.config import CloudConfig
-from tests.fakes.jobs import success
+from tests.fakes.jobs import phases, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
 
 pytestmark = pytest.mark.virtual_time
@@ -53,3 +53,63 @@ async def test_back_within_seconds(world: World, kind: type[Write], outage: floa
         await cluster.rest(outage)
         cluster.tampers = None
         await cluster.until(lambda: cluster.seen() and not cluster.is_cordoned("a"), "all stands", limit=BACK)
+
+
+def fail_from_the_first_cordon(cluster: Cluster, answer: object) -> None:
+    def tamper(request: Write) -> object:
+        if not isinstance(request, PatchNode):
+            return None
+        cluster.tampers = lambda _: answer
+        return answer
+
+    cluster.tampers = tamper
+
+
+async def must_have_their_whole_time(cluster: Cluster) -> None:
+    """Writes pass again; of the two that are marked one speaks late, the other never."""
+    cluster.tampers = None
+    await cluster.until(lambda: len(cluster.started()) == 2, "both are told", limit=BACK)
+    await cluster.rest(290)
+    assert phases(cluster.status()) == {"a": "InProgress", "b": "InProgress"}
+    await cluster.say("a", success(**MINE))
+    await cluster.rest(15)
+    assert phases(cluster.status()) == {"a": "Successful", "b": "Unknown/TimedOut"}
+
+
+@pytest.mark.parametrize(
+    ("answer", "outage"), [(away(None), 275), (away(None), 300.5), (away(None), 1000), (Denied("no"), 275)]
+)
+async def test_outage_between_mark_and_cordon_fails_nobody(world: World, answer: object, outage: float) -> None:
+    cluster = connected(world, "a", "b")
+    fail_from_the_first_cordon(cluster, answer)
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a", "b", concurrency=2)
+        await cluster.rest(outage)
+        await must_have_their_whole_time(cluster)
+
+
+async def test_mark_that_is_found_to_stand_after_an_outage_fails_nobody(world: World) -> None:
+    cluster = connected(world, "a", "b")
+
+    def stores_the_marks_and_goes(request: Write) -> object:
+        if cluster.status().phase != "Init":
+            return None
+        cluster.store.patched(request)
+        cluster.tampers = away
+        return away(request)
+
+    cluster.tampers = stores_the_marks_and_goes
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a", "b", concurrency=2)
+        await cluster.rest(400)
+        await must_have_their_whole_time(cluster)
+
+
+async def test_abort_ends_a_job_whose_cordon_is_never_answered(world: World) -> None:
+    cluster = connected(world, "a")
+    cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest(400)
+        cluster.edit("north", abort=True)
+        await cluster.until(lambda: cluster.status().reason == "Aborted", "it ends", limit=BACK)
