@@ -69,6 +69,10 @@ class Cordons:
         """Node -> why its cordon is refused."""
         return {node: one.why for node, one in self._trouble.items() if one.refused and node in self.owners}
 
+    def troubles(self) -> list[tuple[str, str]]:
+        """The nodes whose last patch does not stand, each with why."""
+        return [(node, one.why) for node, one in self._trouble.items()]
+
     def stands(self, node: str) -> bool:
         """The cordon for the entry in flight on this node was made."""
         owner = self.owners.get(node)
@@ -116,6 +120,7 @@ class Cordons:
         yield from list(self.owners)
         yield from [name for name in self._books.ours if name not in self.owners]
         yield from [name for name in self.late if name not in self.owners and name not in self._books.ours]
+        yield from list(self._trouble)  # also where nothing is to be patched any more: that ends it
 
     def _patch(self, name: str) -> None:
         node = self._books.nodes.get(name)

@@ -64,11 +64,12 @@ class CloudTaskManager:
 
     @property
     def warning(self) -> str:
-        """Which job's write does not stand, and why; empty when all do."""
-        desks = self._term.books.desks.values() if self._number else ()
-        troubled = [desk for desk in desks if desk.trouble]
-        more = f" (and {len(troubled) - 1} more)" if len(troubled) > 1 else ""
-        return f"job {troubled[0].job.metadata.name} cannot be written{more}: {troubled[0].trouble}" if troubled else ""
+        """Which write of a job or a node does not stand, and why; empty when all do."""
+        if not self._number:
+            return ""
+        jobs = [(desk.job.metadata.name, desk.trouble) for desk in self._term.books.desks.values() if desk.trouble]
+        kinds = {"job": jobs, "node": self._term.node_troubles()}
+        return "; ".join(_unwritten(kind, troubles) for kind, troubles in kinds.items() if troubles)
 
     async def run(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
@@ -211,3 +212,9 @@ class CloudTaskManager:
             self._term.books.replace_sessions(online, self._world.now())
         if not self._term.books.open_since:
             self._term.alarm.soon(self._loop.time() + 1.0)
+
+
+def _unwritten(kind: str, troubles: list[tuple[str, str]]) -> str:
+    name, why = troubles[0]
+    more = f" (and {len(troubles) - 1} more)" if len(troubles) > 1 else ""
+    return f"{kind} {name} cannot be written{more}: {why}"

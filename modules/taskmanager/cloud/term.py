@@ -57,6 +57,7 @@ class Term:
         self.telling = Telling(endpoint, self.books, world, figures, self._breath)
         self.listening = Listening(self.books, self.telling, self.background, self.alarm)
         self._cordons = Cordons(self.books, self.background, self.alarm, config, world)
+        self.node_troubles = self._cordons.troubles
         self._writing = Writing(self.books, self.background, figures)
         figures.derived(shown.PENDING_REPORTS, self.books.unwritten)
         self._startable: dict[str, tuple[str, int]] = {}

@@ -113,3 +113,18 @@ async def test_abort_ends_a_job_whose_cordon_is_never_answered(world: World) -> 
         await cluster.rest(400)
         cluster.edit("north", abort=True)
         await cluster.until(lambda: cluster.status().reason == "Aborted", "it ends", limit=BACK)
+
+
+@pytest.mark.parametrize("end", ["it passes", "the job is deleted"])
+async def test_nodes_that_cannot_be_patched_are_said_as_long_as_it_matters(world: World, end: str) -> None:
+    cluster = connected(world, "a", "b")
+    cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a", "b", concurrency=2)
+        await cluster.rest(60)
+        assert cluster.manager.warning == f"node a cannot be written (and 1 more): {away(None).reason}"
+        if end == "it passes":
+            cluster.tampers = None
+        else:
+            cluster.delete()
+        await cluster.until(lambda: not cluster.manager.warning, "it is said no more", limit=BACK)
