@@ -28,7 +28,7 @@ NODES = names(12)
 _SHIPPED = "BEEHIVE_AWAY" in os.environ
 _OUTAGE = float(os.environ.get("BEEHIVE_AWAY", "9"))
 _BACK = 15.0
-"""Seconds until all that waited stands: a look, a Lease of 3 s, a backoff of at most 5 s, and a loaded machine."""
+"""Seconds until all that waited stands: a pause of at most 10 s, or a Lease of 3 s and one of 5 s, and a loaded machine."""
 _QUICK = {"cloud": {"retryFirst": "500ms", "retryCap": "3s", "askTimeout": "5s", "offlineAfter": "60s"}}
 
 
@@ -82,6 +82,7 @@ def must_be_right(status: Any, saw: Records, began: float, ended: float) -> None
     early = {node: saw.acknowledged[node] - began for node in waited if saw.acknowledged[node] < ended}
     assert early == {}, "acknowledged while nothing could be stored"
     late = {node: saw.acknowledged[node] - ended for node in waited}
+    sys.stdout.write(f"  the words that waited stood in {max(late.values()):.1f} s\n")
     assert max(late.values()) <= _BACK, late
 
 
@@ -160,6 +161,7 @@ REFUSALS = {
 }
 
 
+@pytest.mark.timeout(120 + 2 * _OUTAGE)
 @pytest.mark.parametrize("how", sorted(REFUSALS))
 async def test_every_write_is_refused(field: Field, how: str) -> None:
     async with Proxy(field.server.url, field.server.tls()) as proxy:
@@ -173,13 +175,16 @@ def _refused(field: Field, proxy: Proxy, how: str) -> None:
         wait_for_middle(field)
         proxy.fail(is_write, REFUSALS[how])
         began = time.monotonic()
-        if how != "429":  # which is waited for inside the call
-            field.wait(lambda: "job north cannot be written" in cloud.readyz(), "it is said on /readyz", _OUTAGE)
-        time.sleep(max(0.0, began + _OUTAGE - time.monotonic()))
+        patience = 30 if how == "429" else _OUTAGE  # a 429 is waited for inside the call, until its timeout
+        field.wait(lambda: "job north cannot be written" in cloud.readyz(), "it is said on /readyz", patience)
+        said = watched(cloud, began + _OUTAGE)
         proxy.heal()
         ended = time.monotonic()
         status = field.wait_for_end("north", 60)
-        assert "cannot be written" not in cloud.readyz()
+        over = time.monotonic() - ended
+        assert "job north cannot be written" not in cloud.readyz()
+        field.wait(lambda: "cannot be written" not in cloud.readyz(), "the nodes are written too", _BACK)
+        tell(f"answers {how}", {line: at - began for line, at in said.items()}, 0.0, over)
         must_be_right(status, edges.saw(), began, ended)
     field.delete_jobs()
 
