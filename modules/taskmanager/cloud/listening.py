@@ -8,6 +8,7 @@ from beehive.messages.objects import Away, Jobs, ListJobs
 from beehive.messages.tasks import Hello, TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.alarm import Alarm
+from modules.taskmanager.cloud.aside import Aside
 from modules.taskmanager.cloud.background import Background
 from modules.taskmanager.cloud.books import Books
 from modules.taskmanager.cloud.desk import JobDesk, Said
@@ -31,13 +32,11 @@ class Place(Enum):
     SEEN = "it stands already, or concerns an attempt that is over"
     NOBODY = "there is no such job or node (any more)"
     LATER = "the API server may know what we do not"
-    UNREAD = "the status that stands does not tell which attempt it is about"
+    UNREAD = "the status that stands does not tell which attempt it is about, or it trips a bug"
 
 
-def place(desk: JobDesk | None, node: str, said: TaskReport | Hello) -> Place:
+def place(desk: JobDesk, node: str, said: TaskReport | Hello) -> Place:
     """By (uid, attempt), then by what it would change."""
-    if desk is None:
-        return Place.LATER
     if desk.deleting:
         return Place.SEEN
     if desk.job.status.phase == NEW:
@@ -58,13 +57,14 @@ def place(desk: JobDesk | None, node: str, said: TaskReport | Hello) -> Place:
 class Listening:
     """The words of one term."""
 
-    def __init__(self, books: Books, telling: Telling, background: Background, alarm: Alarm) -> None:
+    def __init__(self, books: Books, telling: Telling, background: Background, alarm: Alarm, aside: Aside) -> None:
         self.free: set[str] = set()
         """Nodes that said that they are free, since the last plan."""
         self._books = books
         self._telling = telling
         self._background = background
         self._alarm = alarm
+        self._aside = aside
         self._puzzles: list[Heard] = []
         self._looking: list[Heard] = []
         self._began = self._not_before = 0.0
@@ -74,7 +74,7 @@ class Listening:
         """Take in one word; `looked_up`: all jobs were just read for it. The job that has something to write now."""
         said = heard.body
         desk = self._desk(said)
-        where = place(desk, heard.node, said)
+        where = Place.LATER if desk is None else self._place(desk, heard)
         if isinstance(said, TaskReport) and (said.final or is_free(said)):
             self.free.add(heard.node)
         elif isinstance(said, TaskReport) and said.code == codes.BUSY:
@@ -95,10 +95,15 @@ class Listening:
             await self.check_pace(heard, said, desk)
         return None
 
-    @staticmethod
-    def standing(desk: JobDesk) -> tuple[Said, ...]:
+    def _place(self, desk: JobDesk, heard: Heard) -> Place:
+        where = Place.UNREAD
+        with self._aside.job(desk):
+            where = place(desk, heard.node, heard.body)
+        return where
+
+    def standing(self, desk: JobDesk) -> tuple[Said, ...]:
         """Take out its words that stand already: they wait for no write."""
-        return desk.take_standing(lambda said: place(desk, said.heard.node, said.report) is Place.SEEN)
+        return desk.take_standing(lambda said: self._place(desk, said.heard) is Place.SEEN)
 
     def _desk(self, said: TaskReport | Hello) -> JobDesk | None:
         """The job that it is about. Name and uid must belong together, or it is about none (product.md 4)."""

@@ -14,11 +14,11 @@ from beehive.messages.fleet import Heard
 from beehive.messages.objects import Patched, RecordEvent
 from beehive.messages.tasks import Hello
 from beehive.module import Endpoint
-from beehive.seam import Seam
 from beehive.world import World
 from modules.taskmanager import codes
 from modules.taskmanager import figures as shown
 from modules.taskmanager.cloud.alarm import Alarm
+from modules.taskmanager.cloud.aside import Aside
 from modules.taskmanager.cloud.background import Background
 from modules.taskmanager.cloud.books import Books
 from modules.taskmanager.cloud.breath import Breath
@@ -48,17 +48,16 @@ class Term:
         figures: Figures, leads: Callable[[], bool],
     ) -> None:  # fmt: skip
         self._world = world
-        self._figures = figures
-        self._seam = Seam("the plan of a job", world, log)
         self.alarm = Alarm(world.now)
+        self._aside = Aside(self.alarm, world, figures)
         self.background = Background(number, endpoint, group, config.ask_timeout)
         self.books = Books(config)
         self._breath = Breath(leads)
         self.telling = Telling(endpoint, self.books, world, figures, self._breath)
-        self.listening = Listening(self.books, self.telling, self.background, self.alarm)
+        self.listening = Listening(self.books, self.telling, self.background, self.alarm, self._aside)
         self._cordons = Cordons(self.books, self.background, self.alarm, config, world)
         self.node_troubles = self._cordons.troubles
-        self._writing = Writing(self.books, self.background, figures)
+        self._writing = Writing(self.books, self.background, figures, self._aside)
         figures.derived(shown.PENDING_REPORTS, self.books.unwritten)
         self._startable: dict[str, tuple[str, int]] = {}
         """Node -> uid and attempt of the mark that stands."""
@@ -168,8 +167,11 @@ class Term:
             if new.phase == SUCCESSFUL and old.phase != IN_PROGRESS:
                 self._cordons.succeeded_late(desk, new)
         await self._breath.take()
-        self._untold += events(written.before, desk.job, self.books.nodes)
-        async for line in self._breath.between(log_lines(written.before, desk.job)):
+        lines = []
+        with self._aside.story(desk):
+            self._untold += events(written.before, desk.job, self.books.nodes)
+            lines = list(log_lines(written.before, desk.job))
+        async for line in self._breath.between(lines):
             log.log(logging.WARNING if line.warning else logging.INFO, line.text, extra=line.about)
 
     # ---- looking -----------------------------------------------------------------------------------------------
@@ -211,13 +213,10 @@ class Term:
             stuck=frozenset(uid for uid, desk in books.desks.items() if desk.is_aside or desk.denied is not None),
         )
         one = Round(books.jobs(), books.nodes, books.fleet(), news, self._world.now())
-        self._planned = set(books.desks) - news.held
         for job in one.order:
-            with self._seam.guarding(job=job.metadata.name) as guard:
+            with self._aside.job(books.desks[job.metadata.uid]):
                 one.take(job)
-            if guard.incident:
-                self._planned.discard(job.metadata.uid)
-                self._set_aside(books.desks[job.metadata.uid], guard.incident)
+        self._planned = {uid for uid, desk in books.desks.items() if not desk.is_aside} - news.held
         if not news.held:  # a job that could not be planned has yet to hear of them
             self.listening.free.clear()
         return one.result()
@@ -251,10 +250,6 @@ class Term:
             self.alarm.soon(at)
             return False
         return True
-
-    def _set_aside(self, desk: JobDesk, incident: str) -> None:
-        desk.aside, desk.incident = desk.job.metadata.generation, incident
-        self._figures.add(shown.ERRORS, "plan")
 
     # ---- acting ------------------------------------------------------------------------------------------------
 

@@ -23,6 +23,7 @@ from beehive.messages.objects import (
 )
 from beehive.world import rfc3339
 from modules.taskmanager import figures as shown
+from modules.taskmanager.cloud.aside import Aside
 from modules.taskmanager.cloud.background import Background
 from modules.taskmanager.cloud.books import Books
 from modules.taskmanager.cloud.desk import JobDesk, Said
@@ -44,7 +45,8 @@ class Written(msgspec.Struct, frozen=True):
 class Writing:
     """The job writes of one term."""
 
-    def __init__(self, books: Books, background: Background, figures: Figures) -> None:
+    def __init__(self, books: Books, background: Background, figures: Figures, aside: Aside) -> None:
+        self._aside = aside
         self._books = books
         self._figures = figures
         self._background = background
@@ -59,8 +61,10 @@ class Writing:
             return
         if not desk.bucket.take(self.now()):
             return
-        desk.begin_write(status, planned)
-        self._patch_status(desk, status_patch(desk.job.status, status))
+        with self._aside.job(desk):
+            operations = status_patch(desk.job.status, status)
+            desk.begin_write(status, planned)
+            self._patch_status(desk, operations)
 
     def _patch_status(self, desk: JobDesk, operations: tuple[PatchOperation, ...]) -> None:
         meta, term = desk.job.metadata, self._background.term

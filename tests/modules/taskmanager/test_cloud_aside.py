@@ -1,11 +1,14 @@
 """One bad thing spoils only itself (promise 11): a job that does not go on holds up no other."""
 
+import pkgutil
+
 import msgspec
 import pytest
 
 from beehive.messages.objects import Denied, PatchJobStatus
 from beehive.world import World
 from modules.taskmanager.job.phases import next_status
+from tests.fakes.jobs import success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
 
 pytestmark = pytest.mark.virtual_time
@@ -119,3 +122,33 @@ async def test_deleted_job_that_somebody_else_keeps_has_no_nodes(world: World) -
         await cluster.until(lambda: cluster.store.jobs["north"].metadata.finalizers == kept[-1:], "ours is off")
         cluster.apply("a", name="south", version="v1.24.0")
         await cluster.until(lambda: len(cluster.started()) == 2, "the other job has it", limit=10)
+
+
+@pytest.mark.parametrize(
+    ("rule", "stored"),
+    [
+        ("fold._judged", False),
+        ("cloud.writing.status_patch", False),
+        ("cloud.term.events", True),
+        ("cloud.term.log_lines", True),
+    ],
+)
+async def test_word_that_trips_a_rule_beside_the_plan_spoils_no_other_job(
+    world: World, monkeypatch: pytest.MonkeyPatch, rule: str, stored: bool
+) -> None:
+    """Where only its story cannot be told the job itself goes on too."""
+    sound = pkgutil.resolve_name(f"modules.taskmanager.{rule}")
+    monkeypatch.setattr(
+        f"modules.taskmanager.{rule}", lambda *given: 1 / 0 if "poison" in repr(given) else sound(*given)
+    )
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.planner():
+        cluster.apply("a")
+        for _ in range(5):
+            await cluster.rest()
+            await cluster.say("a", msgspec.structs.replace(success(uid="uid-of-north"), reason="poison"))
+        assert (bool(cluster.seen()), said(cluster) != "SetAside") == (stored, stored)
+        assert cluster.writes() == 3, "Init, the mark, and what came of the word, however often it is said"
+        cluster.apply("b", name="south")
+        await cluster.until(lambda: "b#1" in cluster.started(), "the other goes on", limit=10)
