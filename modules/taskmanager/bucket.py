@@ -1,7 +1,10 @@
 """How often a job's status may be written: a few at once, then one each so often (product.md 3.4.4)."""
 
 _DUTY = 10
-"""A job keeps the API server busy for at most one part in so many of the time."""
+"""A job keeps the API server busy for at most one part in so many of the time, as far as `_LONGEST` lets it."""
+_LONGEST = 10.0
+"""Seconds in which a token is earned at the latest, unless a write takes longer: only a write shows that a slow spell
+is over."""
 
 
 class Bucket:
@@ -29,7 +32,7 @@ class Bucket:
 
     def wrote(self, took: float) -> None:
         """The last write took this long: the slower the server, the rarer the writes."""
-        self._period = max(self._shortest, _DUTY * took)
+        self._period = max(self._shortest, took, min(_LONGEST, _DUTY * took))
 
     def _refill(self, now: float) -> None:
         earned = max(0.0, now - self._at) / self._period

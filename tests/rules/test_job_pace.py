@@ -49,6 +49,15 @@ def test_slow_server_is_written_to_more_rarely() -> None:
     assert bucket.next_at(0.0) == 1.0
 
 
+def test_slow_spell_is_not_waited_out_for_minutes() -> None:
+    bucket = Bucket(1, 1.0, 0.0)
+    assert bucket.take(0.0)
+    bucket.wrote(7.0)
+    assert bucket.next_at(0.0) == 10.0
+    bucket.wrote(20.0)
+    assert bucket.next_at(0.0) == 20.0
+
+
 @given(burst=st.integers(0, 5), pauses=st.lists(st.floats(0, 10), max_size=50), took=st.floats(0, 3))
 def test_never_more_than_the_burst_and_one_a_period(burst: int, pauses: list[float], took: float) -> None:
     bucket, now, taken = Bucket(burst, 1.0, 0.0), 0.0, 0
@@ -59,7 +68,7 @@ def test_never_more_than_the_burst_and_one_a_period(burst: int, pauses: list[flo
             taken += 1
             assert taken < 1000
         assert bucket.next_at(now) > now
-    assert taken <= max(1, burst) + now / max(1.0, 10 * took) + 0.01
+    assert taken <= max(1, burst) + now / max(1.0, min(10.0, 10 * took)) + 0.01
 
 
 # ---- orders ------------------------------------------------------------------------------------------------------
