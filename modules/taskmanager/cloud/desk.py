@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import Callable
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import (
@@ -49,7 +50,7 @@ class JobDesk:
         self.writing = False
         """A write is under way; the job is not planned until its answer is in."""
         self.unanswered: list[JobStatus] = []
-        """Statuses that may stand in the API server, or not."""
+        """Statuses that may stand in the API server, or not; of tries that differ only in their times, the last."""
         self.said: dict[str, deque[Said]] = {}
         self.in_write: dict[str, int] = {}
         """Node -> how many of its words the write under way holds."""
@@ -138,8 +139,9 @@ class JobDesk:
         self.begin()
         self.base = self.job.status
         self.in_write = {node: len(words) for node, words in self.said.items()} if planned else {}
-        if not self.unanswered or self.unanswered[-1] != status:
-            self.unanswered.append(status)
+        if self.unanswered and is_alike(self.unanswered[-1], status):
+            self.unanswered.pop()
+        self.unanswered.append(status)
 
     def begin(self) -> None:
         """A write is under way, of the status or of something else."""
@@ -163,10 +165,17 @@ class JobDesk:
 
     def found(self) -> bool:
         """Does a write stand that was never answered? Its words are still here: `take_standing` finds them."""
-        if self.writing or self.job.status not in self.unanswered:
+        if self.writing or not self._is_unanswered():
             return False
         self._stands()
         return True
+
+    def _is_unanswered(self) -> bool:
+        """What stands is what one of the unanswered tries wrote."""
+        status = self.job.status
+        return status in self.unanswered or (
+            status is not self.base and any(is_alike(one, status) for one in self.unanswered)
+        )
 
     def _stands(self) -> None:
         self.settled()
@@ -181,7 +190,7 @@ class JobDesk:
 
     def overtaken(self) -> None:
         """The last write came too late: what stands is somebody else's, or one of ours that was never answered."""
-        stands = self.job.status in self.unanswered
+        stands = self._is_unanswered()
         self.settled()
         if stands:
             self.unanswered = [self.job.status]
@@ -222,3 +231,14 @@ def is_older(one: NodeUpgradeJob | Node, other: NodeUpgradeJob | Node) -> bool:
     """By resourceVersion, where both are numbers; otherwise the newcomer is believed, and a 409 would tell."""
     mine, theirs = one.metadata.resource_version, other.metadata.resource_version
     return mine.isdecimal() and theirs.isdecimal() and int(mine) < int(theirs)
+
+
+def is_alike(one: JobStatus, other: JobStatus) -> bool:
+    """The same but for times."""
+    return one.done == other.done and _timeless(one) == _timeless(other)
+
+
+def _timeless(status: JobStatus) -> JobStatus:
+    entries = tuple(replace(entry, since="") for entry in status.node_status or ())
+    said = tuple(replace(one, last_transition_time="") for one in status.conditions or ())
+    return replace(status, start_time=None, completion_time=None, node_status=entries, conditions=said)

@@ -26,7 +26,7 @@ from modules.taskmanager import figures as shown
 from modules.taskmanager.cloud.aside import Aside
 from modules.taskmanager.cloud.background import Background
 from modules.taskmanager.cloud.books import Books
-from modules.taskmanager.cloud.desk import JobDesk, Said
+from modules.taskmanager.cloud.desk import JobDesk, Said, is_alike
 from modules.taskmanager.cloud.notes import JobWritten, StatusWritten
 from modules.taskmanager.job.summary import PROGRESSING
 from modules.taskmanager.patch import status_patch
@@ -138,15 +138,3 @@ class Writing:
                 kind="NodeUpgradeJob", name=name, uid=desk.uid, warning=True, reason="StatusRefused", note=why[:1000]
             )
             self._background.tell((event,))
-
-
-def is_alike(one: JobStatus, other: JobStatus) -> bool:
-    """The same but for times."""
-    return _timeless(one) == _timeless(other)
-
-
-def _timeless(status: JobStatus) -> JobStatus:
-    replace = msgspec.structs.replace
-    entries = tuple(replace(entry, since="") for entry in status.node_status or ())
-    said = tuple(replace(one, last_transition_time="") for one in status.conditions or ())
-    return replace(status, start_time=None, completion_time=None, node_status=entries, conditions=said)

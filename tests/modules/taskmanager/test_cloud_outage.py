@@ -1,5 +1,6 @@
 """The API server is away, slow or refuses for a while, with the times that are shipped: afterwards all goes on."""
 
+import gc
 from typing import Any
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from beehive.messages.objects import Denied, PatchJobStatus, PatchNode
 from beehive.world import World
 from modules.informer.answers import Reply, refusal
+from modules.taskmanager.cloud.desk import JobDesk
 from modules.taskmanager.config import CloudConfig
 from tests.fakes.jobs import phases, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
@@ -128,3 +130,37 @@ async def test_nodes_that_cannot_be_patched_are_said_as_long_as_it_matters(world
         else:
             cluster.delete()
         await cluster.until(lambda: not cluster.manager.warning, "it is said no more", limit=BACK)
+
+
+async def test_outage_of_an_hour_costs_no_memory(world: World) -> None:
+    def statuses() -> int:
+        gc.collect()
+        return sum(len(one.unanswered) for one in gc.get_objects() if type(one) is JobDesk)
+
+    cluster = connected(world, "a")
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest()
+        cluster.tampers, before = away, statuses()
+        await cluster.say("a", success(**MINE))
+        await cluster.rest(3600)
+        assert statuses() - before <= 1
+
+
+async def test_first_of_many_tries_is_known_when_it_turns_out_to_stand(world: World) -> None:
+    cluster = connected(world, "a")
+
+    def stores_and_goes(request: Write) -> object:
+        cluster.store.patched(request)
+        cluster.tampers = away
+        return away(request)
+
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest()
+        cluster.tampers = stores_and_goes
+        await cluster.say("a", success(**MINE))
+        await cluster.rest(60)
+        cluster.tampers = None
+        await cluster.rest(BACK)
+        assert (cluster.seen(), cluster.events().count("Completed"), cluster.manager.warning) == (["a#1.4"], 1, "")
