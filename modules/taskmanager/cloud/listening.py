@@ -47,6 +47,8 @@ def place(desk: JobDesk, node: str, said: TaskReport | Hello) -> Place:
     legacy = said.attempt == LEGACY_ATTEMPT
     if not legacy and desk.is_foreign:
         return Place.UNREAD
+    if isinstance(said, TaskReport) and said.final and said.attempt > 0 and not desk.job.status.observed_generation:
+        return Place.UNREAD  # we started it, so the job that has ended was read under a definition that lacks fields
     if not legacy and said.attempt != entry.attempt:
         return Place.SEEN if said.attempt < entry.attempt else Place.LATER
     if isinstance(said, Hello):

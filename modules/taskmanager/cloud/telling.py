@@ -14,6 +14,7 @@ from modules.taskmanager import figures as shown
 from modules.taskmanager.cloud.books import Books
 from modules.taskmanager.cloud.breath import Breath
 from modules.taskmanager.cloud.desk import JobDesk, Said
+from modules.taskmanager.cordon import cordon_of
 from modules.taskmanager.job.entries import attempt_of, entries_of
 from modules.taskmanager.orders import cancel_task, lease, start_task
 
@@ -92,8 +93,11 @@ class Telling:
                 self._legacy_told.add(key)
 
     async def cancel(self, desk: JobDesk, entry: NodeEntry, why: str) -> None:
-        """Stop, once per session."""
-        order = cancel_task(desk.job.metadata.name, desk.uid, entry.attempt, why)
+        """Stop, once per session. Where the entry was read without its attempt, the node's cordon tells it."""
+        node = None if entry.attempt else self._books.nodes.get(entry.node_name)
+        held = cordon_of(node) if node else None
+        attempt = held.attempt if held and held.uid == desk.uid else entry.attempt
+        order = cancel_task(desk.job.metadata.name, desk.uid, attempt, why)
         await self._once(entry.node_name, order, "cancel")
 
     async def answer(self, heard: Heard, order: Downstream) -> bool:

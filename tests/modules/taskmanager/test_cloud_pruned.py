@@ -112,3 +112,34 @@ async def test_restart_under_another_definition_stops_nobody_and_forgets_nothing
         await cluster.rest(60)
         assert (set(cluster.started()), cluster.cancelled()) == ({"a#1", "b#1"}, [])
         assert cluster.entry("c").phase == "Pending", "the job is suspended"
+
+
+async def test_late_word_for_an_ended_job_is_left_with_the_node(world: World) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.rest(320)
+    definition = OtherDefinition(cluster)
+    async with cluster.planner():
+        await cluster.say("a", success(**MINE))
+        await cluster.rest()
+        assert (cluster.seen(), cluster.entry("a").phase) == ([], "Unknown")
+    definition.installed = False
+    async with cluster.planner():
+        await cluster.say("a", success(**MINE))
+        await cluster.rest()
+        assert (cluster.seen(), cluster.entry("a").phase) == (["a#1.4"], "Successful")
+
+
+async def test_deletion_stops_the_attempt_that_runs(world: World) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.rest()
+    OtherDefinition(cluster)
+    cluster.delete_quietly(cluster.store.jobs["north"])
+    async with cluster.planner():
+        await cluster.rest()
+        assert cluster.cancelled()[0] == "a#1"
