@@ -7,11 +7,14 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.messages.objects import ListNodes, NodeChanged
 from beehive.world import World
 from modules.informer.cache import Change
 from modules.informer.kinds import JOBS
 from modules.informer.reflector import Reflector
-from tests.contracts.place import Place
+from tests.contracts.faults import Proxy, streams, watches
+from tests.contracts.place import Place, until
+from tests.fakes.alone import alone
 
 LARGE = tuple(f"edge-{number:040}" for number in range(5000))
 
@@ -70,3 +73,15 @@ async def test_after_the_store_was_set_back_everything_is_read_again(reader: Rea
     await reader.list()
     reader.reflector.cache.floor += 1000
     assert [name for name, _ in await reader.list()] == ["a", "b", "c"]
+
+
+async def test_after_a_bookmark_the_watch_goes_on_from_there_without_a_list(place: Place, proxy: Proxy) -> None:
+    bookmark = '{"type":"BOOKMARK","object":{"kind":"Node","metadata":{"resourceVersion":"4711"}}}\n'
+    proxy.fail(watches("/nodes"), streams(bookmark), times=1)
+    proxy.fail(watches("/nodes"), streams(close=False))
+    async with alone(place.informer()) as peers:
+        await until(lambda: proxy.count("/nodes?watch") == 2, "it watches again")
+        assert proxy.count("/nodes?watch=true&resourceVersion=4711&allowWatchBookmarks=true") == 1
+        assert proxy.count("/nodes?limit") == 1
+        assert not peers.all_of(NodeChanged)
+        assert not (await peers.ask(ListNodes())).items
