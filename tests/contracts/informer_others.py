@@ -70,14 +70,15 @@ class InformerOthersContract:
             assert [said.name for said in peers.all_of(SecretChanged)].count(name) == 3
 
     async def test_single_objects_are_merge_patched(self, place: Place) -> None:
-        path, name = f"/api/v1/namespaces/{place.namespace}/configmaps", fresh("map")
-        await place.make(path, {"metadata": {"name": name}, "data": {"a": "1", "b": "2"}})
+        path, name = f"/api/v1/namespaces/{place.namespace}/configmaps", "beehive-etcd"  # the shipped rights name it
+        await place.client.delete(f"{path}/{name}")
         async with alone(place.informer()) as peers:
             change = {"data": {"a": None, "c": "3"}}
             here = PatchObject(path=f"{path}/{name}", patch=change)
+            assert await peers.ask(here) == Missing()
+            await place.make(path, {"metadata": {"name": name}, "data": {"a": "1", "b": "2"}})
             assert await peers.ask(here) == Patched()
             assert (await place.get(f"{path}/{name}"))["data"] == {"b": "2", "c": "3"}
-            assert await peers.ask(PatchObject(path=f"{path}/{name}-not", patch=change)) == Missing()
             elsewhere = PatchObject(path=f"{path}/../secrets/{name}", patch=change)
             refused = await peers.ask(elsewhere)
             assert isinstance(refused, Denied)

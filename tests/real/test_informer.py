@@ -1,4 +1,4 @@
-"""The informer on a real kube-apiserver, as the ServiceAccount with the rights that it needs and no others."""
+"""The informer on a real kube-apiserver, as the ServiceAccount with the rights that are shipped and no others."""
 
 import asyncio
 import json
@@ -28,60 +28,17 @@ from modules.informer import Config
 from tests.contracts.faults import Proxy, hangs, watches
 from tests.contracts.informer import INIT, InformerContract, guards, hear, job_of, leading, op
 from tests.contracts.informer_others import InformerOthersContract
-from tests.contracts.place import EDGE, NODES, Object, Place, until
+from tests.contracts.place import EDGE, NODES, Place, until
 from tests.fakes.alone import alone
 from tests.real.running.apiserver import ApiServer
 
 ACCOUNT, NAMESPACE = "beehive", "kubeedge"
-
-
-def _rule(group: str, resources: str, verbs: str) -> Object:
-    return {"apiGroups": [group], "resources": resources.split(), "verbs": verbs.split()}
-
-
-def rights() -> list[Object]:
-    """The least that the informer needs, per kind."""
-    own = [
-        _rule("", "secrets", "get list watch create patch"),
-        _rule("coordination.k8s.io", "leases", "get create update"),
-        _rule("", "configmaps", "get patch"),
-    ]
-    everywhere = [
-        _rule("operations.kubeedge.io", "nodeupgradejobs", "get list watch patch"),
-        _rule("operations.kubeedge.io", "nodeupgradejobs/status", "patch"),
-        _rule("", "nodes", "get list watch patch"),
-        _rule("", "nodes/status", "patch"),
-    ]
-    events = [_rule("", "events", "create patch")]
-    return [
-        *_bound("ClusterRole", "", everywhere),
-        *_bound("Role", NAMESPACE, own),
-        *_bound("Role", "default", events),
-    ]
-
-
-def _bound(kind: str, namespace: str, rules: list[Object]) -> list[Object]:
-    api = "rbac.authorization.k8s.io"
-    meta = {"name": ACCOUNT, **({"namespace": namespace} if namespace else {})}
-    role = {"apiVersion": f"{api}/v1", "kind": kind, "metadata": meta, "rules": rules}
-    return [
-        role,
-        {
-            **role,
-            "kind": f"{kind}Binding",
-            "roleRef": {"apiGroup": api, "kind": kind, "name": ACCOUNT},
-            "subjects": [{"kind": "ServiceAccount", "name": ACCOUNT, "namespace": NAMESPACE}],
-        },
-    ]
+RBAC = Path(__file__).resolve().parents[2] / "configs" / "rbac.yaml"
 
 
 def reached(server: ApiServer, folder: Path, definition: bool = True) -> tuple[Config, Config]:
     """How the admin and the ServiceAccount reach it; the definition is installed and the rights are bound."""
-    token = server.service_account_token(ACCOUNT, NAMESPACE)
-    bound = [
-        {key: value for key, value in one.items() if key != "rules" or "Binding" not in one["kind"]} for one in rights()
-    ]
-    server.apply(*bound)
+    token = server.service_account_token(ACCOUNT, NAMESPACE, RBAC)
     if definition:
         install(server)
     account, admin = folder / "token", folder / "admin-token"
@@ -147,8 +104,7 @@ async def test_without_rights_it_waits_and_says_which_and_what_to_do(
         await until(lambda: "the right to list Nodes" in peers.module.waits_for, "the missing right is named")
         assert "configs/rbac.yaml" in peers.module.waits_for
         assert not peers.module.is_ready.is_set()
-        binding = [one for one in rights() if one["kind"] == "ClusterRoleBinding"]
-        own_apiserver.apply(*({key: value for key, value in one.items() if key != "rules"} for one in binding))
+        own_apiserver.kubectl("apply", "-f", str(RBAC))
         await until(peers.module.is_ready.is_set, "ready after the rights were given", 30)
 
 
