@@ -28,7 +28,7 @@ NODES = names(12)
 _SHIPPED = "BEEHIVE_AWAY" in os.environ
 _OUTAGE = float(os.environ.get("BEEHIVE_AWAY", "9"))
 _BACK = 15.0
-"""Seconds until all that waited stands: a pause of at most 10 s, or a Lease of 3 s and one of 5 s, and a loaded machine."""
+"""Seconds until all that waited stands: a look, a pause of at most 10 s, and a loaded machine."""
 _QUICK = {"cloud": {"retryFirst": "500ms", "retryCap": "3s", "askTimeout": "5s", "offlineAfter": "60s"}}
 
 

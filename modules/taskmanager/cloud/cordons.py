@@ -20,6 +20,7 @@ from modules.taskmanager.cloud.desk import JobDesk
 from modules.taskmanager.cloud.notes import NodeWritten
 from modules.taskmanager.config import CloudConfig
 from modules.taskmanager.cordon import Change, Owner, Patch, cordon_of, late_history, patch_of, stands
+from modules.taskmanager.job.deadline import deadline
 from modules.taskmanager.job.entries import attempt_of
 
 log = logging.getLogger(__name__)
@@ -32,7 +33,7 @@ class Trouble(msgspec.Struct, frozen=True):
     tries: int
     at: float
     refused: bool
-    """The API server said no; else it was away."""
+    """The API server said no when the node's time was over, and that still counts."""
 
 
 class UnderWay(msgspec.Struct, frozen=True):
@@ -65,9 +66,17 @@ class Cordons:
         self._under_way: dict[str, UnderWay] = {}
         self._trouble: dict[str, Trouble] = {}
 
-    def refused(self) -> dict[str, str]:
-        """Node -> why its cordon is refused."""
-        return {node: one.why for node, one in self._trouble.items() if one.refused and node in self.owners}
+    def take_refusals(self) -> dict[str, str]:
+        """Node -> why its cordon is refused, for the plan.
+
+        While its job cannot be written either, each refusal is told once: when the job can, the node may well too.
+        """
+        found = {node: one for node, one in self._trouble.items() if one.refused and node in self.owners}
+        for node, one in found.items():
+            desk = self._books.desks.get(self.owners[node].uid)
+            if desk is not None and desk.trouble:
+                self._trouble[node] = msgspec.structs.replace(one, refused=False)
+        return {node: one.why for node, one in found.items()}
 
     def troubles(self) -> list[tuple[str, str]]:
         """The nodes whose last patch does not stand, each with why."""
@@ -193,11 +202,19 @@ class Cordons:
                 self._postpone(name, "it was changed by somebody else", refused=True)
         self.touch(name)
 
+    def _is_overdue(self, name: str) -> bool:
+        owner = self.owners.get(name)
+        desk = self._books.desks.get(owner.uid) if owner else None
+        entry = desk.entry(name) if desk else None
+        return desk is not None and entry is not None and deadline(entry, desk.job.spec) <= self._world.now()
+
     def _postpone(self, name: str, why: str, refused: bool) -> None:
         former = self._trouble.get(name)
         tries = former.tries + 1 if former else 1
         delays = doubling(self._config.retry_first, self._config.retry_cap)
         pause = next(delay for index, delay in enumerate(delays, 1) if index == min(tries, 16))
-        self._trouble[name] = Trouble(why, tries, self._alarm.now + pause, refused)
+        self._trouble[name] = Trouble(why, tries, self._alarm.now + pause, refused and self._is_overdue(name))
+        if self._trouble[name].refused:
+            self._alarm.soon()
         if tries == 1:
             log.warning("node %s cannot be patched for now: %s", name, why)

@@ -203,7 +203,7 @@ class Term:
         self._finalizing.look()
         news = News(
             reports=books.reports(),
-            cordons=self._cordons.refused(),
+            cordons=self._cordons.take_refusals(),
             cordoned_at=self._cordons.stood_at,
             free=frozenset(self.listening.free),
             critical=books.critical,

@@ -18,6 +18,7 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 SHIPPED = CloudConfig()
 BACK = 15.0
 """Seconds after which what waited stands."""
+FORBIDDEN = Denied("no rights", may_pass=True)
 WEBHOOK = Reply(400, b'{"message":"admission webhook freeze denied the request"}')
 POLICY = Reply(422, b'{"reason":"Invalid","details":{"causes":[{"message":"ValidatingAdmissionPolicy denied it"}]}}')
 
@@ -79,7 +80,8 @@ async def must_have_their_whole_time(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "outage"), [(away(None), 275), (away(None), 300.5), (away(None), 1000), (Denied("no"), 275)]
+    ("answer", "outage"),
+    [(answer, outage) for answer in (away(None), FORBIDDEN) for outage in (275, 298, 300.5, 306, 402, 407)],
 )
 async def test_outage_between_mark_and_cordon_fails_nobody(world: World, answer: object, outage: float) -> None:
     cluster = connected(world, "a", "b")
@@ -164,3 +166,13 @@ async def test_first_of_many_tries_is_known_when_it_turns_out_to_stand(world: Wo
         cluster.tampers = None
         await cluster.rest(BACK)
         assert (cluster.seen(), cluster.events().count("Completed"), cluster.manager.warning) == (["a#1.4"], 1, "")
+
+
+async def test_cordon_that_is_still_refused_when_the_job_can_be_written_again_is_the_failure(world: World) -> None:
+    cluster = connected(world, "a")
+    fail_from_the_first_cordon(cluster, FORBIDDEN)
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest(400)
+        cluster.tampers = lambda request: FORBIDDEN if isinstance(request, PatchNode) else None
+        await cluster.until(lambda: phases(cluster.status()) == {"a": "Failure/CordonFailed"}, "it fails", limit=25)
