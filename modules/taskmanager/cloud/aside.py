@@ -1,16 +1,18 @@
 """Where a bug that one job trips ends (promise 11). No guarded block awaits: the end of the term must get through."""
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from typing import TypeVar
 
 from beehive.figures import Figures
-from beehive.seam import Guard, Seam
+from beehive.seam import Seam
 from beehive.world import World
 from modules.taskmanager import figures as shown
 from modules.taskmanager.cloud.alarm import Alarm
 from modules.taskmanager.cloud.desk import JobDesk
 
+T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 
@@ -33,6 +35,7 @@ class Aside:
             self._figures.add(shown.ERRORS, "plan")
             self._alarm.soon()
 
-    def story(self, desk: JobDesk) -> Guard:
-        """If the block trips, some Events and lines are not told; the job goes on."""
-        return self._stories.guarding(job=desk.job.metadata.name)
+    def story(self, desk: JobDesk, tell: Callable[[], Iterable[T]]) -> Iterator[T]:
+        """Events or lines, each made when it is taken; if that trips the rest is not told, and the job goes on."""
+        with self._stories.guarding(job=desk.job.metadata.name):
+            yield from tell()

@@ -98,10 +98,9 @@ class Listening:
         return None
 
     def _place(self, desk: JobDesk, heard: Heard) -> Place:
-        where = Place.UNREAD
         with self._aside.job(desk):
-            where = place(desk, heard.node, heard.body)
-        return where
+            return place(desk, heard.node, heard.body)
+        return Place.UNREAD
 
     def standing(self, desk: JobDesk) -> tuple[Said, ...]:
         """Take out its words that stand already: they wait for no write."""

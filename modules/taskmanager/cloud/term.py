@@ -167,10 +167,8 @@ class Term:
             if new.phase == SUCCESSFUL and old.phase != IN_PROGRESS:
                 self._cordons.succeeded_late(desk, new)
         await self._breath.take()
-        lines = []
-        with self._aside.story(desk):
-            self._untold += events(written.before, desk.job, self.books.nodes)
-            lines = list(log_lines(written.before, desk.job))
+        self._untold += self._aside.story(desk, lambda: events(written.before, desk.job, self.books.nodes))
+        lines = self._aside.story(desk, lambda: log_lines(written.before, desk.job))
         async for line in self._breath.between(lines):
             log.log(logging.WARNING if line.warning else logging.INFO, line.text, extra=line.about)
 
