@@ -98,9 +98,10 @@ class Listening:
         return None
 
     def _place(self, desk: JobDesk, heard: Heard) -> Place:
+        where = Place.UNREAD
         with self._aside.job(desk):
-            return place(desk, heard.node, heard.body)
-        return Place.UNREAD
+            where = place(desk, heard.node, heard.body)
+        return where  # noqa: RET504 - the block may trip
 
     def standing(self, desk: JobDesk) -> tuple[Said, ...]:
         """Take out its words that stand already: they wait for no write."""

@@ -25,16 +25,20 @@ async def test_404_that_names_no_object_tells_nothing(place: Place, proxy: Proxy
         proxy.fail(lambda request: request.method == "PATCH", refuses(409, "Conflict") if conflict else act)
         proxy.fail(lambda request: request.method == "GET" and "/leases" not in request.path, act)
         cordon = PatchNode(**guards(node), operations=(op("add", "/spec/unschedulable", True),))
-        assert isinstance(await peers.ask(cordon), Away)
-        assert isinstance(await peers.ask(PatchJobStatus(**guards(job), operations=INIT)), Away)
-        assert isinstance(await peers.ask(GetSecret(name="beehive-ca")), Away)
+        of_node = await peers.ask(cordon)
+        assert isinstance(of_node, Away)
+        of_job = await peers.ask(PatchJobStatus(**guards(job), operations=INIT))
+        assert isinstance(of_job, Away)
+        of_secret = await peers.ask(GetSecret(name="beehive-ca"))
+        assert isinstance(of_secret, Away)
 
 
 async def test_job_whose_status_is_not_served_is_not_gone(place: Place, proxy: Proxy) -> None:
     job = await place.job()
     async with leading(place) as peers:
         proxy.fail(lambda request: request.path.endswith("/status"), not_found(job["metadata"]["name"]))
-        assert isinstance(await peers.ask(PatchJobStatus(**guards(job), operations=INIT)), Away)
+        answer = await peers.ask(PatchJobStatus(**guards(job), operations=INIT))
+        assert isinstance(answer, Away)
 
 
 async def test_job_is_gone_with_its_definition(place: Place, proxy: Proxy) -> None:
