@@ -77,8 +77,8 @@ async def test_after_the_store_was_set_back_everything_is_read_again(reader: Rea
 
 async def test_after_a_bookmark_the_watch_goes_on_from_there_without_a_list(place: Place, proxy: Proxy) -> None:
     bookmark = '{"type":"BOOKMARK","object":{"kind":"Node","metadata":{"resourceVersion":"4711"}}}\n'
-    proxy.fail(watches("/nodes"), streams(bookmark), times=1)
     proxy.fail(watches("/nodes"), streams(close=False))
+    proxy.fail(watches("/nodes"), streams(bookmark), times=1)
     async with alone(place.informer()) as peers:
         await until(lambda: proxy.count("/nodes?watch") == 2, "it watches again")
         assert proxy.count("/nodes?watch=true&resourceVersion=4711&allowWatchBookmarks=true") == 1
