@@ -14,11 +14,11 @@ from beehive.messages.fleet import Heard
 from beehive.messages.objects import Patched, RecordEvent
 from beehive.messages.tasks import Hello
 from beehive.module import Endpoint
-from beehive.seam import Seam
 from beehive.world import World
 from modules.taskmanager import codes
 from modules.taskmanager import figures as shown
 from modules.taskmanager.cloud.alarm import Alarm
+from modules.taskmanager.cloud.aside import Aside
 from modules.taskmanager.cloud.background import Background
 from modules.taskmanager.cloud.books import Books
 from modules.taskmanager.cloud.breath import Breath
@@ -48,16 +48,16 @@ class Term:
         figures: Figures, leads: Callable[[], bool],
     ) -> None:  # fmt: skip
         self._world = world
-        self._figures = figures
-        self._seam = Seam("the plan of a job", world, log)
         self.alarm = Alarm(world.now)
+        self._aside = Aside(self.alarm, world, figures)
         self.background = Background(number, endpoint, group, config.ask_timeout)
         self.books = Books(config)
         self._breath = Breath(leads)
         self.telling = Telling(endpoint, self.books, world, figures, self._breath)
-        self.listening = Listening(self.books, self.telling, self.background, self.alarm)
-        self._cordons = Cordons(self.books, self.background, self.alarm, config)
-        self._writing = Writing(self.books, self.background, figures)
+        self.listening = Listening(self.books, self.telling, self.background, self.alarm, self._aside)
+        self._cordons = Cordons(self.books, self.background, self.alarm, config, world)
+        self.node_troubles = self._cordons.troubles
+        self._writing = Writing(self.books, self.background, figures, self._aside)
         figures.derived(shown.PENDING_REPORTS, self.books.unwritten)
         self._startable: dict[str, tuple[str, int]] = {}
         """Node -> uid and attempt of the mark that stands."""
@@ -167,8 +167,9 @@ class Term:
             if new.phase == SUCCESSFUL and old.phase != IN_PROGRESS:
                 self._cordons.succeeded_late(desk, new)
         await self._breath.take()
-        self._untold += events(written.before, desk.job, self.books.nodes)
-        async for line in self._breath.between(log_lines(written.before, desk.job)):
+        self._untold += self._aside.story(desk, lambda: events(written.before, desk.job, self.books.nodes))
+        lines = self._aside.story(desk, lambda: log_lines(written.before, desk.job))
+        async for line in self._breath.between(lines):
             log.log(logging.WARNING if line.warning else logging.INFO, line.text, extra=line.about)
 
     # ---- looking -----------------------------------------------------------------------------------------------
@@ -179,6 +180,7 @@ class Term:
         self.listening.look_up()
         for desk in [desk for desk in self.books.desks.values() if desk.found()]:
             await self._follow(Written(desk, desk.base, self.listening.standing(desk)))
+            self._cordons.assign()  # its marks may be old by now: the plan must know that nobody was told
         planned = self._plan()
         self.alarm.plan_at = planned.look_again
         await self._breath.take()
@@ -199,7 +201,8 @@ class Term:
         self._finalizing.look()
         news = News(
             reports=books.reports(),
-            cordons=self._cordons.refused(),
+            cordons=self._cordons.take_refusals(),
+            cordoned_at=self._cordons.stood_at,
             free=frozenset(self.listening.free),
             critical=books.critical,
             digests=self._lookups.look(),
@@ -208,13 +211,10 @@ class Term:
             stuck=frozenset(uid for uid, desk in books.desks.items() if desk.is_aside or desk.denied is not None),
         )
         one = Round(books.jobs(), books.nodes, books.fleet(), news, self._world.now())
-        self._planned = set(books.desks) - news.held
         for job in one.order:
-            with self._seam.guarding(job=job.metadata.name) as guard:
+            with self._aside.job(books.desks[job.metadata.uid]):
                 one.take(job)
-            if guard.incident:
-                self._planned.discard(job.metadata.uid)
-                self._set_aside(books.desks[job.metadata.uid], guard.incident)
+        self._planned = {uid for uid, desk in books.desks.items() if not desk.is_aside} - news.held
         if not news.held:  # a job that could not be planned has yet to hear of them
             self.listening.free.clear()
         return one.result()
@@ -248,10 +248,6 @@ class Term:
             self.alarm.soon(at)
             return False
         return True
-
-    def _set_aside(self, desk: JobDesk, incident: str) -> None:
-        desk.aside, desk.incident = desk.job.metadata.generation, incident
-        self._figures.add(shown.ERRORS, "plan")
 
     # ---- acting ------------------------------------------------------------------------------------------------
 

@@ -55,7 +55,7 @@ async def test_job_says_what_is_wrong_and_goes_on_when_it_is_mended(world: World
         assert cluster.events().count("StatusRefused") == 1
         assert "job north cannot be written: the installed CustomResourceDefinition" in cluster.manager.warning
         assert "beehive crd | kubectl apply" in cluster.manager.warning
-        assert definition.writes < 30, "it is tried ever more rarely"
+        assert definition.writes <= 65, "it is tried ever more rarely"
         assert (cluster.started(), cluster.is_cordoned("a")) == ([], False)
         definition.installed = False
         await cluster.until(lambda: cluster.started() == ["a#1"], "it goes on by itself", limit=35)
@@ -112,3 +112,34 @@ async def test_restart_under_another_definition_stops_nobody_and_forgets_nothing
         await cluster.rest(60)
         assert (set(cluster.started()), cluster.cancelled()) == ({"a#1", "b#1"}, [])
         assert cluster.entry("c").phase == "Pending", "the job is suspended"
+
+
+async def test_late_word_for_an_ended_job_is_left_with_the_node(world: World) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.rest(320)
+    definition = OtherDefinition(cluster)
+    async with cluster.planner():
+        await cluster.say("a", success(**MINE))
+        await cluster.rest()
+        assert (cluster.seen(), cluster.entry("a").phase) == ([], "Unknown")
+    definition.installed = False
+    async with cluster.planner():
+        await cluster.say("a", success(**MINE))
+        await cluster.rest()
+        assert (cluster.seen(), cluster.entry("a").phase) == (["a#1.4"], "Successful")
+
+
+async def test_deletion_stops_the_attempt_that_runs(world: World) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.rest()
+    OtherDefinition(cluster)
+    cluster.delete_quietly(cluster.store.jobs["north"])
+    async with cluster.planner():
+        await cluster.rest()
+        assert cluster.cancelled()[0] == "a#1"

@@ -1,0 +1,178 @@
+"""The API server is away, slow or refuses for a while, with the times that are shipped: afterwards all goes on."""
+
+import gc
+from typing import Any
+
+import pytest
+
+from beehive.messages.objects import Denied, PatchJobStatus, PatchNode
+from beehive.world import World
+from modules.informer.answers import Reply, refusal
+from modules.taskmanager.cloud.desk import JobDesk
+from modules.taskmanager.config import CloudConfig
+from tests.fakes.jobs import phases, success
+from tests.modules.taskmanager.cluster import Cluster, Write, away
+
+pytestmark = pytest.mark.virtual_time
+MINE: dict[str, Any] = {"uid": "uid-of-north"}
+SHIPPED = CloudConfig()
+BACK = 15.0
+"""Seconds after which what waited stands."""
+FORBIDDEN = Denied("no rights", may_pass=True)
+WEBHOOK = Reply(400, b'{"message":"admission webhook freeze denied the request"}')
+POLICY = Reply(422, b'{"reason":"Invalid","details":{"causes":[{"message":"ValidatingAdmissionPolicy denied it"}]}}')
+
+
+def connected(world: World, *nodes: str) -> Cluster:
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+    return cluster
+
+
+@pytest.mark.parametrize("reply", [WEBHOOK, POLICY, Reply(404, b"404 page not found")])
+async def test_word_is_stored_when_a_refusal_has_passed(world: World, reply: Reply) -> None:
+    cluster = connected(world, "a")
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it is told")
+        cluster.tampers = lambda _: refusal(reply)
+        await cluster.say("a", success(**MINE))
+        await cluster.rest(10)
+        assert (cluster.seen(), cluster.cancelled()) == ([], [])
+        cluster.tampers = None
+        await cluster.until(cluster.seen, "it stands", limit=BACK)
+        assert cluster.entry("a").phase == "Successful"
+
+
+@pytest.mark.parametrize("outage", [302, 312, 322])
+@pytest.mark.parametrize("kind", [PatchJobStatus, PatchNode])
+async def test_back_within_seconds(world: World, kind: type[Write], outage: float) -> None:
+    cluster = connected(world, "a")
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest()
+        cluster.tampers = lambda request: away(request) if isinstance(request, kind) else None
+        await cluster.say("a", success(**MINE))
+        await cluster.rest(outage)
+        cluster.tampers = None
+        await cluster.until(lambda: cluster.seen() and not cluster.is_cordoned("a"), "all stands", limit=BACK)
+
+
+def fail_from_the_first_cordon(cluster: Cluster, answer: object) -> None:
+    def tamper(request: Write) -> object:
+        if not isinstance(request, PatchNode):
+            return None
+        cluster.tampers = lambda _: answer
+        return answer
+
+    cluster.tampers = tamper
+
+
+async def must_have_their_whole_time(cluster: Cluster) -> None:
+    """Writes pass again; of the two that are marked one speaks late, the other never."""
+    cluster.tampers = None
+    await cluster.until(lambda: len(cluster.started()) == 2, "both are told", limit=BACK)
+    await cluster.rest(290)
+    assert phases(cluster.status()) == {"a": "InProgress", "b": "InProgress"}
+    await cluster.say("a", success(**MINE))
+    await cluster.rest(15)
+    assert phases(cluster.status()) == {"a": "Successful", "b": "Unknown/TimedOut"}
+
+
+@pytest.mark.parametrize(
+    ("answer", "outage"),
+    [(answer, outage) for answer in (away(None), FORBIDDEN) for outage in (275, 298, 300.5, 306, 402, 407)],
+)
+async def test_outage_between_mark_and_cordon_fails_nobody(world: World, answer: object, outage: float) -> None:
+    cluster = connected(world, "a", "b")
+    fail_from_the_first_cordon(cluster, answer)
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a", "b", concurrency=2)
+        await cluster.rest(outage)
+        await must_have_their_whole_time(cluster)
+
+
+async def test_mark_that_is_found_to_stand_after_an_outage_fails_nobody(world: World) -> None:
+    cluster = connected(world, "a", "b")
+
+    def stores_the_marks_and_goes(request: Write) -> object:
+        if cluster.status().phase != "Init":
+            return None
+        cluster.store.patched(request)
+        cluster.tampers = away
+        return away(request)
+
+    cluster.tampers = stores_the_marks_and_goes
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a", "b", concurrency=2)
+        await cluster.rest(400)
+        await must_have_their_whole_time(cluster)
+
+
+async def test_abort_ends_a_job_whose_cordon_is_never_answered(world: World) -> None:
+    cluster = connected(world, "a")
+    cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest(400)
+        cluster.edit("north", abort=True)
+        await cluster.until(lambda: cluster.status().reason == "Aborted", "it ends", limit=BACK)
+
+
+@pytest.mark.parametrize("end", ["it passes", "the job is deleted"])
+async def test_nodes_that_cannot_be_patched_are_said_as_long_as_it_matters(world: World, end: str) -> None:
+    cluster = connected(world, "a", "b")
+    cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a", "b", concurrency=2)
+        await cluster.rest(60)
+        assert cluster.manager.warning == f"node a cannot be written (and 1 more): {away(None).reason}"
+        if end == "it passes":
+            cluster.tampers = None
+        else:
+            cluster.delete()
+        await cluster.until(lambda: not cluster.manager.warning, "it is said no more", limit=BACK)
+
+
+async def test_outage_of_an_hour_costs_no_memory(world: World) -> None:
+    def statuses() -> int:
+        gc.collect()
+        return sum(len(one.unanswered) for one in gc.get_objects() if type(one) is JobDesk)
+
+    cluster = connected(world, "a")
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest()
+        cluster.tampers, before = away, statuses()
+        await cluster.say("a", success(**MINE))
+        await cluster.rest(3600)
+        assert statuses() - before <= 1
+
+
+async def test_first_of_many_tries_is_known_when_it_turns_out_to_stand(world: World) -> None:
+    cluster = connected(world, "a")
+
+    def stores_and_goes(request: Write) -> object:
+        cluster.store.patched(request)
+        cluster.tampers = away
+        return away(request)
+
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest()
+        cluster.tampers = stores_and_goes
+        await cluster.say("a", success(**MINE))
+        await cluster.rest(60)
+        cluster.tampers = None
+        await cluster.rest(BACK)
+        assert (cluster.seen(), cluster.events().count("Completed"), cluster.manager.warning) == (["a#1.4"], 1, "")
+
+
+async def test_cordon_that_is_still_refused_when_the_job_can_be_written_again_is_the_failure(world: World) -> None:
+    cluster = connected(world, "a")
+    fail_from_the_first_cordon(cluster, FORBIDDEN)
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest(400)
+        cluster.tampers = lambda request: FORBIDDEN if isinstance(request, PatchNode) else None
+        await cluster.until(lambda: phases(cluster.status()) == {"a": "Failure/CordonFailed"}, "it fails", limit=25)
