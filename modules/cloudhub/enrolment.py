@@ -59,7 +59,6 @@ class Enrolment:
         self._say = say
         self._one_at_a_time = asyncio.Lock()
         """Token uses are counted by compare and swap: we need not race against ourselves."""
-        self._clock = asyncio.get_running_loop().time
         self._book: tokens.Book | None = None
         self._book_until = 0.0
 
@@ -114,7 +113,7 @@ class Enrolment:
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             no.clear()
             now, book = self._world.now(), tokens.read(data)
-            self._book, self._book_until = book, self._clock() + _REMEMBERED
+            self._book, self._book_until = book, asyncio.get_running_loop().time() + _REMEMBERED
             try:
                 noted = tokens.redeem(book, text, use, now, self._keyring.revocations.not_before(use.node))
             except Refused as refusal:
@@ -134,7 +133,7 @@ class Enrolment:
 
     def _screen(self, text: str, use: tokens.Use) -> None:
         """Raises Refused where the API server need not be asked: anybody can send tokens. It lets nobody in."""
-        if self._clock() < self._book_until:
+        if asyncio.get_running_loop().time() < self._book_until:
             with contextlib.suppress(tokens.Unlisted):
                 tokens.redeem(self._book, text, use, self._world.now(), self._keyring.revocations.not_before(use.node))
 
