@@ -5,7 +5,7 @@ The reflector, the writers and the Lease stand on it, and so does the operator's
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from urllib.parse import urlencode
@@ -24,6 +24,7 @@ MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
 _CONNECT = 10.0
+_CONNECTING = aiohttp.ClientTimeout(total=None, sock_connect=_CONNECT)
 _LONGEST_LINE = 16 * 1024 * 1024
 _HEADERS = {"Accept": JSON, "Accept-Encoding": "identity", "User-Agent": "beehive"}
 _ERRORS = (aiohttp.ClientError, TimeoutError, OSError, ValueError)
@@ -152,33 +153,31 @@ class Client:
         grant: Grant | None = None,
     ) -> Reply:
         """A server that is too busy (429) is asked again when it said, as long as that fits into the timeout."""
-        clock = asyncio.get_running_loop().time
-        deadline = clock() + (self._timeout if timeout is None else timeout)
+        loop = asyncio.get_running_loop()
+        limit = _Limit(loop, loop.time() + (self._timeout if timeout is None else timeout), grant)
         renewed = False
         while True:
-            if grant and grant() <= clock():
-                raise Unavailable(_LEADS_NOT)
-            limits = aiohttp.ClientTimeout(total=max(0.001, deadline - clock()), sock_connect=_CONNECT)
-            generation = self._connection.generation
-            async with _as_long_as(grant):
-                reply = await self._answered(method, path, query or {}, body, kind, limits)
+            limit.check_grant()
+            generation, asked = self._connection.generation, loop.time()
+            try:
+                reply = await limit.around(self._answered(method, path, query or {}, body, kind))
+            except TimeoutError as error:
+                limit.check_grant()
+                self.calls[_verb(method, query or {}), "none"] += 1
+                raise Unavailable(f"{self.where}: {explain(error)}") from None
             if reply.status == 401 and not renewed:
                 renewed = True
                 self._connection.renew(generation)
                 continue
             pause = max(0.05, reply.retry_after or 1.0)
-            if reply.status != 429 or clock() + pause >= (min(deadline, grant()) if grant else deadline):
-                return reply
+            if reply.status != 429 or loop.time() + pause >= limit.end():
+                return msgspec.structs.replace(reply, took=loop.time() - asked)
             await asyncio.sleep(pause)
 
-    async def _answered(
-        self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, limits: aiohttp.ClientTimeout
-    ) -> Reply:
-        clock = asyncio.get_running_loop().time
-        asked = clock()
-        response = await self._send(method, path, query, body, kind, limits)
+    async def _answered(self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str) -> Reply:
+        response = await self._send(method, path, query, body, kind, _CONNECTING)
         try:
-            return msgspec.structs.replace(await self._reply(response), took=clock() - asked)
+            return await self._reply(response)
         finally:
             response.release()
 
@@ -186,8 +185,8 @@ class Client:
         self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, limits: aiohttp.ClientTimeout
     ) -> aiohttp.ClientResponse:
         connection = self._connection
-        verb = _VERBS.get(method) or ("watch" if "watch" in query else "list" if "limit" in query else "get")
-        asked = urlencode({key: value for key, value in query.items() if value})
+        verb = _verb(method, query)
+        asked = urlencode({key: value for key, value in query.items() if value}) if query else ""
         try:
             session = await connection.session()
             joint = ("&" if "?" in path else "?") if asked else ""
@@ -215,34 +214,43 @@ class Client:
             body = await response.read()
         except _ERRORS as error:
             raise Unavailable(f"{self.where}: {explain(error)}") from None
-        return Reply(response.status, body, retry_after(response.headers.get("Retry-After"), self._now()))
+        after = response.headers.get("Retry-After")
+        return Reply(response.status, body, retry_after(after, self._now()) if after else None)
 
 
-@asynccontextmanager
-async def _as_long_as(grant: Grant | None) -> AsyncIterator[None]:
-    """What is under way goes on while the grant is renewed, and ends with it. Raises Unavailable then."""
-    if grant is None:
-        yield
-        return
-    loop = asyncio.get_running_loop()
-    limit = asyncio.timeout(None)
-    timers: list[asyncio.TimerHandle] = []
+class _Limit:
+    """Ends a call at its deadline, or with the grant, which may be renewed meanwhile: one timer for both."""
 
-    def look() -> None:
-        if (until := grant()) <= loop.time():
-            limit.reschedule(loop.time())
+    def __init__(self, loop: asyncio.AbstractEventLoop, deadline: float, grant: Grant | None) -> None:
+        self._loop, self._deadline, self._grant = loop, deadline, grant
+
+    def end(self) -> float:
+        """On the loop's clock, as it stands now."""
+        return min(self._deadline, self._grant()) if self._grant else self._deadline
+
+    def check_grant(self) -> None:
+        """Raises Unavailable when it has ended."""
+        if self._grant and self._grant() <= self._loop.time():
+            raise Unavailable(_LEADS_NOT) from None
+
+    async def around(self, call: Awaitable[Reply]) -> Reply:
+        """Raises TimeoutError."""
+        async with asyncio.timeout(None) as scope:
+            self._timer = self._loop.call_at(self.end(), self._look, scope)
+            try:
+                return await call
+            finally:
+                self._timer.cancel()
+
+    def _look(self, scope: asyncio.Timeout) -> None:
+        if (end := self.end()) <= self._loop.time():
+            scope.reschedule(end)
         else:
-            timers[:] = [loop.call_at(until, look)]
+            self._timer = self._loop.call_at(end, self._look, scope)
 
-    try:
-        async with limit:
-            timers.append(loop.call_at(grant(), look))
-            yield
-    except TimeoutError:
-        raise Unavailable(_LEADS_NOT) from None
-    finally:
-        for timer in timers:
-            timer.cancel()
+
+def _verb(method: str, query: Mapping[str, str]) -> str:
+    return _VERBS.get(method) or ("watch" if "watch" in query else "list" if "limit" in query else "get")
 
 
 def _abandon(response: aiohttp.ClientResponse) -> None:

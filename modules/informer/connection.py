@@ -23,7 +23,8 @@ from beehive.errors import ConfigError, Problem, Unavailable
 from modules.informer.config import Config
 
 _POD = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-_CONNECTIONS = 128
+_CONNECTIONS = 160
+"""More than Node patches, job writes, Events and watches take together: the Lease never waits for one."""
 _RETIRED = 4
 _LACKS = re.compile(r"Expected object with name (?P<name>.*) in .*/(?P<kind>context|cluster|user)s list$")
 """How the library says that a kubeconfig names what it does not have."""
@@ -203,7 +204,9 @@ def _without_environment(client: ApiClient) -> ApiClient:
     """The library's session looks for a netrc file and a proxy in two threads at each request, and breaks where a netrc
     file has credentials beside our token. Ours takes its connector over."""
     library: aiohttp.ClientSession = client.rest_client.pool_manager
-    client.rest_client.pool_manager = aiohttp.ClientSession(connector=library.connector)
+    client.rest_client.pool_manager = aiohttp.ClientSession(
+        connector=library.connector, cookie_jar=aiohttp.DummyCookieJar()
+    )
     library.detach()
     return client
 

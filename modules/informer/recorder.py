@@ -5,6 +5,7 @@ import asyncio
 import logging
 import socket
 from collections.abc import Callable
+from itertools import islice
 
 import msgspec
 
@@ -20,7 +21,7 @@ _MOST_WAITING = 12_000
 """Two for each node of the largest job."""
 _GLANCE, _GLANCES = 0.05, 20
 """A batch waits so long for more urgent writes, in seconds and times; then it goes, for busy must not mean silent."""
-_AT_ONCE = 16
+_AT_ONCE = 48
 _MOST_NAMES = 5000
 _TRIES = 3
 _log = logging.getLogger("beehive.informer")
@@ -74,7 +75,7 @@ class Recorder:
 
     async def _write_some(self) -> None:
         if self._waiting:
-            batch = [(key, self._waiting.pop(key)) for key in list(self._waiting)[:_AT_ONCE]]
+            batch = [(key, self._waiting.pop(key)) for key in list(islice(self._waiting, _AT_ONCE))]
             await asyncio.gather(*(self._write(key, line) for key, line in batch))
 
     async def _write(self, key: Key, line: Line) -> None:

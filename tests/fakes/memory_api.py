@@ -8,7 +8,6 @@ from urllib.parse import urlencode
 import aiohttp
 from starlette.applications import Starlette
 
-from beehive.errors import Unavailable
 from modules.informer.client import Client
 from modules.informer.connection import Connection
 
@@ -77,11 +76,10 @@ class MemoryClient(Client):
             await answer.begun.wait()
 
         try:
-            async with asyncio.timeout(limits.total):
-                await self._guard(method, path, carry_out)
-        except TimeoutError:
+            await self._guard(method, path, carry_out)
+        except asyncio.CancelledError:  # its time is over
             answer.close()
-            raise Unavailable("the API server in memory: no answer in time") from None
+            raise
         return cast(aiohttp.ClientResponse, answer)
 
     async def _through(
