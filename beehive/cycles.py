@@ -14,13 +14,16 @@ from beehive.bus import Bus
 
 _EVERY = 60.0
 """Seconds between two whole looks while the loop rests, where it has made enough."""
-_ENOUGH = 10
-"""Looks at what is younger since the last whole one, each after some 7,000 objects that stayed."""
+_YOUNG = 10_000
+"""New objects after which Python looks at them. With its own 700 it looked at each call to the API server while that
+was under way: 400 looks in a job of 1,000 nodes, which found 24 objects."""
+_ENOUGH = 4
+"""Looks at what is younger since the last whole one, each after some 20,000 objects that stayed."""
 _SELDOM = 600.0
 """Seconds between two whole looks while the loop rests, where it has made less."""
 _LATEST = 1200.0
 """Seconds after which one is due though the loop never rests."""
-_MOST = 200
+_MOST = 70
 """As `_ENOUGH`, though the loop never rests: memory is not to grow unseen."""
 _NEVER = 1_000_000
 _TICK = 1.0
@@ -41,7 +44,7 @@ class Cycles:
     def __init__(self, bus: Bus, loop: asyncio.AbstractEventLoop, clock: Callable[[], float] = time.monotonic) -> None:
         self._bus, self._loop, self._clock = bus, loop, clock
         self._before = gc.get_threshold()
-        gc.set_threshold(*self._before[:2], _NEVER)
+        gc.set_threshold(_YOUNG, 0, _NEVER)
         self._last = clock() - _SELDOM
         self._gone = 0
         self._timer = loop.call_later(_TICK, self._tick)

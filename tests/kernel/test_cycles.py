@@ -24,15 +24,15 @@ class Word(Command, frozen=True, kw_only=True, gc=False, tag="test.word"):
 @pytest.mark.parametrize(
     ("age", "younger", "rests", "due"),
     [
-        (59, 199, True, False),
-        (60, 10, True, True),
-        (60, 9, True, False),
+        (59, 69, True, False),
+        (60, 4, True, True),
+        (60, 3, True, False),
         (600, 1, True, True),
         (10_000, 0, True, False),
         (10_000, 0, False, False),
-        (1199, 199, False, False),
+        (1199, 69, False, False),
         (1200, 1, False, True),
-        (0, 200, False, True),
+        (0, 70, False, True),
     ],
 )
 def test_when_one_is_due(age: float, younger: int, rests: bool, due: bool) -> None:
