@@ -18,6 +18,7 @@ def set_up(style: str, level: str) -> None:
     """Send every log line of this process to stderr in this style, `text` or `json`."""
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(JsonFormatter() if style == "json" else TextFormatter())
+    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False  # no line shows them
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level.upper())
@@ -65,9 +66,11 @@ class JsonFormatter(logging.Formatter):
 
 def _one_line(text: str) -> str:
     """No line breaks and no control characters: who names a node must not be able to write our log."""
+    if text.isprintable():
+        return text
     return "".join(letter if letter.isprintable() else letter.encode("unicode_escape").decode() for letter in text)
 
 
 def _quoted(value: object) -> str:
     text = _one_line(str(value))
-    return f'"{text}"' if not text or any(letter in text for letter in ' "=') else text
+    return f'"{text}"' if not text or " " in text or '"' in text or "=" in text else text

@@ -49,7 +49,10 @@ class Alarm:
         return left is not None and left <= 0
 
     def _left(self) -> float | None:
-        moments = [] if self._look_at is None else [self._look_at - self.now]
+        """Asked twice for each message."""
+        now = self._loop.time()
+        left = None if self._look_at is None else self._look_at - now
         if self.plan_at is not None:
-            moments.append(self.plan_at - self._wall())
-        return max(min(moments), self._not_before - self.now) if moments else None
+            planned = self.plan_at - self._wall()
+            left = planned if left is None or planned < left else left
+        return None if left is None else max(left, self._not_before - now)
