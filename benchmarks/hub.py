@@ -24,6 +24,7 @@ import asyncio
 import os
 import platform
 import resource
+import socket
 import subprocess
 import sys
 import tempfile
@@ -97,11 +98,22 @@ async def report(server: Server, nodes: list[WSTransport], reports: list[bytes],
     waiting = asyncio.create_task(server.does(f"received {all_of_them}"))
     for _ in range(REPORTS // at_once):
         for transport, said in zip(nodes, reports, strict=True):
-            for _ in range(at_once):
-                transport.send(WSMsgType.TEXT, said)
+            _say(transport, said, at_once)
         await asyncio.sleep(0)
     await waiting
     return server.cpu() - before
+
+
+def _say(transport: WSTransport, said: bytes, times: int) -> None:
+    """A frame and a TLS record each, and all leave together; else a quick server would measure the nodes' pace."""
+    if times == 1:
+        transport.send(WSMsgType.TEXT, said)
+        return
+    link = transport.underlying_transport.get_extra_info("socket")
+    link.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+    for _ in range(times):
+        transport.send(WSMsgType.TEXT, said)
+    link.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
 
 
 class Trial:

@@ -34,6 +34,8 @@ WORK = 2.3
 """Seconds of a node's own work."""
 _BEAT = 15.0
 """Seconds between two signs of life of an edge, and between two repetitions of an unacknowledged report."""
+_REST = 3.0
+"""Seconds between the last edge's coming and the job: what their coming costs is the hub's bench."""
 _BLOCKED, _STARVED = "event loop is blocked", "without a CPU"
 _REQUESTS = re.compile(r"apiserver_request_total\{(.*)\} (\S+)")
 FIRST, LAST, ENDED = "first told, s", "last told, s", "Completed beyond the work of a node, s"
@@ -103,6 +105,7 @@ def wave(field: Field, cloud: Cloud) -> Wave:
     count = len(field.nodes)
     jobs = {f"wave-{at}": field.nodes[at : at + MOST_NODES] for at in range(0, count, MOST_NODES)}
     with field.edges(seconds=600, work=WORK, repeat=_BEAT) as edges, watching(field.server) as lines:
+        time.sleep(_REST)
         calls, cpu, before = requests(field.server), cpu_of(cloud), len(stalls(cloud))
         asked, begun = time.monotonic(), 0.0
         for name, nodes in jobs.items():
