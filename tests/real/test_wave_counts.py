@@ -6,19 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.wave import requests
+from benchmarks.wave import wave
 from tests.fakes.edges import names
 from tests.real.running.apiserver import ApiServer
 from tests.real.waving import Field
 
-NODES = names(200)
+NODES = names(1000)
 
 
 @pytest.fixture
 def field(own_apiserver: ApiServer, tmp_path: Path) -> Iterator[Field]:
     made = Field(own_apiserver, tmp_path, NODES)
     try:
-        cloud = made.add_cloud(lease={})
+        cloud = made.add_cloud(lease={}, taskmanager={})
         cloud.start()
         cloud.wait_until_ready()
         yield made
@@ -26,14 +26,10 @@ def field(own_apiserver: ApiServer, tmp_path: Path) -> Iterator[Field]:
         made.end()
 
 
+@pytest.mark.timeout(300)
 def test_two_patches_of_each_node_and_few_of_the_job(field: Field) -> None:
-    with field.edges(work=0.5, repeat=5.0) as edges:
-        before = requests(field.server)
-        field.apply_job("north", concurrency=len(NODES))
-        assert field.wait_for_end("north", 90)["phase"] == "Completed"
-        made = requests(field.server) - before
-        saw = edges.saw()
-    assert saw.ran() == dict.fromkeys(NODES, 1)
+    figures, made, _ = wave(field, field.clouds[0])
     assert made["PATCH nodes"] == 2 * len(NODES)
     assert made["PATCH nodeupgradejobs/status"] <= 0.1 * len(NODES)
     assert made["PATCH nodeupgradejobs"] == 1, "the finalizer"
+    assert figures["KB of job rewritten per node"] <= 20
