@@ -1,5 +1,6 @@
 """What a node is told about its attempt, made from what stands in the status."""
 
+import math
 from collections.abc import Mapping
 
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE, DEFAULT_TIMEOUT, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
@@ -9,13 +10,16 @@ from modules.taskmanager.job.deadline import deadline
 
 
 def start_task(job: NodeUpgradeJob, entry: NodeEntry, now: float) -> StartTask:
-    """Begin, or go on; the lease is what is left of its time."""
+    """Begin, or go on; the lease is what is left of its time.
+
+    In whole tenths of a second, so that nodes that begin together are told the same, which the hub encodes once.
+    """
     return StartTask(
         job=job.metadata.name,
         uid=job.metadata.uid,
         attempt=entry.attempt,
         spec=task_spec(job.spec, job.status.digests),
-        lease_seconds=lease(job, entry, now),
+        lease_seconds=math.floor(10 * lease(job, entry, now)) / 10,
     )
 
 
