@@ -1,9 +1,8 @@
 """Where a bug that one job trips ends (promise 11). No guarded block awaits: the end of the term must get through."""
 
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 from beehive.figures import Figures
 from beehive.seam import Seam
@@ -12,18 +11,16 @@ from modules.taskmanager import figures as shown
 from modules.taskmanager.cloud.alarm import Alarm
 from modules.taskmanager.cloud.desk import JobDesk
 
-T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 
 class Aside:
-    """The seams of one term."""
+    """The seam of one term."""
 
     def __init__(self, alarm: Alarm, world: World, figures: Figures) -> None:
         self._alarm = alarm
         self._figures = figures
         self._plans = Seam("the plan of a job", world, log)
-        self._stories = Seam("the story of a job", world, log)
 
     @contextmanager
     def job(self, desk: JobDesk) -> Iterator[None]:
@@ -34,8 +31,3 @@ class Aside:
             desk.aside, desk.incident = desk.job.metadata.generation, guard.incident
             self._figures.add(shown.ERRORS, "plan")
             self._alarm.soon()
-
-    def story(self, desk: JobDesk, tell: Callable[[], Iterable[T]]) -> Iterator[T]:
-        """Events or lines, each made when it is taken; if that trips the rest is not told, and the job goes on."""
-        with self._stories.guarding(job=desk.job.metadata.name):
-            yield from tell()

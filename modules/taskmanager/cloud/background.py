@@ -26,19 +26,20 @@ class Background:
 
     def ask(self, request: Request[R], then: Callable[[R | Away, float], Command]) -> None:
         """Ask, and send ourselves what `then` makes of the answer and of the seconds that it took."""
-        self._start(self._ask(request, then))
+        self.start(self._ask(request, then))
 
     def tell(self, events: Iterable[RecordEvent]) -> None:
         """Hand Events to the informer, at its own pace; one that finds no place is a line less in the story."""
         if told := tuple(events):
-            self._start(self._tell(told))
+            self.start(self._tell(told))
 
     def end(self) -> None:
         """The term is over."""
         for task in self._tasks:
             task.cancel()
 
-    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+    def start(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run it beside the loop, as long as the term lasts."""
         task = self._group.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

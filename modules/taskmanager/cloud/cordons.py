@@ -24,6 +24,9 @@ from modules.taskmanager.job.deadline import deadline
 from modules.taskmanager.job.entries import attempt_of
 
 log = logging.getLogger(__name__)
+_FIRST_WINDOW = 4
+"""Patches under way after a rest; each answer allows one more (slow start). Each needs a connection of its own, and the
+first node is not to wait for 64 TLS handshakes."""
 
 
 class Trouble(msgspec.Struct, frozen=True):
@@ -65,6 +68,7 @@ class Cordons:
         """Nodes to be looked at, in order."""
         self._under_way: dict[str, UnderWay] = {}
         self._trouble: dict[str, Trouble] = {}
+        self._window = _FIRST_WINDOW
 
     def take_refusals(self) -> dict[str, str]:
         """Node -> why its cordon is refused, for the plan.
@@ -115,7 +119,7 @@ class Cordons:
     def _pump(self) -> None:
         """Begin as many patches as may be under way; the others follow as those are answered."""
         now = self._alarm.now
-        while self._queue and len(self._under_way) < self._config.cordons_at_once:
+        while self._queue and len(self._under_way) < min(self._window, self._config.cordons_at_once):
             name, _ = self._queue.popitem(last=False)
             trouble = self._trouble.get(name)
             if name in self._under_way:
@@ -124,6 +128,8 @@ class Cordons:
                 self._alarm.soon(trouble.at)
             else:
                 self._patch(name)
+        if not self._under_way:
+            self._window = _FIRST_WINDOW
 
     def _concerned(self) -> Iterator[str]:
         yield from list(self.owners)
@@ -185,6 +191,7 @@ class Cordons:
         sent = self._under_way.pop(name, None)
         if sent is None:
             return
+        self._window += 1
         match answer:
             case Patched(object=Node() as node):
                 self._trouble.pop(name, None)

@@ -4,14 +4,13 @@
 """
 
 import asyncio
-import logging
 from collections.abc import Callable, Iterable
 
 from beehive.api.node import Node, is_edge, is_ready, version_of
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SUCCESSFUL, JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.figures import Figures
 from beehive.messages.fleet import Heard
-from beehive.messages.objects import Patched, RecordEvent
+from beehive.messages.objects import Patched
 from beehive.messages.tasks import Hello
 from beehive.module import Endpoint
 from beehive.world import World
@@ -27,15 +26,14 @@ from modules.taskmanager.cloud.desk import JobDesk, Said
 from modules.taskmanager.cloud.finalizing import Finalizing
 from modules.taskmanager.cloud.listening import Listening
 from modules.taskmanager.cloud.lookups import Lookups
+from modules.taskmanager.cloud.narrator import Narrator
 from modules.taskmanager.cloud.notes import DigestsFound, JobWritten, LookedUp, NodeWritten, StatusWritten
 from modules.taskmanager.cloud.telling import Telling
 from modules.taskmanager.cloud.writing import Writing, Written
 from modules.taskmanager.config import CloudConfig
 from modules.taskmanager.fold import is_free
 from modules.taskmanager.job import News, Plan, Round
-from modules.taskmanager.story import events, log_lines
 
-log = logging.getLogger(__name__)
 _GATHER = 0.05
 """Seconds that words of nodes are gathered before they are looked at: those of one wave share a write."""
 
@@ -63,8 +61,7 @@ class Term:
         """Node -> uid and attempt of the mark that stands."""
         self._lookups = Lookups(self.books, self.background, self.alarm, config)
         self._finalizing = Finalizing(self.books, self._writing, self.alarm, world)
-        self._untold: list[RecordEvent] = []
-        """The story of what was written: told after what follows from it was begun."""
+        self._narrator = Narrator(self.books, self.background, world)
         self._planned: set[str] = set()
         """Uids of the jobs that the last look planned."""
 
@@ -166,11 +163,8 @@ class Term:
                 await self.telling.cancel(desk, new, "its time is over")
             if new.phase == SUCCESSFUL and old.phase != IN_PROGRESS:
                 self._cordons.succeeded_late(desk, new)
+        self._narrator.tell(written.before, desk.job)
         await self._breath.take()
-        self._untold += self._aside.story(desk, lambda: events(written.before, desk.job, self.books.nodes))
-        lines = self._aside.story(desk, lambda: log_lines(written.before, desk.job))
-        async for line in self._breath.between(lines):
-            log.log(logging.WARNING if line.warning else logging.INFO, line.text, extra=line.about)
 
     # ---- looking -----------------------------------------------------------------------------------------------
 
@@ -192,8 +186,6 @@ class Term:
                 self._writing.set_aside(desk, self._world.now())
         await self._acknowledge_repeated(planned)
         await self._act(planned)
-        self.background.tell(self._untold)
-        self._untold = []
         self.alarm.ended(began)
 
     def _plan(self) -> Plan:

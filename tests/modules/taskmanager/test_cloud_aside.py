@@ -129,8 +129,8 @@ async def test_deleted_job_that_somebody_else_keeps_has_no_nodes(world: World) -
     [
         ("fold._judged", False),
         ("cloud.writing.status_patch", False),
-        ("cloud.term.events", True),
-        ("cloud.term.log_lines", True),
+        ("cloud.narrator.events", True),
+        ("cloud.narrator.log_lines", True),
     ],
 )
 async def test_word_that_trips_a_rule_beside_the_plan_spoils_no_other_job(

@@ -2,17 +2,20 @@
 
 import asyncio
 import gc
+import logging
 import statistics
 import time
+from collections import Counter
 from typing import Any
 
 import msgspec
 import pytest
 
-from beehive.messages.objects import PatchJobStatus
+from beehive.messages.objects import PatchJobStatus, PatchNode
 from beehive.messages.tasks import StartTask
 from beehive.world import World
 from modules.taskmanager.cloud.term import Term
+from modules.taskmanager.orders import lease, start_task
 from tests.fakes.edges import names
 from tests.fakes.jobs import a_report, phases, success
 from tests.modules.taskmanager.cluster import Cluster, Write
@@ -75,6 +78,56 @@ async def test_looks_are_as_few_as_writes_not_as_many_as_words(world: World, loo
         await play(cluster, 20, looks)
     assert cluster.writes() <= 30, "a write a second"
     assert len(looks) <= 2 * cluster.writes() + 10, f"{len(looks)} looks, {cluster.writes()} writes"
+
+
+async def test_no_cordon_waits_for_the_log_and_no_line_is_lost_with_the_leadership(
+    world: World, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO)
+    nodes, logged = names(600), list[int]()
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+
+    def deposed_at_the_first_cordon(request: Write) -> None:
+        if isinstance(request, PatchNode):
+            logged.append(caplog.messages.count("node dispatched"))
+            cluster.lead(0)
+
+    cluster.tampers = deposed_at_the_first_cordon
+    async with cluster.planner():
+        cluster.apply(*nodes, concurrency=len(nodes))
+        await cluster.rest()
+    assert logged[0] < len(nodes) / 2
+    assert caplog.messages.count("node dispatched") == len(nodes)
+
+
+async def test_cordons_begin_with_few_and_double_up_to_the_limit(world: World) -> None:
+    nodes, begun = names(188), Counter[int]()
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+
+    async def takes_a_second(request: Write) -> None:
+        if isinstance(request, PatchNode):
+            begun[round(world.now())] += 1
+            await asyncio.sleep(1)
+
+    cluster.tampers = takes_a_second
+    async with cluster.planner():
+        cluster.apply(*nodes, concurrency=len(nodes))
+        await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
+    assert list(begun.values()) == [4, 8, 16, 32, 64, 64]
+
+
+async def test_nodes_that_begin_together_are_told_the_same_and_never_too_long_a_lease(world: World) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it is told")
+    job, entry = cluster.store.jobs["north"], cluster.entry("a")
+    told = {now: start_task(job, entry, now) for now in (world.now() + nth / 1000 for nth in range(1000))}
+    assert len(set(told.values())) <= 11
+    assert all(-1e-6 < lease(job, entry, now) - one.lease_seconds < 0.101 for now, one in told.items())
 
 
 @pytest.mark.long
