@@ -1,5 +1,7 @@
 """When a node in flight has had its time, and what becomes of it then (product.md 3.1, 3.4.7)."""
 
+import math
+
 from beehive.api.node import is_ready, version_of
 from beehive.api.nodeupgradejob import (
     DEFAULT_TIMEOUT,
@@ -51,20 +53,21 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], scene: Scene) -> None:
 
 
 def _since_cordon(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: Scene) -> float:
-    """The deadline of a node that has not spoken: it is told when its cordon stands, and has its time from then on.
+    """A node is told when its cordon stands, and has its time at least from then on.
 
     0.0 where that is not waited for.
     """
     stood = scene.news.cordoned_at.get(entry.node_name)
-    if stood is None or entry.revision or spec.abort or entry.node_name in scene.news.cordons:
+    if stood is None or spec.abort or entry.node_name in scene.news.cordons:
         return 0.0
     return min(stood, scene.now) + (spec.timeout_seconds or DEFAULT_TIMEOUT)
 
 
 def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: Scene) -> NodeEntry:
     refused = scene.news.cordons.get(entry.node_name)
-    if refused is not None and not entry.revision:
-        text = codes.sentence(f"it could not be cordoned: {refused}")
+    untold = scene.news.cordoned_at.get(entry.node_name) == math.inf
+    if untold or (refused is not None and not entry.revision):
+        text = codes.sentence(f"it could not be cordoned: {refused or 'the API server did not take the patch'}")
         return moved(entry, scene.now, FAILURE, codes.CORDON_FAILED, text)
     if _is_believed(entry, spec, scene):
         return moved(entry, scene.now, SUCCESSFUL, "", "its node shows the version; it did not report")

@@ -10,7 +10,7 @@ from beehive.world import World
 from modules.informer.answers import Reply, refusal
 from modules.taskmanager.cloud.desk import JobDesk
 from modules.taskmanager.config import CloudConfig
-from tests.fakes.jobs import phases, success
+from tests.fakes.jobs import a_report, phases, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
 
 pytestmark = pytest.mark.virtual_time
@@ -117,6 +117,21 @@ async def test_abort_ends_a_job_whose_cordon_is_never_answered(world: World) -> 
         await cluster.rest(400)
         cluster.edit("north", abort=True)
         await cluster.until(lambda: cluster.status().reason == "Aborted", "it ends", limit=BACK)
+        assert phases(cluster.status()) == {"a": "Failure/CordonFailed"}, "it was never told, so it is not silent"
+
+
+async def test_outage_before_the_cordon_fails_no_node_that_was_busy_before(world: World) -> None:
+    cluster = connected(world, "a")
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest()
+        await cluster.say("a", a_report(1, code="Busy", **MINE))
+        await cluster.rest()
+        fail_from_the_first_cordon(cluster, away(None))
+        await cluster.rest(400)
+        cluster.tampers = None
+        await cluster.rest(BACK)
+        assert (cluster.started(), phases(cluster.status())) == (["a#1", "a#1"], {"a": "InProgress"})
 
 
 @pytest.mark.parametrize("end", ["it passes", "the job is deleted"])
