@@ -17,11 +17,11 @@ from modules.informer.client import MERGE_PATCH, Client
 from modules.informer.events import NAMESPACE, Key, Ledger, Line, again
 
 _PATH = f"/api/v1/namespaces/{NAMESPACE}/events"
-_MOST_WAITING = 12_000
-"""Two for each node of the largest job."""
+_MOST_WAITING = 24_000
+"""Two for each node of the largest fleet, 10,000."""
 _GLANCE, _GLANCES = 0.05, 20
 """A batch waits so long for more urgent writes, in seconds and times; then it goes, for busy must not mean silent."""
-_AT_ONCE = 48
+_AT_ONCE, _WHILE_BUSY = 48, 16
 _MOST_NAMES = 5000
 _TRIES = 3
 _log = logging.getLogger("beehive.informer")
@@ -75,7 +75,8 @@ class Recorder:
 
     async def _write_some(self) -> None:
         if self._waiting:
-            batch = [(key, self._waiting.pop(key)) for key in list(islice(self._waiting, _AT_ONCE))]
+            most = _WHILE_BUSY if self._busy() else _AT_ONCE
+            batch = [(key, self._waiting.pop(key)) for key in list(islice(self._waiting, most))]
             await asyncio.gather(*(self._write(key, line) for key, line in batch))
 
     async def _write(self, key: Key, line: Line) -> None:

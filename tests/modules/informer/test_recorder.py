@@ -60,10 +60,10 @@ async def test_a_server_that_is_always_busy_gets_a_few_at_a_time(world: World) -
         assert len(server.at) == 100, "who ends does not wait"
 
 
-async def test_the_events_of_the_largest_job_find_room(world: World) -> None:
-    """Two of each of 5,000 nodes, before one of them is written."""
+async def test_the_events_of_the_largest_fleet_find_room(world: World) -> None:
+    """Two of each of 10,000 nodes, before one of them is written."""
     async with recording(world, lambda: True) as (recorder, server):
-        for number in range(10_000):
+        for number in range(20_000):
             recorder.record(said(number))
         await recorder.flush()
-    assert (len(server.at), recorder.dropped) == (10_000, 0)
+    assert (len(server.at), recorder.dropped) == (20_000, 0)
