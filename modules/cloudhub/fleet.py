@@ -54,6 +54,7 @@ class Fleet:
     ) -> None:
         self.until = 0.0
         self.revocations = Revocations()
+        """The last that were applied to the open sessions."""
         self.counters: Counter[str] = Counter()
         self.frames_in = self.frames_out = 0
         self.sessions = sessions
@@ -82,6 +83,12 @@ class Fleet:
 
     # ---- coming and going --------------------------------------------------------------------------------------
 
+    def allowance_of(self, node: str) -> float:
+        """Messages that a new session of it may begin with. It inherits a debt of one burst at most."""
+        now, former, burst = self._clock(), self._peers.get(node), self._pace.burst
+        left, since = (former.allowance, now) if former else self._left.get(node, (burst, now))
+        return min(burst, max(-burst, left) + (now - since) * self._pace.rate)
+
     def arrived(self, peer: Peer) -> None:
         """It is who it claims to be (`reception.py`): its session begins, if we still lead."""
         if not self.leads():
@@ -94,9 +101,8 @@ class Fleet:
         session, replaced = self.sessions.begin(node, self._world.now(), peer.legacy)
         former = self._peers.get(node)
         peer.admitted(node, session.epoch)
-        now = self._clock()
-        peer.allowance, since = (former.allowance, now) if former else self._left.pop(node, (self._pace.burst, now))
-        peer.refill((now - since) * self._pace.rate, self._pace.burst)
+        peer.allowance = self.allowance_of(node)
+        self._left.pop(node, None)
         self._peers[node] = peer
         self.counters["sessions"] += 1
         if replaced is not None and former is not None:
@@ -112,7 +118,7 @@ class Fleet:
             self._endpoint.publish(NodeOffline(node=peer.node, epoch=peer.epoch))
 
     def revoke(self, revocations: Revocations) -> None:
-        """From now on these certificates count no more, also those of open sessions."""
+        """End the open sessions of these certificates."""
         self.revocations = revocations
         for peer in list(self._peers.values()):
             try:

@@ -231,7 +231,7 @@ class _Running:
         """Who is open stays open, and ready: what is known still holds."""
         self._fleet.counters["keyring_failures"] += 1
         if self._open_since:
-            self._fleet.say("keyring", f"certificates or revocations are those of before: {trouble}")
+            self._fleet.say(trouble, f"certificates or revocations are those of before: {trouble}")
         else:
             self._endpoint.waiting_for(f"its certificates in the API server: {trouble}")
 

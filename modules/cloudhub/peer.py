@@ -224,9 +224,7 @@ class Peer(WSListener):
     def refill(self, messages: float, most: float) -> None:
         """Time has passed: it may say so many messages more, `most` at once."""
         self.allowance = min(most, self.allowance + messages)
-        if self.allowance <= 0.0:
-            self._slow_down()
-        elif self._throttled:
+        if self._throttled and self.allowance > 0:
             self._throttled = False
             self._go_on()
 

@@ -101,6 +101,9 @@ class Reception:
             text = f"a connection as {peer.claims[:60]!r} was refused: {refusal}"
             self._fleet.refused(identity.counter_of(refusal), identity.subject_of(certificate), text)
             return _refusal(403, refusal.reason)
+        if self._fleet.allowance_of(holder.node) < 1.0:  # frames that come with the request would be read in any case
+            self._fleet.counters["throttled"] += 1
+            return _refusal(429, "this node has said more than cloudhub.messagesPerSecond allows; connect again later")
         peer.begins, peer.ends = holder.begins, holder.ends
         own = {wire.PROTOCOL_HEADER: wire.PROTOCOL, wire.CA_HEADER: self._keyring.generation()}
         return WSUpgradeResponseWithListener(WSUpgradeResponse.create_101_response(own), peer)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from websockets.exceptions import InvalidStatus
 
 from beehive.messages.fleet import NodeOffline
 from modules.cloudhub import module
@@ -68,5 +69,19 @@ async def test_a_new_connection_brings_no_new_allowance(tmp_path: Path, way: str
         for _ in range(6):
             await second.pong()
         await until(lambda: cloud.counted("throttled") == 1, "it has used up what was left", 2)
-        await raw(cloud.server, tmp_path / "a")
-        assert cloud.counted("throttled") == 2, "before its first word"
+        with pytest.raises(InvalidStatus, match="429"):  # what comes together with an upgrade would be read
+            await raw(cloud.server, tmp_path / "a")
+
+
+async def test_what_a_name_has_said_too_much_is_soon_forgiven(tmp_path: Path) -> None:
+    """Or who had a node's certificate for a minute would silence its owner for an hour."""
+    async with connected(tmp_path, messages_per_second=100.0, message_burst=10) as (cloud, _first):
+        assert cloud.module.fleet
+        peer = cloud.module.fleet.peer("edge-a")
+        assert peer
+        peer.allowance = -1e6
+        peer.cut()
+        await cloud.peers.heard(NodeOffline)
+        await asyncio.sleep(0.2)  # earns 20
+        async with asyncio.timeout(5):
+            await echo(await raw(cloud.server, tmp_path / "a"))
