@@ -2,8 +2,8 @@
 5,000 nodes, several at once; writes `.bench/wave.json`.
 
 The edges are scripted and live in a process of their own; they speak the real protocol over TLS. Each round has a new
-server, a new cloud and new edges, and afterwards the floor (`wave_floor.py`). Times count from when the server has
-answered the creation of the first job. Jobs are watched: to ask for them again and again would cost the server as much
+server, a new cloud and new edges, and afterwards the floor (`wave_floor.py`). Times count from just before the call
+that creates the first job is made. Jobs are watched: to ask for them again and again would cost the server as much
 as the wave's own writes of them. The controller's CPU counts until its last Event is written.
 """
 
@@ -107,19 +107,16 @@ def wave(field: Field, cloud: Cloud) -> Wave:
     with field.edges(seconds=600, work=WORK, repeat=_BEAT) as edges, watching(field.server) as lines:
         time.sleep(_REST)
         calls, cpu, before = requests(field.server), cpu_of(cloud), len(stalls(cloud))
-        asked, begun = time.monotonic(), 0.0
+        begun = time.monotonic()
         for name, nodes in jobs.items():
             field.apply_job(name, nodes, concurrency=len(nodes), failureTolerate="100%", timeoutSeconds=1800)
-            begun = begun or time.monotonic()
         sizes = until_completed(lines, set(jobs))
         ended = time.monotonic() - begun
-        made = until_quiet(field.server) - calls
+        made = until_quiet(field) - calls
         spent, stood, saw = cpu_of(cloud) - cpu, stalls(cloud)[before:], edges.saw()
     assert sorted(node for node, _, _ in saw.runs) == sorted(field.nodes), "every node ran once"
-    assert not field.held_nodes(), "the cordons are undone"
     told = [one.at - begun for one in saw.starts()]
     figures = {
-        "the call that creates the job, s": begun - asked,
         FIRST: min(told),
         LAST: max(told),
         ENDED: ended - WORK,
@@ -157,15 +154,16 @@ def until_completed(lines: Iterable[bytes], left: set[str]) -> list[int]:
     raise AssertionError(f"the watch ended before {sorted(left)}")
 
 
-def until_quiet(server: ApiServer) -> Counter[str]:
-    """Until no Node and no Event was written for two seconds; all requests so far."""
-    before = requests(server)
-    while True:
+def until_quiet(field: Field) -> Counter[str]:
+    """Until no Node and no Event was written for two seconds, and the cordons are undone; all requests so far."""
+    before = requests(field.server)
+    for _ in range(300):
         time.sleep(2)
-        now = requests(server)
-        if all(now[what] == before[what] for what in ("PATCH nodes", "POST events")):
+        now = requests(field.server)
+        if all(now[what] == before[what] for what in ("PATCH nodes", "POST events")) and not field.held_nodes():
             return now
         before = now
+    raise AssertionError(f"no rest after ten minutes; {len(field.held_nodes())} nodes are still cordoned")
 
 
 # ---- counting ----------------------------------------------------------------------------------------------------
