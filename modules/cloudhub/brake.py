@@ -1,7 +1,7 @@
 """The rate of an address's handshakes that show no node: those that fail, and those without a certificate.
 
-Beyond it each keeps its place (`line.py`) until it is paid for, so the next of that address wait. Good certificates are not
-charged, nor is who gave up in the queue: or a long queue would make itself ever slower.
+Beyond it each keeps its place (`line.py`) until it is paid for, so the next of that address wait. Good certificates
+are not charged, nor is who gave up in the queue: or a long queue would make itself ever slower.
 """
 
 import asyncio
