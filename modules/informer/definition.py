@@ -6,9 +6,10 @@ sets a field that only Beehive's definition has, in the part of the job that thi
 fieldValidation=Strict another definition refuses the whole; with Beehive's nothing comes of it.
 """
 
+from beehive.api.crd import NAME
 from beehive.messages.objects import Denied, PatchJob, PatchJobStatus, PatchNode, PatchOperation
 
-PATH = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/nodeupgradejobs.operations.kubeedge.io"
+PATH = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{NAME}"
 STRICT = {"fieldValidation": "Strict"}
 REFUSED = "strict decoding error"
 """Stands in the answer to a write that names a field which the definition lacks."""

@@ -2,7 +2,7 @@
 
 `module` is the loop. `books` holds what was read; `writing`, `finalizing` and `cordons` begin writes, `background`
 waits for their answers and `notes` are those answers; `telling` is the only place that speaks to nodes, `listening`
-hears them; in `aside` ends a bug that one job trips.
+hears them; `narrator` tells the log and the Events what was written; in `aside` ends a bug that one job trips.
 """
 
 from modules.taskmanager.cloud.module import CloudTaskManager
