@@ -83,8 +83,8 @@ class Cordons:
         return {node: one.why for node, one in found.items()}
 
     def troubles(self) -> list[tuple[str, str]]:
-        """The nodes whose last patch does not stand, each with why."""
-        return [(node, one.why) for node, one in self._trouble.items()]
+        """The nodes whose last patch does not stand, each with why; asked by a probe, in a thread of its own."""
+        return [(node, one.why) for node, one in self._trouble.copy().items()]
 
     def stands(self, node: str) -> bool:
         """The cordon for the entry in flight on this node was made."""

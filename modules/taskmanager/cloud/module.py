@@ -67,7 +67,8 @@ class CloudTaskManager:
         """Which write of a job or a node does not stand, and why; empty when all do."""
         if not self._number:
             return ""
-        jobs = [(desk.job.metadata.name, desk.trouble) for desk in self._term.books.desks.values() if desk.trouble]
+        desks = tuple(self._term.books.desks.values())
+        jobs = [(desk.job.metadata.name, desk.trouble) for desk in desks if desk.trouble]
         kinds = {"job": jobs, "node": self._term.node_troubles()}
         return "; ".join(_unwritten(kind, troubles) for kind, troubles in kinds.items() if troubles)
 
