@@ -157,6 +157,7 @@ class Client:
         limit = _Limit(loop, loop.time() + (self._timeout if timeout is None else timeout), grant)
         renewed = False
         while True:
+            limit.deadline += await self._log_in(loop.time)
             limit.check_grant()
             generation, asked = self._connection.generation, loop.time()
             try:
@@ -173,6 +174,15 @@ class Client:
             if reply.status != 429 or loop.time() + pause >= limit.end():
                 return msgspec.structs.replace(reply, took=loop.time() - asked)
             await asyncio.sleep(pause)
+
+    async def _log_in(self, clock: Callable[[], float]) -> float:
+        """Read the credentials if need be. The seconds for it are no part of a call: a plugin may wait for a person."""
+        began = clock()
+        try:
+            await self._connection.session()
+        except _ERRORS as error:
+            raise Unavailable(f"{self.where}: {explain(error)}") from None
+        return clock() - began
 
     async def _answered(self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str) -> Reply:
         response = await self._send(method, path, query, body, kind, _CONNECTING)
@@ -222,11 +232,11 @@ class _Limit:
     """Ends a call at its deadline, or with the grant, which may be renewed meanwhile: one timer for both."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, deadline: float, grant: Grant | None) -> None:
-        self._loop, self._deadline, self._grant = loop, deadline, grant
+        self._loop, self.deadline, self._grant = loop, deadline, grant
 
     def end(self) -> float:
         """On the loop's clock, as it stands now."""
-        return min(self._deadline, self._grant()) if self._grant else self._deadline
+        return min(self.deadline, self._grant()) if self._grant else self.deadline
 
     def check_grant(self) -> None:
         """Raises Unavailable when it has ended."""

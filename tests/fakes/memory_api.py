@@ -66,6 +66,9 @@ class MemoryClient(Client):
         self._application = application
         self._guard = guard
 
+    async def _log_in(self, clock: Callable[[], float]) -> float:
+        return 0.0
+
     async def _send(
         self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, limits: aiohttp.ClientTimeout
     ) -> aiohttp.ClientResponse:

@@ -1,5 +1,6 @@
 """What the environment may and may not do to the way to kube-apiserver."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -57,3 +58,20 @@ async def test_a_proxy_of_the_environment(
     async with Connection(Config(server=server.address), named) as connection:
         assert (await Client(connection, 5).get("/version")).status == 200
     assert proxy.count("/version") == passes
+
+
+async def test_a_login_may_take_longer_than_a_call(server: Server, tmp_path: Path) -> None:
+    """A kubeconfig's plugin may wait for a person at a browser."""
+    version = "client.authentication.k8s.io/v1beta1"
+    said = json.dumps({"apiVersion": version, "kind": "ExecCredential", "status": {"token": "ours"}})
+    plugin = {"apiVersion": version, "command": "sh", "args": ["-c", 'sleep 2.5; echo "$0"', said]}
+    kubeconfig = {
+        "current-context": "one",
+        "contexts": [{"name": "one", "context": {"cluster": "one", "user": "one"}}],
+        "clusters": [{"name": "one", "cluster": {"server": server.address}}],
+        "users": [{"name": "one", "user": {"exec": plugin}}],
+    }
+    (tmp_path / "config").write_text(json.dumps(kubeconfig))
+    async with Connection(Config(kubeconfig=str(tmp_path / "config"))) as connection:
+        assert (await Client(connection, 2).get("/version")).status == 200
+        assert await connection.headers() == {"Authorization": "Bearer ours"}
