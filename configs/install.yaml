@@ -683,7 +683,6 @@ spec:
                       description: 'While it waits for its owner: how long it will
                         do so by itself; 0 means an hour.'
                       type: integer
-                      default: 0
                       format: int32
                       minimum: 0
                       maximum: 2147483647

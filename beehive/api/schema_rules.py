@@ -207,7 +207,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "currentVersion": {"maxLength": limits.LONGEST_IMAGE},
         "attempt": _INT32,
         "revision": _INT64,
-        "waitSeconds": _INT32,
+        "waitSeconds": {**_INT32, "default": None},  # a zero in each entry is paid for at each write
     },
     ActionResult: {
         "action": {"enum": ["Check", "WaitingConfirmation", "BackUp", "Upgrade", "RollBack"]},

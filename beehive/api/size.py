@@ -9,6 +9,12 @@ LARGEST_OBJECT = 1024 * 1024
 RESERVE = 16 * 1024
 
 
+def weight(value: object) -> int:
+    """Bytes of its JSON as the API server stores it: Go spells each of `<`, `>` and `&` in six."""
+    text = msgspec.json.encode(value)
+    return 6 * len(text) - 5 * len(text.translate(None, b"<>&"))
+
+
 def fits(beside: int, names: tuple[str, ...]) -> bool:
     """Could the status of these nodes stay under 1 MiB, where the rest of the object has `beside` bytes?
 
@@ -17,7 +23,7 @@ def fits(beside: int, names: tuple[str, ...]) -> bool:
     if not names:
         return True
     share = (LARGEST_OBJECT - RESERVE - beside) // len(names)
-    return share >= max(len(msgspec.json.encode(name)) for name in names) + _ALWAYS
+    return share >= max(map(len, map(msgspec.json.encode, names))) + _ALWAYS
 
 
 _ALWAYS = len(

@@ -77,12 +77,12 @@ _SCALARS: Mapping[type[shapes.Type], str] = {
 
 
 def merged(one: Schema, other: Mapping[str, Any]) -> Schema:
-    """Both schemas in one, those of items and properties too; `other` has the last word."""
+    """Both schemas in one, those of items and properties too; `other` has the last word, and its None is: left out."""
     whole = dict(one)
     for key, value in other.items():
         below = whole.get(key)
         whole[key] = merged(below, value) if isinstance(below, dict) and isinstance(value, dict) else value
-    return whole
+    return {key: value for key, value in whole.items() if value is not None}
 
 
 def docstrings(kind: type[Struct]) -> dict[str, str]:

@@ -3,16 +3,17 @@
 There is no pass that shortens later: what stands in an entry when it is written fits, whatever the others become.
 """
 
+from bisect import bisect_right
+
 import msgspec
 
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
-from beehive.api.size import LARGEST_OBJECT, RESERVE
+from beehive.api.size import LARGEST_OBJECT, RESERVE, weight
 from beehive.api.version import same
 
 _LARGE = 500
 """Jobs with more nodes keep the flow of those only that failed or were silent."""
 _replace = msgspec.structs.replace
-_encode = msgspec.json.encode
 
 
 def share_of(job: NodeUpgradeJob, total: int) -> int:
@@ -22,15 +23,13 @@ def share_of(job: NodeUpgradeJob, total: int) -> int:
 
 def beside(job: NodeUpgradeJob) -> int:
     """Bytes of the object beside its status."""
-    return len(_encode(job.spec)) + len(_encode(job.metadata))
+    return weight(job.spec) + weight(job.metadata)
 
 
 def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> NodeEntry:
     """The entry without what is too much: the flow first, the version where it is the job's, then the sentence."""
-    if total > _LARGE and entry.phase not in (FAILURE, UNKNOWN):
-        entry = _replace(entry, action_flow=None)
-        if entry.phase == SUCCESSFUL:
-            entry = _replace(entry, reason="")
+    if total > _LARGE and entry.phase not in (FAILURE, UNKNOWN) and (entry.action_flow or entry.reason):
+        entry = _replace(entry, action_flow=None, reason="" if entry.phase == SUCCESSFUL else entry.reason)
     if size(entry) <= share:
         return entry
     entry = _replace(entry, action_flow=None)
@@ -43,12 +42,14 @@ def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> Nod
 def size(entry: NodeEntry) -> int:
     """Bytes of an entry as it is stored, with the numbers that the schema shows always and a comma."""
     zeros = (not entry.revision) * len(',"revision":0') + (not entry.attempt) * len(',"attempt":0')
-    return len(_encode(entry)) + zeros + 1
+    return weight(entry) + zeros + 1
 
 
 def _cut(entry: NodeEntry, over: int, share: int) -> NodeEntry:
-    kept = entry.reason.encode()[: max(0, len(entry.reason.encode()) - over - 3)].decode(errors="ignore")
-    entry = _replace(entry, reason=f"{kept}…" if kept else "")
+    text = entry.reason
+    room = weight(text) - over
+    kept = bisect_right(range(1, min(len(text), room)), room, key=lambda count: weight(f"{text[:count]}…"))
+    entry = _replace(entry, reason=f"{text[:kept]}…" if kept else "")
     if size(entry) > share:
         entry = _replace(entry, reason="", current_version="", historic_version="")
     if size(entry) > share and entry.phase == IN_PROGRESS:
