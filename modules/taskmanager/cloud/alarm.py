@@ -5,6 +5,8 @@ from collections.abc import Callable
 
 _GATHER = 5.0
 """A look takes at most one part in so many of the time: the next comes that many times its duration later."""
+_CREDIT = 1.0
+"""Seconds of such pauses that may be put off for looks that somebody waits for; they are made up for afterwards."""
 _TRIFLE = 2e-6
 """More than the wall clock's rounding, in seconds."""
 
@@ -19,6 +21,8 @@ class Alarm:
         self._loop = asyncio.get_running_loop()
         self._look_at: float | None = None
         self._not_before = 0.0
+        self._rested_at = 0.0
+        """When the pauses of all looks so far are over."""
 
     @property
     def now(self) -> float:
@@ -30,6 +34,11 @@ class Alarm:
         moment = self.now if at is None else at
         self._look_at = moment if self._look_at is None else min(self._look_at, moment)
 
+    def hurry(self) -> None:
+        """Look now, as far as the credit goes: a write was answered, and the next step waits for nothing else."""
+        self.soon()
+        self._not_before = self._rested_at - _CREDIT
+
     def began(self) -> float:
         """A look begins: it takes in all that was said so far."""
         self._look_at = None
@@ -37,7 +46,7 @@ class Alarm:
 
     def ended(self, began: float) -> None:
         """It ended; what comes now is gathered for a while."""
-        self._not_before = self.now + _GATHER * (self.now - began)
+        self._not_before = self._rested_at = max(self._rested_at, began) + (1 + _GATHER) * (self.now - began)
 
     def next(self) -> float | None:
         """By the wall clock; a trifle late, for at a moment before its time nothing would be due yet."""

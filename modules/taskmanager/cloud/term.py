@@ -138,6 +138,8 @@ class Term:
         if isinstance(note, StatusWritten) and isinstance(note.answer, Patched):  # what failed tells no pace
             desk.bucket.wrote(note.answer.took or note.took)
         written = self._writing.answered(desk, note.answer, lost.append)
+        if written is not None:
+            self.alarm.hurry()
         if written is not None and isinstance(note, StatusWritten):
             await self._follow(written)
         for one in lost:

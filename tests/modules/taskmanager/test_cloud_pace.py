@@ -1,0 +1,61 @@
+"""Looks are spaced by what they cost; the steps from a job's creation to its first node are not."""
+
+import asyncio
+
+import pytest
+
+from beehive.world import World
+from modules.taskmanager.cloud.term import Term
+from modules.taskmanager.job import Plan
+from tests.fakes.edges import names
+from tests.fakes.jobs import a_report
+from tests.fakes.virtual_time import VirtualLoop
+from tests.modules.taskmanager.cluster import Cluster
+
+pytestmark = pytest.mark.virtual_time
+COST = 0.03
+"""Seconds of each plan."""
+
+
+@pytest.fixture
+def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """Plans take their time; when each began."""
+    plain, began = Term._plan, []
+
+    def plan(self: Term) -> Plan:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, VirtualLoop)
+        began.append(loop.time())
+        loop._leaping.now += COST
+        return plain(self)
+
+    monkeypatch.setattr(Term, "_plan", plan)
+    return began
+
+
+async def test_first_node_waits_for_four_plans_and_no_pause(world: World, looks: list[float]) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        await cluster.rest()
+        looks.clear()
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it is told")
+        assert asyncio.get_running_loop().time() - looks[0] < 5 * COST, "finalizer, Init, mark, and what follows"
+
+
+async def test_many_jobs_that_write_all_the_time_leave_most_of_it_to_others(world: World, looks: list[float]) -> None:
+    nodes = names(40)
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+    cluster.tampers = lambda write: asyncio.sleep(0.02 * nodes.index(write.name))  # no two answers come together
+    async with cluster.planner():
+        uids = {node: cluster.apply(node, name=node).metadata.uid for node in nodes}
+        await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
+        looks.clear()
+        for revision in range(1, 21):
+            for node, uid in uids.items():
+                await cluster.say(node, a_report(revision, action="Check", job=node, uid=uid))
+            await cluster.rest(1)
+        assert cluster.writes() > 10 * len(nodes)
+        assert len(looks) * COST < (looks[-1] - looks[0]) / 5
