@@ -73,7 +73,10 @@ def is_etcd(node: Node) -> bool:
 
 def is_ready(node: Node) -> bool:
     """Its Ready condition is True."""
-    return any(one.type == "Ready" and one.status == "True" for one in node.status.conditions or ())
+    for one in node.status.conditions or ():
+        if one.type == "Ready":
+            return one.status == "True"
+    return False
 
 
 def version_of(node: Node) -> str:

@@ -1,7 +1,6 @@
 """Versions of agents: `v1.23.1`, `v1.30.4+k3s1`, `v1.23.1-acme.5`."""
 
 import re
-from functools import lru_cache
 
 from beehive.api.limits import LONGEST_VERSION, VERSION
 
@@ -34,7 +33,6 @@ def agent_version(whole: str) -> str:
     return whole.rpartition("-kubeedge-")[2]
 
 
-@lru_cache(maxsize=64)  # a fleet has few versions, and each node is judged twice
 def is_newer(one: str, other: str) -> bool:
     """Is `one` newer than `other`? Only major.minor.patch decides; vendors' suffixes have no order (product.md 3.1)."""
     ours, theirs = numbers(one), numbers(other)

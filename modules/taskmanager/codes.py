@@ -67,7 +67,7 @@ def sentence(text: str, longest: int = LONGEST_REASON) -> str:
     """A text from outside in one line of at most `longest` characters."""
     if not text:
         return ""
-    line = _CONTROL.sub(" ", text).strip()
+    line = (text if text.isprintable() else _CONTROL.sub(" ", text)).strip()
     return line if len(line) <= longest else f"{line[: longest - 1]}…"
 
 

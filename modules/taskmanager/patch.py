@@ -72,4 +72,6 @@ def _status(status: JobStatus) -> dict[str, Any]:
 
 def entry_value(entry: NodeEntry) -> dict[str, Any]:
     """The entry as JSON, with what is always shown (product.md 3.2)."""
-    return {**msgspec.to_builtins(entry), "attempt": entry.attempt, "revision": entry.revision}
+    value: dict[str, Any] = msgspec.to_builtins(entry)
+    value["attempt"], value["revision"] = entry.attempt, entry.revision
+    return value

@@ -1,6 +1,7 @@
 """The list of nodes of a job: counting and small changes."""
 
 from collections.abc import Iterable, Sequence
+from functools import lru_cache
 
 import msgspec
 
@@ -14,7 +15,7 @@ OPEN = (PENDING, IN_PROGRESS)
 
 def in_flight(entries: Iterable[NodeEntry]) -> int:
     """How many slots are in use."""
-    return sum(entry.phase == IN_PROGRESS for entry in entries)
+    return [entry.phase for entry in entries].count(IN_PROGRESS)
 
 
 def moved(entry: NodeEntry, now: float, phase: str, code: str = "", reason: str = "") -> NodeEntry:
@@ -26,8 +27,13 @@ def moved(entry: NodeEntry, now: float, phase: str, code: str = "", reason: str 
 
 def since(entry: NodeEntry) -> float:
     """Seconds since the epoch; 0.0 where somebody wrote what is no time, so that it ends rather than hangs."""
+    return _moment(entry.since)
+
+
+@lru_cache(maxsize=1024)  # the entries of one write share theirs
+def _moment(text: str) -> float:
     try:
-        return from_rfc3339(entry.since)
+        return from_rfc3339(text)
     except (ValueError, OverflowError):
         return 0.0
 
@@ -50,8 +56,9 @@ class Budget:
     def __init__(self, tolerate: str, entries: Sequence[NodeEntry]) -> None:
         self.tolerance = tolerance(tolerate)
         self.total = len(entries)
-        self.failed = sum(entry.phase in (FAILURE, UNKNOWN) for entry in entries)
-        self._cut = any(entry.reason_code == codes.BUDGET_EXCEEDED for entry in entries)
+        phases = [entry.phase for entry in entries]
+        self.failed = phases.count(FAILURE) + phases.count(UNKNOWN)
+        self._cut = codes.BUDGET_EXCEEDED in [entry.reason_code for entry in entries]
 
     def count(self, entry: NodeEntry) -> None:
         """One more entry was closed."""
@@ -59,4 +66,4 @@ class Budget:
 
     @property
     def exceeded(self) -> bool:
-        return self._cut or self.tolerance.exceeded(self.failed, self.total)
+        return self._cut or (self.failed > 0 and self.tolerance.exceeded(self.failed, self.total))

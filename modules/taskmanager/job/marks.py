@@ -44,7 +44,7 @@ def _judge(job: NodeUpgradeJob, entry: NodeEntry, scene: Scene) -> tuple[NodeEnt
     name = entry.node_name
     if other := scene.taken_by_other(name, job):
         return entry, f"in flight for job {other}"
-    if waits := _set_back(job, entry, scene):
+    if entry.reason_code and (waits := _set_back(job, entry, scene)):
         return entry, waits
     if closed := lasting(entry, job.spec, scene):
         return closed, ""

@@ -36,9 +36,9 @@ from modules.taskmanager.fold import fold
 from modules.taskmanager.job.deadline import expire
 from modules.taskmanager.job.entries import OPEN, Budget, attempt_of, entries_of, moved
 from modules.taskmanager.job.marks import mark
-from modules.taskmanager.job.size import beside, fitted, share_of
+from modules.taskmanager.job.size import all_fitted, beside
 from modules.taskmanager.job.summary import Note, accepted, conditions, counted, waiting
-from modules.taskmanager.job.verdict import first_entry
+from modules.taskmanager.job.verdict import first_entries
 from modules.taskmanager.job.view import Scene
 
 _replace = msgspec.structs.replace
@@ -72,8 +72,8 @@ def _new(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     )
     if wrong:
         return _refused(job, begun, wrong, scene.now)
-    entries = [first_entry(name, job.spec, scene) for name in names]
-    status = counted(begun, _fitted(job, entries, entries))
+    entries = first_entries(names, job.spec, scene)
+    status = counted(begun, all_fitted(entries, (), job))
     status = _replace(status, conditions=accepted(job, status, (), scene.now))
     return _replace(status, conditions=conditions(job, status, scene.now))
 
@@ -111,7 +111,7 @@ def _open(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     _stop(job, entries, scene.now)
     notes = [] if job.spec.suspend or job.spec.abort else mark(job, entries, scene)
     _stop(job, entries, scene.now)
-    status = counted(job.status, _fitted(job, old, entries))
+    status = counted(job.status, all_fitted(entries, old, job))
     return _headed(job, status, notes, scene.now)
 
 
@@ -214,13 +214,6 @@ def _end(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> tuple[str, str]:
     return COMPLETED, "" if entries else codes.NOTHING_SELECTED
 
 
-def _fitted(job: NodeUpgradeJob, old: Sequence[NodeEntry], entries: Sequence[NodeEntry]) -> list[NodeEntry]:
-    """Every entry that is new or changed, within its share."""
-    share = share_of(job, len(entries))
-    known = {id(entry) for entry in old} if old is not entries else set()
-    return [entry if id(entry) in known else fitted(entry, job, len(entries), share) for entry in entries]
-
-
 # ---- ended -------------------------------------------------------------------------------------------------------
 
 
@@ -234,7 +227,7 @@ def _ended(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     entries = _heard(job, old, scene)
     if all(new is entry for new, entry in zip(entries, old, strict=True)):
         return status
-    return counted(status, _fitted(job, old, entries))
+    return counted(status, all_fitted(entries, old, job))
 
 
 def _observed(job: NodeUpgradeJob, status: JobStatus, now: float) -> JobStatus:
@@ -253,7 +246,7 @@ def _reopened(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     entries = _heard(job, old, scene)
     _adopt(job, entries, scene.now)
     _try_again(job, entries, scene.now)
-    status = counted(job.status, _fitted(job, old, entries))
+    status = counted(job.status, all_fitted(entries, old, job))
     if not status.pending:
         return _observed(job, _replace(status, observed_retry=job.spec.retry), scene.now)
     return _headed(job, status, (), scene.now)

@@ -4,6 +4,8 @@ There is no pass that shortens later: what stands in an entry when it is written
 """
 
 from bisect import bisect_right
+from collections.abc import Sequence
+from itertools import zip_longest
 
 import msgspec
 
@@ -24,6 +26,12 @@ def share_of(job: NodeUpgradeJob, total: int) -> int:
 def beside(job: NodeUpgradeJob) -> int:
     """Bytes of the object beside its status."""
     return weight(job.spec) + weight(job.metadata)
+
+
+def all_fitted(entries: Sequence[NodeEntry], old: Sequence[NodeEntry], job: NodeUpgradeJob) -> list[NodeEntry]:
+    """Each within its share; one that stands in the same place of `old` is so already."""
+    total, share = len(entries), share_of(job, len(entries))
+    return [entry if entry is was else fitted(entry, job, total, share) for entry, was in zip_longest(entries, old)]
 
 
 def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> NodeEntry:

@@ -1,7 +1,8 @@
 """The head of a status: counters, what it waits for, conditions. All of it follows from the entries."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from typing import TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -30,6 +31,7 @@ from beehive.world import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.job.entries import OPEN
 
+T = TypeVar("T")
 _NAMED = 3
 """So many nodes are named in a sentence; the rest are counted."""
 _LONGEST = 512
@@ -65,9 +67,8 @@ def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Iterable[N
     """One sentence: what an open job waits for; a note about a node that was closed since says nothing."""
     parts = []
     pending = {entry.node_name for entry in entries if entry.phase == PENDING}
-    flying = [f"{entry.node_name} ({step_of(entry)})" for entry in entries if entry.phase == IN_PROGRESS]
-    if flying:
-        parts.append(some(flying))
+    if flying := [entry for entry in entries if entry.phase == IN_PROGRESS]:
+        parts.append(some(flying, lambda entry: f"{entry.node_name} ({step_of(entry)})"))
     if job.spec.suspend and pending:
         parts.append("suspended: no further node is started")
     grouped: dict[str, list[str]] = {}
@@ -96,10 +97,10 @@ def step_of(entry: NodeEntry) -> str:
 _NEXT = {CHECK: BACK_UP, WAITING_CONFIRMATION: BACK_UP, BACK_UP: UPGRADE}
 
 
-def some(names: Sequence[str]) -> str:
-    """The first few, and how many more."""
-    shown = ", ".join(names[:_NAMED])
-    return shown if len(names) <= _NAMED else f"{shown} and {len(names) - _NAMED} more"
+def some(items: Sequence[T], name: Callable[[T], str] = str) -> str:
+    """The names of the first few, and how many more."""
+    shown = ", ".join(map(name, items[:_NAMED]))
+    return shown if len(items) <= _NAMED else f"{shown} and {len(items) - _NAMED} more"
 
 
 # ---- conditions --------------------------------------------------------------------------------------------------

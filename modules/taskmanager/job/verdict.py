@@ -1,18 +1,22 @@
 """What can be said of a node before it is told anything: at Init, and again just before its mark."""
 
+from collections.abc import Iterable
+from functools import lru_cache
+
 from beehive.api.node import Node, is_edge, is_ready, version_of
 from beehive.api.nodeupgradejob import FAILURE, PENDING, SKIPPED, NodeEntry, NodeUpgradeJobSpec
-from beehive.api.version import is_newer, same
+from beehive.api.version import agent_version, is_newer, same
 from beehive.world import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.job.entries import moved
 from modules.taskmanager.job.view import Scene
 
 
-def first_entry(name: str, spec: NodeUpgradeJobSpec, scene: Scene) -> NodeEntry:
-    """The entry that Init writes."""
-    entry = NodeEntry(node_name=name, phase=PENDING, attempt=spec.retry + 1, since=rfc3339(scene.now))
-    return lasting(entry, spec, scene) or entry
+def first_entries(names: Iterable[str], spec: NodeUpgradeJobSpec, scene: Scene) -> list[NodeEntry]:
+    """The entries that Init writes."""
+    now = rfc3339(scene.now)
+    pending = [NodeEntry(node_name=name, phase=PENDING, attempt=spec.retry + 1, since=now) for name in names]
+    return [lasting(entry, spec, scene) or entry for entry in pending]
 
 
 def lasting(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: Scene) -> NodeEntry | None:
@@ -30,10 +34,15 @@ def _lasting_code(node: Node | None, spec: NodeUpgradeJobSpec) -> str:
         return codes.NOT_FOUND
     if not is_edge(node):
         return codes.NOT_AN_EDGE_NODE
-    version = version_of(node)
-    if same(version, spec.version):
+    return _by_version(node.status.node_info.kubelet_version, spec.version, spec.allow_downgrade)
+
+
+@lru_cache(maxsize=64)  # a fleet has few versions, and each node is judged twice
+def _by_version(kubelet: str, wanted: str, may_go_back: bool) -> str:
+    version = agent_version(kubelet)
+    if same(version, wanted):
         return codes.ALREADY_AT_VERSION
-    return codes.NEWER if not spec.allow_downgrade and is_newer(version, spec.version) else ""
+    return codes.NEWER if not may_go_back and is_newer(version, wanted) else ""
 
 
 def _sentence(code: str, node: Node | None, spec: NodeUpgradeJobSpec) -> str:
