@@ -61,7 +61,7 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """The same for one page of a list. Default 60s."""
     watch_timeout: Duration = Duration(30)
     """A watch is renewed after this; half of it more without a byte and the connection counts as dead. Default 30s."""
-    writes: int = 64
+    writes: int = 32
     """Writes to Nodes in flight at once."""
 
     def problems(self) -> Iterator[tuple[str, str]]:

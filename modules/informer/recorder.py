@@ -5,7 +5,7 @@ import asyncio
 import logging
 import socket
 from collections.abc import Callable
-from itertools import islice
+from itertools import count, islice
 
 import msgspec
 
@@ -21,7 +21,7 @@ _MOST_WAITING = 24_000
 """Two for each node of the largest fleet, 10,000."""
 _GLANCE, _GLANCES = 0.05, 20
 """A batch waits so long for more urgent writes, in seconds and times; then it goes, for busy must not mean silent."""
-_AT_ONCE, _WHILE_BUSY = 48, 16
+_AT_ONCE, _WHILE_BUSY = 16, 8
 _MOST_NAMES = 5000
 _TRIES = 3
 _log = logging.getLogger("beehive.informer")
@@ -40,6 +40,7 @@ class Recorder:
         self._waiting: dict[Key, Line] = {}
         self._names: dict[Key, str] = {}
         """Of those that stand in the API server."""
+        self._series, self._numbers = world.new_id()[:14], count()
         self._news = asyncio.Event()
 
     def record(self, said: RecordEvent) -> None:
@@ -101,7 +102,7 @@ class Recorder:
             reply = await self._client.patch(f"{_PATH}/{name}", msgspec.json.encode(again(line)), MERGE_PATCH)
             if reply.status != 404:
                 return reply
-        name = f"{line.said.name[:200]}.{self._world.new_id()[:18]}"
+        name = f"{line.said.name[:200]}.{self._series}{next(self._numbers):x}"
         reply = await self._client.create(_PATH, msgspec.json.encode(self._ledger.body(line, name)))
         if succeeded(reply):
             self._names.pop(key, None)

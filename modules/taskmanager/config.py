@@ -23,8 +23,8 @@ class CloudConfig(Struct, frozen=True, kw_only=True, rename="camel"):
     """The longest pause between tries while the API server is away; default 10s."""
     ask_timeout: Duration = Duration(30)
     """How long an answer from the API server is waited for; default 30s."""
-    cordons_at_once: Annotated[int, Meta(ge=1, title="a number of patches; give 1 or more")] = 64
-    """Node patches under way at the same time; default 64."""
+    cordons_at_once: Annotated[int, Meta(ge=1, title="a number of patches; give 1 or more")] = 32
+    """Node patches under way at the same time; default 32."""
 
 
 class EdgeConfig(Struct, frozen=True, kw_only=True, rename="camel"):

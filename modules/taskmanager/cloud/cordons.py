@@ -24,9 +24,9 @@ from modules.taskmanager.job.deadline import deadline
 from modules.taskmanager.job.entries import attempt_of
 
 log = logging.getLogger(__name__)
-_FIRST_WINDOW = 4
+_FIRST_WINDOW = 2
 """Patches under way after a rest; each answer allows one more (slow start). Each needs a connection of its own, and the
-first node is not to wait for 64 TLS handshakes."""
+first node is not to wait for dozens of TLS handshakes."""
 
 
 class Trouble(msgspec.Struct, frozen=True):
@@ -117,9 +117,12 @@ class Cordons:
         self._pump()
 
     def _pump(self) -> None:
-        """Begin as many patches as may be under way; the others follow as those are answered."""
+        """Begin as many patches as may be under way, once half of that is free: together they cost less CPU."""
+        most = min(self._window, self._config.cordons_at_once)
+        if len(self._under_way) > most // 2:
+            return
         now = self._alarm.now
-        while self._queue and len(self._under_way) < min(self._window, self._config.cordons_at_once):
+        while self._queue and len(self._under_way) < most:
             name, _ = self._queue.popitem(last=False)
             trouble = self._trouble.get(name)
             if name in self._under_way:

@@ -14,8 +14,8 @@ from modules.taskmanager.cloud.books import Books
 from modules.taskmanager.story import Line, events, log_lines
 
 log = logging.getLogger(__name__)
-_TURN = 16
-"""Lines after which others have their turn; the answer to a cordon needs a dozen turns until its node is told."""
+_TURN, _PAUSE = 128, 0.04
+"""So many lines are written at once, each time after so many seconds in which cordons and nodes have the CPU."""
 
 
 class Narrator:
@@ -43,8 +43,10 @@ class Narrator:
 
     async def _tell(self, before: JobStatus, job: NodeUpgradeJob, lines: Iterator[Line]) -> None:
         while some := list(islice(lines, _TURN)):
-            _log(some)
-            await asyncio.sleep(0)
+            try:
+                await asyncio.sleep(_PAUSE if len(some) == _TURN else 0)
+            finally:
+                _log(some)
         with self._seam.guarding(job=job.metadata.name):
             self._background.tell(events(before, job, self._books.nodes))
 

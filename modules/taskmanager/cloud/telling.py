@@ -78,6 +78,11 @@ class Telling:
         """It asks: what it was told last is to be said again."""
         self._told.pop(node, None)
 
+    def has_started(self, node: str, uid: str, attempt: int) -> bool:
+        """The last that it was told in its present session is to begin this attempt."""
+        session = self._books.sessions.get(node)
+        return session is not None and self._told.get(node) == (uid, attempt, session.epoch, "start")
+
     async def start(self, desk: JobDesk, entry: NodeEntry) -> None:
         """Begin, once per session."""
         key = (desk.uid, entry.node_name, entry.attempt)

@@ -128,7 +128,7 @@ class Term:
         name = node.metadata.name
         before = self.books.nodes.get(name)
         self.books.adopt_node(node)
-        if before is None or _standing(before) != _standing(self.books.nodes[name]) or self._finalizing.waits:
+        if before is None or _stands_otherwise(before, self.books.nodes[name]) or self._finalizing.waits:
             self.alarm.soon()
         else:
             self._cordons.touch(name)
@@ -252,7 +252,8 @@ class Term:
         self._cordons.mend()
         self._startable = {one.node: (one.uid, one.attempt) for one in planned.start}
         self.telling.keep(self._startable)
-        async for node in self._breath.between(list(self._startable)):
+        untold = [node for node, mark in self._startable.items() if not self.telling.has_started(node, *mark)]
+        async for node in self._breath.between(filter(self._cordons.stands, untold)):
             await self._tell(node)
         for desk in list(self.books.desks.values()):
             if desk.deleting or desk.job.spec.abort:
@@ -270,6 +271,11 @@ class Term:
             return
         if entry.phase == IN_PROGRESS and key == (owner.uid, owner.attempt) == (desk.uid, entry.attempt):
             await self.telling.start(desk, entry)
+
+
+def _stands_otherwise(before: Node, now: Node) -> bool:
+    same = before.status == now.status and before.metadata.labels == now.metadata.labels
+    return not same and _standing(before) != _standing(now)
 
 
 def _standing(node: Node) -> tuple[bool, bool, str]:

@@ -55,7 +55,7 @@ async def test_a_server_that_is_always_busy_gets_a_few_at_a_time(world: World) -
         for number in range(100):
             recorder.record(said(number))
         await asyncio.sleep(3.5)
-        assert 16 <= len(server.at) <= 64, "a batch a second"
+        assert 16 <= len(server.at) <= 32, "a batch a second"
         await recorder.flush()
         assert len(server.at) == 100, "who ends does not wait"
 

@@ -235,7 +235,7 @@ async def test_a_flood_of_events_stops_nobody_and_is_bounded(place: Place, proxy
             await peers.send(said)
         answer = await peers.ask(cordon(node))
         assert isinstance(answer, Patched)
-        assert proxy.count("/events") <= 48, "one batch"
+        assert proxy.count("/events") <= 16, "one batch"
 
 
 async def test_an_event_that_failed_is_tried_again(place: Place, proxy: Proxy) -> None:

@@ -101,8 +101,8 @@ async def test_no_cordon_waits_for_the_log_and_no_line_is_lost_with_the_leadersh
     assert caplog.messages.count("node dispatched") == len(nodes)
 
 
-async def test_cordons_begin_with_few_and_double_up_to_the_limit(world: World) -> None:
-    nodes, begun = names(188), Counter[int]()
+async def test_cordons_begin_with_few_and_grow_up_to_the_limit(world: World) -> None:
+    nodes, begun = names(116), Counter[int]()
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
 
@@ -115,7 +115,7 @@ async def test_cordons_begin_with_few_and_double_up_to_the_limit(world: World) -
     async with cluster.planner():
         cluster.apply(*nodes, concurrency=len(nodes))
         await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
-    assert list(begun.values()) == [4, 8, 16, 32, 64, 64]
+    assert list(begun.values()) == [2, 4, 8, 14, 24, 32, 32]
 
 
 async def test_nodes_that_begin_together_are_told_the_same_and_never_too_long_a_lease(world: World) -> None:
