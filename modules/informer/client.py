@@ -5,7 +5,7 @@ The reflector, the writers and the Lease stand on it, and so does the operator's
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from urllib.parse import urlencode
@@ -17,6 +17,8 @@ import yarl
 from beehive.errors import Unavailable
 from modules.informer.answers import Reply, retry_after
 from modules.informer.connection import Connection, explain, untrusted
+from modules.informer.direct import METHODS, Direct
+from modules.informer.limit import Grant, Limit
 
 JSON = "application/json"
 JSON_PATCH = "application/json-patch+json"
@@ -29,10 +31,6 @@ _LONGEST_LINE = 16 * 1024 * 1024
 _HEADERS = {"Accept": JSON, "Accept-Encoding": "identity", "User-Agent": "beehive"}
 _ERRORS = (aiohttp.ClientError, TimeoutError, OSError, ValueError)
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
-
-Grant = Callable[[], float]
-"""Until when, on the loop's clock, it is ours to write; asked at the moment of each write, and while it lasts."""
-_LEADS_NOT = "this process does not lead now"
 
 
 class Stream:
@@ -154,18 +152,19 @@ class Client:
     ) -> Reply:
         """A server that is too busy (429) is asked again when it said, as long as that fits into the timeout."""
         loop = asyncio.get_running_loop()
-        limit = _Limit(loop, loop.time() + (self._timeout if timeout is None else timeout), grant)
+        limit = Limit(loop, loop.time() + (self._timeout if timeout is None else timeout), grant)
         renewed = False
         while True:
             limit.deadline += await self._log_in(loop.time)
             limit.check_grant()
             generation, asked = self._connection.generation, loop.time()
+            direct, call = self._connection.direct, (method, path, query or {}, body, kind)
+            way = self._written(direct, *call) if direct and method in METHODS else self._answered(*call)
             try:
-                reply = await limit.around(self._answered(method, path, query or {}, body, kind))
+                reply = await limit.around(way)
             except TimeoutError as error:
                 limit.check_grant()
-                self.calls[_verb(method, query or {}), "none"] += 1
-                raise Unavailable(f"{self.where}: {explain(error)}") from None
+                raise self._unanswered(_verb(method, query or {}), error) from None
             if reply.status == 401 and not renewed:
                 renewed = True
                 self._connection.renew(generation)
@@ -184,6 +183,16 @@ class Client:
             raise Unavailable(f"{self.where}: {explain(error)}") from None
         return clock() - began
 
+    async def _written(
+        self, direct: Direct, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str
+    ) -> Reply:
+        try:
+            response = await direct.request(method, _target(path, query), self._headers(body, kind), body, _CONNECTING)
+        except _ERRORS as error:
+            raise self._unanswered(_VERBS[method], error) from None
+        self.calls[_VERBS[method], str(response.status)] += 1
+        return self._read(*response)
+
     async def _answered(self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str) -> Reply:
         response = await self._send(method, path, query, body, kind, _CONNECTING)
         try:
@@ -196,67 +205,47 @@ class Client:
     ) -> aiohttp.ClientResponse:
         connection = self._connection
         verb = _verb(method, query)
-        asked = urlencode({key: value for key, value in query.items() if value}) if query else ""
         try:
             session = await connection.session()
-            joint = ("&" if "?" in path else "?") if asked else ""
-            url = yarl.URL(f"{connection.url}{path}{joint}{asked}", encoded=True)
             response = await session.request(
                 method,
-                url,
+                yarl.URL(connection.url + _target(path, query), encoded=True),
                 data=body or None,
-                headers={**_HEADERS, **await connection.headers(), **({"Content-Type": kind} if body else {})},
+                headers=self._headers(body, kind),
                 timeout=limits,
                 allow_redirects=False,
                 server_hostname=connection.tls_name,
                 proxy=connection.proxy,
             )
         except _ERRORS as error:
-            self.calls[verb, "none"] += 1
-            if untrusted(error):
-                connection.renew(connection.generation)
-            raise Unavailable(f"{self.where}: {explain(error)}") from None
+            raise self._unanswered(verb, error) from None
         self.calls[verb, str(response.status)] += 1
         return response
+
+    def _headers(self, body: bytes, kind: str) -> dict[str, str]:
+        return {**_HEADERS, **self._connection.headers(), **({"Content-Type": kind} if body else {})}
+
+    def _unanswered(self, verb: str, error: Exception) -> Unavailable:
+        self.calls[verb, "none"] += 1
+        if untrusted(error):
+            self._connection.renew(self._connection.generation)
+        return Unavailable(f"{self.where}: {explain(error)}")
 
     async def _reply(self, response: aiohttp.ClientResponse) -> Reply:
         try:
             body = await response.read()
         except _ERRORS as error:
             raise Unavailable(f"{self.where}: {explain(error)}") from None
-        after = response.headers.get("Retry-After")
-        return Reply(response.status, body, retry_after(after, self._now()) if after else None)
+        return self._read(response.status, response.headers, body)
+
+    def _read(self, status: int, headers: Mapping[str, str], body: bytes) -> Reply:
+        after = headers.get("Retry-After")
+        return Reply(status, body, retry_after(after, self._now()) if after else None)
 
 
-class _Limit:
-    """Ends a call at its deadline, or with the grant, which may be renewed meanwhile: one timer for both."""
-
-    def __init__(self, loop: asyncio.AbstractEventLoop, deadline: float, grant: Grant | None) -> None:
-        self._loop, self.deadline, self._grant = loop, deadline, grant
-
-    def end(self) -> float:
-        """On the loop's clock, as it stands now."""
-        return min(self.deadline, self._grant()) if self._grant else self.deadline
-
-    def check_grant(self) -> None:
-        """Raises Unavailable when it has ended."""
-        if self._grant and self._grant() <= self._loop.time():
-            raise Unavailable(_LEADS_NOT) from None
-
-    async def around(self, call: Awaitable[Reply]) -> Reply:
-        """Raises TimeoutError."""
-        async with asyncio.timeout(None) as scope:
-            self._timer = self._loop.call_at(self.end(), self._look, scope)
-            try:
-                return await call
-            finally:
-                self._timer.cancel()
-
-    def _look(self, scope: asyncio.Timeout) -> None:
-        if (end := self.end()) <= self._loop.time():
-            scope.reschedule(end)
-        else:
-            self._timer = self._loop.call_at(end, self._look, scope)
+def _target(path: str, query: Mapping[str, str]) -> str:
+    asked = urlencode({key: value for key, value in query.items() if value}) if query else ""
+    return f"{path}{'&' if '?' in path else '?'}{asked}" if asked else path
 
 
 def _verb(method: str, query: Mapping[str, str]) -> str:

@@ -8,6 +8,7 @@ import asyncio
 import os
 import re
 import ssl
+import time
 from collections.abc import Mapping
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -15,17 +16,21 @@ from urllib.request import proxy_bypass_environment  # type: ignore[attr-defined
 
 import aiohttp
 import yaml
+import yarl
 from kubernetes_asyncio.client.api_client import ApiClient
 from kubernetes_asyncio.client.configuration import Configuration
 from kubernetes_asyncio.config import ConfigException, load_kube_config
 
 from beehive.errors import ConfigError, Problem, Unavailable
 from modules.informer.config import Config
+from modules.informer.direct import Direct
 
 _POD = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _CONNECTIONS = 160
 """More than Node patches, job writes, Events and watches take together: the Lease never waits for one."""
 _RETIRED = 4
+_TOKEN_FRESH = 0.25
+"""Seconds between two looks at the token's file, unless the token is refused."""
 _LACKS = re.compile(r"Expected object with name (?P<name>.*) in .*/(?P<kind>context|cluster|user)s list$")
 """How the library says that a kubeconfig names what it does not have."""
 
@@ -44,6 +49,8 @@ class Connection:
         """Their calls may still be in flight, and a session that is closed under a call fails in strange ways."""
         self._made_of: tuple[object, ...] = ()
         self._outdated = True
+        self.direct: Direct | None = None
+        """The short way on the pool of the last `session`; none through a proxy, or with a user in the address."""
         self.generation = 0
         """Counts how often the credentials were read."""
 
@@ -81,9 +88,18 @@ class Connection:
             self._environment_proxy = _proxy_of(settings.host or "", self._environment)
         self._settings, self._made_of, self._outdated = settings, made_of, False
         self.generation += 1
+        self.direct = self._direct(client.rest_client.pool_manager.connector)
         return client
 
-    async def headers(self) -> dict[str, str]:
+    def _direct(self, pool: aiohttp.BaseConnector | None) -> Direct | None:
+        try:
+            url = yarl.URL(self.url, encoded=True)
+            plain = url.scheme in ("http", "https") and "@" not in url.raw_authority and not self.proxy
+            return Direct(pool, url, self.tls_name) if plain and pool else None
+        except ValueError:  # the session says what is wrong with it
+            return None
+
+    def headers(self) -> dict[str, str]:
         """Who we are."""
         if self._config.token_file:
             return {"Authorization": f"Bearer {self._token.read()}"}
@@ -139,8 +155,12 @@ class _TokenFile:
         self._path = Path(path)
         self._read_at: tuple[int, int] | None = None
         self._token = ""
+        self._fresh_until = 0.0
 
     def read(self) -> str:
+        now = time.monotonic()
+        if self._read_at and now < self._fresh_until:
+            return self._token
         try:
             state = self._path.stat()
             if self._read_at != (state.st_mtime_ns, state.st_ino):
@@ -148,6 +168,7 @@ class _TokenFile:
                 self._read_at = (state.st_mtime_ns, state.st_ino)
         except (OSError, UnicodeError) as error:
             raise Unavailable(f"the token file {self._path}: {_words(error)}") from None
+        self._fresh_until = now + _TOKEN_FRESH
         return self._token
 
     def forget(self) -> None:

@@ -28,9 +28,10 @@ from beehive.messages.objects import (
 )
 from modules.informer.answers import Reply, is_missing, refusal, sentence, succeeded
 from modules.informer.cache import Cache, Change
-from modules.informer.client import JSON_PATCH, STRATEGIC_PATCH, Client, Grant
+from modules.informer.client import JSON_PATCH, STRATEGIC_PATCH, Client
 from modules.informer.definition import PATH, STRICT, question
 from modules.informer.kinds import Kind
+from modules.informer.limit import Grant
 
 T = TypeVar("T", NodeUpgradeJob, Node)
 Guarded = PatchJobStatus | PatchJob | PatchNode

@@ -57,7 +57,8 @@ async def test_a_proxy_of_the_environment(
     named = {key: value.format(proxy=proxy.address) for key, value in environment.items()}
     async with Connection(Config(server=server.address), named) as connection:
         assert (await Client(connection, 5).get("/version")).status == 200
-    assert proxy.count("/version") == passes
+        await Client(connection, 5).create("/nothing", b"{}")
+    assert proxy.count("/version") == proxy.count("/nothing") == passes
 
 
 async def test_a_login_may_take_longer_than_a_call(server: Server, tmp_path: Path) -> None:
@@ -74,4 +75,4 @@ async def test_a_login_may_take_longer_than_a_call(server: Server, tmp_path: Pat
     (tmp_path / "config").write_text(json.dumps(kubeconfig))
     async with Connection(Config(kubeconfig=str(tmp_path / "config"))) as connection:
         assert (await Client(connection, 2).get("/version")).status == 200
-        assert await connection.headers() == {"Authorization": "Bearer ours"}
+        assert connection.headers() == {"Authorization": "Bearer ours"}

@@ -1,5 +1,6 @@
 """Settings, addresses, paths and shapes: small rules, each with what must not pass."""
 
+import asyncio
 import subprocess
 import sys
 from pathlib import Path
@@ -110,11 +111,12 @@ async def test_a_token_is_stripped_and_read_again_when_it_changes(tmp_path: Path
     token = tmp_path / "token"
     token.write_text("one\n")
     async with Connection(Config(server="http://a", token_file=str(token)), {}) as connection:
-        assert await connection.headers() == {"Authorization": "Bearer one"}
+        assert connection.headers() == {"Authorization": "Bearer one"}
         beside = tmp_path / "beside"
         beside.write_text("two")
         beside.rename(token)
-        assert await connection.headers() == {"Authorization": "Bearer two"}
+        await asyncio.sleep(0.3)
+        assert connection.headers() == {"Authorization": "Bearer two"}
 
 
 async def test_refused_credentials_are_read_again_and_calls_in_flight_go_on(tmp_path: Path) -> None:
@@ -139,13 +141,13 @@ async def test_refused_credentials_are_read_again_and_calls_in_flight_go_on(tmp_
     write("first")
     async with Connection(Config(kubeconfig=str(path)), {}) as connection:
         session = await connection.session()
-        assert await connection.headers() == {"Authorization": "Bearer first"}
+        assert connection.headers() == {"Authorization": "Bearer first"}
         write("second")
         connection.renew(connection.generation - 1)  # somebody else has seen to it
         assert (await connection.session(), connection.generation) == (session, 1)
         connection.renew(connection.generation)
         assert await connection.session() is session
-        assert await connection.headers() == {"Authorization": "Bearer second"}
+        assert connection.headers() == {"Authorization": "Bearer second"}
         write("third")
         connection.renew(connection.generation)
         newest = await connection.session()

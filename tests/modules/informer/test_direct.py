@@ -1,0 +1,134 @@
+"""The short way of a write and the library's session, against the same bytes of a server."""
+
+import asyncio
+import contextlib
+import gzip
+import re
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from pathlib import Path
+
+import pytest
+
+from beehive.errors import Unavailable
+from modules.informer import Config
+from modules.informer.client import JSON_PATCH, Client
+from modules.informer.connection import Connection
+
+HEAD = b"HTTP/1.1 200 OK\r\n"
+CHUNKED = HEAD + b"Transfer-Encoding: chunked\r\n\r\n"
+CUT, LATE = b"<cut>", b"<late>"
+"""In an answer: the connection ends here; the rest comes after the caller's patience."""
+
+
+def ok(body: bytes, more: bytes = b"") -> bytes:
+    return HEAD + more + b"Content-Length: %d\r\n\r\n%s" % (len(body), body)
+
+
+class Scripted:
+    """Gives its answers in order, and keeps what it was asked."""
+
+    def __init__(self, *answers: bytes) -> None:
+        self.answers, self.asked, self.connections = list(answers), list[bytes](), 0
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.connections += 1
+        with contextlib.closing(writer), contextlib.suppress(EOFError, OSError):
+            while head := await reader.readuntil(b"\r\n\r\n"):
+                self.asked.append(head + await reader.readexactly(int(re.findall(rb"Length: (\d+)", head)[0])))
+                answer = self.answers.pop(0)
+                now, late, rest = answer.removesuffix(CUT).partition(LATE)
+                writer.write(now)
+                await asyncio.sleep(1.2 if late else 0)
+                writer.write(rest)
+                if answer.endswith(CUT):
+                    return
+
+
+Way = Callable[[Scripted], AbstractAsyncContextManager[Client]]
+
+
+@pytest.fixture(params=["direct", "session"])
+def way(request: pytest.FixtureRequest, tmp_path: Path) -> Way:
+    token = tmp_path / "token"
+    token.write_text("ours")
+
+    @asynccontextmanager
+    async def client(script: Scripted) -> AsyncIterator[Client]:
+        async with asyncio.TaskGroup() as group:
+
+            def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+                group.create_task(script.serve(reader, writer))
+
+            with contextlib.closing(await asyncio.start_server(serve, "127.0.0.1", 0)) as server:
+                url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/k8s/c-1"
+                async with Connection(Config(server=url, token_file=str(token)), {}) as connection:
+                    await connection.session()
+                    assert connection.direct
+                    if request.param == "session":
+                        connection.direct = None
+                    yield Client(connection, 5)
+
+    return client
+
+
+async def test_what_is_sent(way: Way) -> None:
+    async with way(script := Scripted(ok(b""))) as client:
+        await client.patch("/nodes/a%2Fb", b"[]", JSON_PATCH, query={"a": "b c", "empty": ""})
+    first, *headers, _, body = script.asked[0].decode().split("\r\n")
+    assert (first, body) == ("PATCH /k8s/c-1/nodes/a%2Fb?a=b+c HTTP/1.1", "[]")
+    assert sorted(headers) == [
+        "Accept-Encoding: identity", "Accept: application/json", "Authorization: Bearer ours", "Content-Length: 2",
+        f"Content-Type: {JSON_PATCH}", f"Host: {client.where.split('/')[2]}", "User-Agent: beehive",
+    ]  # fmt: skip
+    assert client.calls == {("patch", "200"): 1}
+
+
+WHOLE = {
+    "plain": (ok(b"one"), b"one", 1),
+    "large": (ok(b"x" * 3_000_000), b"x" * 3_000_000, 1),
+    "chunked": (CHUNKED + b"1\r\no\r\n2\r\nne\r\n0\r\n\r\n", b"one", 1),
+    "packed unasked": (ok(gzip.compress(b"one"), b"Content-Encoding: gzip\r\n"), b"one", 1),
+    "after a hint": (b"HTTP/1.1 103 Early Hints\r\n\r\n" + ok(b"one"), b"one", 1),
+    "empty": (b"HTTP/1.1 204 No Content\r\n\r\n", b"", 1),
+    "the last on its connection": (ok(b"one", b"Connection: close\r\n"), b"one", 2),
+    "ended by the connection's end": (b"HTTP/1.0 200 OK\r\n\r\none" + CUT, b"one", 2),
+    "one too many": (ok(b"one") + ok(b"stray"), b"one", 2),
+}
+BROKEN = {
+    "nothing": CUT,
+    "half a head": HEAD + CUT,
+    "half a body": ok(b"one")[:-1] + CUT,
+    "no last chunk": CHUNKED + b"1\r\no\r\n" + CUT,
+    "no chunk": CHUNKED + b"zz\r\n",
+    "no HTTP": b"SSH-2.0-OpenSSH_9.2\r\n\r\n",
+    "late": LATE + ok(b"one"),
+    "its body is late": ok(b"one")[:-1] + LATE + b"e",
+}
+
+
+@pytest.mark.parametrize("kind", WHOLE)
+async def test_a_whole_answer_is_read_and_its_connection_kept_where_it_may_be(way: Way, kind: str) -> None:
+    answer, body, connections = WHOLE[kind]
+    async with way(script := Scripted(answer, ok(b"two"))) as client:
+        assert [(await client.create("/events", b"{}")).body for _ in range(2)] == [body, b"two"]
+    assert script.connections == connections
+
+
+@pytest.mark.parametrize("kind", BROKEN)
+async def test_a_write_without_a_whole_answer_is_not_repeated_and_spoils_no_other(way: Way, kind: str) -> None:
+    async with way(script := Scripted(ok(b""), BROKEN[kind], ok(b"two"))) as client:
+        await client.create("/events", b"0")
+        with pytest.raises(Unavailable, match="the API server at"):
+            await client.create("/events", b"1", timeout=0.5)
+        assert (await client.create("/events", b"2")).body == b"two"
+    assert [one[-1:] for one in script.asked] == [b"0", b"1", b"2"]
+
+
+@pytest.mark.parametrize(("token", "path"), [("a\nImpersonate-User: admin", "/events"), ("a", "/events\x00")])
+async def test_a_control_character_never_leaves(way: Way, tmp_path: Path, token: str, path: str) -> None:
+    (tmp_path / "token").write_text(token)
+    async with way(script := Scripted(ok(b""))) as client:
+        with pytest.raises(Unavailable, match="control character"):
+            await client.create(path, b"{}")
+    assert not script.asked
