@@ -5,6 +5,9 @@ The edges are scripted and live in a process of their own; they speak the real p
 server, a new cloud and new edges, and afterwards the floor (`wave_floor.py`). Times count from just before the call
 that creates the first job is made. Jobs are watched: to ask for them again and again would cost the server as much
 as the wave's own writes of them. The controller's CPU counts until its last Event is written.
+
+With `WEBHOOKS=1` the process also serves admission and conversion, as the chart has it: the API server then has each
+version of a job converted to v1alpha1 for its own cache.
 """
 
 import asyncio
@@ -24,11 +27,11 @@ from typing import Any, NamedTuple
 from beehive.api.limits import MOST_NODES
 from benchmarks.measure import spread, table, write
 from benchmarks.wave_floor import floor
-from modules.demo.cloud import Cloud
+from modules.demo.cloud import Cloud, reserved_port
 from modules.informer import kinds
 from tests.fakes.edges import names
 from tests.real.running.apiserver import ApiServer
-from tests.real.waving import JOBS, Field
+from tests.real.waving import JOBS, TOP, Field
 
 WORK = 2.3
 """Seconds of a node's own work."""
@@ -55,11 +58,11 @@ class Wave(NamedTuple):
     stalls: list[str]
 
 
-def main(counts: Iterable[int], rounds: int) -> None:
+def main(counts: Iterable[int], rounds: int, webhooks: bool = False) -> None:
     """Measure, print, write."""
     found = {}
     for count in counts:
-        waves = [measured(count) for _ in range(rounds)]
+        waves = [measured(count, webhooks) for _ in range(rounds)]
         show(count, waves)
         found[count] = [one._asdict() for one in waves]
     print(f"written: {write('wave', found)}", file=sys.stderr)
@@ -78,7 +81,7 @@ def show(count: int, waves: list[Wave]) -> None:
     print(f"\nAPI calls: {', '.join(calls)}", *stood, "", sep="\n", flush=True)
 
 
-def measured(count: int) -> Wave:
+def measured(count: int, webhooks: bool = False) -> Wave:
     """One fleet."""
     directory = Path(tempfile.mkdtemp(prefix="beehive-wave-"))
     server = ApiServer.started(directory)
@@ -87,6 +90,10 @@ def measured(count: int) -> Wave:
         cloud = field.add_cloud(lease={}, taskmanager={})
         settings = json.loads(cloud.config.read_text())
         settings["runtime"]["blockedAfter"] = "100ms"
+        if webhooks:
+            server.kubectl("apply", "-f", str(TOP / "configs" / "webhooks.yaml"))
+            port = reserved_port(cloud)
+            settings["admission"] = {"port": port, "register": {"url": f"https://127.0.0.1:{port}"}}
         cloud.config.write_text(json.dumps(settings))
         cloud.start()
         cloud.wait_until_ready()
@@ -105,11 +112,13 @@ def wave(field: Field, cloud: Cloud) -> Wave:
     count = len(field.nodes)
     jobs = {f"wave-{at}": field.nodes[at : at + MOST_NODES] for at in range(0, count, MOST_NODES)}
     with field.edges(seconds=600, work=WORK, repeat=_BEAT) as edges, watching(field.server) as lines:
+        calls = requests(field.server)  # before the rest: to print its metrics is much work for the server
         time.sleep(_REST)
-        calls, cpu, before = requests(field.server), cpu_of(cloud), len(stalls(cloud))
+        cpu, before = cpu_of(cloud), len(stalls(cloud))
         begun = time.monotonic()
         for name, nodes in jobs.items():
             field.apply_job(name, nodes, concurrency=len(nodes), failureTolerate="100%", timeoutSeconds=1800)
+        created = time.monotonic() - begun
         sizes = until_completed(lines, set(jobs))
         ended = time.monotonic() - begun
         made = until_quiet(field) - calls
@@ -118,6 +127,7 @@ def wave(field: Field, cloud: Cloud) -> Wave:
     told = [one.at - begun for one in saw.starts()]
     figures = {
         FIRST: min(told),
+        "of that the call that creates the job, s": created / len(jobs),
         LAST: max(told),
         ENDED: ended - WORK,
         CPU: 1000 * spent / count,
@@ -200,4 +210,5 @@ def stalls(cloud: Cloud) -> list[str]:
 
 
 if __name__ == "__main__":
-    main(map(int, os.environ.get("NODES", "1000").split(",")), int(os.environ.get("ROUNDS", "3")))
+    asked = os.environ.get
+    main(map(int, asked("NODES", "1000").split(",")), int(asked("ROUNDS", "3")), asked("WEBHOOKS") == "1")
