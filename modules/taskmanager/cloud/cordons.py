@@ -11,6 +11,7 @@ from beehive.api.node import HISTORY, Node, version_of
 from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry
 from beehive.backoff import doubling
 from beehive.messages.objects import Away, Denied, Missing, Patched, PatchNode, Stale, WriteAnswer
+from beehive.seam import Seam
 from beehive.world import World
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.alarm import Alarm
@@ -60,6 +61,7 @@ class Cordons:
         self.stood_at: dict[str, float] = {}
         """Node of `owners` that was ours to cordon -> when that stood, by the wall clock; infinite: not yet."""
         self._world = world
+        self._seam = Seam("the cordon of a node", world, log)
         self._books = books
         self._background = background
         self._alarm = alarm
@@ -130,7 +132,7 @@ class Cordons:
             if trouble is not None and trouble.at > now:
                 self._alarm.soon(trouble.at)
             else:
-                self._patch(name)
+                self._try(name)
         if not self._under_way:
             self._window = _FIRST_WINDOW
 
@@ -139,6 +141,14 @@ class Cordons:
         yield from [name for name in self._books.ours if name not in self.owners]
         yield from [name for name in self.late if name not in self.owners and name not in self._books.ours]
         yield from list(self._trouble)  # also where nothing is to be patched any more: that ends it
+
+    def _try(self, name: str) -> None:
+        """A bug that one node trips is that node's refusal (promise 11)."""
+        with self._seam.guarding(node=name) as guard:
+            self._patch(name)
+        if guard.incident:
+            self._postpone(name, f"an error inside the controller (log mark {guard.incident})", refused=True)
+            self._alarm.soon(self._trouble[name].at)
 
     def _patch(self, name: str) -> None:
         node = self._books.nodes.get(name)

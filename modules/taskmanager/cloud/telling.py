@@ -16,7 +16,7 @@ from modules.taskmanager.cloud.breath import Breath
 from modules.taskmanager.cloud.desk import JobDesk, Said
 from modules.taskmanager.cordon import cordon_of
 from modules.taskmanager.job.entries import attempt_of, entries_of
-from modules.taskmanager.orders import cancel_task, lease, start_task
+from modules.taskmanager.orders import cancel_task, lease
 
 log = logging.getLogger(__name__)
 
@@ -83,13 +83,12 @@ class Telling:
         session = self._books.sessions.get(node)
         return session is not None and self._told.get(node) == (uid, attempt, session.epoch, "start")
 
-    async def start(self, desk: JobDesk, entry: NodeEntry) -> None:
+    async def start(self, desk: JobDesk, entry: NodeEntry, order: StartTask) -> None:
         """Begin, once per session."""
         key = (desk.uid, entry.node_name, entry.attempt)
         session = self._books.sessions.get(entry.node_name)
         if session is None or (session.legacy and key in self._legacy_told):
             return
-        order = start_task(desk.job, entry, self._world.now())
         if await self._once(entry.node_name, order, "start"):
             begun = (desk.uid, entry.attempt)
             if self._begun.get(entry.node_name, (("", 0), 0.0))[0] != begun:

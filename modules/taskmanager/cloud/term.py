@@ -6,7 +6,7 @@
 import asyncio
 from collections.abc import Callable, Iterable
 
-from beehive.api.node import Node, is_edge, is_ready, version_of
+from beehive.api.node import Node
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SUCCESSFUL, JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.figures import Figures
 from beehive.messages.fleet import Heard
@@ -33,6 +33,8 @@ from modules.taskmanager.cloud.writing import Writing, Written
 from modules.taskmanager.config import CloudConfig
 from modules.taskmanager.fold import is_free
 from modules.taskmanager.job import News, Plan, Round
+from modules.taskmanager.job.verdict import stands_otherwise
+from modules.taskmanager.orders import start_task
 
 _GATHER = 0.05
 """Seconds that words of nodes are gathered before they are looked at: those of one wave share a write."""
@@ -128,7 +130,7 @@ class Term:
         name = node.metadata.name
         before = self.books.nodes.get(name)
         self.books.adopt_node(node)
-        if before is None or _stands_otherwise(before, self.books.nodes[name]) or self._finalizing.waits:
+        if before is None or stands_otherwise(before, self.books.nodes[name]) or self._finalizing.waits:
             self.alarm.soon()
         else:
             self._cordons.touch(name)
@@ -270,16 +272,11 @@ class Term:
         if desk is None or entry is None or owner is None or not self._cordons.stands(node):
             return
         if entry.phase == IN_PROGRESS and key == (owner.uid, owner.attempt) == (desk.uid, entry.attempt):
-            await self.telling.start(desk, entry)
-
-
-def _stands_otherwise(before: Node, now: Node) -> bool:
-    same = before.status == now.status and before.metadata.labels == now.metadata.labels
-    return not same and _standing(before) != _standing(now)
-
-
-def _standing(node: Node) -> tuple[bool, bool, str]:
-    return is_edge(node), is_ready(node), version_of(node)
+            order = None
+            with self._aside.job(desk):
+                order = start_task(desk.job, entry, self._world.now())
+            if order:
+                await self.telling.start(desk, entry, order)
 
 
 def _is_own_word(old: NodeEntry, new: NodeEntry) -> bool:

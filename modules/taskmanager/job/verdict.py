@@ -69,3 +69,13 @@ def offline(name: str, scene: Scene) -> tuple[str, str, float | None]:
     if node is not None and not is_ready(node):
         return codes.NOT_READY, "its node is not ready", None
     return "", "", None
+
+
+def stands_otherwise(before: Node, now: Node) -> bool:
+    """Might a verdict on it be another one now?"""
+    same = before.status == now.status and before.metadata.labels == now.metadata.labels
+    return not same and _standing(before) != _standing(now)
+
+
+def _standing(node: Node) -> tuple[bool, bool, str]:
+    return is_edge(node), is_ready(node), version_of(node)

@@ -5,7 +5,7 @@ import pkgutil
 import msgspec
 import pytest
 
-from beehive.messages.objects import Denied, PatchJobStatus
+from beehive.messages.objects import Denied, PatchJob, PatchJobStatus
 from beehive.world import World
 from modules.taskmanager.job.phases import next_status
 from tests.fakes.jobs import success
@@ -152,3 +152,39 @@ async def test_word_that_trips_a_rule_beside_the_plan_spoils_no_other_job(
         assert cluster.writes() == 3, "Init, the mark, and what came of the word, however often it is said"
         cluster.apply("b", name="south")
         await cluster.until(lambda: "b#1" in cluster.started(), "the other goes on", limit=10)
+
+
+@pytest.mark.parametrize("rule", ["cloud.term.start_task", "cloud.cordons.patch_of"])
+async def test_job_that_trips_what_follows_from_its_marks_spoils_no_other(
+    world: World, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, rule: str
+) -> None:
+    sound = pkgutil.resolve_name(f"modules.taskmanager.{rule}")
+    monkeypatch.setattr(
+        f"modules.taskmanager.{rule}", lambda *given: 1 / 0 if "north" in repr(given) else sound(*given)
+    )
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.planner():
+        cluster.apply("a", timeout_seconds=60)
+        await cluster.rest()
+        cluster.apply("b", name="south")
+        await cluster.until(lambda: cluster.started() == ["b#1"], "the other goes on", limit=10)
+        await cluster.rest(120)
+        told = [cluster.entry("a").reason, *(one.message for one in cluster.status().conditions or ())]
+        assert any("log mark" in one for one in told), "the job says so"
+        assert 0 < sum("was set aside" in one for one in caplog.messages) < 15
+
+
+async def test_deletion_goes_on_once_the_finalizer_may_be_taken_off(world: World) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it is told")
+        cluster.tampers = lambda write: Denied("a policy says no") if isinstance(write, PatchJob) else None
+        cluster.delete()
+        await cluster.rest(300)
+        assert (cluster.cancelled(), cluster.is_cordoned("a")) == (["a#1"], False)
+        assert "a policy says no" in cluster.manager.warning
+        cluster.tampers = None
+        await cluster.until(lambda: not cluster.store.jobs, "it is gone", limit=60)
