@@ -10,20 +10,22 @@ RESERVE = 16 * 1024
 
 
 def weight(value: object) -> int:
-    """Bytes of its JSON as the API server stores it: Go spells each of `<`, `>` and `&` in six."""
+    """Bytes of its JSON as the API server stores it: Go spells `<`, `>`, `&`, U+2028 and U+2029 in six each."""
     text = msgspec.json.encode(value)
-    return 6 * len(text) - 5 * len(text.translate(None, b"<>&"))
+    separators = 0 if text.isascii() else text.count("\u2028".encode()) + text.count("\u2029".encode())
+    return 6 * len(text) - 5 * len(text.translate(None, b"<>&")) + 3 * separators
 
 
-def fits(beside: int, names: tuple[str, ...]) -> bool:
+def fits(beside: int, names: tuple[str, ...], waits: bool = False) -> bool:
     """Could the status of these nodes stay under 1 MiB, where the rest of the object has `beside` bytes?
 
     Every entry has the same share, which must hold the longest name and what an entry always has (product.md 3.2).
+    `waits`: they wait for their owners, and their deadlines follow from how long.
     """
     if not names:
         return True
     share = (LARGEST_OBJECT - RESERVE - beside) // len(names)
-    return share >= max(map(len, map(msgspec.json.encode, names))) + _ALWAYS
+    return share >= max(map(len, map(msgspec.json.encode, names))) + _ALWAYS + waits * len(',"waitSeconds":604800')
 
 
 _ALWAYS = len(

@@ -60,7 +60,7 @@ def _created(request: Request, known: Known) -> Response:
         return _denied(request, ["validation failed with error: the request has no object"])
     spec = _spec(new)
     problems = [*creation_problems(spec), *_name_problems(request, new)]
-    problems = problems or size_problems(len(bytes(request.object)), spec.node_names or ())
+    problems = problems or size_problems(len(bytes(request.object)), spec)
     if problems:
         return _denied(request, problems)
     return Response(request.uid, True, warnings=advice(spec, known, _spoken_in(request)))

@@ -7,7 +7,7 @@ import pytest
 
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.messages.tasks import TaskReport
-from modules.taskmanager.job.size import fitted, share_of, size
+from modules.taskmanager.job.size import beside, fitted, share_of, size
 from tests.fakes.jobs import NEW, OLD, a_job, a_node, a_report, an_entry, fleet, result, rolled_back, success
 from tests.rules.planning import planned, settled, written
 
@@ -97,3 +97,28 @@ def test_what_counts_is_never_left_out() -> None:
     assert found == NodeEntry(
         node_name="edge-1", phase="Failure", reason_code="RolledBack", attempt=FULL.attempt, since=FULL.since
     )
+
+
+@pytest.mark.long
+def test_job_that_is_accepted_has_room_for_how_long_its_nodes_wait() -> None:
+    """Without it their deadline is an hour. From jobs that just fit to those that are refused."""
+    nodes, word = {"a": a_node("a")}, a_report(3, code="WaitingConfirmation", wait_seconds=604800.0)
+    waits = set()
+    for ballast in range(1_031_500, 1_032_000, 10):
+        job = settled(annotated(a_job("a", require_confirmation=True), {"ballast": "x" * ballast}), nodes=nodes)
+        waits.add(
+            tuple(one.wait_seconds for one in settled(job, nodes=nodes, said={"a": word}).status.node_status or ())
+        )
+    assert waits == {(604800,), ()}
+
+
+def test_annotations_count_as_they_are_stored() -> None:
+    def weighed(key: str, value: str) -> int:
+        return beside(annotated(a_job("a"), {key: value}))
+
+    assert weighed("k", "\u2028\u2029") - weighed("k", "") == 12
+    assert weighed("k" * 11, "") - weighed("k", "") == 20, "managedFields names each key again"
+
+
+def annotated(job: NodeUpgradeJob, annotations: dict[str, str]) -> NodeUpgradeJob:
+    return msgspec.structs.replace(job, metadata=msgspec.structs.replace(job.metadata, annotations=annotations))

@@ -61,7 +61,7 @@ def _new(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
         [f"spec.imageDigestGatter.registryAPI: {digests}"] if isinstance(digests, str) else []
     )
     names = () if wrong else selected(job.spec, scene.nodes)
-    if not wrong and not fits(beside(job), names):
+    if not wrong and not fits(beside(job), names, job.spec.require_confirmation):
         wrong = [f"the status of {len(names)} nodes would not fit into one object; make several jobs"]
     begun = JobStatus(
         phase=INIT,

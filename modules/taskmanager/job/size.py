@@ -24,8 +24,9 @@ def share_of(job: NodeUpgradeJob, total: int) -> int:
 
 
 def beside(job: NodeUpgradeJob) -> int:
-    """Bytes of the object beside its status."""
-    return weight(job.spec) + weight(job.metadata)
+    """Bytes of the object beside its status; managedFields names each label and annotation once more."""
+    keys = (*(job.metadata.labels or ()), *(job.metadata.annotations or ()))
+    return weight(job.spec) + weight(job.metadata) + sum(len(f'"f:{key}":{{}},') for key in keys)
 
 
 def all_fitted(entries: Sequence[NodeEntry], old: Sequence[NodeEntry], job: NodeUpgradeJob) -> list[NodeEntry]:
