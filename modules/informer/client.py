@@ -17,16 +17,14 @@ import yarl
 from beehive.errors import Unavailable
 from modules.informer.answers import Reply, retry_after
 from modules.informer.connection import Connection, explain, untrusted
-from modules.informer.direct import METHODS, Direct
-from modules.informer.limit import Grant, Limit
+from modules.informer.direct import CONNECTING, METHODS, Direct
+from modules.informer.limit import Check, Grant, Limit
 
 JSON = "application/json"
 JSON_PATCH = "application/json-patch+json"
 MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
-_CONNECT = 10.0
-_CONNECTING = aiohttp.ClientTimeout(total=None, sock_connect=_CONNECT)
 _LONGEST_LINE = 16 * 1024 * 1024
 _HEADERS = {"Accept": JSON, "Accept-Encoding": "identity", "User-Agent": "beehive"}
 _ERRORS = (aiohttp.ClientError, TimeoutError, OSError, ValueError)
@@ -129,7 +127,9 @@ class Client:
             "labelSelector": selector,
             "fieldSelector": f"metadata.name={name}" if name else "",
         }
-        limits = aiohttp.ClientTimeout(total=None, connect=_CONNECT, sock_read=max(1, round(seconds)) * 1.5)
+        limits = aiohttp.ClientTimeout(
+            total=None, connect=CONNECTING.sock_connect, sock_read=max(1, round(seconds)) * 1.5
+        )
         generation = self._connection.generation
         response = await self._send("GET", path, query, b"", JSON, limits)
         try:
@@ -158,7 +158,7 @@ class Client:
             limit.deadline += await self._log_in(loop.time)
             limit.check_grant()
             generation, asked = self._connection.generation, loop.time()
-            direct, call = self._connection.direct, (method, path, query or {}, body, kind)
+            direct, call = self._connection.direct, (method, path, query or {}, body, kind, limit.check_grant)
             way = self._written(direct, *call) if direct and method in METHODS else self._answered(*call)
             try:
                 reply = await limit.around(way)
@@ -184,25 +184,28 @@ class Client:
         return clock() - began
 
     async def _written(
-        self, direct: Direct, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str
+        self, direct: Direct, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, check: Check
     ) -> Reply:
         try:
-            response = await direct.request(method, _target(path, query), self._headers(body, kind), body, _CONNECTING)
+            response = await direct.request(method, _target(path, query), self._headers(body, kind), body, check)
         except _ERRORS as error:
             raise self._unanswered(_VERBS[method], error) from None
         self.calls[_VERBS[method], str(response.status)] += 1
         return self._read(*response)
 
-    async def _answered(self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str) -> Reply:
-        response = await self._send(method, path, query, body, kind, _CONNECTING)
+    async def _answered(
+        self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, check: Check
+    ) -> Reply:
+        response = await self._send(method, path, query, body, kind, CONNECTING, check)
         try:
             return await self._reply(response)
         finally:
             response.release()
 
     async def _send(
-        self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, limits: aiohttp.ClientTimeout
-    ) -> aiohttp.ClientResponse:
+        self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, limits: aiohttp.ClientTimeout,
+        check: Check | None = None,
+    ) -> aiohttp.ClientResponse:  # fmt: skip
         connection = self._connection
         verb = _verb(method, query)
         try:
@@ -216,6 +219,7 @@ class Client:
                 allow_redirects=False,
                 server_hostname=connection.tls_name,
                 proxy=connection.proxy,
+                trace_request_ctx={"check": check},
             )
         except _ERRORS as error:
             raise self._unanswered(verb, error) from None

@@ -11,6 +11,7 @@ import ssl
 import time
 from collections.abc import Mapping
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.parse import urlsplit
 from urllib.request import proxy_bypass_environment  # type: ignore[attr-defined]
 
@@ -225,11 +226,19 @@ def _without_environment(client: ApiClient) -> ApiClient:
     """The library's session looks for a netrc file and a proxy in two threads at each request, and breaks where a netrc
     file has credentials beside our token. Ours takes its connector over."""
     library: aiohttp.ClientSession = client.rest_client.pool_manager
+    hooks = aiohttp.TraceConfig()
+    hooks.on_request_headers_sent.append(_before_sending)
     client.rest_client.pool_manager = aiohttp.ClientSession(
-        connector=library.connector, cookie_jar=aiohttp.DummyCookieJar()
+        connector=library.connector, cookie_jar=aiohttp.DummyCookieJar(), trace_configs=[hooks]
     )
     library.detach()
     return client
+
+
+async def _before_sending(_session: object, context: SimpleNamespace, _request: object) -> None:
+    """The call's `Check`: despite its name the hook comes when there is a connection, and nothing is sent yet."""
+    if check := (context.trace_request_ctx or {}).get("check"):
+        check()
 
 
 def _proxy_of(url: str, environment: Mapping[str, str]) -> str | None:

@@ -14,7 +14,10 @@ import yarl
 from aiohttp.client_proto import ResponseHandler
 from aiohttp.http import HttpProcessingError
 
+from modules.informer.limit import Check
+
 METHODS = ("PATCH", "POST")
+CONNECTING = aiohttp.ClientTimeout(total=None, sock_connect=10.0)
 
 
 class Response(NamedTuple):
@@ -34,15 +37,18 @@ class Direct:
         self._prefix, self._host = url.raw_path.rstrip("/"), self._where.headers["Host"]
 
     async def request(
-        self, method: str, target: str, headers: Mapping[str, str], body: bytes, limits: aiohttp.ClientTimeout
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes, check: Check
     ) -> Response:
-        """`target` is path and query, encoded; `limits` are for connecting. Raises what a session raises."""
+        """`target` is path and query, encoded; `check` is the last thing before it is sent.
+
+        Raises what `check` or a session raises.
+        """
         message = self._head(method, target, headers, len(body)) + body
-        connection = await self._pool.connect(self._where, [], limits)
+        connection = await self._pool.connect(self._where, [], CONNECTING)
         try:
+            check()
             response = await _exchange(connection.protocol, message)
-            if connection.transport and not connection.transport.get_write_buffer_size():
-                connection.release()
+            connection.release()
             return response
         finally:
             connection.close()  # unless it was released: what is still on its way must reach no other call

@@ -8,6 +8,8 @@ from modules.informer.answers import Reply
 
 Grant = Callable[[], float]
 """Until when, on the loop's clock, it is ours to write; asked at the moment of each write, and while it lasts."""
+Check = Callable[[], None]
+"""Raises Unavailable where a call that has its connection may not be sent any more."""
 _LEADS_NOT = "this process does not lead now"
 
 

@@ -70,7 +70,14 @@ class MemoryClient(Client):
         return 0.0
 
     async def _send(
-        self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, limits: aiohttp.ClientTimeout
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, str],
+        body: bytes,
+        kind: str,
+        limits: aiohttp.ClientTimeout,
+        check: object = None,
     ) -> aiohttp.ClientResponse:
         answer = Answer()
 

@@ -13,6 +13,18 @@ from modules.informer.connection import Connection
 from tests.contracts.faults import Proxy, answers
 
 
+def kubeconfig(directory: Path, cluster: object, user: object) -> Config:
+    """Settings that name a new file with these two."""
+    whole = {
+        "current-context": "one",
+        "contexts": [{"name": "one", "context": {"cluster": "one", "user": "one"}}],
+        "clusters": [{"name": "one", "cluster": cluster}],
+        "users": [{"name": "one", "user": user}],
+    }
+    (directory / "config").write_text(json.dumps(whole))
+    return Config(kubeconfig=str(directory / "config"))
+
+
 @pytest.fixture
 def token(tmp_path: Path) -> str:
     path = tmp_path / "token"
@@ -66,13 +78,6 @@ async def test_a_login_may_take_longer_than_a_call(server: Server, tmp_path: Pat
     version = "client.authentication.k8s.io/v1beta1"
     said = json.dumps({"apiVersion": version, "kind": "ExecCredential", "status": {"token": "ours"}})
     plugin = {"apiVersion": version, "command": "sh", "args": ["-c", 'sleep 2.5; echo "$0"', said]}
-    kubeconfig = {
-        "current-context": "one",
-        "contexts": [{"name": "one", "context": {"cluster": "one", "user": "one"}}],
-        "clusters": [{"name": "one", "cluster": {"server": server.address}}],
-        "users": [{"name": "one", "user": {"exec": plugin}}],
-    }
-    (tmp_path / "config").write_text(json.dumps(kubeconfig))
-    async with Connection(Config(kubeconfig=str(tmp_path / "config"))) as connection:
+    async with Connection(kubeconfig(tmp_path, {"server": server.address}, {"exec": plugin})) as connection:
         assert (await Client(connection, 2).get("/version")).status == 200
         assert connection.headers() == {"Authorization": "Bearer ours"}

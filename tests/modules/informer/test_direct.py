@@ -3,17 +3,23 @@
 import asyncio
 import contextlib
 import gzip
+import math
 import re
+import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
+from typing import Any
 
+import aiohttp
 import pytest
+import trustme
 
 from beehive.errors import Unavailable
 from modules.informer import Config
 from modules.informer.client import JSON_PATCH, Client
 from modules.informer.connection import Connection
+from tests.modules.informer.test_connection import kubeconfig
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = HEAD + b"Transfer-Encoding: chunked\r\n\r\n"
@@ -31,7 +37,18 @@ class Scripted:
     def __init__(self, *answers: bytes) -> None:
         self.answers, self.asked, self.connections = list(answers), list[bytes](), 0
 
-    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    @asynccontextmanager
+    async def listening(self, tls: ssl.SSLContext | None = None) -> AsyncIterator[int]:
+        """Its port."""
+        async with asyncio.TaskGroup() as group:
+
+            def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+                group.create_task(self._serve(reader, writer))
+
+            with contextlib.closing(await asyncio.start_server(serve, "127.0.0.1", 0, ssl=tls)) as server:
+                yield server.sockets[0].getsockname()[1]
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections += 1
         with contextlib.closing(writer), contextlib.suppress(EOFError, OSError):
             while head := await reader.readuntil(b"\r\n\r\n"):
@@ -55,19 +72,14 @@ def way(request: pytest.FixtureRequest, tmp_path: Path) -> Way:
 
     @asynccontextmanager
     async def client(script: Scripted) -> AsyncIterator[Client]:
-        async with asyncio.TaskGroup() as group:
-
-            def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-                group.create_task(script.serve(reader, writer))
-
-            with contextlib.closing(await asyncio.start_server(serve, "127.0.0.1", 0)) as server:
-                url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/k8s/c-1"
-                async with Connection(Config(server=url, token_file=str(token)), {}) as connection:
-                    await connection.session()
-                    assert connection.direct
-                    if request.param == "session":
-                        connection.direct = None
-                    yield Client(connection, 5)
+        async with script.listening() as port:
+            config = Config(server=f"http://127.0.0.1:{port}/k8s/c-1", token_file=str(token))
+            async with Connection(config, {}) as connection:
+                await connection.session()
+                assert connection.direct
+                if request.param == "session":
+                    connection.direct = None
+                yield Client(connection, 5)
 
     return client
 
@@ -132,3 +144,40 @@ async def test_a_control_character_never_leaves(way: Way, tmp_path: Path, token:
         with pytest.raises(Unavailable, match="control character"):
             await client.create(path, b"{}")
     assert not script.asked
+
+
+async def test_a_grant_that_ends_while_the_connection_is_made_lets_nothing_leave(
+    way: Way, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As a process that is stopped in a handshake and wakes as a deposed leader, before any timer has had its turn."""
+    connect, until = aiohttp.TCPConnector.connect, [math.inf]
+
+    async def deposed(*given: Any, **named: Any) -> object:
+        connection = await connect(*given, **named)
+        until.append(0.0)
+        return connection
+
+    monkeypatch.setattr(aiohttp.TCPConnector, "connect", deposed)
+    async with way(script := Scripted(ok(b""))) as client:
+        with pytest.raises(Unavailable, match="does not lead"):
+            await client.patch("/nodes/a", b"[]", JSON_PATCH, lambda: until[-1])
+        await asyncio.sleep(0.05)
+    assert not script.asked
+
+
+@pytest.mark.parametrize(("name", "known", "passes"), [("kube", 1, True), ("other", 1, False), ("kube", 0, False)])
+async def test_a_write_keeps_to_the_tls_of_the_kubeconfig(tmp_path: Path, name: str, known: int, passes: bool) -> None:
+    ca, tls = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    ca.issue_cert("kube").configure_cert(tls)
+    ca.configure_trust(tls)
+    tls.verify_mode = ssl.CERT_REQUIRED
+    (ca if known else trustme.CA()).cert_pem.write_to_path(trusted := str(tmp_path / "ca"))
+    ca.issue_cert("us").private_key_and_cert_chain_pem.write_to_path(ours := str(tmp_path / "us"))
+    async with (script := Scripted(ok(b""))).listening(tls) as port:
+        cluster = {"server": f"https://127.0.0.1:{port}", "certificate-authority": trusted, "tls-server-name": name}
+        config = kubeconfig(tmp_path, cluster, {"client-certificate": ours, "client-key": ours})
+        async with Connection(config, {}) as connection:
+            with contextlib.nullcontext() if passes else pytest.raises(Unavailable, match="not trusted"):
+                await Client(connection, 5).create("/events", b"{}")
+            assert connection.direct
+    assert len(script.asked) == passes
