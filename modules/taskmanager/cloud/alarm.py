@@ -5,6 +5,8 @@ from collections.abc import Callable
 
 _GATHER = 5.0
 """A look takes at most one part in so many of the time: the next comes that many times its duration later."""
+_LONGEST = 2.5
+"""Seconds of one such pause at most: a look that took longer was frozen, not costly."""
 _CREDIT = 1.0
 """Seconds of such pauses that may be put off for looks that somebody waits for; they are made up for afterwards."""
 _TRIFLE = 2e-6
@@ -46,7 +48,8 @@ class Alarm:
 
     def ended(self, began: float) -> None:
         """It ended; what comes now is gathered for a while."""
-        self._not_before = self._rested_at = max(self._rested_at, began) + (1 + _GATHER) * (self.now - began)
+        took = self.now - began
+        self._not_before = self._rested_at = max(self._rested_at, began) + took + min(_LONGEST, _GATHER * took)
 
     def next(self) -> float | None:
         """By the wall clock; a trifle late, for at a moment before its time nothing would be due yet."""

@@ -4,6 +4,7 @@ import logging
 import math
 from collections import OrderedDict
 from collections.abc import Iterator
+from itertools import takewhile
 
 import msgspec
 
@@ -28,6 +29,8 @@ log = logging.getLogger(__name__)
 _FIRST_WINDOW = 2
 """Patches under way after a rest; each answer allows one more (slow start). Each needs a connection of its own, and the
 first node is not to wait for dozens of TLS handshakes."""
+_HANGS = 1.0
+"""Seconds after which a patch keeps its place among `cordons_at_once`, and holds up no other."""
 
 
 class Trouble(msgspec.Struct, frozen=True):
@@ -48,6 +51,8 @@ class UnderWay(msgspec.Struct, frozen=True):
     """resourceVersion that it was decided on."""
     late: Change | None
     """The late success that it tells, if any."""
+    hangs_at: float
+    """On the loop's clock."""
 
 
 class Cordons:
@@ -119,11 +124,9 @@ class Cordons:
         self._pump()
 
     def _pump(self) -> None:
-        """Begin as many patches as may be under way, once half of that is free: together they cost less CPU."""
-        most = min(self._window, self._config.cordons_at_once)
-        if len(self._under_way) > most // 2:
-            return
+        """Begin as many patches as may be under way; the others follow as those are answered, or hang."""
         now = self._alarm.now
+        most = self._most(now)
         while self._queue and len(self._under_way) < most:
             name, _ = self._queue.popitem(last=False)
             trouble = self._trouble.get(name)
@@ -135,6 +138,14 @@ class Cordons:
                 self._try(name)
         if not self._under_way:
             self._window = _FIRST_WINDOW
+        elif self._queue and len(self._under_way) < self._config.cordons_at_once:
+            self._alarm.soon(next(reversed(self._under_way.values())).hangs_at)
+
+    def _most(self, now: float) -> int:
+        """How many may be under way; no more until half of the window is free: together they cost less CPU."""
+        hanging = len(list(takewhile(lambda one: one.hangs_at <= now, self._under_way.values())))
+        window = min(self._window, self._config.cordons_at_once - hanging)
+        return hanging + window if len(self._under_way) - hanging <= window // 2 else 0
 
     def _concerned(self) -> Iterator[str]:
         yield from list(self.owners)
@@ -167,7 +178,7 @@ class Cordons:
             self.late.pop(name, None)
             return
         meta = node.metadata
-        self._under_way[name] = UnderWay(meta.uid, meta.resource_version, late)
+        self._under_way[name] = UnderWay(meta.uid, meta.resource_version, late, self._alarm.now + _HANGS)
         request = PatchNode(name=name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
         term = self._background.term
         self._background.ask(request, lambda answer, _: NodeWritten(term=term, node=name, answer=answer))

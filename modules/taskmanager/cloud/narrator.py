@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Iterable, Iterator
-from itertools import islice
+from itertools import chain, islice
 
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive.seam import Seam
@@ -24,31 +24,34 @@ class Narrator:
     def __init__(self, books: Books, background: Background, world: World) -> None:
         self._books, self._background = books, background
         self._seam = Seam("the story of a job", world, log)
-        self._untold: deque[tuple[JobStatus, NodeUpgradeJob, Iterator[Line]]] = deque()
+        self._untold: deque[Iterator[Line]] = deque()
+        self._in_order = asyncio.Lock()
 
     def tell(self, before: JobStatus, job: NodeUpgradeJob) -> None:
         """This job stands where that status stood. Writes are told in their order."""
-        self._untold.append((before, job, self._lines(before, job)))
+        self._background.start(self._tell_events(before, job))
+        self._untold.append(self._lines(before, job))
         if len(self._untold) == 1:
-            self._background.start(self._tell_all())
+            self._background.start(self._log_all())
 
-    async def _tell_all(self) -> None:
+    async def _tell_events(self, before: JobStatus, job: NodeUpgradeJob) -> None:
+        """At once, for no successor tells them; only the first cordons of a large wave go ahead."""
+        async with self._in_order:
+            if job.status.in_progress - before.in_progress >= _TURN:
+                await asyncio.sleep(_PAUSE)
+            with self._seam.guarding(job=job.metadata.name):
+                self._background.tell(events(before, job, self._books.nodes))
+
+    async def _log_all(self) -> None:
+        some: list[Line] = []
         try:
             while self._untold:
-                await self._tell(*self._untold[0])
+                while some := list(islice(self._untold[0], _TURN)):
+                    await asyncio.sleep(_PAUSE if len(some) == _TURN else 0)
+                    _log(some)
                 self._untold.popleft()
-        finally:  # the term is over: Events are not ours to write any more, the log is
-            for _, _, lines in self._untold:
-                _log(lines)
-
-    async def _tell(self, before: JobStatus, job: NodeUpgradeJob, lines: Iterator[Line]) -> None:
-        while some := list(islice(lines, _TURN)):
-            try:
-                await asyncio.sleep(_PAUSE if len(some) == _TURN else 0)
-            finally:
-                _log(some)
-        with self._seam.guarding(job=job.metadata.name):
-            self._background.tell(events(before, job, self._books.nodes))
+        finally:  # the term is over: the log is still ours to write
+            _log(chain(some, *self._untold))
 
     def _lines(self, before: JobStatus, job: NodeUpgradeJob) -> Iterator[Line]:
         with self._seam.guarding(job=job.metadata.name):

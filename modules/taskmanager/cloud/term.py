@@ -275,7 +275,7 @@ class Term:
             order = None
             with self._aside.job(desk):
                 order = start_task(desk.job, entry, self._world.now())
-            if order:
+            if order is not None:
                 await self.telling.start(desk, entry, order)
 
 

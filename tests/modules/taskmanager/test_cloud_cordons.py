@@ -279,7 +279,7 @@ async def test_many_cordons_are_under_way_at_once_and_no_more_than_the_setting(w
         begin = world.now()
         await in_flight(cluster, *names)
         assert most == 32
-        assert world.now() - begin < 1.0
+        assert world.now() - begin < 1.1, "ten round trips"
 
 
 # ---- two jobs ----------------------------------------------------------------------------------------------------

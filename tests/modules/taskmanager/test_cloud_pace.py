@@ -1,14 +1,15 @@
-"""Looks are spaced by what they cost; the steps from a job's creation to its first node are not."""
+"""Looks, patches and lines of the log are spaced by what they cost, and nothing that matters waits long for that."""
 
 import asyncio
 
 import pytest
 
 from beehive.world import World
+from modules.taskmanager.cloud.alarm import Alarm
 from modules.taskmanager.cloud.term import Term
 from modules.taskmanager.job import Plan
 from tests.fakes.edges import names
-from tests.fakes.jobs import a_report
+from tests.fakes.jobs import a_report, success
 from tests.fakes.virtual_time import VirtualLoop
 from tests.modules.taskmanager.cluster import Cluster
 
@@ -59,3 +60,40 @@ async def test_many_jobs_that_write_all_the_time_leave_most_of_it_to_others(worl
             await cluster.rest(1)
         assert cluster.writes() > 10 * len(nodes)
         assert len(looks) * COST < (looks[-1] - looks[0]) / 5
+
+
+async def test_a_freeze_within_a_look_is_not_paid_for_five_times(world: World) -> None:
+    alarm = Alarm(world.now)
+    began = alarm.began()
+    await asyncio.sleep(5)
+    alarm.ended(began)
+    alarm.soon()
+    await asyncio.sleep(3)
+    assert alarm.is_due()
+
+
+@pytest.mark.parametrize("hanging", [slice(2), slice(100, 120)])
+async def test_cordons_that_hang_hold_the_others_up_for_a_second(world: World, hanging: slice) -> None:
+    nodes = names(300)
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+    cluster.tampers = lambda write: asyncio.sleep(10 if write.name in nodes[hanging] else 0.01)
+    async with cluster.planner():
+        cluster.apply(*nodes, concurrency=len(nodes))
+        await cluster.rest(2)
+        assert len(cluster.started()) == len(nodes) - len(nodes[hanging])
+
+
+async def test_events_of_a_large_jobs_end_do_not_wait_for_its_log(world: World) -> None:
+    """No successor would tell them."""
+    nodes = names(300)
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+    async with cluster.planner(inbox=10_000):
+        uid = cluster.apply(*nodes, concurrency=len(nodes)).metadata.uid
+        await cluster.rest()
+        for node in nodes:
+            await cluster.say(node, success(uid=uid))
+        await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
+        await cluster.rest(0.001)
+    assert (cluster.events()[-1], cluster.events("Node").count("Upgraded")) == ("Completed", len(nodes))

@@ -106,12 +106,12 @@ async def test_cordons_begin_with_few_and_grow_up_to_the_limit(world: World) -> 
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
 
-    async def takes_a_second(request: Write) -> None:
+    async def takes_a_while(request: Write) -> None:
         if isinstance(request, PatchNode):
-            begun[round(world.now())] += 1
-            await asyncio.sleep(1)
+            begun[round(10 * world.now())] += 1
+            await asyncio.sleep(0.1)
 
-    cluster.tampers = takes_a_second
+    cluster.tampers = takes_a_while
     async with cluster.planner():
         cluster.apply(*nodes, concurrency=len(nodes))
         await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
