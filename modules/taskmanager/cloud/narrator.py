@@ -14,6 +14,8 @@ from modules.taskmanager.cloud.books import Books
 from modules.taskmanager.story import Line, events, log_lines
 
 log = logging.getLogger(__name__)
+_WAVE = 8
+"""The Events of so many marks would take the open connections from the first cordons."""
 _TURN, _PAUSE = 128, 0.04
 """So many lines are written at once, each time after so many seconds in which cordons and nodes have the CPU."""
 
@@ -35,9 +37,9 @@ class Narrator:
             self._background.start(self._log_all())
 
     async def _tell_events(self, before: JobStatus, job: NodeUpgradeJob) -> None:
-        """At once, for no successor tells them; only the first cordons of a large wave go ahead."""
+        """At once, for no successor tells them; only the first cordons of a wave go ahead."""
         async with self._in_order:
-            if job.status.in_progress - before.in_progress >= _TURN:
+            if job.status.in_progress - before.in_progress >= _WAVE:
                 await asyncio.sleep(_PAUSE)
             with self._seam.guarding(job=job.metadata.name):
                 self._background.tell(events(before, job, self._books.nodes))

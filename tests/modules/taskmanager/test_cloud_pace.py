@@ -97,3 +97,15 @@ async def test_events_of_a_large_jobs_end_do_not_wait_for_its_log(world: World) 
         await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
         await cluster.rest(0.001)
     assert (cluster.events()[-1], cluster.events("Node").count("Upgraded")) == ("Completed", len(nodes))
+
+
+async def test_events_leave_the_open_connections_to_the_first_cordons(world: World) -> None:
+    nodes = names(20)
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+    async with cluster.planner():
+        cluster.apply(*nodes, concurrency=len(nodes))
+        await cluster.until(cluster.started, "the first is told")
+        assert not cluster.events("Node")
+        await cluster.rest(0.1)
+        assert len(cluster.events("Node")) == len(nodes)
