@@ -75,8 +75,7 @@ def _words(spec: NodeUpgradeJobSpec) -> Iterator[str]:
 def _nodes(names: tuple[str, ...]) -> Iterator[str]:
     if len(names) > limits.MOST_NODES:
         yield f"spec.nodeNames: {len(names)} nodes; a job has at most {limits.MOST_NODES}, so make several jobs"
-    is_name = re.compile(limits.SUBDOMAIN).fullmatch
-    wrong = [name for name in names if len(name) > limits.LONGEST_NAME or not is_name(name)]
+    wrong = [name for name in names if not is_text(name, limits.SUBDOMAIN, limits.LONGEST_NAME)]
     for name in wrong[:3]:
         yield f"spec.nodeNames: {_quoted(name)} cannot be the name of a node"
     if len(wrong) > 3:

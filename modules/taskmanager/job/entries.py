@@ -66,4 +66,4 @@ class Budget:
 
     @property
     def exceeded(self) -> bool:
-        return self._cut or (self.failed > 0 and self.tolerance.exceeded(self.failed, self.total))
+        return self._cut or self.tolerance.exceeded(self.failed, self.total)

@@ -5,7 +5,7 @@ from functools import lru_cache
 
 from beehive.api.node import Node, is_edge, is_ready, version_of
 from beehive.api.nodeupgradejob import FAILURE, PENDING, SKIPPED, NodeEntry, NodeUpgradeJobSpec
-from beehive.api.version import agent_version, is_newer, same
+from beehive.api.version import is_newer, same
 from beehive.world import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.job.entries import moved
@@ -34,12 +34,11 @@ def _lasting_code(node: Node | None, spec: NodeUpgradeJobSpec) -> str:
         return codes.NOT_FOUND
     if not is_edge(node):
         return codes.NOT_AN_EDGE_NODE
-    return _by_version(node.status.node_info.kubelet_version, spec.version, spec.allow_downgrade)
+    return _by_version(version_of(node), spec.version, spec.allow_downgrade)
 
 
 @lru_cache(maxsize=64)  # a fleet has few versions, and each node is judged twice
-def _by_version(kubelet: str, wanted: str, may_go_back: bool) -> str:
-    version = agent_version(kubelet)
+def _by_version(version: str, wanted: str, may_go_back: bool) -> str:
     if same(version, wanted):
         return codes.ALREADY_AT_VERSION
     return codes.NEWER if not may_go_back and is_newer(version, wanted) else ""
@@ -73,8 +72,8 @@ def offline(name: str, scene: Scene) -> tuple[str, str, float | None]:
 
 def stands_otherwise(before: Node, now: Node) -> bool:
     """Might a verdict on it be another one now?"""
-    same = before.status == now.status and before.metadata.labels == now.metadata.labels
-    return not same and _standing(before) != _standing(now)
+    alike = before.status == now.status and before.metadata.labels == now.metadata.labels
+    return not alike and _standing(before) != _standing(now)
 
 
 def _standing(node: Node) -> tuple[bool, bool, str]:
