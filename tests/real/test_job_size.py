@@ -25,7 +25,7 @@ WORDS: dict[str, tuple[TaskReport, str]] = {
 
 
 @pytest.mark.timeout(300)
-def test_5000_nodes_stay_under_a_mebibyte_whatever_they_say(own_apiserver: ApiServer) -> None:
+def test_5000_nodes_stay_under_a_mebibyte_whatever_their_sentences(own_apiserver: ApiServer) -> None:
     own_apiserver.apply(crd())
     own_apiserver.kubectl("wait", "--for=condition=Established", f"crd/{NAME}", "--timeout=30s")
     sizes = {name: _largest(own_apiserver, name, *said) for name, said in WORDS.items()}

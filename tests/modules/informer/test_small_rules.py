@@ -115,7 +115,7 @@ async def test_a_token_is_stripped_and_read_again_when_it_changes(tmp_path: Path
         beside = tmp_path / "beside"
         beside.write_text("two")
         beside.rename(token)
-        await asyncio.sleep(0.3)
+        await asyncio.sleep(0.3)  # the file is looked at each 0.25 s
         assert connection.headers() == {"Authorization": "Bearer two"}
 
 

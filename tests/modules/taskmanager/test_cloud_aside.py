@@ -25,6 +25,12 @@ def trip(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("modules.taskmanager.job.round.next_status", trips)
 
 
+def trip_on(monkeypatch: pytest.MonkeyPatch, rule: str, word: str) -> None:
+    """From now on this function of the task manager fails when `word` stands in what it is given."""
+    sound = pkgutil.resolve_name(f"modules.taskmanager.{rule}")
+    monkeypatch.setattr(f"modules.taskmanager.{rule}", lambda *given: 1 / 0 if word in repr(given) else sound(*given))
+
+
 def said(cluster: Cluster) -> str:
     """Why `north` makes no progress."""
     return next((one.reason for one in cluster.status().conditions or () if one.type == "Progressing"), "")
@@ -137,10 +143,7 @@ async def test_word_that_trips_a_rule_beside_the_plan_spoils_no_other_job(
     world: World, monkeypatch: pytest.MonkeyPatch, rule: str, stored: bool
 ) -> None:
     """Where only its story cannot be told the job itself goes on too."""
-    sound = pkgutil.resolve_name(f"modules.taskmanager.{rule}")
-    monkeypatch.setattr(
-        f"modules.taskmanager.{rule}", lambda *given: 1 / 0 if "poison" in repr(given) else sound(*given)
-    )
+    trip_on(monkeypatch, rule, "poison")
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -158,10 +161,7 @@ async def test_word_that_trips_a_rule_beside_the_plan_spoils_no_other_job(
 async def test_job_that_trips_what_follows_from_its_marks_spoils_no_other(
     world: World, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, rule: str
 ) -> None:
-    sound = pkgutil.resolve_name(f"modules.taskmanager.{rule}")
-    monkeypatch.setattr(
-        f"modules.taskmanager.{rule}", lambda *given: 1 / 0 if "north" in repr(given) else sound(*given)
-    )
+    trip_on(monkeypatch, rule, "north")
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
