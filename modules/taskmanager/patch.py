@@ -16,7 +16,8 @@ def status_patch(before: JobStatus, after: JobStatus) -> Patch:
     """What makes `after` of `before`; empty when they are equal.
 
     `before` must be what stands in the API server: the patch replaces only what is there, and relies on the guards on
-    uid and resourceVersion that are put in front of it.
+    uid and resourceVersion that are put in front of it. The zeros that an entry always shows (product.md 3.2) are left
+    to the defaults of the definition.
     """
     if before == after:
         return ()
@@ -56,22 +57,14 @@ def _entries(before: JobStatus, after: JobStatus) -> Patch:
     if len(changed) > 1 and len(changed) * _BULK >= len(new):
         return (_whole(new),)
     return tuple(
-        PatchOperation(op="replace", path=f"/status/nodeStatus/{index}", value=entry_value(new[index]))
+        PatchOperation(op="replace", path=f"/status/nodeStatus/{index}", value=msgspec.to_builtins(new[index]))
         for index in changed
     )
 
 
 def _whole(entries: tuple[NodeEntry, ...]) -> PatchOperation:
-    return PatchOperation(op="add", path="/status/nodeStatus", value=[entry_value(entry) for entry in entries])
+    return PatchOperation(op="add", path="/status/nodeStatus", value=msgspec.to_builtins(list(entries)))
 
 
 def _status(status: JobStatus) -> dict[str, Any]:
-    value: dict[str, Any] = msgspec.to_builtins(msgspec.structs.replace(status, node_status=None))
-    return {**value, "nodeStatus": [entry_value(entry) for entry in status.node_status or ()]}
-
-
-def entry_value(entry: NodeEntry) -> dict[str, Any]:
-    """The entry as JSON, with what is always shown (product.md 3.2)."""
-    value: dict[str, Any] = msgspec.to_builtins(entry)
-    value["attempt"], value["revision"] = entry.attempt, entry.revision
-    return value
+    return {"nodeStatus": [], **msgspec.to_builtins(status)}

@@ -16,6 +16,8 @@ from tests.fakes.jobs import NEW, a_node, a_report, rolled_back
 from tests.real.running.apiserver import ApiServer
 from tests.rules.planning import planned
 
+ALWAYS = {"nodeName", "phase", "attempt", "revision", "since"}
+"""In each entry (product.md 3.2)."""
 WORDS: dict[str, tuple[TaskReport, str]] = {
     "in-flight": (a_report(3, action="Upgrade", reason="x" * 999), "InProgress"),
     "waiting": (a_report(3, code="WaitingConfirmation", wait_seconds=604800.0, reason="x" * 999), "InProgress"),
@@ -43,6 +45,7 @@ def _largest(server: ApiServer, name: str, word: TaskReport, phase: str) -> int:
         patch = status_patch(job.status, planned(job, nodes=nodes, reports={uid: said}).statuses[uid])
         answer = server.request("PATCH", f"{JOBS.path}/{name}/status", msgspec.to_builtins(patch), kind=JSON_PATCH)
         assert answer.status == 200, answer.body[:300]
+        assert all(one.keys() >= ALWAYS for one in answer.json()["status"]["nodeStatus"])
         job = JOBS.read(answer.body)
         sizes.append(len(answer.body))
     assert {(one.phase, one.revision) for one in job.status.node_status or ()} == {(phase, word.revision)}

@@ -31,10 +31,10 @@ def many(count: int, **changed: NodeEntry) -> tuple[NodeEntry, ...]:
     return tuple(changed.get(f"n{number}", an_entry(f"n{number}", "Pending")) for number in range(count))
 
 
-def test_first_status_is_added_whole_with_what_is_always_shown() -> None:
+def test_first_status_is_added_whole_but_for_the_zeros_that_the_definition_adds() -> None:
     (one,) = status_patch(JobStatus(phase=""), status(an_entry("a", "Pending"), phase="Init"))
     assert (one.op, one.path) == ("add", "/status")
-    assert one.value["nodeStatus"][0]["revision"] == 0
+    assert "revision" not in one.value["nodeStatus"][0]
     assert one.value["nodeStatus"][0]["attempt"] == 1
 
 
