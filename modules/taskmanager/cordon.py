@@ -10,8 +10,9 @@ from functools import lru_cache
 import msgspec
 from msgspec import Struct
 
-from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED, Cordon, Node, with_history
+from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED, Cordon, Node, version_of, with_history
 from beehive.messages.objects import PatchOperation
+from modules.taskmanager import codes
 
 Patch = tuple[PatchOperation, ...]
 _cordon = msgspec.json.Decoder(Cordon).decode
@@ -24,6 +25,7 @@ class Owner(Struct, frozen=True):
     uid: str
     attempt: int
     from_version: str = ""
+    """Empty: what the Node shows when it is cordoned."""
 
 
 class Change(Struct, frozen=True):
@@ -79,9 +81,8 @@ def late_history(node: Node, change: Change) -> Patch:
 def _cordoned(node: Node, owner: Owner) -> Patch:
     held, now = cordon_of(node), node.spec.unschedulable
     was = held.was_unschedulable if held is not None and now else now
-    value = Cordon(
-        job=owner.job, uid=owner.uid, attempt=owner.attempt, was_unschedulable=was, from_version=owner.from_version
-    )
+    version = owner.from_version or codes.version_word(version_of(node))
+    value = Cordon(job=owner.job, uid=owner.uid, attempt=owner.attempt, was_unschedulable=was, from_version=version)
     note = _annotate(CORDON, msgspec.json.encode(value).decode())
     flag = () if now else (PatchOperation(op="add", path="/spec/unschedulable", value=True),)
     return (*_annotations(node), note, *flag)
