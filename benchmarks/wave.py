@@ -3,8 +3,9 @@
 
 The edges are scripted and live in a process of their own; they speak the real protocol over TLS. Each round has a new
 server, a new cloud and new edges, and afterwards the floor (`wave_floor.py`). Times count from just before the call
-that creates the first job is made. Jobs are watched: to ask for them again and again would cost the server as much
-as the wave's own writes of them. The controller's CPU counts until its last Event is written.
+that creates the first job is sent, so a little before the job exists; the bench's own TLS handshake lies before that,
+and has a row. Jobs are watched: to ask for them again and again would cost the server as much as the wave's own writes
+of them. The controller's CPU counts until its last Event is written.
 
 With `WEBHOOKS=1` the process also serves admission and conversion, as the chart has it: the API server then has each
 version of a job converted to v1alpha1 for its own cache.
@@ -20,7 +21,9 @@ import tempfile
 import time
 import urllib.request
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing
+from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -31,7 +34,7 @@ from modules.demo.cloud import Cloud, reserved_port
 from modules.informer import kinds
 from tests.fakes.edges import names
 from tests.real.running.apiserver import ApiServer
-from tests.real.waving import JOBS, TOP, Field
+from tests.real.waving import JOBS, TOP, Field, job_for
 
 WORK = 2.3
 """Seconds of a node's own work."""
@@ -115,9 +118,8 @@ def wave(field: Field, cloud: Cloud) -> Wave:
         calls = requests(field.server)  # before the rest: to print its metrics is much work for the server
         time.sleep(_REST)
         cpu, before = cpu_of(cloud), len(stalls(cloud))
-        begun = time.monotonic()
-        for name, nodes in jobs.items():
-            field.apply_job(name, nodes, concurrency=len(nodes), failureTolerate="100%", timeoutSeconds=1800)
+        dialled = time.monotonic()
+        begun = create(field.server, jobs)
         created = time.monotonic() - begun
         sizes = until_completed(lines, set(jobs))
         ended = time.monotonic() - begun
@@ -128,6 +130,7 @@ def wave(field: Field, cloud: Cloud) -> Wave:
     figures = {
         FIRST: min(told),
         "of that the call that creates the job, s": created / len(jobs),
+        "first told with the bench's handshake, s": min(told) + begun - dialled,
         LAST: max(told),
         ENDED: ended - WORK,
         CPU: 1000 * spent / count,
@@ -141,6 +144,21 @@ def wave(field: Field, cloud: Cloud) -> Wave:
         "largest job object, KB": max(sizes) / 1000,
     }
     return Wave(figures, made, stood)
+
+
+def create(server: ApiServer, jobs: Mapping[str, Sequence[str]]) -> float:
+    """A job of each name for its nodes; the monotonic time before the first was sent."""
+    headers = {"Authorization": f"Bearer {server.admin_token}", "Content-Type": "application/json"}
+    with closing(HTTPSConnection(server.url.removeprefix("https://"), timeout=30, context=server.tls())) as line:
+        line.connect()
+        begun = time.monotonic()
+        for name, nodes in jobs.items():
+            job = job_for(name, nodes, concurrency=len(nodes), failureTolerate="100%", timeoutSeconds=1800)
+            line.request("POST", JOBS, json.dumps(job), headers)
+            answer = line.getresponse()
+            said = answer.read()
+            assert answer.status == 201, said
+    return begun
 
 
 def watching(server: ApiServer) -> Any:

@@ -36,6 +36,14 @@ QUICK = {"duration": "3s", "renewDeadline": "2s", "retryPeriod": "300ms"}
 _AT_ONCE = 32
 
 
+def job_for(name: str, nodes: Sequence[str], **spec: Any) -> dict[str, Any]:
+    """A job to the new version, as the API server takes it."""
+    return {
+        "apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob", "metadata": {"name": name},
+        "spec": {"version": NEW, "nodeNames": list(nodes), **spec},
+    }  # fmt: skip
+
+
 class Field:
     """An API server with the definition, the shipped rights, a CA of ours, and as many edge nodes as asked for."""
 
@@ -133,11 +141,7 @@ class Field:
 
     def apply_job(self, name: str, nodes: Sequence[str] = (), **spec: Any) -> None:
         """Create it, as `kubectl create`."""
-        body = {
-            "apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob", "metadata": {"name": name},
-            "spec": {"version": NEW, "nodeNames": list(nodes or self.nodes), **spec},
-        }  # fmt: skip
-        answer = self.server.request("POST", JOBS, body)
+        answer = self.server.request("POST", JOBS, job_for(name, nodes or self.nodes, **spec))
         assert answer.status == 201, answer
 
     def job(self, name: str) -> Any:
