@@ -29,7 +29,7 @@ def rfc3339(seconds: float) -> str:
 @lru_cache(maxsize=256)
 def _spelled(seconds: int) -> str:
     """The same second is spelled for thousands of nodes."""
-    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
 
 
 def from_rfc3339(text: str) -> float:

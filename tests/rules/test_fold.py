@@ -211,6 +211,11 @@ def test_revision_that_cannot_be_stored_changes_nothing(revision: int) -> None:
     assert fold(entry, success(revision)) is entry
 
 
+def test_the_zero_time_of_go_stays_a_time() -> None:
+    said = msgspec.structs.replace(result("Check"), time="0001-01-01T00:00:00Z")
+    assert rule.flow_of((said,)) == (said,)
+
+
 def test_hostile_words_become_what_the_schema_stores() -> None:
     flow = (
         result("Explode"),
