@@ -16,6 +16,8 @@ from modules.taskmanager import codes
 
 Patch = tuple[PatchOperation, ...]
 _cordon = msgspec.json.Decoder(Cordon).decode
+_LONGEST_NOTE = 1024
+"""Characters; ours are shorter. A node may write in its own annotations, and what is read is kept."""
 
 
 class Owner(Struct, frozen=True):
@@ -43,7 +45,7 @@ def is_ours(node: Node) -> bool:
 def cordon_of(node: Node) -> Cordon | None:
     """What our annotation says; None where there is none, or where somebody made it unreadable."""
     text = (node.metadata.annotations or {}).get(CORDON)
-    return None if text is None else _read(text)
+    return None if text is None or len(text) > _LONGEST_NOTE else _read(text)
 
 
 @lru_cache(maxsize=16384)
@@ -81,7 +83,7 @@ def late_history(node: Node, change: Change) -> Patch:
 def _cordoned(node: Node, owner: Owner) -> Patch:
     held, now = cordon_of(node), node.spec.unschedulable
     was = held.was_unschedulable if held is not None and now else now
-    version = owner.from_version or codes.version_word(version_of(node))
+    version = codes.version_word(owner.from_version or version_of(node))
     value = Cordon(job=owner.job, uid=owner.uid, attempt=owner.attempt, was_unschedulable=was, from_version=version)
     note = _annotate(CORDON, msgspec.json.encode(value).decode())
     flag = () if now else (PatchOperation(op="add", path="/spec/unschedulable", value=True),)

@@ -68,14 +68,13 @@ def flow_of(results: tuple[ActionResult, ...]) -> tuple[ActionResult, ...]:
 
 def _clean(one: ActionResult) -> ActionResult:
     status = "True" if one.status == "True" else "False"
-    return ActionResult(action=one.action, status=status, reason=codes.sentence(one.reason), time=_time(one.time))
+    time = _time(one.time) if len(one.time) <= _LONGEST_TIME else ""  # judged here: the cache keeps what it is given
+    return ActionResult(action=one.action, status=status, reason=codes.sentence(one.reason), time=time)
 
 
 @lru_cache(maxsize=4096)
 def _time(text: str) -> str:
     """In whole seconds, or empty; the nodes of a wave say the same ones."""
-    if len(text) > _LONGEST_TIME:
-        return ""
     try:
         return rfc3339(from_rfc3339(text))
     except (ValueError, OverflowError, OSError):

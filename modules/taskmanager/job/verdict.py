@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from functools import lru_cache
 
+from beehive.api.limits import LONGEST_VERSION
 from beehive.api.node import Node, is_edge, is_ready, version_of
 from beehive.api.nodeupgradejob import FAILURE, PENDING, SKIPPED, NodeEntry, NodeUpgradeJobSpec
 from beehive.api.version import is_newer, same
@@ -10,6 +11,9 @@ from beehive.world import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.job.entries import moved
 from modules.taskmanager.job.view import Scene
+
+_LONGEST_KEPT = 2 * LONGEST_VERSION
+"""Of the version that a node shows: what is longer is no version, cut or not."""
 
 
 def first_entries(names: Iterable[str], spec: NodeUpgradeJobSpec, scene: Scene) -> list[NodeEntry]:
@@ -34,7 +38,7 @@ def _lasting_code(node: Node | None, spec: NodeUpgradeJobSpec) -> str:
         return codes.NOT_FOUND
     if not is_edge(node):
         return codes.NOT_AN_EDGE_NODE
-    return _by_version(version_of(node), spec.version, spec.allow_downgrade)
+    return _by_version(version_of(node)[:_LONGEST_KEPT], spec.version, spec.allow_downgrade)
 
 
 @lru_cache(maxsize=64)  # a fleet has few versions, and each node is judged twice

@@ -1,0 +1,27 @@
+"""What rules remember to be quick must not let one node fill the controller's memory (promise 11)."""
+
+import sys
+from collections.abc import Callable
+
+import pytest
+
+from beehive.api.node import CORDON
+from beehive.api.nodeupgradejob import ActionResult
+from modules.taskmanager.cordon import cordon_of
+from modules.taskmanager.fold import flow_of
+from tests.fakes.jobs import a_job, a_node
+from tests.rules.planning import planned
+
+READERS: dict[str, Callable[[str], object]] = {
+    "the time in its report": lambda text: flow_of((ActionResult(action="Check", status="True", time=text),)),
+    "the annotation of its Node": lambda text: cordon_of(a_node("a", annotations={CORDON: text})),
+    "the version of its Node": lambda text: planned(a_job("a"), nodes={"a": a_node("a", text)}),
+}
+
+
+@pytest.mark.parametrize("where", READERS)
+def test_a_long_text_of_a_node_is_not_kept(where: str) -> None:
+    text = where * 10_000
+    holders = sys.getrefcount(text)
+    READERS[where](text)
+    assert sys.getrefcount(text) == holders
