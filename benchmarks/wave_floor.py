@@ -11,7 +11,7 @@ import aiohttp
 from beehive.api.limits import MOST_NODES
 from beehive.api.nodeupgradejob import API_VERSION, FINALIZER, KIND
 from beehive.world import rfc3339
-from tests.fakes.jobs import NEW
+from tests.fakes.jobs import NEW, OLD
 from tests.real.running.apiserver import ApiServer
 from tests.real.waving import JOBS
 
@@ -63,7 +63,7 @@ async def _before_the_first(bare: Bare, turn: int, nodes: Sequence[str]) -> floa
     name, spec = f"floor-{turn}", {"version": NEW, "nodeNames": nodes}
     job, since = f"{JOBS}/{name}", rfc3339(time.time())
     pending = [{"nodeName": one, "phase": "Pending", "attempt": 1, "since": since} for one in nodes]
-    marked = [{**one, "phase": "InProgress"} for one in pending]
+    marked = [{**one, "phase": "InProgress", "historicVersion": OLD} for one in pending]
     await bare.create(JOBS, {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec})
     begun = time.monotonic()
     await bare.add(job, "/metadata/finalizers", [FINALIZER])

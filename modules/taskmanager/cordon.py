@@ -10,13 +10,12 @@ from functools import lru_cache
 import msgspec
 from msgspec import Struct
 
-from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED, Cordon, Node, version_of, with_history
+from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED, Cordon, Node, with_history
 from beehive.messages.objects import PatchOperation
-from modules.taskmanager import codes
 
 Patch = tuple[PatchOperation, ...]
 _cordon = msgspec.json.Decoder(Cordon).decode
-_LONGEST_NOTE = 1024
+_LONGEST_NOTE = 2048
 """Characters; ours are shorter. A node may write in its own annotations, and what is read is kept."""
 
 
@@ -27,7 +26,6 @@ class Owner(Struct, frozen=True):
     uid: str
     attempt: int
     from_version: str = ""
-    """Empty: what the Node shows when it is cordoned."""
 
 
 class Change(Struct, frozen=True):
@@ -83,8 +81,9 @@ def late_history(node: Node, change: Change) -> Patch:
 def _cordoned(node: Node, owner: Owner) -> Patch:
     held, now = cordon_of(node), node.spec.unschedulable
     was = held.was_unschedulable if held is not None and now else now
-    version = codes.version_word(owner.from_version or version_of(node))
-    value = Cordon(job=owner.job, uid=owner.uid, attempt=owner.attempt, was_unschedulable=was, from_version=version)
+    value = Cordon(
+        job=owner.job, uid=owner.uid, attempt=owner.attempt, was_unschedulable=was, from_version=owner.from_version
+    )
     note = _annotate(CORDON, msgspec.json.encode(value).decode())
     flag = () if now else (PatchOperation(op="add", path="/spec/unschedulable", value=True),)
     return (*_annotations(node), note, *flag)

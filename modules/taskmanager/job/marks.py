@@ -2,12 +2,11 @@
 
 import msgspec
 
-from beehive.api.node import is_etcd
+from beehive.api.node import is_etcd, version_of
 from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, IN_PROGRESS, PENDING, NodeEntry, NodeUpgradeJob
 from modules.taskmanager import codes
 from modules.taskmanager.job.deadline import unreachable
 from modules.taskmanager.job.entries import Budget, in_flight, moved, since
-from modules.taskmanager.job.origin import at_the_mark
 from modules.taskmanager.job.summary import Note
 from modules.taskmanager.job.verdict import lasting, offline
 from modules.taskmanager.job.view import Holder, Scene
@@ -65,7 +64,7 @@ def _judge(job: NodeUpgradeJob, entry: NodeEntry, scene: Scene) -> tuple[NodeEnt
             return entry, "whether etcd can spare it is not known yet"
     elif name in scene.news.critical:
         return _at_risk(entry, scene), codes.explain(PENDING, codes.QUORUM_AT_RISK, "")
-    return _marked(job, entry, scene), ""
+    return _marked(entry, scene), ""
 
 
 def _set_back(job: NodeUpgradeJob, entry: NodeEntry, scene: Scene) -> str:
@@ -97,7 +96,7 @@ def _at_risk(entry: NodeEntry, scene: Scene) -> NodeEntry:
     return moved(entry, scene.now, PENDING, codes.QUORUM_AT_RISK, codes.explain(PENDING, codes.QUORUM_AT_RISK, ""))
 
 
-def _marked(job: NodeUpgradeJob, entry: NodeEntry, scene: Scene) -> NodeEntry:
-    version = at_the_mark(job, scene.nodes[entry.node_name])
-    begun = msgspec.structs.replace(entry, historic_version=version, current_version="")
+def _marked(entry: NodeEntry, scene: Scene) -> NodeEntry:
+    version = version_of(scene.nodes[entry.node_name])
+    begun = msgspec.structs.replace(entry, historic_version=codes.version_word(version), current_version="")
     return moved(begun, scene.now, IN_PROGRESS)

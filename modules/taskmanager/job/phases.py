@@ -36,7 +36,6 @@ from modules.taskmanager.fold import fold
 from modules.taskmanager.job.deadline import expire
 from modules.taskmanager.job.entries import OPEN, Budget, attempt_of, entries_of, moved
 from modules.taskmanager.job.marks import mark
-from modules.taskmanager.job.origin import fill_in
 from modules.taskmanager.job.size import all_fitted, beside
 from modules.taskmanager.job.summary import Note, accepted, conditions, counted, waiting
 from modules.taskmanager.job.verdict import first_entries
@@ -108,7 +107,6 @@ def _open(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     if _is_retried(job):
         _try_again(job, entries, scene.now)
     expire(job, entries, scene)
-    fill_in(job, entries, old, scene.nodes)
     _settle(entries, scene)
     _stop(job, entries, scene.now)
     notes = [] if job.spec.suspend or job.spec.abort else mark(job, entries, scene)

@@ -13,8 +13,8 @@ from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SUCCESSFUL, UNKNOWN
 from beehive.api.size import LARGEST_OBJECT, RESERVE, weight
 from beehive.api.version import same
 
-LARGE = 500
-"""Jobs with more nodes keep the flow of those only that failed or were silent, and mark without a version."""
+_LARGE = 500
+"""Jobs with more nodes keep the flow of those only that failed or were silent."""
 _replace = msgspec.structs.replace
 
 
@@ -37,7 +37,7 @@ def all_fitted(entries: Sequence[NodeEntry], old: Sequence[NodeEntry], job: Node
 
 def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> NodeEntry:
     """The entry without what is too much: the flow first, the version where it is the job's, then the sentence."""
-    if total > LARGE and entry.phase not in (FAILURE, UNKNOWN) and (entry.action_flow or entry.reason):
+    if total > _LARGE and entry.phase not in (FAILURE, UNKNOWN) and (entry.action_flow or entry.reason):
         entry = _replace(entry, action_flow=None, reason="" if entry.phase == SUCCESSFUL else entry.reason)
     if size(entry) <= share:
         return entry
