@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from beehive.api.node import EDGE_LABEL, ETCD_LABEL, Node
+from beehive.api.node import EDGE_LABEL, ETCD_LABEL, Node, NodeCondition, NodeStatus
 from beehive.world import rfc3339
 from modules.taskmanager.job.marks import BUSY_PAUSE
 from tests.fakes.jobs import (
@@ -348,3 +348,10 @@ def test_already_at_the_version_is_judged_last_thing() -> None:
     job = begun(a_job("a", "b"), nodes("a", "b"))
     after = settled(job, nodes={"a": a_node("a"), "b": a_node("b", NEW)}, said={"a": success()})
     assert phases(after.status) == {"a": "Successful", "b": "Skipped/AlreadyAtVersion"}
+
+
+def test_waiting_says_since_when_a_node_is_not_ready() -> None:
+    unready = NodeCondition(type="Ready", status="Unknown", last_transition_time="2026-01-02T03:04:05Z")
+    node = Node(metadata=a_node("a").metadata, status=NodeStatus(conditions=(unready,)))
+    job = begun(a_job("a", on_offline="Wait"), {"a": node})
+    assert job.status.waiting == "a: its node is not ready since 2026-01-02T03:04:05Z"

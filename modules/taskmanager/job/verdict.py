@@ -70,7 +70,8 @@ def offline(name: str, scene: Scene) -> tuple[str, str, float | None]:
         return codes.NOT_CONNECTED, f"not connected since {rfc3339(gone)}", at
     node = scene.nodes.get(name)
     if node is not None and not is_ready(node):
-        return codes.NOT_READY, "its node is not ready", None
+        since = next((one.last_transition_time for one in node.status.conditions or () if one.type == "Ready"), None)
+        return codes.NOT_READY, f"its node is not ready{f' since {since}' if since else ''}", None
     return "", "", None
 
 
