@@ -49,7 +49,7 @@ class Node(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
     status: NodeStatus = NodeStatus()
 
 
-class Cordon(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
+class Cordon(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
     """Why we cordoned a node, and what it was before; the value of the annotation CORDON."""
 
     job: str
@@ -59,6 +59,8 @@ class Cordon(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
     attempt: int
     was_unschedulable: bool
     from_version: str = ""
+    lifted: bool = False
+    """Somebody has uncordoned it since; the flag is his from then on."""
 
 
 def is_edge(node: Node) -> bool:

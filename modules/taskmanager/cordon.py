@@ -69,18 +69,19 @@ def patch_of(node: Node, owner: Owner | None, success: Change | None) -> Patch:
     `success` is how the entry ended that the annotation names, if it went well: undone and told in one patch.
     """
     if owner is not None:
-        return () if stands(node, owner) else (*_cordoned(node, owner), *_history(node, success))
+        return _lifted(node) if stands(node, owner) else (*_cordoned(node, owner), *_history(node, success))
     return (*_uncordoned(node), *_history(node, success)) if is_ours(node) else ()
 
 
 def late_history(node: Node, change: Change) -> Patch:
-    """A success that was heard after the cordon was undone."""
-    return (*_annotations(node), *_history(node, change))
+    """A success that was heard after the cordon was undone; nothing where the last line tells it already."""
+    told = (node.metadata.annotations or {}).get(HISTORY, "").endswith(f"->{change.new}")
+    return () if told else (*_annotations(node), *_history(node, change))
 
 
 def _cordoned(node: Node, owner: Owner) -> Patch:
     held, now = cordon_of(node), node.spec.unschedulable
-    was = held.was_unschedulable if held is not None and now else now
+    was = now and not _is_our_flag(held)
     value = Cordon(
         job=owner.job, uid=owner.uid, attempt=owner.attempt, was_unschedulable=was, from_version=owner.from_version
     )
@@ -89,11 +90,23 @@ def _cordoned(node: Node, owner: Owner) -> Patch:
     return (*_annotations(node), note, *flag)
 
 
+def _lifted(node: Node) -> Patch:
+    """Take down that somebody uncordoned it: if it is cordoned at the end, that is his doing."""
+    held = cordon_of(node)
+    if held is None or node.spec.unschedulable or not _is_our_flag(held):
+        return ()
+    return (_annotate(CORDON, msgspec.json.encode(msgspec.structs.replace(held, lifted=True)).decode()),)
+
+
+def _is_our_flag(held: Cordon | None) -> bool:
+    return held is not None and not (held.was_unschedulable or held.lifted)
+
+
 def _uncordoned(node: Node) -> Patch:
     held = cordon_of(node)
     note = PatchOperation(op="remove", path=_path(CORDON))
     kept = KEEP_CORDONED in (node.metadata.annotations or {})
-    if held is None or held.was_unschedulable or kept or not node.spec.unschedulable:
+    if not _is_our_flag(held) or kept or not node.spec.unschedulable:
         return (note,)
     return (note, PatchOperation(op="remove", path="/spec/unschedulable"))
 

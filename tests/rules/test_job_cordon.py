@@ -68,7 +68,7 @@ def test_uncordon_during_the_job_is_respected() -> None:
     node = cordoned(a_node("a"))
     opened = msgspec.structs.replace(node, spec=msgspec.structs.replace(node.spec, unschedulable=False))
     assert stands(opened, OWNER)
-    assert patch_of(opened, OWNER, None) == ()
+    assert [one.path for one in patch_of(opened, OWNER, None)] == ["/metadata/annotations/beehive~1cordon"]
     assert not patched(opened, patch_of(opened, None, None)).spec.unschedulable
 
 

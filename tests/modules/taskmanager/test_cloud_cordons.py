@@ -126,7 +126,7 @@ async def test_uncordon_during_the_job_is_respected(world: World) -> None:
         await cluster.say("a", success(**MINE))
         await cluster.until(lambda: not cluster.holds_annotation("a"), "it ends")
         assert not cluster.is_cordoned("a")
-        assert cluster.writes(PatchNode) == 2
+        assert cluster.writes(PatchNode) == 3, "the cordon, the note that it was lifted, the end"
 
 
 async def test_keep_cordoned(world: World) -> None:
