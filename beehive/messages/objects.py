@@ -36,6 +36,13 @@ class NodeGone(Event, frozen=True, kw_only=True, gc=False, tag="objects.node-gon
     uid: str
 
 
+class StoreSetBack(Event, frozen=True, kw_only=True, gc=False, tag="objects.store-set-back"):
+    """The informer, when a list of jobs or Nodes is older than what it knew: etcd was restored from a backup.
+
+    Resource versions from before mean nothing any more: ask ListJobs and ListNodes. If lost: writes are answered Stale.
+    """
+
+
 class SecretChanged(Event, frozen=True, kw_only=True, gc=False, tag="objects.secret-changed"):
     """The informer, when one of our own Secrets changed (tokens, revocations). If lost: ask GetSecret."""
 

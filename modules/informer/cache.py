@@ -58,6 +58,8 @@ class Cache(Generic[T]):
         """When objects were deleted, since the last list: a list that was read earlier must not revive them."""
         self.floor = 0
         """Version of the newest complete list: news up to it are old."""
+        self.newest = 0
+        """The highest version seen: no list that is asked for from now on is older, unless the store is set back."""
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -85,7 +87,7 @@ class Cache(Generic[T]):
                 changes.append(Gone(name, entry.object.metadata.uid))
         for one in listed.values():
             changes += self._take(one, anyway=set_back)
-        self.floor = number
+        self.floor, self.newest = number, number if set_back else max(self.newest, number)
         self._deleted = {name: at for name, at in self._deleted.items() if at > number}
         return changes
 
@@ -103,7 +105,7 @@ class Cache(Generic[T]):
         if entry is None or number <= self.floor or number < entry.version:
             return []
         del self._entries[name]
-        self._deleted[name] = number
+        self._deleted[name], self.newest = number, max(self.newest, number)
         if len(self._deleted) > _MOST_DELETED:
             del self._deleted[next(iter(self._deleted))]
         return [Gone(name, entry.object.metadata.uid)]
@@ -123,6 +125,7 @@ class Cache(Generic[T]):
 
     def _take(self, one: T, anyway: bool = False) -> list[Change[T]]:
         name, version = one.metadata.name, int(one.metadata.resource_version)
+        self.newest = max(self.newest, version)
         entry = self._entries.get(name)
         if entry is None:
             self._entries[name] = _Entry(one, version, version)

@@ -31,6 +31,7 @@ from beehive.messages.objects import (
     PutSecret,
     RecordEvent,
     SecretChanged,
+    StoreSetBack,
 )
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
@@ -71,7 +72,7 @@ class Informer:
         RecordEvent,
         Draining,
     )
-    sends = (JobChanged, JobGone, NodeChanged, NodeGone, SecretChanged, LeadershipChanged)
+    sends = (JobChanged, JobGone, NodeChanged, NodeGone, StoreSetBack, SecretChanged, LeadershipChanged)
     asks = ()
 
     def __init__(self, config: Config, world: World, client: Callable[[Connection, float], Client] = Client) -> None:
@@ -118,8 +119,8 @@ class _Work:
         self._figures = figures
         self._client = client
         noting = replace(JOBS, read=contest.reading(JOBS.read))
-        self._jobs = Reflector(noting, client, config, world, self._tell_jobs)
-        self._nodes = Reflector(NODES, client, config, world, self._tell_nodes)
+        self._jobs = Reflector(noting, client, config, world, self._tell_jobs, self._tell_set_back)
+        self._nodes = Reflector(NODES, client, config, world, self._tell_nodes, self._tell_set_back)
         self._secrets = Reflector(secrets_in(config.namespace), client, config, world, self._tell_secrets)
         self._leadership = Leadership(client, config, world, self._tell_grant)
         self._role = Role(client, config.namespace, config.pod) if config.pod else None
@@ -240,6 +241,9 @@ class _Work:
 
     def _tell_nodes(self, changes: list[Change[Node]]) -> None:
         self._publish(changes, lambda node: NodeChanged(node=node), NodeGone)
+
+    def _tell_set_back(self) -> None:
+        self._endpoint.publish(StoreSetBack())
 
     def _tell_secrets(self, changes: list[Change[SecretMark]]) -> None:
         self._publish(changes, _secret_changed, lambda name, uid: SecretChanged(name=name))

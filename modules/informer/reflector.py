@@ -27,12 +27,14 @@ class Reflector(Generic[T]):
     """The list-watch of one kind.
 
     `tell` gets each list of changes, and the objects that changed them are in `cache` by then. `synced` is set after
-    the first complete list. `trouble` says why news do not come; empty when they do.
+    the first complete list. `trouble` says why news do not come; empty when they do. `on_set_back` is called before
+    `tell` where the list is of a store that was restored.
     """
 
     def __init__(
-        self, kind: Kind[T], client: Client, config: Config, world: World, tell: Callable[[list[Change[T]]], None]
-    ) -> None:
+        self, kind: Kind[T], client: Client, config: Config, world: World, tell: Callable[[list[Change[T]]], None],
+        on_set_back: Callable[[], object] = lambda: None,
+    ) -> None:  # fmt: skip
         self.kind = kind
         self.cache: Cache[T] = Cache(kind.alike)
         self.synced = asyncio.Event()
@@ -41,6 +43,7 @@ class Reflector(Generic[T]):
         self._config = config
         self._world = world
         self._tell = tell
+        self._on_set_back = on_set_back
         self._delays = watch.Delays(quiet=min(5.0, config.watch_timeout / 2))
         self._state: watch.State = watch.Empty()
         self._collected: list[T] = []
@@ -118,7 +121,14 @@ class Reflector(Generic[T]):
         return self._not_done(reply, "list")
 
     async def _page(self, token: str, limit: int) -> Reply:
-        return await self._client.list(self.kind.path, limit, token, timeout=self._config.list_timeout)
+        """A first page that is older than what was known raises the cache's floor above it: then its list rules."""
+        known, began = self.cache.newest, self._swaps
+        reply = await self._client.list(self.kind.path, limit, token, timeout=self._config.list_timeout)
+        if known and not token and began == self._swaps:
+            version = header(reply.body).resource_version
+            if version.isdecimal() and int(version) < known:
+                self.cache.floor = max(self.cache.floor, known)
+        return reply
 
     async def _collect(self, body: ListBody) -> watch.Input:
         version = body.metadata.resource_version
@@ -128,8 +138,11 @@ class Reflector(Generic[T]):
         return watch.Page(version, body.metadata.token)
 
     def _swap(self, collected: list[T], version: str, began: int) -> None:
-        if int(version) < self.cache.floor and began != self._swaps:
-            return  # another list, begun later, was complete sooner
+        if int(version) < self.cache.floor:
+            if began != self._swaps:
+                return  # another list, begun later, was complete sooner
+            _log.warning("%s are older than they were, as after a restore of etcd; what stands rules", self.kind.title)
+            self._on_set_back()
         self._swaps += 1
         self._tell(self.cache.replace(collected, version))
         self.synced.set()

@@ -18,7 +18,7 @@ from modules.taskmanager import codes
 from modules.taskmanager.cloud.alarm import Alarm
 from modules.taskmanager.cloud.background import Background
 from modules.taskmanager.cloud.books import Books
-from modules.taskmanager.cloud.desk import JobDesk
+from modules.taskmanager.cloud.desk import SET_BACK, JobDesk, went_back
 from modules.taskmanager.cloud.notes import NodeWritten
 from modules.taskmanager.config import CloudConfig
 from modules.taskmanager.cordon import Change, Owner, Patch, cordon_of, late_history, patch_of, stands
@@ -184,11 +184,8 @@ class Cordons:
         self._background.ask(request, lambda answer, _: NodeWritten(term=term, node=name, answer=answer))
 
     def succeeded_late(self, desk: JobDesk, entry: NodeEntry) -> None:
-        """A success after its cordon was undone gets its line of history in a patch of its own."""
-        node = self._books.nodes.get(entry.node_name)
-        held = cordon_of(node) if node else None
-        if held is None or held.uid != desk.uid:
-            self.late[entry.node_name] = Change(entry.historic_version, entry.current_version or desk.job.spec.version)
+        """A late success gets its line of history in a patch of its own, unless the uncordon still takes it along."""
+        self.late[entry.node_name] = Change(entry.historic_version, entry.current_version or desk.job.spec.version)
 
     def is_told(self, entry: NodeEntry, desk: JobDesk) -> bool:
         """Does the node's history tell this success, or can it not: not ours, or of a node that is no more?"""
@@ -225,6 +222,8 @@ class Cordons:
             case Missing():
                 self._trouble.pop(name, None)
                 self._books.drop_node(name, sent.uid)
+            case Stale(object=Node() as node) if went_back(node, sent.version):
+                self._postpone(name, SET_BACK, refused=False)
             case Stale(object=Node() as node) if node.metadata.resource_version != sent.version:
                 self._books.adopt_node(node)
             case Denied(reason=why) | Away(reason=why):

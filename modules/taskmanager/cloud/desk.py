@@ -26,6 +26,7 @@ from modules.taskmanager.config import CloudConfig
 
 MOST_SAID = 64
 """Unwritten words kept for one node of one job; what is more is not acknowledged, so the node repeats it."""
+SET_BACK = "it is older in the API server than it was; if etcd was restored from a backup, restart the controller"
 
 
 class Said(Struct, frozen=True):
@@ -74,6 +75,11 @@ class JobDesk:
     @property
     def deleting(self) -> bool:
         return self.job.metadata.deletion_timestamp is not None
+
+    @property
+    def stopped(self) -> bool:
+        """It was aborted or deleted: nobody is started any more, marked or not."""
+        return self.deleting or self.job.spec.abort
 
     @property
     def is_ours(self) -> bool:
@@ -229,7 +235,15 @@ class JobDesk:
 
 def is_older(one: NodeUpgradeJob | Node, other: NodeUpgradeJob | Node) -> bool:
     """By resourceVersion, where both are numbers; otherwise the newcomer is believed, and a 409 would tell."""
-    mine, theirs = one.metadata.resource_version, other.metadata.resource_version
+    return _is_before(one.metadata.resource_version, other.metadata.resource_version)
+
+
+def went_back(read: NodeUpgradeJob | Node, decided_on: str) -> bool:
+    """What was read after a conflict is older than the resourceVersion that the write was decided on."""
+    return _is_before(read.metadata.resource_version, decided_on)
+
+
+def _is_before(mine: str, theirs: str) -> bool:
     return mine.isdecimal() and theirs.isdecimal() and int(mine) < int(theirs)
 
 

@@ -26,6 +26,7 @@ from beehive.messages.objects import (
     PatchJobStatus,
     PatchNode,
     RecordEvent,
+    StoreSetBack,
 )
 from beehive.module import Endpoint
 from beehive.router import Kinds
@@ -44,7 +45,7 @@ class CloudTaskManager:
 
     accepts: Kinds = (
         JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline, Heard, MembershipJudged,
-        Lagged, *_NOTES,
+        StoreSetBack, Lagged, *_NOTES,
     )  # fmt: skip
     sends: Kinds = (Tell, Answer, RecordEvent, *_NOTES)
     asks: Kinds = (ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests)
@@ -164,6 +165,10 @@ class CloudTaskManager:
                 books.went_online(body, wall)
             case NodeOffline():
                 books.went_offline(body, wall)
+            case StoreSetBack():
+                self._term.background.end()
+                self._begin()
+                self._term.books.critical = books.critical  # the grant goes on, and so does what was judged under it
 
     # ---- reading and looking -----------------------------------------------------------------------------------
 

@@ -26,7 +26,7 @@ from modules.taskmanager import figures as shown
 from modules.taskmanager.cloud.aside import Aside
 from modules.taskmanager.cloud.background import Background
 from modules.taskmanager.cloud.books import Books
-from modules.taskmanager.cloud.desk import JobDesk, Said, is_alike
+from modules.taskmanager.cloud.desk import SET_BACK, JobDesk, Said, is_alike, went_back
 from modules.taskmanager.cloud.notes import JobWritten, StatusWritten
 from modules.taskmanager.job.summary import PROGRESSING
 from modules.taskmanager.patch import status_patch
@@ -111,6 +111,9 @@ class Writing:
             case Patched(object=NodeUpgradeJob() as job):
                 desk.adopt(job)
                 return Written(desk, desk.base, tuple(desk.written()))
+            case Stale(object=NodeUpgradeJob() as job) if went_back(job, desk.decided_on):
+                desk.trouble = SET_BACK
+                desk.unknown(self.now())
             case Stale(object=NodeUpgradeJob() as job) if desk.is_news(job):
                 desk.adopt(job)
                 desk.overtaken()

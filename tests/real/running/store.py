@@ -34,11 +34,11 @@ class Etcd:
     def __init__(self, folder: Path, ports: list[int]) -> None:
         client, peer = (f"http://127.0.0.1:{port}" for port in ports)
         self.url = client
-        self._data = folder / "etcd"
+        self.data = folder / "etcd"
         argv: list[str | Path] = [
             ETCD.path(),
             "--name=store",
-            f"--data-dir={self._data}",
+            f"--data-dir={self.data}",
             "--unsafe-no-fsync",
             "--log-level=warn",
         ]
@@ -72,4 +72,4 @@ class Etcd:
     def remove(self) -> None:
         """Ends it and deletes its data."""
         self.process.stop()
-        shutil.rmtree(self._data, ignore_errors=True)
+        shutil.rmtree(self.data, ignore_errors=True)

@@ -1,0 +1,54 @@
+"""etcd is restored from a backup under a running controller: resource versions begin again lower."""
+
+import asyncio
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.edges import names
+from tests.real.running.apiserver import ApiServer
+from tests.real.waving import Field
+
+_FILLERS = [
+    ("POST", "/api/v1/namespaces/default/configmaps", {"metadata": {"name": f"filler-{number}"}})
+    for number in range(500)
+]
+"""So that the restored store does not catch up during the test."""
+_LONG_LEASE = {"duration": "120s", "renewDeadline": "100s", "retryPeriod": "1s"}
+"""The grant outlasts the restore, so no change of the leader mends anything."""
+
+
+@contextmanager
+def stopped(server: ApiServer) -> Iterator[None]:
+    server.process.stop(2)
+    server.etcd.process.stop()
+    yield
+    server.etcd.start()
+    server.start()
+
+
+@pytest.mark.timeout(180)
+def test_what_the_restored_store_says_rules(own_apiserver: ApiServer, tmp_path: Path) -> None:
+    server, field = own_apiserver, Field(own_apiserver, tmp_path, names(3))
+    try:
+        cloud = field.add_cloud(lease=_LONG_LEASE)
+        cloud.start()
+        field.wait_for_leader()
+        with stopped(server):
+            shutil.copytree(server.etcd.data, tmp_path / "backup")
+        cloud.wait_until_ready()
+        with field.edges(work=0.1):
+            asyncio.run(field.each(_FILLERS))
+            field.apply_job("lost", concurrency=3)
+            field.wait_for_end("lost")
+            with stopped(server):
+                shutil.rmtree(server.etcd.data)
+                shutil.move(tmp_path / "backup", server.etcd.data)
+            field.apply_job("after", concurrency=3)
+            assert field.wait_for_end("after")["successful"] == 3
+        assert server.requests_total(verb="PATCH", resource="nodes") < 30
+    finally:
+        field.end()
