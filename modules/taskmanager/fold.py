@@ -15,6 +15,7 @@ import msgspec
 from beehive.api.nodeupgradejob import (
     BACK_UP,
     CHECK,
+    DEFAULT_TIMEOUT,
     IN_PROGRESS,
     PENDING,
     ROLL_BACK,
@@ -23,6 +24,7 @@ from beehive.api.nodeupgradejob import (
     WAITING_CONFIRMATION,
     ActionResult,
     NodeEntry,
+    NodeUpgradeJob,
 )
 from beehive.api.version import agent_version, image_tag
 from beehive.messages.tasks import TaskReport
@@ -39,13 +41,11 @@ _MOST_REVISION = 2**62
 _replace = msgspec.structs.replace
 
 
-def fold(entry: NodeEntry, report: TaskReport, wanted: str) -> NodeEntry:
-    """The entry with the report folded in; the same object when the report changes nothing.
-
-    `wanted` is the version of the job.
-    """
+def fold(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
+    """The entry of this job with the report folded in; the same object when the report changes nothing."""
+    wanted = job.spec.version
     if report.attempt == LEGACY_ATTEMPT:
-        return _fold_legacy(entry, report, wanted)
+        return _fold_legacy(entry, report, wanted) if _later_than_dispatch(entry, report, job) else entry
     if report.attempt != entry.attempt or not 0 <= report.revision <= _MOST_REVISION:
         return entry
     if report.final:
@@ -144,7 +144,7 @@ def _wait(seconds: float) -> int:
 
 def _fold_legacy(entry: NodeEntry, report: TaskReport, wanted: str) -> NodeEntry:
     """Each of its reports tells one action; they are gathered in the order of the flow (spec/kubeedge.md 4.5)."""
-    if entry.phase not in (IN_PROGRESS, UNKNOWN) or not _later_than_dispatch(entry, report):
+    if entry.phase not in (IN_PROGRESS, UNKNOWN):
         return entry
     known = {one.action: one for one in entry.action_flow or ()}
     told = {one.action: one for one in flow_of(report.results) if one.action not in known}
@@ -157,13 +157,20 @@ def _fold_legacy(entry: NodeEntry, report: TaskReport, wanted: str) -> NodeEntry
     return _replace(entry, action_flow=flow, reason_code="", reason="", revision=entry.revision + len(told))
 
 
-def _later_than_dispatch(entry: NodeEntry, report: TaskReport) -> bool:
-    if entry.revision or not report.results:
-        return True
+def _later_than_dispatch(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> bool:
     try:
-        return from_rfc3339(report.results[-1].time) >= from_rfc3339(entry.since)
+        return not report.results or from_rfc3339(report.results[-1].time) >= _dispatched(entry, job)
     except (ValueError, OverflowError, OSError):
         return True
+
+
+def _dispatched(entry: NodeEntry, job: NodeUpgradeJob) -> float:
+    """When, as near as the status still tells: `since` moves on with each word, and at the deadline."""
+    if entry.revision:
+        checked = next((one.time for one in entry.action_flow or () if one.action == CHECK), "")
+        return from_rfc3339(checked or job.status.start_time or "")
+    silent_for = (job.spec.timeout_seconds or DEFAULT_TIMEOUT) if entry.phase == UNKNOWN else 0
+    return from_rfc3339(entry.since) - silent_for
 
 
 def _renumbered(report: TaskReport, revision: int) -> TaskReport:

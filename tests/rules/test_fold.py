@@ -20,12 +20,12 @@ from modules.taskmanager.fold import is_free
 from modules.taskmanager.hearing import CONFIRMATION_EXPIRED
 from modules.taskmanager.resume import INTERRUPTED
 from modules.upgrader.steps import STOPPABLE
-from tests.fakes.jobs import NEW, OLD, START, a_report, an_entry, result, rolled_back, success
+from tests.fakes.jobs import NEW, OLD, START, a_job, a_report, an_entry, result, rolled_back, success
 from tests.vectors import KUBEEDGE
 
 
 def fold(entry: NodeEntry, report: TaskReport, wanted: str = NEW) -> NodeEntry:
-    return rule.fold(entry, report, wanted)
+    return rule.fold(entry, report, a_job(version=wanted))
 
 
 def outcome(entry: NodeEntry, *reports: TaskReport, wanted: str = NEW) -> str:

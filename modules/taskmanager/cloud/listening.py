@@ -53,7 +53,7 @@ def place(desk: JobDesk, node: str, said: TaskReport | Hello) -> Place:
         return Place.SEEN if said.attempt < entry.attempt else Place.LATER
     if isinstance(said, Hello):
         return Place.FOLD
-    return Place.SEEN if fold(entry, said, desk.job.spec.version) == entry else Place.FOLD
+    return Place.SEEN if fold(entry, said, desk.job) == entry else Place.FOLD
 
 
 class Listening:
@@ -175,7 +175,7 @@ class Listening:
 
 def _is_current(desk: JobDesk, node: str, hello: Hello) -> bool:
     entry = desk.entry(node)
-    if entry is None or desk.deleting or desk.job.spec.abort:
+    if entry is None or desk.stopped:
         return False
     return entry.phase == IN_PROGRESS and entry.attempt == hello.attempt
 

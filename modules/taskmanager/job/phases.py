@@ -120,16 +120,13 @@ def _heard(job: NodeUpgradeJob, old: Sequence[NodeEntry], scene: Scene) -> list[
     said = scene.news.reports.get(job.metadata.uid)
     if not said:
         return list(old)
-    wanted = job.spec.version
-    return [
-        _told(entry, said[entry.node_name], wanted, scene.now) if entry.node_name in said else entry for entry in old
-    ]
+    return [_told(entry, said[entry.node_name], job, scene.now) if entry.node_name in said else entry for entry in old]
 
 
-def _told(entry: NodeEntry, said: Sequence[TaskReport], wanted: str, now: float) -> NodeEntry:
+def _told(entry: NodeEntry, said: Sequence[TaskReport], job: NodeUpgradeJob, now: float) -> NodeEntry:
     folded = entry
     for report in said:
-        folded = fold(folded, report, wanted)
+        folded = fold(folded, report, job)
     if folded == entry:
         return entry
     if entry.phase == PENDING and folded.phase == IN_PROGRESS:
@@ -155,7 +152,10 @@ def _is_retried(job: NodeUpgradeJob) -> bool:
 
 
 def _try_again(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
-    for index, entry in enumerate(entries):
+    """Who stood in flight is not meant, whatever it has said since (product.md 3.1)."""
+    for index, (entry, stood) in enumerate(zip(entries, entries_of(job.status), strict=True)):
+        if stood.phase == IN_PROGRESS:
+            continue
         again = entry.phase in (FAILURE, UNKNOWN) or (entry.phase == SKIPPED and entry.reason_code in codes.RETRIED)
         if again:
             entries[index] = NodeEntry(

@@ -30,6 +30,7 @@ from modules.upgrader.tool.record import Order, load_record
 from modules.upgrader.tool.request import Request, settings_of, write_request
 from modules.upgrader.tool.telling import Identity, is_final, load_identity, post, tell, word_of
 from tests.fakes.edge_host import NEW, OLD, EdgeHost, program
+from tests.fakes.jobs import a_job
 from tests.fakes.memory_host import MemoryHost
 from tests.modules.cloudhub.ends import UID, Hub, hub
 from tests.vectors import KUBEEDGE
@@ -86,12 +87,12 @@ def test_what_tool_and_agent_say_counts_once(verdict: Verdict, tool_first: bool)
         job="north", uid=UID, attempt=2, revision=7, action=verdict.step, final=True, code=verdict.code,
         reason=verdict.reason, from_version=OLD, to_version=verdict.to_version,
     )  # fmt: skip
-    alone = fold(entry, agent, NEW)
-    after_tool = fold(entry, said, NEW)
+    alone = fold(entry, agent, a_job(version=NEW))
+    after_tool = fold(entry, said, a_job(version=NEW))
     assert (after_tool.phase, after_tool.reason_code) == (alone.phase, alone.reason_code)
     assert after_tool.phase != IN_PROGRESS
     for report in (said, agent, said) if tool_first else (agent, said, agent, said):
-        entry = fold(entry, report, NEW)
+        entry = fold(entry, report, a_job(version=NEW))
     assert entry == alone
 
 

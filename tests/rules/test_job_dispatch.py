@@ -1,0 +1,37 @@
+"""A real EdgeCore names neither uid nor attempt: its word counts if it is later than the dispatch (product.md 4)."""
+
+import pytest
+
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from tests.fakes.jobs import START, a_job, a_report, nodes, phases, result, rolled_back
+from tests.rules.planning import begun, entry_changed, settled
+
+NODES = nodes("a")
+MARKED = begun(a_job("a"), NODES)
+CHECKED = settled(MARKED, nodes=NODES, at=200, said={"a": a_report(attempt=-1, results=(result("Check"),))})
+STATES = {
+    "marked": MARKED,
+    "checked": CHECKED,
+    "checked, in a job too large for the flow": entry_changed(CHECKED, "a", action_flow=None),
+    "silent": settled(MARKED, nodes=NODES, at=300),
+    "checked, then silent": settled(CHECKED, nodes=NODES, at=500),
+}
+
+
+def counts(job: NodeUpgradeJob, stamped: float) -> bool:
+    word = rolled_back(attempt=-1, results=(result("RollBack", at=START + stamped),))
+    return phases(settled(job, nodes=NODES, at=600, said={"a": word}).status) == {"a": "Failure/RolledBack"}
+
+
+@pytest.mark.parametrize("state", STATES)
+def test_a_word_from_before_the_dispatch_is_of_another_job_of_this_name(state: str) -> None:
+    assert not counts(STATES[state], -1)
+
+
+@pytest.mark.parametrize("state", STATES)
+def test_a_word_from_after_it_counts_however_late_it_is_heard(state: str) -> None:
+    assert counts(STATES[state], 100)
+
+
+def test_a_word_from_before_its_own_check_is_of_a_former_attempt() -> None:
+    assert not counts(entry_changed(CHECKED, "a", action_flow=(result("Check", at=START + 150),)), 100)
