@@ -122,7 +122,8 @@ class Term:
         """Our own writes come back by the watch: one that is known, or whose answer is waited for, is no news."""
         desk = self.books.desks.get(job.metadata.uid)
         known = desk is not None and desk.job.metadata.resource_version == job.metadata.resource_version
-        if not self.books.adopt_job(job, self.alarm.now).writing and not known:
+        desk = self.books.adopt_job(job, self.alarm.now)
+        if not known and (desk.stopped or not desk.writing):
             self.alarm.soon()
 
     def node_changed(self, node: Node) -> None:
@@ -258,7 +259,7 @@ class Term:
         async for node in self._breath.between(filter(self._cordons.stands, untold)):
             await self._tell(node)
         for desk in list(self.books.desks.values()):
-            if desk.deleting or desk.job.spec.abort:
+            if desk.stopped:
                 why = "the job is being deleted" if desk.deleting else "the job was aborted"
                 for entry in desk.in_flight():
                     await self.telling.cancel(desk, entry, why)
@@ -269,7 +270,7 @@ class Term:
         desk = self.books.desks.get(key[0]) if key else None
         entry = desk.entry(node) if desk else None
         owner = self._cordons.owners.get(node)
-        if desk is None or entry is None or owner is None or not self._cordons.stands(node):
+        if desk is None or desk.stopped or entry is None or owner is None or not self._cordons.stands(node):
             return
         if entry.phase == IN_PROGRESS and key == (owner.uid, owner.attempt) == (desk.uid, entry.attempt):
             order = None

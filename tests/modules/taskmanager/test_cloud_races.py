@@ -1,0 +1,116 @@
+"""Something happens while a write is under way, or so close to something else that both share a write."""
+
+import asyncio
+
+import pytest
+
+from beehive.messages.objects import PatchJobStatus, PatchNode
+from beehive.world import World
+from modules.taskmanager.config import CloudConfig
+from tests.fakes.jobs import NEW, OLD, a_report, phases, rolled_back, success
+from tests.modules.taskmanager.cluster import Cluster, Write, away
+
+pytestmark = pytest.mark.virtual_time
+UID = "uid-of-north"
+
+
+@pytest.fixture
+async def cluster(world: World) -> Cluster:
+    made = Cluster(world, "a", "b")
+    made.connect("a", "b")
+    return made
+
+
+@pytest.mark.parametrize("how", ["abort", "delete"])
+@pytest.mark.parametrize("gap", [0, 2])
+async def test_nobody_is_started_once_the_stop_is_known(cluster: Cluster, how: str, gap: float) -> None:
+    """The cordon of `b` stands `gap` seconds after the stop, and a write of the status hangs all the while."""
+
+    async def slow(write: Write) -> None:
+        if isinstance(write, PatchNode) and write.name == "b" and not cluster.is_cordoned("b"):
+            await asyncio.sleep(2)
+            cluster.edit("north", abort=True) if how == "abort" else cluster.delete()
+            await asyncio.sleep(gap)
+        if isinstance(write, PatchJobStatus) and cluster.started():
+            await asyncio.sleep(8)
+
+    cluster.tampers = slow
+    async with cluster.planner():
+        cluster.apply("a", "b", concurrency=2)
+        await cluster.rest(1.5)
+        await cluster.say("a", a_report(1, uid=UID))
+        await cluster.rest(4)
+        assert cluster.started() == ["a#1"]
+        assert "a#1" in cluster.cancelled()
+
+
+async def test_retry_leaves_alone_who_was_in_flight_and_fails_in_the_same_write(cluster: Cluster) -> None:
+    async with cluster.planner(CloudConfig()):
+        cluster.apply("a", "b", failure_tolerate="0")
+        await cluster.until(cluster.started, "it is told")
+        await cluster.say("a", a_report(1, uid=UID))
+        await cluster.rest(0.2)
+        cluster.edit("north", retry=1)
+        await cluster.say("a", rolled_back(uid=UID))
+        await cluster.rest(20)
+        assert cluster.started() == ["a#1"]
+        assert phases(cluster.status()) == {"a": "Failure/RolledBack", "b": "Skipped/BudgetExceeded"}
+
+
+@pytest.mark.parametrize("fate", ["answered", "first one lost", "answers lost"])
+async def test_success_during_the_uncordon_is_in_the_history_once(cluster: Cluster, fate: str) -> None:
+    patches: list[Write] = []
+
+    async def slow(write: Write) -> object:
+        if not isinstance(write, PatchNode):
+            return None
+        patches.append(write)
+        await asyncio.sleep(2)
+        if fate == "first one lost" and len(patches) == 1:
+            return away(write)
+        answer = cluster.commit(write)
+        return away(write) if fate == "answers lost" else answer
+
+    async with cluster.planner():
+        cluster.apply("a", timeout_seconds=10)
+        await cluster.until(cluster.started, "it is told")
+        cluster.tampers = slow
+        await cluster.until(lambda: patches, "its time is over")
+        await cluster.say("a", success(uid=UID))
+        await cluster.rest(120)
+        assert cluster.history("a") == f"{OLD}->{NEW}"
+
+
+async def test_the_cordon_of_an_administrator_who_had_lifted_ours_stays(cluster: Cluster) -> None:
+    async with cluster.planner():
+        cluster.apply("a")
+        for flag in (False, True):
+            await cluster.rest()
+            cluster.change_node("a", unschedulable=flag)
+    async with cluster.planner():
+        await cluster.say("a", success(uid=UID))
+        await cluster.rest()
+        assert (cluster.is_cordoned("a"), cluster.holds_annotation("a")) == (True, False)
+
+
+async def test_a_node_that_went_back_in_the_store_unseen_is_not_hammered(cluster: Cluster) -> None:
+    cluster.tampers = lambda _: asyncio.sleep(0.05)
+    async with cluster.planner():
+        backup = cluster.store.nodes["a"]
+        cluster.change_node("a", annotations={"x": "y"})
+        await cluster.rest()
+        cluster.store.nodes["a"] = backup
+        cluster.apply("a")
+        await cluster.rest(20)
+        assert len(cluster.peers.all_of(PatchNode)) < 20
+        assert "restored" in cluster.manager.warning
+
+
+async def test_a_job_that_went_back_in_the_store_unseen_says_so(cluster: Cluster) -> None:
+    async with cluster.planner():
+        backup = cluster.apply("a")
+        await cluster.rest()
+        cluster.store.jobs["north"] = backup
+        await cluster.say("a", success(uid=UID))
+        await cluster.rest(20)
+        assert "restored" in cluster.manager.warning
