@@ -29,7 +29,10 @@ class Bare:
         await self._call("POST", path, body, "application/json")
 
     async def add(self, path: str, field: str, value: object) -> None:
-        await self._call("PATCH", path, [{"op": "add", "path": field, "value": value}], "application/json-patch+json")
+        await self.patch(path, [{"op": "add", "path": field, "value": value}])
+
+    async def patch(self, path: str, operations: object) -> None:
+        await self._call("PATCH", path, operations, "application/json-patch+json")
 
     async def _call(self, method: str, path: str, body: object, kind: str) -> None:
         headers = {"Content-Type": kind}
@@ -59,16 +62,17 @@ async def floor(server: ApiServer, nodes: Sequence[str]) -> dict[str, float]:
 
 
 async def _before_the_first(bare: Bare, turn: int, nodes: Sequence[str]) -> float:
-    """Seconds for what product.md 3.4 wants answered first, one after another: finalizer, Init, marks, a cordon."""
+    """Seconds for what product.md 3.4 wants answered first: finalizer, Init, an eighth of the marks, a cordon."""
     name, spec = f"floor-{turn}", {"version": NEW, "nodeNames": nodes}
     job, since = f"{JOBS}/{name}", rfc3339(time.time())
     pending = [{"nodeName": one, "phase": "Pending", "attempt": 1, "since": since} for one in nodes]
-    marked = [{**one, "phase": "InProgress", "historicVersion": OLD} for one in pending]
+    marked = [{**one, "phase": "InProgress", "historicVersion": OLD} for one in pending[: len(nodes) // 8]]
+    marks = [{"op": "replace", "path": f"/status/nodeStatus/{at}", "value": one} for at, one in enumerate(marked)]
     await bare.create(JOBS, {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec})
     begun = time.monotonic()
     await bare.add(job, "/metadata/finalizers", [FINALIZER])
     await bare.add(f"{job}/status", "/status", {"phase": "Init", "nodeStatus": pending})
-    await bare.add(f"{job}/status", "/status/nodeStatus", marked)
+    await bare.patch(f"{job}/status", marks)
     await bare.add(_NODES + nodes[turn], "/spec/unschedulable", True)
     return time.monotonic() - begun
 

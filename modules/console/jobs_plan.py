@@ -58,7 +58,7 @@ def preview(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mappin
     planned = NodeUpgradeJob(metadata=meta, spec=spec)
     fleet = Fleet(online=dict.fromkeys(nodes, False), open_since=1.0)
     news = News(digests={_UID: {}})  # as if its registry had answered; no registry is asked for a preview
-    for _ in range(2):  # once for the verdicts, once for the marks
+    for _ in range(3):  # the verdicts, the marks with a head start, the other marks
         known = {one.metadata.uid: one for one in (*others, planned)}
         status = plan(known, nodes, fleet, news, now).statuses.get(_UID, planned.status)
         planned = msgspec.structs.replace(planned, status=status)

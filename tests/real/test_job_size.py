@@ -35,13 +35,13 @@ def test_5000_nodes_stay_under_a_mebibyte_whatever_their_sentences(own_apiserver
 
 
 def _largest(server: ApiServer, name: str, word: TaskReport, phase: str) -> int:
-    """Bytes of the largest of three versions: Init, all marked, and all have said `word`, which leads to `phase`."""
+    """Bytes of the largest version: Init, some marked, all marked, all have said `word`, which leads to `phase`."""
     nodes = {one: a_node(one) for one in names(MOST_NODES)}
     spec = {"version": NEW, "nodeNames": list(nodes), "concurrency": MOST_NODES, "failureTolerate": "1"}
     body = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec}
     job, sizes = JOBS.read(server.request("POST", JOBS.path, body).body), []
     uid = job.metadata.uid
-    for said in ({}, {}, dict.fromkeys(nodes, (word,))):
+    for said in ({}, {}, {}, dict.fromkeys(nodes, (word,))):
         patch = status_patch(job.status, planned(job, nodes=nodes, reports={uid: said}).statuses[uid])
         answer = server.request("PATCH", f"{JOBS.path}/{name}/status", msgspec.to_builtins(patch), kind=JSON_PATCH)
         assert answer.status == 200, answer.body[:300]

@@ -27,7 +27,7 @@ def test_5000_nodes_stay_under_a_mebibyte(kind: str) -> None:
     names = [f"edge-{number:05}" for number in range(5000)]
     world = {name: a_node(name) for name in names}
     job = a_job(*names, concurrency=5000, failure_tolerate="1")
-    for _ in range(2):
+    for _ in range(3):
         job = written(job, planned(job, nodes=world, online=fleet(*names)))
         assert stored(job) < MIB
     words: dict[str, Callable[[], TaskReport]] = {

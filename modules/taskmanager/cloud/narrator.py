@@ -49,7 +49,7 @@ class Narrator:
         try:
             while self._untold:
                 while some := list(islice(self._untold[0], _TURN)):
-                    await asyncio.sleep(_PAUSE if len(some) == _TURN else 0)
+                    await asyncio.sleep(_PAUSE if len(some) > _TURN // 4 else 0)
                     _log(some)
                 self._untold.popleft()
         finally:  # the term is over: the log is still ours to write

@@ -28,10 +28,13 @@ from modules.taskmanager.cloud.background import Background
 from modules.taskmanager.cloud.books import Books
 from modules.taskmanager.cloud.desk import SET_BACK, JobDesk, Said, is_alike, went_back
 from modules.taskmanager.cloud.notes import JobWritten, StatusWritten
+from modules.taskmanager.job.marks import head_start
 from modules.taskmanager.job.summary import PROGRESSING
 from modules.taskmanager.patch import status_patch
 
 log = logging.getLogger(__name__)
+_HEAD_START = 0.03
+"""Seconds in which the first cordons of a large wave have CPU and connections, before the rest of it is planned."""
 
 
 class Written(msgspec.Struct, frozen=True):
@@ -110,6 +113,8 @@ class Writing:
         match answer:
             case Patched(object=NodeUpgradeJob() as job):
                 desk.adopt(job)
+                if head_start(job.spec, desk.base):
+                    desk.not_before = self.now() + _HEAD_START
                 return Written(desk, desk.base, tuple(desk.written()))
             case Stale(object=NodeUpgradeJob() as job) if went_back(job, desk.decided_on):
                 desk.trouble = SET_BACK

@@ -3,7 +3,16 @@
 import msgspec
 
 from beehive.api.node import is_etcd, version_of
-from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, IN_PROGRESS, PENDING, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import (
+    DEFAULT_TIMEOUT,
+    IN_PROGRESS,
+    INIT,
+    PENDING,
+    JobStatus,
+    NodeEntry,
+    NodeUpgradeJob,
+    NodeUpgradeJobSpec,
+)
 from modules.taskmanager import codes
 from modules.taskmanager.job.deadline import unreachable
 from modules.taskmanager.job.entries import Budget, in_flight, moved, since
@@ -13,6 +22,16 @@ from modules.taskmanager.job.view import Holder, Scene
 
 BUSY_PAUSE = 30.0
 """A busy node that does not say that it is free is asked again after this many seconds."""
+_LARGE_WAVE, _AHEAD = 500, 8
+
+
+def head_start(spec: NodeUpgradeJobSpec, status: JobStatus) -> int:
+    """How many are marked ahead of the others after this status; 0: all at once.
+
+    Of a large first wave an eighth: that write is answered sooner, and their cordons take as long as the next write.
+    """
+    wave = min(spec.concurrency, status.pending)
+    return wave // _AHEAD if status.phase == INIT and wave > _LARGE_WAVE else 0
 
 
 def mark(job: NodeUpgradeJob, entries: list[NodeEntry], scene: Scene) -> list[Note]:
@@ -21,7 +40,7 @@ def mark(job: NodeUpgradeJob, entries: list[NodeEntry], scene: Scene) -> list[No
     Each mark stands under the budget as it is at that moment: a verdict made here counts before the next mark.
     """
     notes: list[Note] = []
-    slots = job.spec.concurrency - in_flight(entries)
+    slots = (head_start(job.spec, job.status) or job.spec.concurrency) - in_flight(entries)
     budget = Budget(job.spec.failure_tolerate, entries)
     for index, entry in enumerate(entries):
         if slots <= 0 or budget.exceeded:

@@ -30,6 +30,11 @@ def test_the_mock_up() -> None:
     ]
 
 
+def test_all_of_a_wave_that_is_marked_in_two_writes() -> None:
+    fleet: dict[str, Any] = {f"edge{number}": {} for number in range(600)}
+    assert planned(a_job(*fleet), **fleet).upgraded == 600
+
+
 def test_a_name_without_a_node_fails_and_can_spend_the_budget_at_once() -> None:
     told = planned(a_job("a", "gone"), a={})
     assert (told.upgraded, told.selected) == (0, 2)

@@ -4,14 +4,16 @@ import asyncio
 
 import pytest
 
+from beehive.messages.objects import PatchJobStatus
 from beehive.world import World
 from modules.taskmanager.cloud.alarm import Alarm
 from modules.taskmanager.cloud.term import Term
+from modules.taskmanager.config import CloudConfig
 from modules.taskmanager.job import Plan
 from tests.fakes.edges import names
 from tests.fakes.jobs import a_report, success
 from tests.fakes.virtual_time import VirtualLoop
-from tests.modules.taskmanager.cluster import Cluster
+from tests.modules.taskmanager.cluster import Cluster, Write
 
 pytestmark = pytest.mark.virtual_time
 COST = 0.03
@@ -109,3 +111,23 @@ async def test_events_leave_the_open_connections_to_the_first_cordons(world: Wor
         assert not cluster.events("Node")
         await cluster.rest(0.1)
         assert len(cluster.events("Node")) == len(nodes)
+
+
+@pytest.mark.parametrize(("concurrency", "writes"), [(500, [(0, 0), (0, 0)]), (560, [(0, 0), (0, 0), (70, 70)])])
+async def test_an_eighth_of_a_large_wave_is_told_before_the_rest_is_marked(
+    world: World, concurrency: int, writes: list[tuple[int, int]]
+) -> None:
+    """`writes`: how many were marked, and how many told, when each write of the status began."""
+    nodes, found = names(600), []
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+
+    def note(write: Write) -> None:
+        if isinstance(write, PatchJobStatus):
+            found.append((cluster.status().in_progress, len(cluster.started())))
+
+    cluster.tampers = note
+    async with cluster.planner(CloudConfig(), inbox=10_000):
+        cluster.apply(*nodes, concurrency=concurrency)
+        await cluster.rest(0.2)
+        assert (found, len(cluster.started())) == (writes, concurrency)

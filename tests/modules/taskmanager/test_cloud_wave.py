@@ -80,11 +80,12 @@ async def test_looks_are_as_few_as_writes_not_as_many_as_words(world: World, loo
     assert len(looks) <= 2 * cluster.writes() + 10, f"{len(looks)} looks, {cluster.writes()} writes"
 
 
+@pytest.mark.parametrize(("count", "marked"), [(500, 500), (600, 75)])
 async def test_no_cordon_waits_for_the_log_and_no_line_is_lost_with_the_leadership(
-    world: World, caplog: pytest.LogCaptureFixture
+    world: World, caplog: pytest.LogCaptureFixture, count: int, marked: int
 ) -> None:
     caplog.set_level(logging.INFO)
-    nodes, logged = names(600), list[int]()
+    nodes, logged = names(count), list[int]()
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
 
@@ -97,8 +98,8 @@ async def test_no_cordon_waits_for_the_log_and_no_line_is_lost_with_the_leadersh
     async with cluster.planner():
         cluster.apply(*nodes, concurrency=len(nodes))
         await cluster.rest()
-    assert logged[0] < len(nodes) / 2
-    assert caplog.messages.count("node dispatched") == len(nodes)
+    assert logged[0] == 0
+    assert caplog.messages.count("node dispatched") == marked
 
 
 async def test_cordons_begin_with_few_and_grow_up_to_the_limit(world: World) -> None:
