@@ -4,7 +4,7 @@ Versions are compared as the numbers that they are (etcd's revisions), so that n
 object, in whatever order the answers to our writes, lists, reads and the watch arrive.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from typing import Generic, Protocol, TypeAlias, TypeVar
 
 from msgspec import Struct
@@ -73,10 +73,21 @@ class Cache(Generic[T]):
         entry = self._entries.get(name)
         return entry.object if entry else None
 
-    def replace(self, objects: Iterable[T], version: str) -> list[Change[T]]:
-        """A complete list came. One that is older than the last means that the store was set back: it rules."""
+    def is_set_back(self, objects: Sequence[T], version: str) -> bool:
+        """This complete list is of a store that was restored: it is older than the last, or, where the restore raised
+        the revision, it lacks a change that was made before its version."""
         number = int(version)
-        set_back = number < self.floor
+        return number < self.floor or any(
+            int(one.metadata.resource_version) < self._changed_at(one.metadata.name) <= number for one in objects
+        )
+
+    def _changed_at(self, name: str) -> int:
+        entry = self._entries.get(name)
+        return entry.version if entry else self._deleted.get(name, 0)
+
+    def replace(self, objects: Sequence[T], version: str) -> list[Change[T]]:
+        """A complete list came. That of a store which was set back rules, whatever is known."""
+        number, set_back = int(version), self.is_set_back(objects, version)
         if set_back:
             self._deleted.clear()
         listed = {one.metadata.name: one for one in objects if not self._outlived(one)}

@@ -138,9 +138,9 @@ class Reflector(Generic[T]):
         return watch.Page(version, body.metadata.token)
 
     def _swap(self, collected: list[T], version: str, began: int) -> None:
-        if int(version) < self.cache.floor:
-            if began != self._swaps:
-                return  # another list, begun later, was complete sooner
+        if int(version) < self.cache.floor and began != self._swaps:
+            return  # another list, begun later, was complete sooner
+        if self.cache.is_set_back(collected, version):
             _log.warning("%s are older than they were, as after a restore of etcd; what stands rules", self.kind.title)
             self._on_set_back()
         self._swaps += 1

@@ -5,6 +5,7 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 
@@ -22,16 +23,21 @@ _LONG_LEASE = {"duration": "120s", "renewDeadline": "100s", "retryPeriod": "1s"}
 
 
 @contextmanager
-def stopped(server: ApiServer) -> Iterator[None]:
+def stopped(server: ApiServer, writes: int = 0) -> Iterator[None]:
+    """Both are down meanwhile; the store takes so many writes before the API server is back."""
     server.process.stop(2)
     server.etcd.process.stop()
     yield
     server.etcd.start()
+    for _ in range(writes):
+        urlopen(f"{server.etcd.url}/v3/kv/put", b'{"key": "eA=="}', timeout=10).close()
     server.start()
 
 
 @pytest.mark.timeout(180)
-def test_what_the_restored_store_says_rules(own_apiserver: ApiServer, tmp_path: Path) -> None:
+@pytest.mark.parametrize("bumped", [False, True])
+def test_what_the_restored_store_says_rules(own_apiserver: ApiServer, tmp_path: Path, bumped: bool) -> None:
+    """`bumped`: the store's revision is raised above the old one, as by `--bump-revision`; objects keep theirs."""
     server, field = own_apiserver, Field(own_apiserver, tmp_path, names(3))
     try:
         cloud = field.add_cloud(lease=_LONG_LEASE)
@@ -44,7 +50,7 @@ def test_what_the_restored_store_says_rules(own_apiserver: ApiServer, tmp_path: 
             asyncio.run(field.each(_FILLERS))
             field.apply_job("lost", concurrency=3)
             field.wait_for_end("lost")
-            with stopped(server):
+            with stopped(server, writes=2 * len(_FILLERS) * bumped):
                 shutil.rmtree(server.etcd.data)
                 shutil.move(tmp_path / "backup", server.etcd.data)
             field.apply_job("after", concurrency=3)

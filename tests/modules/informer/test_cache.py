@@ -101,6 +101,15 @@ def test_a_store_that_was_set_back_rules() -> None:
     assert kept.put(node("a", 51)) == [Changed(node("a", 51))]
 
 
+def test_a_restore_that_raised_the_revision_shows_in_what_went_back() -> None:
+    kept = cache()
+    kept.replace([node("a", 900)], "1000")
+    old = node("a", 40, cordoned=True)
+    assert kept.replace([old], "9000") == [Changed(old)]
+    kept.remove("a", "9001")
+    assert kept.replace([old], "20000") == [Changed(old)]
+
+
 def test_the_guard_moves_over_heartbeats_and_over_nothing_else() -> None:
     kept = cache()
     kept.put(node("a", 5))
