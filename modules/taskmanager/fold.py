@@ -168,7 +168,7 @@ def _dispatched(entry: NodeEntry, job: NodeUpgradeJob) -> float:
     """When, as near as the status still tells: `since` moves on with each word, and at the deadline."""
     if entry.revision:
         checked = next((one.time for one in entry.action_flow or () if one.action == CHECK), "")
-        return from_rfc3339(checked or job.status.start_time or "")
+        return min(from_rfc3339(checked or job.status.start_time or ""), from_rfc3339(entry.since))
     silent_for = (job.spec.timeout_seconds or DEFAULT_TIMEOUT) if entry.phase == UNKNOWN else 0
     return from_rfc3339(entry.since) - silent_for
 

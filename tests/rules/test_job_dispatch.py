@@ -35,3 +35,7 @@ def test_a_word_from_after_it_counts_however_late_it_is_heard(state: str) -> Non
 
 def test_a_word_from_before_its_own_check_is_of_a_former_attempt() -> None:
     assert not counts(entry_changed(CHECKED, "a", action_flow=(result("Check", at=START + 150),)), 100)
+
+
+def test_a_clock_that_was_ahead_at_the_check_costs_no_later_word() -> None:
+    assert counts(entry_changed(CHECKED, "a", action_flow=(result("Check", at=START + 3600),)), 210)
