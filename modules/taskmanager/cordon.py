@@ -75,7 +75,7 @@ def patch_of(node: Node, owner: Owner | None, success: Change | None) -> Patch:
 
 def late_history(node: Node, change: Change) -> Patch:
     """A success that was heard after the cordon was undone; nothing where the last line tells it already."""
-    told = (node.metadata.annotations or {}).get(HISTORY, "").endswith(f"->{change.new}")
+    told = (node.metadata.annotations or {}).get(HISTORY, "").endswith(f"{change.old}->{change.new}")
     return () if told else (*_annotations(node), *_history(node, change))
 
 

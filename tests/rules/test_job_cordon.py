@@ -149,3 +149,9 @@ def test_flag_ends_as_it_began_after_any_owners(was: bool, steps: list[Owner | N
             assert node.spec.unschedulable
     node = patched(node, patch_of(node, None, None))
     assert (node.spec.unschedulable, is_ours(node)) == (was, False)
+
+
+def test_late_success_from_another_version_is_a_line_of_its_own() -> None:
+    node = a_node("a", annotations={HISTORY: f"v1.21.0->{NEW}"})
+    node = patched(node, late_history(node, WON))
+    assert (history(node), late_history(node, WON)) == (f"v1.21.0->{NEW};{OLD}->{NEW}", ())
