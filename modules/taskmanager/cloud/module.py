@@ -114,6 +114,14 @@ class CloudTaskManager:
         self._delays = doubling(self._config.retry_first, self._config.retry_cap)
         self._read_at, self._fresh = self._loop.time(), True
 
+    def _begin_again(self) -> None:
+        """Under the same grant: only what was not read from the API server still holds."""
+        former = self._term
+        former.background.end()
+        self._begin()
+        self._term.books.critical = former.books.critical
+        self._term.telling.legacy_told = former.telling.legacy_told
+
     # ---- messages ----------------------------------------------------------------------------------------------
 
     async def _take(self, body: Message) -> None:
@@ -166,9 +174,7 @@ class CloudTaskManager:
             case NodeOffline():
                 books.went_offline(body, wall)
             case StoreSetBack():
-                self._term.background.end()
-                self._begin()
-                self._term.books.critical = books.critical  # the grant goes on, and so does what was judged under it
+                self._begin_again()
 
     # ---- reading and looking -----------------------------------------------------------------------------------
 

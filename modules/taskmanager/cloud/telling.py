@@ -31,7 +31,8 @@ class Telling:
         self._world = world
         self._told: dict[str, tuple[str, int, int, str]] = {}
         """Node -> uid, attempt, epoch and word of the last order."""
-        self._legacy_told: set[tuple[str, str, int]] = set()
+        self.legacy_told: set[tuple[str, str, int]] = set()
+        """Uid, node and attempt of which a real EdgeCore may have heard."""
         self._figures = figures
         self._begun: dict[str, tuple[tuple[str, int], float]] = {}
         """Node -> uid and attempt that it was told to start, and when, by the wall clock."""
@@ -57,13 +58,13 @@ class Telling:
     def inherit(self) -> None:
         """Marks that another leader made: a real EdgeCore may have begun, and a second `Check` starts a second
         upgrade there, so it is not told again (product.md 4)."""
-        self._legacy_told = {
+        self.legacy_told |= {
             (desk.uid, entry.node_name, attempt_of(entry, desk.job.status)) for desk, entry in self._books.in_flight()
         }
 
     def told_elsewhere(self, desk: JobDesk) -> None:
         """Marks of another controller, whenever they come: its EdgeCore may have begun, and is not told again."""
-        self._legacy_told |= {
+        self.legacy_told |= {
             (desk.uid, entry.node_name, attempt_of(entry, desk.job.status))
             for entry in entries_of(desk.job.status)
             if entry.phase == IN_PROGRESS and not entry.attempt
@@ -87,14 +88,14 @@ class Telling:
         """Begin, once per session."""
         key = (desk.uid, entry.node_name, entry.attempt)
         session = self._books.sessions.get(entry.node_name)
-        if session is None or (session.legacy and key in self._legacy_told):
+        if session is None or (session.legacy and key in self.legacy_told):
             return
         if await self._once(entry.node_name, order, "start"):
             begun = (desk.uid, entry.attempt)
             if self._begun.get(entry.node_name, (("", 0), 0.0))[0] != begun:
                 self._begun[entry.node_name] = begun, self._world.now()
             if session.legacy:
-                self._legacy_told.add(key)
+                self.legacy_told.add(key)
 
     async def cancel(self, desk: JobDesk, entry: NodeEntry, why: str) -> None:
         """Stop, once per session. Where the entry was read without its attempt, the node's cordon tells it."""

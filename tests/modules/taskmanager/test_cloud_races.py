@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from beehive.messages.objects import PatchJobStatus, PatchNode
+from beehive.messages.objects import PatchJobStatus, PatchNode, StoreSetBack
 from beehive.world import World
 from modules.taskmanager.config import CloudConfig
 from tests.fakes.jobs import NEW, OLD, a_report, phases, rolled_back, success
@@ -114,3 +114,14 @@ async def test_a_job_that_went_back_in_the_store_unseen_says_so(cluster: Cluster
         await cluster.say("a", success(uid=UID))
         await cluster.rest(20)
         assert "restored" in cluster.manager.warning
+
+
+async def test_after_a_restore_our_edge_is_told_again_and_a_real_edgecore_is_not(cluster: Cluster) -> None:
+    cluster.connect("b", legacy=True)
+    async with cluster.planner():
+        backup = cluster.apply("a", "b", concurrency=2)
+        await cluster.rest()
+        cluster.store.jobs["north"] = backup
+        cluster.peers.publish(StoreSetBack())
+        await cluster.rest()
+        assert (cluster.status().in_progress, cluster.started()) == (2, ["a#1", "b#1", "a#1"])
