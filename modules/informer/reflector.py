@@ -231,7 +231,7 @@ class Reflector(Generic[T]):
     def _failed(self, error: Exception) -> watch.Failed:
         text = str(error) if isinstance(error, Unavailable) else f"{self._client.where} sent something else than JSON"
         after = getattr(error, "retry_after", None) or 0.0
-        return watch.Failed(text, after, self._world.random())
+        return watch.Failed(text, after, self._world.random(), unanswered=isinstance(error, Unavailable))
 
     def _not_done(self, reply: Reply, verb: str) -> watch.Expired | watch.Failed:
         if reply.status == 410:

@@ -99,6 +99,8 @@ class Failed(Struct, frozen=True):
     retry_after: float = 0.0
     chance: float = 0.5
     """Evenly from [0, 1): decides the jitter."""
+    unanswered: bool = False
+    """Nobody answered at all."""
 
 
 class Due(Struct, frozen=True):
@@ -181,7 +183,9 @@ def _wait(state: Listing | Listed | Watching, given: Ended | Expired | Failed, n
     healthy = isinstance(state, Watching) and now - state.opened >= delays.quiet
     failures = 1 if healthy else state.failures + 1
     expired = isinstance(given, Expired)
-    keep = not (isinstance(state, Listing) or expired or failures >= delays.stubborn)
+    # A server that was away may be back on a restored store, which only a list shows.
+    away = isinstance(state, Listed) and isinstance(given, Failed) and given.unanswered
+    keep = not (isinstance(state, Listing) or away or expired or failures >= delays.stubborn)
     waiting = Waiting(
         until=now + _pause(failures, given, delays),
         reason=_why(given),

@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -9,6 +10,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from modules.informer.watch import Delays
 from tests.fakes.edges import names
 from tests.real.running.apiserver import ApiServer
 from tests.real.waving import Field
@@ -53,6 +55,7 @@ def test_what_the_restored_store_says_rules(own_apiserver: ApiServer, tmp_path: 
             with stopped(server, writes=2 * len(_FILLERS) * bumped):
                 shutil.rmtree(server.etcd.data)
                 shutil.move(tmp_path / "backup", server.etcd.data)
+                time.sleep(Delays().first)  # a restore outlasts the pause before a broken watch is opened again
             field.apply_job("after", concurrency=3)
             assert field.wait_for_end("after")["successful"] == 3
         assert server.requests_total(verb="PATCH", resource="nodes") < 30

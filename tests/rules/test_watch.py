@@ -75,6 +75,13 @@ def test_a_watch_that_breaks_goes_on_from_its_last_version() -> None:
     assert step(waiting, Due(), NOW + 60, DELAYS) == (Listed("9", 1), (Watch("9"),))
 
 
+def test_a_server_that_was_away_is_asked_for_a_list_and_one_that_only_cut_the_watch_is_not() -> None:
+    """It may be back on a restored store, and would take a watch from a version to come without a word."""
+    for state, effect in ((Listed("9"), List()), (Watching("9", 1.0), Watch("9"))):
+        waiting, _ = step(state, Failed("no answer", unanswered=True), NOW, DELAYS)
+        assert step(waiting, Due(), NOW + 60, DELAYS)[1] == (effect,)
+
+
 def test_after_three_failures_in_a_row_the_version_is_given_up() -> None:
     state: State = Listed("9")
     for _ in range(2):
