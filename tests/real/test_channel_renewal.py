@@ -11,6 +11,7 @@ import pytest
 
 from beehive.config import Duration
 from beehive.journal import Journal
+from beehive.messages.fleet import NodeOnline
 from beehive.world import World
 from modules.cloudhub.config import Https, Websocket
 from modules.edgehub import identity, keeper, renewal
@@ -42,6 +43,7 @@ async def test_a_host_renews_with_the_replica_that_leads(tmp_path: Path, expired
             async with edge(tmp_path / "a", *servers, token_file=str(tmp_path / "token")) as (uplink, _):
                 await until(lambda: uplink.counters["renewals"] or uplink._keeper.trouble, "it has tried")
                 assert (uplink._keeper.trouble, second.counted("certificates")) == ("", 1)
+                await until(lambda: second.peers.all_of(NodeOnline), "it is let in")
 
 
 @contextlib.asynccontextmanager
