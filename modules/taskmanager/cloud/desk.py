@@ -235,15 +235,12 @@ class JobDesk:
 
 def is_older(one: NodeUpgradeJob | Node, other: NodeUpgradeJob | Node) -> bool:
     """By resourceVersion, where both are numbers; otherwise the newcomer is believed, and a 409 would tell."""
-    return _is_before(one.metadata.resource_version, other.metadata.resource_version)
+    return went_back(one, other.metadata.resource_version)
 
 
-def went_back(read: NodeUpgradeJob | Node, decided_on: str) -> bool:
-    """What was read after a conflict is older than the resourceVersion that the write was decided on."""
-    return _is_before(read.metadata.resource_version, decided_on)
-
-
-def _is_before(mine: str, theirs: str) -> bool:
+def went_back(one: NodeUpgradeJob | Node, theirs: str) -> bool:
+    """It is older than this resourceVersion, such as the one that a write was decided on."""
+    mine = one.metadata.resource_version
     return mine.isdecimal() and theirs.isdecimal() and int(mine) < int(theirs)
 
 
