@@ -3,6 +3,7 @@
 A holder counts as silent only by what *we* saw and when, on our monotonic clock; the times in the Lease are for people
 and for other programs. The grant ends `deadline` after a renewal was *sent*, others wait `duration` from when they
 *saw* it, and deadline < duration: so no two grants ever overlap, nor do two of one process that were interrupted.
+A deleted Lease is waited out like a silent one; only who never saw it cannot know that somebody may still lead.
 """
 
 import math
@@ -38,6 +39,8 @@ class Standing(Struct, frozen=True):
     told: float = 0.0
     """End of the last grant, as everybody here was told: who still goes by it would take another one, begun before
     that, for the same, and what happened in between would be lost on him."""
+    vanished: bool = False
+    """There was one before `since`, and is none now."""
 
 
 class Acquire(Struct, frozen=True):
@@ -70,9 +73,9 @@ Decision: TypeAlias = Acquire | Renew | Wait | Lost
 
 def seen(standing: Standing, lease: Lease | None, now: float) -> Standing:
     """The Lease was read at `now`. The time of the first sight moves only when something in it has changed."""
-    if lease is not None and lease == standing.lease:
+    if lease == standing.lease:
         return standing
-    return Standing(lease, now, standing.grant, standing.told)
+    return Standing(lease, now, standing.grant, standing.told, vanished=lease is None)
 
 
 def granted(standing: Standing, lease: Lease, sent: float, now: float, terms: Terms) -> Standing:
@@ -82,7 +85,7 @@ def granted(standing: Standing, lease: Lease, sent: float, now: float, terms: Te
 
 def lost(standing: Standing) -> Standing:
     """We lead no more, also where that is before the grant's end."""
-    return Standing(standing.lease, standing.since, 0.0, standing.told)
+    return Standing(standing.lease, standing.since, 0.0, standing.told, standing.vanished)
 
 
 def decide(standing: Standing, terms: Terms, now: float, wall: float) -> Decision:
@@ -98,6 +101,13 @@ def decide(standing: Standing, terms: Terms, now: float, wall: float) -> Decisio
             return Renew(_renewed(lease, terms, wall))
     elif now < standing.told:
         return Wait(holder, standing.told)
+    return _claim(standing, holder, terms, now, wall)
+
+
+def _claim(standing: Standing, holder: str, terms: Terms, now: float, wall: float) -> Acquire | Wait:
+    lease = standing.lease
+    if standing.vanished and not standing.grant and now < standing.since + terms.duration:
+        return Wait("", standing.since + terms.duration)
     if lease is None:
         return Acquire(_written(ObjectMeta(name=terms.name, namespace=terms.namespace), terms, wall, 0))
     ends = standing.since + max(terms.duration, float(lease.spec.lease_duration_seconds or 0))
