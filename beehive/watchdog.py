@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator, Mapping
-from pathlib import Path
+from io import FileIO
 from types import FrameType
 
 from beehive.inbox import Inbox
@@ -50,7 +50,7 @@ class Starved:
     """How long a thread was ready to run and had no CPU, by the kernel's own count (`schedstat`)."""
 
     def __init__(self, thread: int) -> None:
-        self._path = Path(f"/proc/self/task/{thread}/schedstat")
+        self._path = f"/proc/self/task/{thread}/schedstat"
         self._before = 0
 
     def begin(self) -> None:
@@ -63,7 +63,8 @@ class Starved:
 
     def _count(self) -> int:
         try:
-            return int(self._path.read_text().split()[1])
+            with FileIO(self._path) as file:
+                return int(file.read(128).split()[1])
         except (OSError, ValueError, IndexError):
             return 0
 

@@ -18,6 +18,7 @@ from modules.informer.limit import Check
 
 METHODS = ("PATCH", "POST")
 CONNECTING = aiohttp.ClientTimeout(total=None, sock_connect=10.0)
+_PRINTABLE = bytes((*range(0x20, 0x7F), *range(0x80, 0x100)))
 
 
 class Response(NamedTuple):
@@ -56,9 +57,10 @@ class Direct:
     def _head(self, method: str, target: str, headers: Mapping[str, str], length: int) -> bytes:
         lines = [f"{method} {self._prefix}{target} HTTP/1.1", f"Host: {self._host}", f"Content-Length: {length}"]
         lines += map(": ".join, headers.items())
-        if not "".join(lines).isprintable():
+        head = "\r\n".join((*lines, "", "")).encode()
+        if len(head.translate(None, _PRINTABLE)) != 2 * len(lines) + 2:  # nothing but the ends of lines is left
             raise ValueError("the address or the token holds a control character")
-        return "\r\n".join((*lines, "", "")).encode()
+        return head
 
 
 async def _exchange(protocol: ResponseHandler | None, message: bytes) -> Response:
