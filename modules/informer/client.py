@@ -84,9 +84,9 @@ class Client:
         query = {"limit": str(limit) if limit else "", "continue": token, "labelSelector": selector}
         return await self._call("GET", path, query, timeout=timeout)
 
-    async def create(self, path: str, body: bytes, timeout: float | None = None) -> Reply:
-        """Create an object in the list at `path`."""
-        return await self._call("POST", path, body=body, timeout=timeout)
+    async def create(self, path: str, body: bytes, timeout: float | None = None, grant: Grant | None = None) -> Reply:
+        """Create an object in the list at `path`; `grant` as in `patch`."""
+        return await self._call("POST", path, body=body, timeout=timeout, grant=grant)
 
     async def replace(self, path: str, body: bytes, timeout: float | None = None) -> Reply:
         """Replace an object; the `resourceVersion` in the body makes it compare and swap."""

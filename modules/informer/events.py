@@ -4,6 +4,7 @@ Equal ones within the window become one with a count; from the eleventh differen
 on, they share one Event whose sentence is the latest. So a story stays a dozen lines however many nodes tell it.
 """
 
+from itertools import count
 from typing import Any
 
 from msgspec import Struct
@@ -33,6 +34,8 @@ class Line(Struct, frozen=True):
     first: float
     last: float
     count: int
+    number: int
+    """Its own within one ledger: the Event is named by it, so a write may be repeated."""
 
 
 class Ledger:
@@ -40,6 +43,7 @@ class Ledger:
 
     def __init__(self, component: str, host: str) -> None:
         self._source = {"component": component, "host": host}
+        self._numbers = count()
         self._lines: dict[Key, Line] = {}
         self._stories: dict[_Story, tuple[float, set[str]]] = {}
 
@@ -51,8 +55,8 @@ class Ledger:
         key = (*story, "" if combined else note)
         old = self._lines.pop(key, None)
         if old is None or now - old.last > _WINDOW:
-            old = Line(said, note, now, now, 0)
-        line = Line(said, COMBINED + note if combined else note, old.first, now, old.count + 1)
+            old = Line(said, note, now, now, 0, next(self._numbers))
+        line = Line(said, COMBINED + note if combined else note, old.first, now, old.count + 1, old.number)
         self._lines[key] = line
         if len(self._lines) > _MOST_STORIES:
             del self._lines[next(iter(self._lines))]

@@ -123,11 +123,11 @@ class _Work:
         self._nodes = Reflector(NODES, client, config, world, self._tell_nodes, self._tell_set_back)
         self._secrets = Reflector(secrets_in(config.namespace), client, config, world, self._tell_secrets)
         self._leadership = Leadership(client, config, world, self._tell_grant)
-        self._role = Role(client, config.namespace, config.pod) if config.pod else None
         grant = self._leadership.grant
-        jobs = Writer(JOBS, self._jobs.cache, client, grant, self._tell_jobs)
-        nodes = Writer(NODES, self._nodes.cache, client, grant, self._tell_nodes, config.writes)
-        self._recorder = Recorder(client, world, nodes.is_busy)
+        self._role = Role(client, config.namespace, config.pod, grant) if config.pod else None
+        jobs = Writer(self._jobs, client, grant, self._tell_jobs)
+        nodes = Writer(self._nodes, client, grant, self._tell_nodes, config.writes)
+        self._recorder = Recorder(client, world, grant, nodes.is_busy)
         clock = asyncio.get_running_loop().time
         self._exhibit = Exhibit(figures, contest, self._recorder, world, lambda: grant() > clock())
         self._exhibit.derive(client)
@@ -244,6 +244,8 @@ class _Work:
 
     def _tell_set_back(self) -> None:
         self._endpoint.publish(StoreSetBack())
+        for reflector in (self._jobs, self._nodes, self._secrets):
+            reflector.start_over()
 
     def _tell_secrets(self, changes: list[Change[SecretMark]]) -> None:
         self._publish(changes, _secret_changed, lambda name, uid: SecretChanged(name=name))
@@ -258,6 +260,7 @@ class _Work:
     def _tell_grant(self, until: float) -> None:
         self._endpoint.publish(LeadershipChanged(until=until))
         self._figures.set(shown.LEASE, float(until > 0))
+        self._recorder.granted()
         if self._role:
             self._role.tell(until > 0)
 

@@ -1,11 +1,11 @@
 """Writes Kubernetes Events, never in anybody's way: behind what must be written, and what is too much is dropped and
-counted."""
+counted. Like every write they need the grant; what is left at its end waits for the next."""
 
 import asyncio
 import logging
 import socket
 from collections.abc import Callable
-from itertools import count, islice
+from itertools import islice
 
 import msgspec
 
@@ -15,6 +15,7 @@ from beehive.world import World
 from modules.informer.answers import Reply, sentence, succeeded
 from modules.informer.client import MERGE_PATCH, Client
 from modules.informer.events import NAMESPACE, Key, Ledger, Line, again
+from modules.informer.limit import Grant
 
 _PATH = f"/api/v1/namespaces/{NAMESPACE}/events"
 _MOST_WAITING = 24_000
@@ -22,7 +23,6 @@ _MOST_WAITING = 24_000
 _GLANCE, _GLANCES = 0.05, 20
 """A batch waits so long for more urgent writes, in seconds and times; then it goes, for busy must not mean silent."""
 _AT_ONCE, _WHILE_BUSY = 16, 8
-_MOST_NAMES = 5000
 _TRIES = 3
 _log = logging.getLogger("beehive.informer")
 
@@ -30,17 +30,16 @@ _log = logging.getLogger("beehive.informer")
 class Recorder:
     """`record` takes an Event in without waiting; `run` writes them, equal ones in one write."""
 
-    def __init__(self, client: Client, world: World, busy: Callable[[], bool] = lambda: False) -> None:
+    def __init__(self, client: Client, world: World, grant: Grant, busy: Callable[[], bool]) -> None:
         """`busy`: are there more urgent writes now?"""
         self.dropped = 0
+        self._grant = grant
         self._busy = busy
         self._client = client
         self._world = world
         self._ledger = Ledger("beehive", socket.gethostname())
         self._waiting: dict[Key, Line] = {}
-        self._names: dict[Key, str] = {}
-        """Of those that stand in the API server."""
-        self._series, self._numbers = world.new_id()[:14], count()
+        self._series = world.new_id()[:14]
         self._news = asyncio.Event()
 
     def record(self, said: RecordEvent) -> None:
@@ -54,19 +53,26 @@ class Recorder:
         self._waiting[key] = line
         self._news.set()
 
+    def granted(self) -> None:
+        """The grant has changed."""
+        self._news.set()
+
     async def run(self) -> None:
         """For ever."""
         while True:
             await self._news.wait()
             self._news.clear()
-            while self._waiting:
+            while self._waiting and self._leads():
                 await self._give_way()
                 await self._write_some()
 
     async def flush(self) -> None:
         """Write what waits, now."""
-        while self._waiting:
+        while self._waiting and self._leads():
             await self._write_some()
+
+    def _leads(self) -> bool:
+        return self._grant() > asyncio.get_running_loop().time()
 
     async def _give_way(self) -> None:
         for _ in range(_GLANCES):
@@ -84,29 +90,26 @@ class Recorder:
         why = ""
         for attempt in range(_TRIES):
             try:
-                reply = await self._say(key, line)
+                reply = await self._say(line)
             except Unavailable as error:
+                if not self._leads():
+                    self._waiting.setdefault(key, line)
+                    return
                 why = error.reason
                 await asyncio.sleep((attempt + 1) * (0.5 + self._world.random()))
                 continue
-            if succeeded(reply):
+            if succeeded(reply) or reply.status == 409:  # an earlier try stands, and its answer was lost
                 return
             why = sentence(reply)
             break
         self.dropped += 1
         _log.info("an Event was not written: %s %s %s: %s", key[0], line.said.name, key[2], why)
 
-    async def _say(self, key: Key, line: Line) -> Reply:
-        name = self._names.get(key) if line.count > 1 else None
-        if name:
-            reply = await self._client.patch(f"{_PATH}/{name}", msgspec.json.encode(again(line)), MERGE_PATCH)
+    async def _say(self, line: Line) -> Reply:
+        name = f"{line.said.name[:200]}.{self._series}{line.number:x}"
+        if line.count > 1:
+            change = msgspec.json.encode(again(line))
+            reply = await self._client.patch(f"{_PATH}/{name}", change, MERGE_PATCH, self._grant)
             if reply.status != 404:
                 return reply
-        name = f"{line.said.name[:200]}.{self._series}{next(self._numbers):x}"
-        reply = await self._client.create(_PATH, msgspec.json.encode(self._ledger.body(line, name)))
-        if succeeded(reply):
-            self._names.pop(key, None)
-            self._names[key] = name
-            if len(self._names) > _MOST_NAMES:
-                del self._names[next(iter(self._names))]
-        return reply
+        return await self._client.create(_PATH, msgspec.json.encode(self._ledger.body(line, name)), grant=self._grant)

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Generic, TypeVar
 
+import anyio
 import msgspec
 
 from beehive.errors import Unavailable
@@ -46,6 +47,7 @@ class Reflector(Generic[T]):
         self._on_set_back = on_set_back
         self._delays = watch.Delays(quiet=min(5.0, config.watch_timeout / 2))
         self._state: watch.State = watch.Empty()
+        self._doing = anyio.CancelScope()
         self._collected: list[T] = []
         self._swaps = 0
         self._began = 0
@@ -55,7 +57,16 @@ class Reflector(Generic[T]):
         """For ever. `on_trouble` is called when `trouble` or `synced` has changed."""
         given: watch.Input | None = watch.Begin()
         while given:
-            given = await self._next(given, on_trouble)
+            self._doing = anyio.CancelScope()
+            with self._doing:
+                given = await self._next(given, on_trouble)
+            if self._doing.cancel_called:
+                given = watch.SetBack()
+
+    def start_over(self) -> None:
+        """The store was restored: end the watch and list anew."""
+        if not watch.will_list(self._state):
+            self._doing.cancel()
 
     async def _next(self, given: watch.Input, on_trouble: Callable[[], None]) -> watch.Input | None:
         effects = self._step(given)

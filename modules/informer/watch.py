@@ -103,11 +103,15 @@ class Failed(Struct, frozen=True):
     """Nobody answered at all."""
 
 
+class SetBack(Struct, frozen=True):
+    """Somebody else found that the store was restored: a watch from a version of before would stay silent."""
+
+
 class Due(Struct, frozen=True):
     """Time has passed."""
 
 
-Input: TypeAlias = Begin | Page | Opened | Progress | Ended | Expired | Failed | Due
+Input: TypeAlias = Begin | Page | Opened | Progress | Ended | Expired | Failed | SetBack | Due
 
 # ---- what to do --------------------------------------------------------------------------------------------------
 
@@ -167,9 +171,16 @@ def step(state: State, given: Input, now: float, delays: Delays = Delays()) -> S
             return Listed(state.version), (Watch(state.version),)
         case ((Listing() | Listed() | Watching()), (Ended() | Expired() | Failed())):
             return _wait(state, given, now, delays)
+        case _, SetBack():
+            return Waiting(now + delays.first, "the store was restored"), (Sleep(now + delays.first),)
         case Waiting(), Due():
             return _again(state, now)
     return state, ()
+
+
+def will_list(state: State) -> bool:
+    """A list comes before the next watch."""
+    return isinstance(state, Empty | Listing) or (isinstance(state, Waiting) and not state.version)
 
 
 def _page(state: Listing, page: Page) -> Step:

@@ -32,6 +32,7 @@ from modules.informer.client import JSON_PATCH, STRATEGIC_PATCH, Client
 from modules.informer.definition import PATH, STRICT, question
 from modules.informer.kinds import Kind
 from modules.informer.limit import Grant
+from modules.informer.reflector import Reflector
 
 T = TypeVar("T", NodeUpgradeJob, Node)
 Guarded = PatchJobStatus | PatchJob | PatchNode
@@ -47,15 +48,15 @@ class Writer(Generic[T]):
 
     def __init__(
         self,
-        kind: Kind[T],
-        cache: Cache[T],
+        reflector: Reflector[T],
         client: Client,
         grant: Grant,
         tell: Callable[[list[Change[T]]], None],
         at_once: int = _JOBS_AT_ONCE,
     ) -> None:
-        self._kind: Kind[T] = kind
-        self._cache: Cache[T] = cache
+        self._kind: Kind[T] = reflector.kind
+        self._cache: Cache[T] = reflector.cache
+        self._start_over = reflector.start_over
         self._tell: Callable[[list[Change[T]]], None] = tell
         self._client = client
         self._grant = grant
@@ -134,12 +135,15 @@ class Writer(Generic[T]):
 
     async def _as_it_is(self, name: str, uid: str) -> WriteAnswer:
         """The object now, read from the API server; Missing when another one stands under its name."""
+        known = self._cache.get(name)
         reply = await self._client.get(self._address(name))
         if is_missing(reply):
             return Missing()
         if not succeeded(reply):
             return Away(sentence(reply))
         now = self._learn(reply)
+        if known and int(now.metadata.resource_version) < int(known.metadata.resource_version):
+            self._start_over()  # the store was restored, and only a list may take the cache back
         return Missing() if uid and now.metadata.uid != uid else Stale(now)
 
     def _stands(self, reply: Reply) -> Patched:

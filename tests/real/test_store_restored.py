@@ -1,7 +1,9 @@
 """etcd is restored from a backup under a running controller: resource versions begin again lower."""
 
 import asyncio
+import os
 import shutil
+import signal
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,7 +15,7 @@ import pytest
 from modules.informer.watch import Delays
 from tests.fakes.edges import names
 from tests.real.running.apiserver import ApiServer
-from tests.real.waving import Field
+from tests.real.waving import QUICK, Field
 
 _FILLERS = [
     ("POST", "/api/v1/namespaces/default/configmaps", {"metadata": {"name": f"filler-{number}"}})
@@ -37,12 +39,15 @@ def stopped(server: ApiServer, writes: int = 0) -> Iterator[None]:
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("bumped", [False, True])
-def test_what_the_restored_store_says_rules(own_apiserver: ApiServer, tmp_path: Path, bumped: bool) -> None:
-    """`bumped`: the store's revision is raised above the old one, as by `--bump-revision`; objects keep theirs."""
+@pytest.mark.parametrize("how", ["plain", "bumped", "unseen"])
+def test_what_the_restored_store_says_rules(own_apiserver: ApiServer, tmp_path: Path, how: str) -> None:
+    """`bumped`: the store's revision is raised above the old one, as by `--bump-revision`; objects keep theirs.
+
+    `unseen`: the controller stands still meanwhile, so none of its watches fails to open; its grant ends.
+    """
     server, field = own_apiserver, Field(own_apiserver, tmp_path, names(3))
     try:
-        cloud = field.add_cloud(lease=_LONG_LEASE)
+        cloud = field.add_cloud(lease=QUICK if how == "unseen" else _LONG_LEASE)
         cloud.start()
         field.wait_for_leader()
         with stopped(server):
@@ -52,10 +57,15 @@ def test_what_the_restored_store_says_rules(own_apiserver: ApiServer, tmp_path: 
             asyncio.run(field.each(_FILLERS))
             field.apply_job("lost", concurrency=3)
             field.wait_for_end("lost")
-            with stopped(server, writes=2 * len(_FILLERS) * bumped):
+            assert cloud.process
+            if how == "unseen":
+                time.sleep(Delays().quiet)  # its watches count as good ones: they would go on without a list
+                os.kill(cloud.process.pid, signal.SIGSTOP)
+            with stopped(server, writes=2 * len(_FILLERS) * (how == "bumped")):
                 shutil.rmtree(server.etcd.data)
                 shutil.move(tmp_path / "backup", server.etcd.data)
                 time.sleep(Delays().first)  # a restore outlasts the pause before a broken watch is opened again
+            os.kill(cloud.process.pid, signal.SIGCONT)
             field.apply_job("after", concurrency=3)
             assert field.wait_for_end("after")["successful"] == 3
         assert server.requests_total(verb="PATCH", resource="nodes") < 30

@@ -18,6 +18,7 @@ from modules.informer.watch import (
     Opened,
     Page,
     Progress,
+    SetBack,
     Sleep,
     State,
     Swap,
@@ -38,6 +39,7 @@ anything = st.one_of(
     errors,
     st.just(Begin()),
     st.just(Due()),
+    st.just(SetBack()),
     st.just(Opened()),
     st.builds(Progress, versions),
     st.builds(Page, versions, st.sampled_from(["", "token"])),
@@ -73,7 +75,7 @@ class Run:
             assert isinstance(self.state, Waiting)
             assert 0 < self.state.until - self.now <= DELAYS.cap + 1e-6
             assert self.pending == (Sleep(self.state.until),)
-        if working and isinstance(what, Expired):
+        if isinstance(what, SetBack) or (working and isinstance(what, Expired)):
             assert isinstance(self.state, Waiting)
             assert self.state.version == ""
         if working and isinstance(what, Ended) and not long_lived:

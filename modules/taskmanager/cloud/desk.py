@@ -26,7 +26,7 @@ from modules.taskmanager.config import CloudConfig
 
 MOST_SAID = 64
 """Unwritten words kept for one node of one job; what is more is not acknowledged, so the node repeats it."""
-SET_BACK = "it is older in the API server than it was; if etcd was restored from a backup, restart the controller"
+SET_BACK = "it is older in the API server than it was, as when etcd was restored; everything is read anew"
 
 
 class Said(Struct, frozen=True):

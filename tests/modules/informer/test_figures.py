@@ -86,7 +86,7 @@ async def test_nothing_is_told_of_jobs_before_the_first_list() -> None:
     """From 0 to the failures of last year would be an alert."""
     told = Figures(*figures.ALL)
     client = Client(Connection(Config(server="http://127.0.0.1:1")), 1)
-    exhibit = Exhibit(told, Contest(), Recorder(client, World(), lambda: False), World(), lambda: False)
+    exhibit = Exhibit(told, Contest(), Recorder(client, World(), lambda: 0.0, lambda: False), World(), lambda: False)
     exhibit.derive(client)
     of_jobs = (figures.JOBS, figures.SUSPENDED, figures.NODES, figures.BUDGET, figures.SPENT, figures.UNANSWERED)
     assert [told.numbers(one) for one in of_jobs] == [{}] * 6

@@ -1,6 +1,7 @@
 """The writer of Events keeps out of the way of what must be written, and is never silent for that."""
 
 import asyncio
+import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any, cast
@@ -24,7 +25,7 @@ class Server:
     def __init__(self) -> None:
         self.at: list[float] = []
 
-    async def create(self, path: str, body: bytes) -> Reply:
+    async def create(self, path: str, body: bytes, grant: object) -> Reply:
         self.at.append(asyncio.get_running_loop().time())
         return Reply(201, body)
 
@@ -32,7 +33,7 @@ class Server:
 @asynccontextmanager
 async def recording(world: World, busy: Any) -> AsyncIterator[tuple[Recorder, Server]]:
     server = Server()
-    recorder = Recorder(cast("Client", server), world, busy)
+    recorder = Recorder(cast("Client", server), world, lambda: math.inf, busy)
     task = asyncio.create_task(recorder.run())
     yield recorder, server
     task.cancel()

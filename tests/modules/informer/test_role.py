@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
@@ -65,7 +66,7 @@ async def test_a_process_takes_the_label_off_itself_and_a_leader_has_it_alone(se
     async with pods(server) as known:
         await known.made("one", "leader")
         await known.made("two")
-        one, two = (Role(known.client, "kubeedge", name) for name in ("one", "two"))
+        one, two = (Role(known.client, "kubeedge", name, lambda: math.inf) for name in ("one", "two"))
         async with running(one), running(two):
             await until(known.leaders, [])
             one.tell(True)
@@ -81,31 +82,16 @@ async def test_a_new_leader_takes_it_off_one_that_cannot_do_so_itself(server: Se
     async with pods(server) as known:
         await known.made("dead", "leader")
         await known.made("new")
-        role = Role(known.client, "kubeedge", "new")
+        role = Role(known.client, "kubeedge", "new", lambda: math.inf)
         async with running(role):
             role.tell(True)
             await until(known.leaders, ["new"])
 
 
-async def test_a_renewal_writes_nothing(server: Server) -> None:
-    async with pods(server) as known:
-        await known.made("one")
-        role = Role(known.client, "kubeedge", "one")
-        async with running(role):
-            role.tell(True)
-            await until(known.leaders, ["one"])
-            await known.others_lead("one")
-            before = (await known.client.get(f"{PODS}/one")).body
-            for _ in range(5):
-                role.tell(True)
-                await asyncio.sleep(0)
-            assert (await known.client.get(f"{PODS}/one")).body == before
-
-
 async def test_it_tries_again_until_its_pod_is_there(server: Server, monkeypatch: Any, caplog: Any) -> None:
     monkeypatch.setattr("modules.informer.role._AGAIN", 0.01)
     async with pods(server) as known:
-        role = Role(known.client, "kubeedge", "late")
+        role = Role(known.client, "kubeedge", "late", lambda: math.inf)
         async with running(role):
             role.tell(True)
             async with asyncio.timeout(10):

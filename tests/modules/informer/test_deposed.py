@@ -1,0 +1,129 @@
+"""Around the end of a grant: what a former leader leaves alone, and what the present one puts right."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import msgspec
+import pytest
+
+from beehive.errors import Unavailable
+from beehive.messages.objects import LeadershipChanged
+from beehive.world import World
+from modules.informer.client import MERGE_PATCH
+from modules.informer.config import Lease
+from modules.informer.module import Informer
+from tests.fakes.alone import alone
+from tests.fakes.killable_cloud import Theatre
+from tests.fakes.memory_api import MemoryClient
+from tests.modules.informer.test_recorder import said
+from tests.modules.informer.test_role import PODS, Pods
+
+pytestmark = pytest.mark.virtual_time
+EVENTS = "/api/v1/namespaces/default/events"
+LEASE = "/apis/coordination.k8s.io/v1/namespaces/kubeedge/leases/beehive"
+
+
+class Replica:
+    """An informer in a Pod of this name. Calls whose `METHOD path` holds `cut` fail, `lost` lose their answer."""
+
+    def __init__(self, theatre: Theatre, name: str) -> None:
+        self.cut = self.lost = self.slow = "nothing"
+        self.calls: list[str] = []
+        config = msgspec.structs.replace(theatre.reach, pod=name, lease=Lease(identity=name))
+        self.informer = Informer(
+            config, theatre.world, lambda connection, _: MemoryClient(connection, 60, theatre.application, self._guard)
+        )
+
+    async def _guard(self, method: str, path: str, carry_out: Callable[[], Awaitable[None]]) -> None:
+        self.calls.append(call := f"{method} {path}")
+        if self.cut in call:
+            raise Unavailable("cut off")
+        await asyncio.sleep(25 if self.slow in call else 0)
+        await carry_out()
+        if self.lost in call:
+            raise Unavailable("the answer was lost")
+
+
+@pytest.fixture
+async def theatre(world: World) -> Theatre:
+    one = Theatre(world, ("a",))
+    for name in ("old", "new"):
+        await Pods(one.admin).made(name)
+    return one
+
+
+async def test_who_was_deposed_while_it_listed_leaves_the_new_leaders_label(theatre: Theatre) -> None:
+    old = Replica(theatre, "old")
+    old.slow, old.cut = f"GET {PODS}", f"PUT {LEASE}"
+    async with alone(old.informer), alone(Replica(theatre, "new").informer):
+        await asyncio.sleep(60)
+        assert f"GET {PODS}" in old.calls, "it led"
+        assert f"PATCH {PODS}/new" not in old.calls
+        assert await Pods(theatre.admin).leaders() == ["new"]
+
+
+async def test_the_leader_puts_labels_right_that_somebody_changed_and_else_writes_none(theatre: Theatre) -> None:
+    new, pods = Replica(theatre, "new"), Pods(theatre.admin)
+    async with alone(new.informer):
+        await asyncio.sleep(1)
+        await theatre.admin.patch(f"{PODS}/new", b'{"metadata":{"labels":null}}', MERGE_PATCH)
+        await pods.others_lead("old")
+        await asyncio.sleep(10)
+        assert await pods.leaders() == ["new"]
+        new.calls.clear()
+        await asyncio.sleep(60)
+        assert not [one for one in new.calls if one.startswith("PATCH")]
+
+
+async def test_a_deleted_lease_makes_no_second_leader(theatre: Theatre) -> None:
+    old = Replica(theatre, "old")
+    async with alone(old.informer) as first, alone(Replica(theatre, "new").informer) as second:
+        await asyncio.sleep(5)
+        old.cut = "/leases"
+        await theatre.admin.delete(LEASE)
+        await asyncio.sleep(first.all_of(LeadershipChanged)[-1].until - asyncio.get_running_loop().time())
+        assert not second.all_of(LeadershipChanged)
+        await asyncio.sleep(13)
+        assert second.all_of(LeadershipChanged)
+
+
+async def test_events_wait_for_the_next_grant(theatre: Theatre) -> None:
+    old = Replica(theatre, "old")
+    async with alone(old.informer) as peers:
+        await asyncio.sleep(1)
+        old.cut = "/leases"
+        await asyncio.sleep(10)
+        await peers.send(said(0))
+        await asyncio.sleep(60)
+        assert f"POST {EVENTS}" not in old.calls
+        old.cut = "nothing"
+        await asyncio.sleep(3)
+        assert len((await theatre.get(EVENTS))["items"]) == 1
+
+
+async def test_an_event_is_not_tried_again_after_the_grant_and_not_lost(theatre: Theatre) -> None:
+    old = Replica(theatre, "old")
+    async with alone(old.informer) as peers:
+        await asyncio.sleep(1)
+        old.cut = "/namespaces/"
+        await asyncio.sleep(peers.all_of(LeadershipChanged)[-1].until - asyncio.get_running_loop().time() - 0.1)
+        await peers.send(said(0))
+        await asyncio.sleep(60)
+        assert old.calls.count(f"POST {EVENTS}") == 1
+        old.cut = "nothing"
+        await asyncio.sleep(5)
+        assert len((await theatre.get(EVENTS))["items"]) == 1
+
+
+async def test_an_event_whose_answer_is_lost_stands_once(theatre: Theatre) -> None:
+    new = Replica(theatre, "new")
+    new.lost = f"POST {EVENTS}"
+    async with alone(new.informer) as peers:
+        await peers.send(said(0))
+        await asyncio.sleep(0.4)
+        new.lost = "nothing"
+        await asyncio.sleep(5)
+        await peers.send(said(0))
+        await asyncio.sleep(5)
+    assert new.calls.count(f"POST {EVENTS}") == 2
+    assert [one["count"] for one in (await theatre.get(EVENTS))["items"]] == [2]

@@ -1,0 +1,45 @@
+"""A restore of etcd that no watch has noticed: they stay open and silent, and somebody else finds it out."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from beehive.messages.objects import JobChanged, ListJobs, ListNodes, NodeChanged, StoreSetBack
+from beehive.world import World
+from modules.informer.client import MERGE_PATCH
+from modules.informer.module import Informer
+from tests.contracts.place import JOBS, NODES
+from tests.fakes.alone import alone
+from tests.fakes.killable_cloud import Deeds, Theatre
+from tests.modules.informer.test_write_faults import cordon
+
+pytestmark = pytest.mark.virtual_time
+
+
+@pytest.mark.parametrize("found_by", ["a fresh list", "a write"])
+async def test_every_watch_begins_anew(world: World, monkeypatch: pytest.MonkeyPatch, found_by: str) -> None:
+    theatre, backup = Theatre(world, ("a",)), Theatre(world, ("a",))
+    for one in (theatre, backup):
+        await one.furnish()
+    for number in range(20):
+        await theatre.admin.patch(f"{NODES}/a", b'{"metadata":{"labels":{"lost":"%d"}}}' % number, MERGE_PATCH)
+    node, serving = await theatre.get(f"{NODES}/a"), [theatre.application]
+
+    async def either(*call: Any) -> None:
+        await serving[-1](*call)
+
+    monkeypatch.setattr(theatre, "application", either)
+    async with alone(Informer(theatre.reach, world, theatre.client_of(Deeds(0, False)))) as peers:
+        await asyncio.sleep(1)
+        serving.append(backup.application)
+        await (peers.ask(cordon(node)) if found_by == "a write" else peers.ask(ListJobs(fresh=True)))
+        await asyncio.sleep(2)
+        assert "lost" not in ((await peers.ask(ListNodes())).items[0].metadata.labels or {})
+        await backup.admin.patch(f"{JOBS}/north", b'{"spec":{"abort":true}}', MERGE_PATCH)
+        await backup.admin.patch(f"{NODES}/a", b'{"spec":{"unschedulable":true}}', MERGE_PATCH)
+        await asyncio.sleep(0.1)
+        assert peers.all_of(JobChanged)[-1].job.spec.abort
+        assert peers.all_of(NodeChanged)[-1].node.spec.unschedulable
+        await asyncio.sleep(60)
+        assert len(peers.all_of(StoreSetBack)) == 2, "once for jobs, once for Nodes"
