@@ -54,6 +54,7 @@ class CloudTaskManager:
         self._config = config
         self._world = world
         self._number = 0
+        self._term: Term
         self._until = 0.0
         """End of the grant, on the loop's clock."""
         self._read_at: float | None = None
@@ -105,10 +106,12 @@ class CloudTaskManager:
 
     def _begin(self) -> None:
         """Forget everything: it is read again, or it meant another time."""
+        legacy_told = self._term.telling.legacy_told if self._number else set()
         self._number += 1
         self._term = Term(
             self._number, self._endpoint, self._group, self._config, self._world, self.figures, self._leads
         )
+        self._term.telling.legacy_told = legacy_told  # a restored store may lack the marks that would tell it
         if not self._endpoint.may_hear(MembershipJudged):
             self._term.books.judge(())
         self._delays = doubling(self._config.retry_first, self._config.retry_cap)
@@ -120,7 +123,6 @@ class CloudTaskManager:
         former.background.end()
         self._begin()
         self._term.books.critical = former.books.critical
-        self._term.telling.legacy_told = former.telling.legacy_told
 
     # ---- messages ----------------------------------------------------------------------------------------------
 

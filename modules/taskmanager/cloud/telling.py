@@ -58,9 +58,14 @@ class Telling:
     def inherit(self) -> None:
         """Marks that another leader made: a real EdgeCore may have begun, and a second `Check` starts a second
         upgrade there, so it is not told again (product.md 4)."""
+        self.forget_gone_jobs()
         self.legacy_told |= {
             (desk.uid, entry.node_name, attempt_of(entry, desk.job.status)) for desk, entry in self._books.in_flight()
         }
+
+    def forget_gone_jobs(self) -> None:
+        """What real EdgeCores were told outlasts a term, but not its job."""
+        self.legacy_told = {key for key in self.legacy_told if key[0] in self._books.desks}
 
     def told_elsewhere(self, desk: JobDesk) -> None:
         """Marks of another controller, whenever they come: its EdgeCore may have begun, and is not told again."""

@@ -151,6 +151,7 @@ class Term:
     async def gone(self, desk: JobDesk) -> None:
         """The job is no more: its nodes are told, what they said concerns nobody, its cordons have no owner."""
         self.books.desks.pop(desk.uid, None)
+        self.telling.forget_gone_jobs()
         for entry in desk.job.status.node_status or ():
             if entry.phase == IN_PROGRESS:
                 await self.telling.cancel(desk, entry, "the job is gone")

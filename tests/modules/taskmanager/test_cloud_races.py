@@ -116,12 +116,17 @@ async def test_a_job_that_went_back_in_the_store_unseen_says_so(cluster: Cluster
         assert "restored" in cluster.manager.warning
 
 
-async def test_after_a_restore_our_edge_is_told_again_and_a_real_edgecore_is_not(cluster: Cluster) -> None:
+@pytest.mark.parametrize("lapsed", [False, True])
+async def test_after_a_restore_our_edge_is_told_again_and_a_real_edgecore_not(cluster: Cluster, lapsed: bool) -> None:
     cluster.connect("b", legacy=True)
     async with cluster.planner():
         backup = cluster.apply("a", "b", concurrency=2)
         await cluster.rest()
+        if lapsed:
+            cluster.lead(0)
+            await cluster.rest(20)
         cluster.store.jobs["north"] = backup
         cluster.peers.publish(StoreSetBack())
+        cluster.lead()
         await cluster.rest()
         assert (cluster.status().in_progress, cluster.started()) == (2, ["a#1", "b#1", "a#1"])
