@@ -40,16 +40,27 @@ def _changed(before: JobStatus, after: JobStatus) -> Iterator[tuple[NodeEntry | 
     old = before.node_status or ()
     for index, entry in enumerate(after.node_status or ()):
         former = old[index] if index < len(old) else None
-        if former is not entry and (former is None or former.phase != entry.phase):
+        if former is not entry and (former is None or former.phase != entry.phase or _ends_anew(former, entry)):
             yield former, entry
+
+
+def _ends_anew(former: NodeEntry, entry: NodeEntry) -> bool:
+    """In the same phase, by a late word or in another attempt."""
+    return entry.phase in _CLOSED and (former.reason_code, former.attempt) != (entry.reason_code, entry.attempt)
+
+
+def _was_judged(before: JobStatus, after: JobStatus) -> bool:
+    """This write is Init's, or its refusal: of a new job, or of a refused one that is tried again."""
+    retried = before.reason == codes.INVALID and after.observed_retry > before.observed_retry
+    return retried or before.phase == NEW != after.phase
 
 
 def _head(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
     status, spec = job.status, job.spec
-    if before.phase == NEW and status.reason == codes.INVALID:
+    if _was_judged(before, status) and status.reason == codes.INVALID:
         wrong = next((one.message for one in status.conditions or () if one.type == "Accepted"), "")
         yield _on_job(job, codes.INVALID, wrong, warning=True)
-    elif before.phase == NEW:
+    elif _was_judged(before, status):
         text = f"{codes.nodes(status.total)}, {spec.concurrency} at a time, tolerance {spec.failure_tolerate or '0.1'}"
         yield _on_job(job, "Started", text)
     elif status.phase != before.phase and status.phase in _ENDED:
@@ -88,14 +99,14 @@ class Line(Struct, frozen=True):
 def log_lines(before: JobStatus, job: NodeUpgradeJob) -> Iterator[Line]:
     """What an operator would act on, of a status that was just written."""
     status, name = job.status, job.metadata.name
-    if before.phase == NEW:
+    if _was_judged(before, status):
         yield Line(
             "job began", {"job": name, "version": job.spec.version, "nodes": status.total, "phase": status.phase}
         )
     for former, entry in _changed(before, status):
         if former is not None and (entry.phase == IN_PROGRESS or entry.phase in _CLOSED):
             yield _of_entry(job, entry)
-    if status.phase != before.phase and status.phase in _ENDED:
+    if status.phase in _ENDED and (status.phase != before.phase or _was_judged(before, status)):
         counts = {"upgraded": status.successful, "failed": status.failed + status.unknown, "skipped": status.skipped}
         about = {"job": name, "phase": status.phase, "reason": status.reason, **counts}
         yield Line("job ended", {key: value for key, value in about.items() if value != ""}, status.phase == FAILURE)

@@ -10,13 +10,14 @@ from hypothesis import strategies as st
 from beehive.api.nodeupgradejob import ImageDigests, JobStatus, NodeUpgradeJob, RegistryAPI
 from modules.taskmanager.bucket import Bucket
 from modules.taskmanager.orders import lease, start_task, task_spec
-from modules.taskmanager.story import events
+from modules.taskmanager.story import events, log_lines
 from tests.fakes.jobs import (
     START,
     a_job,
     a_node,
     a_report,
     an_entry,
+    fleet,
     nodes,
     rolled_back,
     success,
@@ -162,3 +163,30 @@ def test_same_status_tells_nothing() -> None:
     job, world = a_run(3)
     job = begun(job, world)
     assert told(job, with_status(job, job.status)) == []
+
+
+def test_a_late_word_that_makes_one_failure_another_is_told() -> None:
+    job, world = a_run(1, on_offline="Fail")
+    gone = settled(begun(job, world), nodes=world, online=fleet(), at=4000)
+    worse = settled(gone, nodes=world, at=4100, said={"n0": a_report(5, final=True, code="RollbackFailed")})
+    assert told(gone, worse) == ["north NodeFailed!", "n0 UpgradeFailed!"]
+    assert [line.about["code"] for line in log_lines(gone.status, worse)] == ["RollbackFailed"]
+
+
+@pytest.mark.parametrize(
+    ("answer", "event", "lines"),
+    [("down again", "north Invalid!", ["job began", "job ended"]), ({}, "north Started", ["job began"])],
+)
+def test_a_refused_job_that_is_tried_again_is_told_like_a_new_one(answer: object, event: str, lines: list[str]) -> None:
+    job, world = a_run(1, image_digest_gatter=ImageDigests(registry_api=RegistryAPI(host="r.io", token="t")))
+    refused = with_spec(settled(job, nodes=world, digests={job.metadata.uid: "down"}), retry=1)
+    again = written(refused, planned(refused, nodes=world, at=100, digests={job.metadata.uid: answer}))
+    assert told(refused, again) == [event]
+    assert [line.text for line in log_lines(refused.status, again)] == lines
+    for old, new in zip(refused.status.conditions or (), again.status.conditions or (), strict=True):
+        assert (old.last_transition_time == new.last_transition_time) is (old.status == new.status), new
+
+
+def test_a_job_that_was_set_aside_before_init_has_not_started() -> None:
+    job, _ = a_run(1)
+    assert (told(job, job), list(log_lines(job.status, job))) == ([], [])

@@ -91,7 +91,9 @@ class Writing:
         )
         conditions = set_condition(desk.job.status.conditions or (), said)
         if conditions != desk.job.status.conditions:
-            self.status(desk, msgspec.structs.replace(desk.job.status, conditions=conditions), planned=False)
+            waiting = said.message if desk.open else ""
+            status = msgspec.structs.replace(desk.job.status, conditions=conditions, waiting=waiting)
+            self.status(desk, status, planned=False)
 
     def finalizer(self, desk: JobDesk, there: bool) -> None:
         """Put ours on the job, or take it off."""

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
+from beehive.api.limits import MOST_NODES
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
@@ -61,12 +62,15 @@ def _new(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
         [f"spec.imageDigestGatter.registryAPI: {digests}"] if isinstance(digests, str) else []
     )
     names = () if wrong else selected(job.spec, scene.nodes)
-    if not wrong and not fits(beside(job), names, job.spec.require_confirmation):
+    if len(names) > MOST_NODES:
+        wrong = [f"spec.labelSelector: {len(names)} nodes; a job has at most {MOST_NODES}, so make several jobs"]
+    elif not fits(beside(job), names, job.spec.require_confirmation):
         wrong = [f"the status of {len(names)} nodes would not fit into one object; make several jobs"]
     begun = JobStatus(
         phase=INIT,
         observed_generation=job.metadata.generation,
         observed_retry=job.spec.retry,
+        conditions=job.status.conditions,
         start_time=rfc3339(scene.now),
         digests=None if isinstance(digests, str) or not digests else dict(digests),
     )

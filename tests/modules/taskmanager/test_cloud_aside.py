@@ -48,6 +48,7 @@ async def test_job_whose_plan_trips_is_set_aside_and_the_others_go_on(
         await cluster.until(lambda: cluster.started() == ["b#1"], "the other goes on")
         said = {one.type: one for one in cluster.status().conditions or ()}
         assert (said["Progressing"].status, said["Progressing"].reason) == ("False", "SetAside")
+        assert cluster.status().waiting == said["Progressing"].message
         assert "log mark" in said["Progressing"].message
         before = cluster.writes()
         await cluster.rest(600)
