@@ -1,13 +1,14 @@
 """`beehive job plan`: what a job would do, told by the controller's own rules before anything is asked of it. Pure."""
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 from msgspec import Struct
 
 from beehive.api.limits import MOST_AT_ONCE
-from beehive.api.node import Node, is_ready
+from beehive.api.meta import condition
+from beehive.api.node import ETCD_LABEL, Node, is_etcd, is_ready
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
@@ -19,11 +20,13 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
 )  # fmt: skip
 from beehive.api.tolerance import tolerance
+from beehive.errors import Refused
 from beehive.world import rfc3339
 from modules.console.jobs_words import tolerates
 from modules.console.table import WIDTH, beside, cut, folded
 from modules.console.times import nodes as nodes_word
 from modules.taskmanager.job import Fleet, News, plan
+from modules.taskmanager.job.summary import ACCEPTED
 
 _UID = "~ planned"
 """Sorts after every real uid of the same second: a new job is the youngest."""
@@ -44,6 +47,7 @@ class Preview(Struct, frozen=True):
     job: NodeUpgradeJob
     selected: int
     groups: tuple[Group, ...]
+    remarks: tuple[str, ...] = ()
 
     @property
     def upgraded(self) -> int:
@@ -52,17 +56,44 @@ class Preview(Struct, frozen=True):
 
 
 def preview(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], now: float) -> Preview:
-    """By the rules of the planner, as if every node were connected, which nobody but the hub knows."""
+    """By the rules of the planner, as if every node were connected, which nobody but the hub knows.
+
+    Raises Refused where the planner would refuse the job.
+    """
+    rivals = [one for one in others if one.metadata.name != job.metadata.name]
+    status = _all_at_once(job, rivals, nodes, now)
+    verdict = condition(status.conditions or (), ACCEPTED)
+    if verdict and verdict.status == "False":
+        raise Refused(f"The job would be refused: {verdict.message}")
+    remarks = tuple(_remarks(job, exists=len(rivals) < len(others)))
+    return Preview(job, status.total, _grouped(status, job, rivals, nodes), remarks)
+
+
+def _all_at_once(
+    job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], now: float
+) -> JobStatus:
+    """What the status would come to if no node had to wait for its turn."""
     meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
-    spec = msgspec.structs.replace(job.spec, concurrency=MOST_AT_ONCE, suspend=False, abort=False)
-    planned = NodeUpgradeJob(metadata=meta, spec=spec)
+    spec = msgspec.structs.replace(job.spec, concurrency=MOST_AT_ONCE, suspend=False)
+    jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec))}
     fleet = Fleet(online=dict.fromkeys(nodes, False), open_since=1.0)
     news = News(digests={_UID: {}})  # as if its registry had answered; no registry is asked for a preview
-    for _ in range(3):  # the verdicts, the marks with a head start, the other marks
-        known = {one.metadata.uid: one for one in (*others, planned)}
-        status = plan(known, nodes, fleet, news, now).statuses.get(_UID, planned.status)
-        planned = msgspec.structs.replace(planned, status=status)
-    return Preview(job, planned.status.total, _grouped(planned.status, job, others, nodes))
+    while status := plan(jobs, nodes, fleet, news, now).statuses.get(_UID):
+        jobs[_UID] = msgspec.structs.replace(jobs[_UID], status=status)
+        nodes = {name: _without_etcd(node) for name, node in nodes.items()}  # after Init, which may select by it
+    return jobs[_UID].status
+
+
+def _without_etcd(node: Node) -> Node:
+    labels = {key: value for key, value in (node.metadata.labels or {}).items() if key != ETCD_LABEL}
+    return msgspec.structs.replace(node, metadata=msgspec.structs.replace(node.metadata, labels=labels))
+
+
+def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
+    if job.spec.suspend:
+        yield "It is suspended: no node starts before it is resumed."
+    if exists:
+        yield f"Job {job.metadata.name} exists already: this is what a new one in its place would do."
 
 
 def _grouped(
@@ -90,7 +121,7 @@ def _owners(others: Sequence[NodeUpgradeJob]) -> dict[str, str]:
 
 def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
     if entry.phase == IN_PROGRESS:
-        return ""
+        return "one at a time, when etcd can spare it" if is_etcd(nodes[entry.node_name]) else ""
     if entry.phase != PENDING:
         return entry.reason
     name = entry.node_name
@@ -122,7 +153,7 @@ def lines(seen: Preview, *, everything: bool = False, screen: int | None = None)
         told += beside(start, f"{names}{why}", screen) if screen else [cut(f"{start}{names}{why}", width)]
     if any(group.phase == PENDING for group in seen.groups):
         told.append("Nodes that wait have no end of their own: the job stays open until they come, or it is aborted.")
-    return [*folded(told, screen)]
+    return [*folded([*told, *seen.remarks], screen)]
 
 
 def _some(names: Sequence[str]) -> str:
@@ -137,4 +168,5 @@ def plain(seen: Preview) -> dict[str, object]:
         "selected": seen.selected,
         "upgraded": seen.upgraded,
         "groups": [{"outcome": _WORDS[one.phase], "reason": one.why, "nodes": list(one.nodes)} for one in seen.groups],
+        "remarks": list(seen.remarks),
     }

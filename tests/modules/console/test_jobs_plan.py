@@ -4,7 +4,9 @@ from typing import Any
 
 import pytest
 
+from beehive.api.node import ETCD_LABEL
 from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJob, RegistryAPI
+from beehive.errors import Refused
 from modules.console.jobs_plan import Preview, lines, plain, preview
 from modules.taskmanager.job import Fleet, News, plan
 from tests.fakes.jobs import NEW, START, a_job, a_node, an_entry, phases, with_status
@@ -69,7 +71,37 @@ def test_a_job_whose_digests_a_registry_tells_is_planned_as_if_it_had_answered()
 
 
 def test_a_suspended_job_is_planned_as_if_it_ran() -> None:
-    assert planned(a_job("a", suspend=True), a={}).upgraded == 1
+    told = planned(a_job("a", suspend=True), a={})
+    assert told.upgraded == 1
+    assert plain(told)["remarks"] == lines(told)[-1:] == ["It is suspended: no node starts before it is resumed."]
+
+
+def test_an_aborted_job_upgrades_nothing() -> None:
+    assert [group.phase for group in planned(a_job("a", abort=True), a={}).groups] == ["Skipped"]
+
+
+def test_a_job_that_init_would_refuse_is_refused_with_its_sentence() -> None:
+    fleet: dict[str, Any] = {f"edge{number:0100}": {} for number in range(5000)}
+    with pytest.raises(Refused, match="would not fit into one object; make several jobs"):
+        planned(a_job(label_selector=LabelSelector()), **fleet)
+
+
+def test_a_selector_that_finds_more_nodes_than_a_job_may_have_is_refused() -> None:
+    fleet: dict[str, Any] = {f"e{number}": {} for number in range(5001)}
+    with pytest.raises(Refused, match=r"5001 nodes.* make several jobs"):
+        planned(a_job(label_selector=LabelSelector()), **fleet)
+
+
+def test_etcd_nodes_all_have_their_turn() -> None:
+    member = {"labels": {ETCD_LABEL: "true"}}
+    told = planned(a_job(label_selector=LabelSelector(match_labels=member["labels"])), a=member, b=member, c=member)
+    assert lines(told)[2:] == ["      3  will be upgraded   a, b, c: one at a time, when etcd can spare it"]
+
+
+def test_a_job_does_not_wait_for_itself() -> None:
+    told = planned(a_job("a"), seen(an_entry("a", "InProgress"), begun=START - 60), a={})
+    assert told.upgraded == 1
+    assert lines(told)[-1] == "Job north exists already: this is what a new one in its place would do."
 
 
 def test_for_programs_every_node_is_named() -> None:
