@@ -15,11 +15,11 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from beehive.api.node import ETCD_LABEL, Node
+from beehive.api.node import ETCD_LABEL, Node, is_ready
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, UNKNOWN, JobStatus, NodeUpgradeJob
 from beehive.api.tolerance import tolerance
 from beehive.messages.tasks import TaskReport
-from beehive.world import rfc3339
+from beehive.world import from_rfc3339, rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.desk import JobDesk
 from modules.taskmanager.config import CloudConfig
@@ -88,6 +88,20 @@ def obeys(job: NodeUpgradeJob, after: JobStatus) -> None:
     assert counted == tuple(counts[one] for one in (PENDING, IN_PROGRESS, "Successful", FAILURE, "Skipped", UNKNOWN))
     assert after.done == f"{len(new) - len(open_)}/{len(new)}"
     tells_what_it_waits_for(after)
+    each_mark_is_within_the_budget(job, after)
+    if after.phase in ENDED and before.phase not in ENDED:
+        reason = "Aborted" if job.spec.abort else "BudgetExceeded" if exceeded(job, after) else ""
+        assert (after.phase, after.reason) == (FAILURE if reason else COMPLETED, reason)
+
+
+def each_mark_is_within_the_budget(job: NodeUpgradeJob, after: JobStatus) -> None:
+    """Also the failures of the same write count, but for verdicts on nodes whose turn comes later."""
+    entries, marked = after.node_status or (), in_flight(after) - in_flight(job.status)
+    verdicts = ("NotFound", "NotAnEdgeNode", "NotReady", "NotConnected")
+    for index, entry in enumerate(entries):
+        known = [*entries[:index], *(one for one in entries[index:] if one.reason_code not in verdicts)]
+        failed = sum(one.phase in (FAILURE, UNKNOWN) for one in known)
+        assert not (entry.node_name in marked and tolerance(job.spec.failure_tolerate).exceeded(failed, len(entries)))
 
 
 def tells_what_it_waits_for(status: JobStatus) -> None:
@@ -188,6 +202,13 @@ class Laws(RuleBasedStateMachine):
         words = self.words.setdefault(uid, {})
         words[name] = (*words.get(name, ()), said)
 
+    @rule(uid=st.sampled_from(UIDS), well=st.booleans())
+    def a_node_in_flight_ends(self, uid: str, well: bool) -> None:
+        """What happens most in life, and too seldom by chance."""
+        self.comes_to_rest()
+        for entry in list(self.desks[uid].in_flight())[:1]:
+            self.node_speaks(uid, entry.node_name, 0, 6, "success" if well else "rolled back")
+
     def _entry(self, uid: str, name: str) -> int | None:
         entries = self.jobs[uid].status.node_status or ()
         return next((one.attempt for one in entries if one.node_name == name), None)
@@ -254,6 +275,13 @@ class Laws(RuleBasedStateMachine):
         if desk.unanswered:
             desk.adopt(with_status(desk.job, desk.unanswered[which % len(desk.unanswered)]))
 
+    @rule(uid=st.sampled_from(UIDS))
+    def resumes_while_the_other_jobs_write_is_unanswered(self, uid: str) -> None:
+        self.suspends(uid, True)
+        self.looks(["stands", "unanswered"])
+        self.suspends(uid, False)
+        self.looks(["stands"])
+
     @rule()
     def comes_to_rest(self) -> None:
         """Without news the plan has a fixpoint, is there within a few writes, and what is marked is started."""
@@ -293,6 +321,7 @@ class Laws(RuleBasedStateMachine):
             desk.refused(0.0, "", for_good=False)
         else:
             desk.unknown(0.0)
+        self.one_job_has_a_node()
 
     def _plan(self) -> Plan:
         for desk in self.desks.values():
@@ -311,7 +340,35 @@ class Laws(RuleBasedStateMachine):
                 assert MEMBER not in marked, "nobody said that etcd can spare it"
         gone = {uid for uid, job in self.jobs.items() if job.metadata.deletion_timestamp}
         assert not gone & {*found.statuses, *(one.uid for one in found.start)}, "a job that is being deleted"
+        for uid in self.jobs.keys() - gone:
+            job = self.jobs[uid]
+            after = found.statuses.get(uid, job.status)
+            self._last_words_stand(uid, after)
+            if job.status.phase not in ("", *ENDED):
+                self._time_is_kept(job.status, after, online.open_since + online.offline_after)
+                self._no_slot_is_idle(job, after)
         return found
+
+    def _last_words_stand(self, uid: str, after: JobStatus) -> None:
+        for former, entry in zip(self.jobs[uid].status.node_status or (), after.node_status or (), strict=False):
+            said = self.words.get(uid, {}).get(entry.node_name, ())
+            if any(one.final and one.attempt == former.attempt == entry.attempt for one in said):
+                assert entry.phase not in (*OPEN, UNKNOWN), f"{entry} has ended"
+
+    def _time_is_kept(self, before: JobStatus, after: JobStatus, judged_from: float) -> None:
+        for former, entry in zip(before.node_status or (), after.node_status or (), strict=True):
+            due = max(judged_from, from_rfc3339(former.since) + former.wait_seconds + 60)
+            if former.phase == IN_PROGRESS:
+                assert entry != former if self.now >= due else entry.phase != UNKNOWN, f"{entry} is due at {due}"
+
+    def _no_slot_is_idle(self, job: NodeUpgradeJob, after: JobStatus) -> None:
+        if job.spec.suspend or after.in_progress == job.spec.concurrency:
+            return
+        (other,) = (one for one in self.jobs.values() if one is not job)
+        fit = {name for name, node in self.nodes.items() if is_ready(node)} & self.online
+        fit -= {MEMBER, *(self.critical or ()), *(other.spec.node_names or ())}
+        waits = {one.node_name for one in after.node_status or () if one.phase == PENDING and not one.reason_code}
+        assert not fit & waits, "nothing keeps it from its turn"
 
     @invariant()
     def one_job_has_a_node(self) -> None:
@@ -329,5 +386,5 @@ class Laws(RuleBasedStateMachine):
             assert msgspec.json.decode(msgspec.json.encode(job), type=NodeUpgradeJob) == job
 
 
-Laws.TestCase.settings = settings(max_examples=60, stateful_step_count=40, deadline=None)
+Laws.TestCase.settings = settings(max_examples=150, stateful_step_count=40, deadline=None)
 TestLaws = Laws.TestCase
