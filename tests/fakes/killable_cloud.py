@@ -2,7 +2,7 @@
 in memory, scripted hosts on a wire, virtual time. What survives is the API server and what the hosts did."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from datetime import UTC, datetime
 from typing import Any
 
@@ -58,7 +58,7 @@ class ScriptedHost:
         self.said: dict[tuple[str, int], TaskReport] = {}
         self.unseen: set[tuple[str, int]] = set()
         self.running = False
-        self.on_run: Callable[[], None] = lambda: None
+        self.on_start: Callable[[str], None] = lambda node: None
         self.on_seen: Callable[[str], None] = lambda node: None
 
     def opened(self) -> None:
@@ -84,7 +84,7 @@ class ScriptedHost:
         elif f"{key[0]}#{key[1]}" not in self.runs:
             self.runs.append(f"{key[0]}#{key[1]}")
             self.running = True
-            self.on_run()
+            self.on_start(self.node)
             asyncio.get_running_loop().call_later(self.work, self._end, key, job)
 
     def _end(self, key: tuple[str, int], job: str) -> None:
@@ -169,23 +169,30 @@ class Theatre:
         self.lives = 0
         self.most_running = 0
         for host in self.hosts.values():
-            host.on_run, host.on_seen = self._count, self._check
+            host.on_start, host.on_seen = self._started, lambda node: self._check(self._must_stand(node))
         self.early: list[str] = []
-        """Nodes whose last word was acknowledged before it stood in the API server."""
+        """Nodes that were started before mark and cordon stood in the API server, or acknowledged before their word."""
         self._checks: set[asyncio.Task[None]] = set()
 
-    def _check(self, node: str) -> None:
-        task = asyncio.create_task(self._must_stand(node))
+    def _check(self, look: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(look)
         self._checks.add(task)
         task.add_done_callback(self._checks.discard)
 
-    async def _must_stand(self, node: str) -> None:
+    async def _phase(self, node: str) -> str:
         status = (await self.get(f"{JOBS}/north")).get("status", {})
-        stands = [one["phase"] for one in status.get("nodeStatus", ()) if one["nodeName"] == node]
-        if stands not in (["Successful"], ["Failure"]):
+        return next((one["phase"] for one in status.get("nodeStatus", ()) if one["nodeName"] == node), "")
+
+    async def _must_stand(self, node: str) -> None:
+        if await self._phase(node) not in ("Successful", "Failure"):
             self.early.append(node)
 
-    def _count(self) -> None:
+    async def _must_be_marked_and_cordoned(self, node: str) -> None:
+        if not self.is_held(await self.get(f"{NODES}/{node}")) or await self._phase(node) != "InProgress":
+            self.early.append(node)
+
+    def _started(self, node: str) -> None:
+        self._check(self._must_be_marked_and_cordoned(node))
         self.most_running = max(self.most_running, sum(host.running for host in self.hosts.values()))
 
     def _open(self) -> Client:

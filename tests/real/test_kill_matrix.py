@@ -30,9 +30,11 @@ async def played(world: World, kind: str, kill_at: int, after: bool) -> tuple[Th
     theatre = Theatre(world, TWENTY, FAILING)
     await theatre.furnish(concurrency=7)
     deeds = Deeds(kill_at, after, lambda deed: kind_of(deed) == kind)
-    over = await theatre.life(deeds)
-    if not over:
-        assert await theatre.life(Deeds(0, False))
+    successor = Deeds(0, False)
+    assert await theatre.life(deeds) or await theatre.life(successor)
+    for life in (deeds, successor):  # a host would not show it: it drops a start that it knows
+        starts = [deed for deed in life.done if kind_of(deed) == "StartTask"]
+        assert len(starts) == len(set(starts)), "only a new leader tells a node again"
     return theatre, deeds
 
 
@@ -41,7 +43,7 @@ async def must_be_right(theatre: Theatre, where: str) -> None:
     job = await theatre.get(f"{JOBS}/north")
     uid = job["metadata"]["uid"]
     assert {tuple(host.runs) for host in theatre.hosts.values()} == {(f"{uid}#1",)}, f"{where}: each ran once"
-    assert not theatre.early, f"{where}: acknowledged before it stood"
+    assert not theatre.early, f"{where}: started or acknowledged before it stood"
     assert theatre.most_running <= 7, f"{where}: {theatre.most_running} at once"
     phases = Counter((one["phase"], one.get("reasonCode", "")) for one in job["status"]["nodeStatus"])
     assert phases == {("Successful", ""): 19, ("Failure", "RolledBack"): 1}, where
@@ -101,7 +103,7 @@ def play_late(kill_at: int, after: bool) -> Deeds:
         assert (status["phase"], status["done"], status.get("successful")) == ("Completed", "2/2", 2), where
         assert status["completionTime"] < status["nodeStatus"][1]["since"], f"{where}: it was late"
         assert [len(host.runs) for host in theatre.hosts.values()] == [1, 1], f"{where}: each ran once"
-        assert not theatre.early, f"{where}: acknowledged before it stood"
+        assert not theatre.early, f"{where}: started or acknowledged before it stood"
         for node in (await theatre.get(NODES))["items"]:
             told = node["metadata"]["annotations"][HISTORY]
             assert (told, node["spec"].get("unschedulable")) == (f"{OLD}->{NEW}", None), where
