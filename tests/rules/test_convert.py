@@ -16,6 +16,7 @@ from beehive.api.convert import MOST_ANNOTATIONS, ONLY_V1ALPHA1, ONLY_V1ALPHA2, 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import Refused
 from tests.rules.job_objects import JOBS1, JOBS2, STATUS1, STATUS2
+from tests.rules.test_job_speed import yardstick
 from tests.vectors import vector
 
 A, B = "sha256:" + "a" * 64, "sha256:" + "b" * 64
@@ -393,17 +394,18 @@ def largest() -> dict[str, Any]:
 
 
 def test_the_largest_job_is_converted_in_50_ms_each_way() -> None:
+    """Of a machine on which the yardstick takes 12 ms (performance.md: never an absolute time)."""
     item = largest()
     told = converted(item, V1ALPHA1)
     edited = copy.deepcopy(told)
     edited["status"]["status"][3]["history"]["reason"] = "because"
     for given_, wanted in ((item, V1ALPHA1), (told, V1ALPHA2), (edited, V1ALPHA2)):
         spent = []
-        for _ in range(3):
+        for _ in range(5):
             began = time.process_time()
             converted(given_, wanted)
-            spent.append(time.process_time() - began)
-        assert min(spent) < 0.05
+            spent.append((time.process_time() - began) / yardstick())
+        assert min(spent) < 50 / 12
     assert converted(told, V1ALPHA2) == item
 
 
