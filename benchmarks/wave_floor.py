@@ -9,8 +9,9 @@ from collections.abc import Mapping, Sequence
 import aiohttp
 
 from beehive.api.limits import MOST_NODES
-from beehive.api.nodeupgradejob import API_VERSION, FINALIZER, KIND
+from beehive.api.nodeupgradejob import API_VERSION, FINALIZER, INIT, KIND, JobStatus, NodeUpgradeJobSpec
 from beehive.world import rfc3339
+from modules.taskmanager.job.marks import head_start
 from tests.fakes.jobs import NEW, OLD
 from tests.real.running.apiserver import ApiServer
 from tests.real.waving import JOBS
@@ -62,11 +63,14 @@ async def floor(server: ApiServer, nodes: Sequence[str]) -> dict[str, float]:
 
 
 async def _before_the_first(bare: Bare, turn: int, nodes: Sequence[str]) -> float:
-    """Seconds for what product.md 3.4 wants answered first: finalizer, Init, an eighth of the marks, a cordon."""
+    """Seconds for what product.md 3.4 wants answered first: finalizer, Init, the first marks, a cordon."""
     name, spec = f"floor-{turn}", {"version": NEW, "nodeNames": nodes}
     job, since = f"{JOBS}/{name}", rfc3339(time.time())
     pending = [{"nodeName": one, "phase": "Pending", "attempt": 1, "since": since} for one in nodes]
-    marked = [{**one, "phase": "InProgress", "historicVersion": OLD} for one in pending[: len(nodes) // 8]]
+    ahead = head_start(
+        NodeUpgradeJobSpec(version=NEW, concurrency=len(nodes)), JobStatus(phase=INIT, pending=len(nodes))
+    )
+    marked = [{**one, "phase": "InProgress", "historicVersion": OLD} for one in pending[: ahead or None]]
     marks = [{"op": "replace", "path": f"/status/nodeStatus/{at}", "value": one} for at, one in enumerate(marked)]
     await bare.create(JOBS, {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec})
     begun = time.monotonic()
