@@ -41,8 +41,11 @@ def edge(tmp_path: Path) -> Iterator[EdgeHost]:
     made.layout = made.host.layout
     made.install(k3s(OLD))
     made.host.services.start(made.host.service)
-    yield made
-    made.host.services.stop(made.host.service)
+    try:
+        wait_for_copy(made)
+        yield made
+    finally:
+        made.host.services.stop(made.host.service)
 
 
 def upgrade(edge: EdgeHost, new: bytes) -> int:
@@ -69,11 +72,17 @@ def upgrade(edge: EdgeHost, new: bytes) -> int:
     return main(["upgrade", "edge", "--toVersion", NEW, "--force", "--settings", str(settings)])
 
 
+def wait_for_copy(edge: EdgeHost) -> Path:
+    """The service is up before it has unpacked itself; where it runs from once it has."""
+    link = Path(f"/proc/{edge.host.services.status(edge.host.service).pid}/exe")
+    wait_until(lambda: STATE in os.path.realpath(link), 10, "it runs from its copy")
+    return link.readlink()
+
+
 def running(edge: EdgeHost) -> tuple[str, str]:
     """Where the running process runs from, below the root, and what it says."""
-    status = edge.host.services.status(edge.host.service)
-    place = os.readlink(f"/proc/{status.pid}/exe").removeprefix(str(edge.root))
-    return place, edge.host.running(status)
+    place = str(wait_for_copy(edge)).removeprefix(str(edge.root))
+    return place, edge.host.running(edge.host.services.status(edge.host.service))
 
 
 def test_it_is_upgraded_and_known_by_its_own_word(edge: EdgeHost) -> None:
@@ -101,5 +110,4 @@ def test_one_that_crashes_is_taken_back(edge: EdgeHost) -> None:
 def test_a_process_from_elsewhere_is_refused(edge: EdgeHost) -> None:
     elsewhere = msgspec.structs.replace(TARGET, runs_from=("/opt/*/bin/k3s",))
     host = Host(msgspec.structs.replace(edge.config, target=elsewhere))
-    wait_until(lambda: running(edge)[0] == f"{STATE}/data/{OLD}/bin/k3s", 10, "it runs from its copy")
     assert not host.runs_installed(host.services.status(host.service))
