@@ -209,9 +209,9 @@ class Term:
             stuck=frozenset(uid for uid, desk in books.desks.items() if desk.is_aside or desk.denied is not None),
         )
         one = Round(books.jobs(), books.nodes, books.fleet(), news, self._world.now())
-        for job in one.order:
+        for step, job in one.steps():
             with self._aside.job(books.desks[job.metadata.uid]):
-                one.take(job)
+                step(job)
         self._planned = {uid for uid, desk in books.desks.items() if not desk.is_aside} - news.held
         if not news.held:  # a job that could not be planned has yet to hear of them
             self.listening.free.clear()

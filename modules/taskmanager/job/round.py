@@ -1,6 +1,7 @@
 """One look at all jobs: the older first, each leaving to the others what it took."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from itertools import product
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, FINALIZER, IN_PROGRESS, PENDING, JobStatus, NodeUpgradeJob
@@ -12,28 +13,35 @@ from modules.taskmanager.job.view import Fleet, Holder, News, Plan, Scene, Start
 def plan(jobs: Mapping[str, NodeUpgradeJob], nodes: Mapping[str, Node], online: Fleet, news: News, now: float) -> Plan:
     """What follows from all that is known; `jobs` are the objects as they stand, by uid.
 
-    Raises whatever a job trips; who wants the others to go on takes them one by one from a `Round`.
+    Raises whatever a job trips; who wants the others to go on takes the steps of a `Round` one by one.
     """
     one = Round(jobs, nodes, online, news, now)
-    for job in one.order:
-        one.take(job)
+    for step, job in one.steps():
+        step(job)
     return one.result()
 
 
 class Round:
-    """A look in progress: `take` each job of `order`, then `result`."""
+    """A look in progress: each of `steps`, then `result`."""
 
     def __init__(
         self, jobs: Mapping[str, NodeUpgradeJob], nodes: Mapping[str, Node], online: Fleet, news: News, now: float
     ) -> None:
-        self.order = sorted(jobs.values(), key=lambda job: (job.metadata.uid in news.stuck, *age(job)))
+        self._order = sorted(jobs.values(), key=lambda job: (job.metadata.uid in news.stuck, *age(job)))
         self._news = news
         self._scene = Scene(nodes, online, news, now)
         self._statuses: dict[str, JobStatus] = {}
-        for job in self.order:
-            self._claim(job)
+        self._start: list[Start] = []
 
-    def take(self, job: NodeUpgradeJob) -> None:
+    def steps(self) -> Iterator[tuple[Callable[[NodeUpgradeJob], None], NodeUpgradeJob]]:
+        """What is to be done, and with which job. All have claimed their nodes before the first is planned."""
+        return product((self._claim, self._take, self._note_starts), self._order)
+
+    def result(self) -> Plan:
+        """What the steps came to."""
+        return Plan(self._statuses, tuple(self._start), min(self._scene.alarms, default=None))
+
+    def _take(self, job: NodeUpgradeJob) -> None:
         """Plan this one, unless it may not be written now or is being deleted."""
         uid = job.metadata.uid
         if uid in self._news.held or job.metadata.deletion_timestamp:
@@ -41,12 +49,6 @@ class Round:
         status = next_status(job, self._scene)
         if status != job.status:
             self._statuses[uid] = status
-
-    def result(self) -> Plan:
-        """What all that was taken comes to."""
-        alarms = self._scene.alarms
-        start = tuple(one for job in self.order for one in self._startable(job))
-        return Plan(self._statuses, start, min(alarms) if alarms else None)
 
     def _claim(self, job: NodeUpgradeJob) -> None:
         """What this job has in flight, surely or perhaps, and what it would start.
@@ -67,7 +69,7 @@ class Round:
                 elif entry.phase == PENDING and wants:
                     self._scene.wanted.setdefault(entry.node_name, holder)
 
-    def _startable(self, job: NodeUpgradeJob) -> Iterable[Start]:
+    def _note_starts(self, job: NodeUpgradeJob) -> None:
         """Marks that stand, unless they are taken back now or may have been taken back already."""
         uid = job.metadata.uid
         if job.spec.abort or job.metadata.deletion_timestamp or job.status.phase != IN_PROGRESS:
@@ -84,7 +86,7 @@ class Round:
         for entry in entries_of(job.status):
             ours = entry.attempt > 0  # else the mark is another controller's, and is taken over first
             if entry.phase == IN_PROGRESS and ours and (entry.node_name, entry.attempt) not in closed:
-                yield Start(uid, entry.node_name, entry.attempt)
+                self._start.append(Start(uid, entry.node_name, entry.attempt))
 
 
 def age(job: NodeUpgradeJob) -> tuple[str, str]:

@@ -7,6 +7,7 @@ import pytest
 
 from beehive.messages.objects import Denied, PatchJob, PatchJobStatus
 from beehive.world import World
+from modules.taskmanager.job import Round
 from modules.taskmanager.job.phases import next_status
 from tests.fakes.jobs import success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
@@ -174,6 +175,22 @@ async def test_job_that_trips_what_follows_from_its_marks_spoils_no_other(
         told = [cluster.entry("a").reason, *(one.message for one in cluster.status().conditions or ())]
         assert any("log mark" in one for one in told), "the job says so"
         assert 0 < sum("was set aside" in one for one in caplog.messages) < 15
+
+
+@pytest.mark.parametrize("rule", ["_claim", "_note_starts"])
+async def test_job_that_trips_where_all_jobs_are_looked_at_spoils_no_other(
+    world: World, monkeypatch: pytest.MonkeyPatch, rule: str
+) -> None:
+    sound = getattr(Round, rule)
+    monkeypatch.setattr(Round, rule, lambda one, job: 1 / 0 if job.metadata.name == "north" else sound(one, job))
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.planner():
+        cluster.apply("a")
+        cluster.apply("b", name="south")
+        await cluster.until(lambda: said(cluster) == "SetAside", "it is set aside", limit=10)
+        await cluster.rest(60)
+        assert cluster.started() == ["b#1"]
 
 
 async def test_deletion_goes_on_once_the_finalizer_may_be_taken_off(world: World) -> None:
