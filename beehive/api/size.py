@@ -2,11 +2,13 @@
 
 import msgspec
 
-from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.meta import ObjectMeta
+from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJobSpec
 
 LARGEST_OBJECT = 1024 * 1024
 """Bytes that a job may have in the API server, its status filled (product.md 3.2)."""
 RESERVE = 16 * 1024
+"""For the head of the status, and for the metadata but labels and annotations."""
 
 
 def weight(value: object) -> int:
@@ -16,15 +18,24 @@ def weight(value: object) -> int:
     return 6 * len(text) - 5 * len(text.translate(None, b"<>&")) + 3 * separators
 
 
-def fits(beside: int, names: tuple[str, ...], waits: bool = False) -> bool:
-    """Could the status of these nodes stay under 1 MiB, where the rest of the object has `beside` bytes?
+def beside(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> int:
+    """Bytes of a job beside its status and the reserve: the same at admission and once it is stored.
+
+    managedFields names each label and annotation once more.
+    """
+    texts = (*(meta.labels or {}).items(), *(meta.annotations or {}).items())
+    return weight(spec) + sum(weight({key: value}) + len(f'"f:{key}":{{}},') for key, value in texts)
+
+
+def fits(rest: int, names: tuple[str, ...], waits: bool = False) -> bool:
+    """Could the status of these nodes stay under 1 MiB, where the rest of the object has `rest` bytes?
 
     Every entry has the same share, which must hold the longest name and what an entry always has (product.md 3.2).
     `waits`: they wait for their owners, and their deadlines follow from how long.
     """
     if not names:
         return True
-    share = (LARGEST_OBJECT - RESERVE - beside) // len(names)
+    share = (LARGEST_OBJECT - RESERVE - rest) // len(names)
     return share >= max(map(len, map(msgspec.json.encode, names))) + _ALWAYS + waits * len(',"waitSeconds":604800')
 
 

@@ -7,11 +7,10 @@ of product.md 3.1, each naming its field. An empty list is a valid job.
 import re
 from collections.abc import Iterator
 
-import msgspec
-
 from beehive.api import limits
+from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJobSpec
-from beehive.api.size import fits
+from beehive.api.size import beside, fits
 from beehive.api.tolerance import tolerance
 from beehive.api.version import is_version
 
@@ -55,7 +54,7 @@ def _ours(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     yield from _words(spec)
     if not 0 <= spec.retry <= limits.MOST_RETRIES:
         yield range_problem("retry", spec.retry, 0, limits.MOST_RETRIES)
-    yield from size_problems(len(msgspec.json.encode(spec)), spec)
+    yield from size_problems(spec, ObjectMeta())
 
 
 def _words(spec: NodeUpgradeJobSpec) -> Iterator[str]:
@@ -131,10 +130,10 @@ def _digests(pins: ImageDigests) -> Iterator[str]:
         yield "spec.imageDigestGatter.registryAPI.token: it is too long or holds control characters"
 
 
-def size_problems(beside: int, spec: NodeUpgradeJobSpec) -> list[str]:
-    """Why the status of the named nodes would not fit, where the rest of the object has `beside` bytes."""
+def size_problems(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> list[str]:
+    """Why the status of the named nodes would not fit into a job of this spec and metadata."""
     names = spec.node_names or ()
-    if len(names) > limits.MOST_NODES or fits(beside, names, spec.require_confirmation):
+    if len(names) > limits.MOST_NODES or fits(beside(spec, meta), names, spec.require_confirmation):
         return []
     return [
         f"spec.nodeNames: the status of {len(names)} nodes with names of up to {max(map(len, names))} characters "

@@ -13,6 +13,7 @@ from msgspec import Raw, Struct
 from beehive.api import limits, v1alpha1
 from beehive.api.changes import change_problems, creation_problems
 from beehive.api.convert import ONLY_V1ALPHA2, V1ALPHA2, converted
+from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL, NodeUpgradeJobSpec
 from beehive.api.validate import size_problems
 from beehive.errors import Refused
@@ -21,12 +22,8 @@ from modules.admission.envelope import Request, Response, Status
 from modules.admission.known import NOTHING, Known
 
 
-class _Meta(Struct, frozen=True):
-    name: str = ""
-
-
 class _Object(Struct, frozen=True):
-    metadata: _Meta | None = None
+    metadata: ObjectMeta | None = None
     spec: Raw = Raw(b"null")
 
 
@@ -60,7 +57,7 @@ def _created(request: Request, known: Known) -> Response:
         return _denied(request, ["validation failed with error: the request has no object"])
     spec = _spec(new)
     problems = [*creation_problems(spec), *_name_problems(request, new)]
-    problems = problems or size_problems(len(bytes(request.object)), spec)
+    problems = problems or size_problems(spec, new.metadata or ObjectMeta())
     if problems:
         return _denied(request, problems)
     return Response(request.uid, True, warnings=advice(spec, known, _spoken_in(request)))

@@ -1,15 +1,19 @@
 """5,000 nodes stay under 1 MiB at every moment; and an entry keeps what matters longest."""
 
+from bisect import bisect_left
 from collections.abc import Callable
 
 import msgspec
 import pytest
 
+from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.size import beside
 from beehive.messages.tasks import TaskReport
-from modules.taskmanager.job.size import beside, fitted, share_of, size
+from modules.taskmanager.job.size import fitted, share_of, size
 from tests.fakes.jobs import NEW, OLD, a_job, a_node, a_report, an_entry, fleet, result, rolled_back, success
 from tests.rules.planning import planned, settled, written
+from tests.rules.test_review import request, verdict
 
 MIB = 1024 * 1024
 FLOW = tuple(result(action, reason="r" * 256) for action in ("Check", "BackUp", "Upgrade", "RollBack"))
@@ -114,10 +118,29 @@ def test_job_that_is_accepted_has_room_for_how_long_its_nodes_wait() -> None:
 
 def test_annotations_count_as_they_are_stored() -> None:
     def weighed(key: str, value: str) -> int:
-        return beside(annotated(a_job("a"), {key: value}))
+        return beside(a_job("a").spec, ObjectMeta(annotations={key: value}))
 
     assert weighed("k", "\u2028\u2029") - weighed("k", "") == 12
     assert weighed("k" * 11, "") - weighed("k", "") == 20, "managedFields names each key again"
+
+
+@pytest.mark.parametrize("letter", ["x", "<"])
+def test_admission_and_init_draw_the_same_line(letter: str) -> None:
+    """Else a job is let in, and fails a moment later. Its uid, version and finalizer come between both."""
+
+    def job(ballast: int) -> NodeUpgradeJob:
+        return annotated(a_job("a"), {"ballast": letter * ballast})
+
+    def is_denied(ballast: int) -> bool:
+        new = msgspec.to_builtins(job(ballast))
+        new["metadata"] = {"name": "north", "annotations": new["metadata"]["annotations"]}
+        return not verdict(request(new=new)).allowed
+
+    def is_refused(ballast: int) -> bool:
+        return settled(job(ballast), nodes={"a": a_node("a")}).status.reason == "Invalid"
+
+    least = bisect_left(range(MIB), True, key=is_denied)
+    assert (is_refused(least - 1), is_refused(least)) == (False, True)
 
 
 def annotated(job: NodeUpgradeJob, annotations: dict[str, str]) -> NodeUpgradeJob:

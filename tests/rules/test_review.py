@@ -247,7 +247,7 @@ def test_the_name_must_leave_room_for_its_events() -> None:
 def test_annotations_count_where_the_status_must_fit() -> None:
     wanted = job(nodeNames=[f"edge-{i:05}" for i in range(5000)])
     assert verdict(request(new=wanted)).allowed
-    wanted["metadata"]["annotations"] = {"mine": "x" * 250_000}
+    wanted["metadata"]["annotations"] = {"mine": "x" * 260_000}
     assert "would not fit into one object" in said(request(new=wanted))
 
 

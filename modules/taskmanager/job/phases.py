@@ -28,7 +28,7 @@ from beehive.api.nodeupgradejob import (
     RegistryAPI,
 )
 from beehive.api.selection import selected
-from beehive.api.size import fits
+from beehive.api.size import beside, fits
 from beehive.api.validate import problems
 from beehive.messages.tasks import TaskReport
 from beehive.world import rfc3339
@@ -37,7 +37,7 @@ from modules.taskmanager.fold import fold
 from modules.taskmanager.job.deadline import expire
 from modules.taskmanager.job.entries import OPEN, Budget, attempt_of, entries_of, moved
 from modules.taskmanager.job.marks import mark
-from modules.taskmanager.job.size import all_fitted, beside
+from modules.taskmanager.job.size import all_fitted
 from modules.taskmanager.job.summary import Note, accepted, conditions, counted, waiting
 from modules.taskmanager.job.verdict import first_entries
 from modules.taskmanager.job.view import Scene
@@ -64,7 +64,7 @@ def _new(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     names = () if wrong else selected(job.spec, scene.nodes)
     if len(names) > MOST_NODES:
         wrong = [f"spec.labelSelector: {len(names)} nodes; a job has at most {MOST_NODES}, so make several jobs"]
-    elif not fits(beside(job), names, job.spec.require_confirmation):
+    elif not fits(beside(job.spec, job.metadata), names, job.spec.require_confirmation):
         wrong = [f"the status of {len(names)} nodes would not fit into one object; make several jobs"]
     begun = JobStatus(
         phase=INIT,

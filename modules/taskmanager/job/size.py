@@ -10,7 +10,7 @@ from itertools import zip_longest
 import msgspec
 
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
-from beehive.api.size import LARGEST_OBJECT, RESERVE, weight
+from beehive.api.size import LARGEST_OBJECT, RESERVE, beside, weight
 from beehive.api.version import same
 
 _LARGE = 500
@@ -20,13 +20,7 @@ _replace = msgspec.structs.replace
 
 def share_of(job: NodeUpgradeJob, total: int) -> int:
     """Bytes that each entry may have."""
-    return (LARGEST_OBJECT - RESERVE - beside(job)) // max(1, total)
-
-
-def beside(job: NodeUpgradeJob) -> int:
-    """Bytes of the object beside its status; managedFields names each label and annotation once more."""
-    keys = (*(job.metadata.labels or ()), *(job.metadata.annotations or ()))
-    return weight(job.spec) + weight(job.metadata) + sum(len(f'"f:{key}":{{}},') for key in keys)
+    return (LARGEST_OBJECT - RESERVE - beside(job.spec, job.metadata)) // max(1, total)
 
 
 def all_fitted(entries: Sequence[NodeEntry], old: Sequence[NodeEntry], job: NodeUpgradeJob) -> list[NodeEntry]:
