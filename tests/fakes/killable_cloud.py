@@ -188,7 +188,9 @@ class Theatre:
             self.early.append(node)
 
     async def _must_be_marked_and_cordoned(self, node: str) -> None:
-        if not self.is_held(await self.get(f"{NODES}/{node}")) or await self._phase(node) != "InProgress":
+        found = await self.get(f"{NODES}/{node}")
+        cordoned = found["spec"].get("unschedulable") and "beehive/cordon" in found["metadata"].get("annotations", {})
+        if not cordoned or await self._phase(node) != "InProgress":
             self.early.append(node)
 
     def _started(self, node: str) -> None:
