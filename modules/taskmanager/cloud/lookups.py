@@ -7,6 +7,7 @@ from beehive.backoff import doubling
 from beehive.messages.images import Digests, LookUpDigests, NoDigests
 from beehive.messages.objects import Away, RecordEvent
 from modules.taskmanager.cloud.alarm import Alarm
+from modules.taskmanager.cloud.aside import Aside
 from modules.taskmanager.cloud.background import Background
 from modules.taskmanager.cloud.books import Books
 from modules.taskmanager.cloud.desk import JobDesk
@@ -33,16 +34,17 @@ class _Question:
 class Lookups:
     """The questions of one term."""
 
-    def __init__(self, books: Books, background: Background, alarm: Alarm, config: CloudConfig) -> None:
+    def __init__(self, books: Books, background: Background, alarm: Alarm, aside: Aside, config: CloudConfig) -> None:
         self._books = books
         self._background = background
         self._alarm = alarm
+        self._aside = aside
         self._config = config
         self._questions: dict[str, _Question] = {}
 
     def look(self) -> dict[str, Mapping[str, str] | str]:
         """Ask for whom it is to be asked; what is known, by job uid."""
-        found = ((desk, registry_to_ask(desk.job)) for desk in self._books.desks.values())
+        found = ((desk, self._registry_of(desk)) for desk in self._books.desks.values() if not desk.is_aside)
         wanting = {desk.uid: (desk, registry) for desk, registry in found if registry}
         self._questions = {uid: self._questions.get(uid) or _Question(self._config) for uid in wanting}
         for uid, question in self._questions.items():
@@ -53,6 +55,12 @@ class Lookups:
             else:
                 self._ask(*wanting[uid], question)
         return {uid: one.found for uid, one in self._questions.items() if one.found is not None}
+
+    def _registry_of(self, desk: JobDesk) -> RegistryAPI | None:
+        registry = None
+        with self._aside.job(desk):
+            registry = registry_to_ask(desk.job)
+        return registry  # noqa: RET504 - the block may trip
 
     def _ask(self, desk: JobDesk, registry: RegistryAPI, question: _Question) -> None:
         spec, uid, term = desk.job.spec, desk.uid, self._background.term

@@ -61,7 +61,7 @@ class Term:
         figures.derived(shown.PENDING_REPORTS, self.books.unwritten)
         self._startable: dict[str, tuple[str, int]] = {}
         """Node -> uid and attempt of the mark that stands."""
-        self._lookups = Lookups(self.books, self.background, self.alarm, config)
+        self._lookups = Lookups(self.books, self.background, self.alarm, self._aside, config)
         self._finalizing = Finalizing(self.books, self._writing, self.alarm, world)
         self._narrator = Narrator(self.books, self.background, world)
         self._planned: set[str] = set()

@@ -5,6 +5,7 @@ import pkgutil
 import msgspec
 import pytest
 
+from beehive.api.nodeupgradejob import ImageDigests, RegistryAPI
 from beehive.messages.objects import Denied, PatchJob, PatchJobStatus
 from beehive.world import World
 from modules.taskmanager.job import Round
@@ -191,6 +192,19 @@ async def test_job_that_trips_where_all_jobs_are_looked_at_spoils_no_other(
         await cluster.until(lambda: said(cluster) == "SetAside", "it is set aside", limit=10)
         await cluster.rest(60)
         assert cluster.started() == ["b#1"]
+
+
+async def test_job_that_trips_before_its_registry_is_asked_spoils_no_other(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    trip_on(monkeypatch, "job.phases.problems", "r.io")
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a", image_digest_gatter=ImageDigests(registry_api=RegistryAPI(host="r.io", token="t")))
+        cluster.apply("a", name="south")
+        await cluster.until(cluster.started, "the other goes on", limit=10)
+        assert said(cluster) == "SetAside"
 
 
 async def test_deletion_goes_on_once_the_finalizer_may_be_taken_off(world: World) -> None:
