@@ -19,13 +19,14 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )  # fmt: skip
+from beehive.api.selection import selected
 from beehive.api.tolerance import tolerance
 from beehive.errors import Refused
 from beehive.world import rfc3339
 from modules.console.jobs_words import tolerates
 from modules.console.table import WIDTH, beside, cut, folded
 from modules.console.times import nodes as nodes_word
-from modules.taskmanager.job import Fleet, News, plan
+from modules.taskmanager.job import Fleet, News, begins, plan
 from modules.taskmanager.job.summary import ACCEPTED
 
 _UID = "~ planned"
@@ -99,7 +100,7 @@ def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
 def _grouped(
     status: JobStatus, job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]
 ) -> tuple[Group, ...]:
-    before = _owners(others)
+    before = _owners(others, nodes)
     groups: dict[tuple[str, str], list[str]] = defaultdict(list)
     for entry in status.node_status or ():
         groups[entry.phase, _why(entry, job, before, nodes)].append(entry.node_name)
@@ -108,15 +109,16 @@ def _grouped(
     return tuple(Group(phase, why, tuple(names)) for (phase, why), names in listed)
 
 
-def _owners(others: Sequence[NodeUpgradeJob]) -> dict[str, str]:
+def _owners(others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]) -> dict[str, str]:
     """Node -> the open job that has it or wants it."""
-    return {
-        entry.node_name: job.metadata.name
-        for job in others
-        if job.status.phase not in (COMPLETED, FAILURE)
-        for entry in job.status.node_status or ()
-        if entry.phase in (PENDING, IN_PROGRESS)
-    }
+    return {name: job.metadata.name for job in others for name in _open_nodes(job, nodes)}
+
+
+def _open_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> Sequence[str]:
+    if begins(job):
+        return selected(job.spec, nodes)
+    entries = () if job.status.phase in (COMPLETED, FAILURE) else job.status.node_status or ()
+    return [entry.node_name for entry in entries if entry.phase in (PENDING, IN_PROGRESS)]
 
 
 def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
@@ -125,9 +127,10 @@ def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes
     if entry.phase != PENDING:
         return entry.reason
     name = entry.node_name
-    if name in nodes and not is_ready(nodes[name]):
-        return f"NotReady (onOffline: {job.spec.on_offline})"
-    return f"job {before[name]} comes first" if name in before else entry.reason
+    if name in before:
+        return f"job {before[name]} comes first"
+    ready = name not in nodes or is_ready(nodes[name])
+    return entry.reason if ready else f"NotReady (onOffline: {job.spec.on_offline})"
 
 
 _WORDS = {IN_PROGRESS: "will be upgraded", PENDING: "will wait", SKIPPED: "skipped", FAILURE: "will fail"}

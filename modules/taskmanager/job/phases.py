@@ -48,7 +48,7 @@ Phase = Callable[[NodeUpgradeJob, Scene], JobStatus]
 
 def next_status(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     """What the status becomes now; equal to what stands when there is nothing to do."""
-    return _new(job, scene) if _begins(job) else PHASES[job.status.phase](job, scene)
+    return _new(job, scene) if begins(job) else PHASES[job.status.phase](job, scene)
 
 
 # ---- new ---------------------------------------------------------------------------------------------------------
@@ -85,12 +85,12 @@ def _new(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
 def registry_to_ask(job: NodeUpgradeJob) -> RegistryAPI | None:
     """Of a job that begins and is sound, and names a registry in place of digests: a pin must not turn into no pin."""
     pins = job.spec.image_digest_gatter
-    if not _begins(job) or pins is None or pins.by_architecture():
+    if not begins(job) or pins is None or pins.by_architecture():
         return None
     return None if job.metadata.deletion_timestamp or problems(job.spec) else pins.registry_api
 
 
-def _begins(job: NodeUpgradeJob) -> bool:
+def begins(job: NodeUpgradeJob) -> bool:
     """No node was chosen yet: it is new, or it was refused, which may have passed, and is tried again."""
     return job.status.phase == NEW or (job.status.reason == codes.INVALID and _is_retried(job))
 

@@ -5,8 +5,9 @@ from itertools import product
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, FINALIZER, IN_PROGRESS, PENDING, JobStatus, NodeUpgradeJob
+from beehive.api.selection import selected
 from modules.taskmanager.job.entries import entries_of
-from modules.taskmanager.job.phases import next_status
+from modules.taskmanager.job.phases import begins, next_status
 from modules.taskmanager.job.view import Fleet, Holder, News, Plan, Scene, Start
 
 
@@ -60,6 +61,9 @@ class Round:
             return
         statuses = (job.status, *self._news.unanswered.get(holder.uid, ()))
         wants = not (job.spec.suspend or job.spec.abort or deleted)
+        if wants and begins(job):
+            for name in selected(job.spec, self._scene.nodes):
+                self._scene.wanted.setdefault(name, holder)
         for status in statuses:
             if status.phase in (COMPLETED, FAILURE):
                 continue

@@ -122,3 +122,15 @@ def test_it_agrees_with_what_the_controller_then_does(on_offline: str) -> None:
         real = with_status(real, status[real.metadata.uid])
     told = {name: group.phase for group in preview(job, [], nodes, START).groups for name in group.nodes}
     assert told == {name: phase.partition("/")[0] for name, phase in phases(real.status).items()}
+
+
+def test_the_job_that_has_a_node_is_named_also_while_the_node_restarts() -> None:
+    north = seen(an_entry("a", "InProgress"), begun=START - 60)
+    told = planned(a_job("a", name="south"), north, a={"ready": False})
+    assert [(group.phase, group.why) for group in told.groups] == [("Pending", "job north comes first")]
+
+
+def test_a_job_that_has_not_begun_comes_first_too() -> None:
+    pins = ImageDigests(registry_api=RegistryAPI(host="r.io", token="t"))
+    told = planned(a_job("a", name="south"), a_job("a", image_digest_gatter=pins), a={})
+    assert [(group.phase, group.why) for group in told.groups] == [("Pending", "job north comes first")]

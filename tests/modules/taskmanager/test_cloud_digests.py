@@ -1,5 +1,7 @@
 """A job that names a registry in place of digests: asked once, kept in the status, told to every node; or refused."""
 
+import asyncio
+
 import pytest
 
 from beehive.api.meta import condition
@@ -119,3 +121,17 @@ async def test_a_job_that_is_deleted_while_it_waits_goes(world: World) -> None:
         asked = len(cluster.peers.all_of(LookUpDigests))
         await cluster.rest(60)
         assert len(cluster.peers.all_of(LookUpDigests)) == asked
+
+
+async def test_the_older_job_has_the_node_also_while_its_registry_is_asked(world: World) -> None:
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.planner():
+        cluster.peers.answer(LookUpDigests, lambda _: asyncio.sleep(5, Digests(FOUND)))
+        cluster.apply("a", image_digest_gatter=PINS)
+        await cluster.rest(1.5)
+        cluster.apply("a", "b", name="south", version="v1.24.0")
+        await cluster.rest(2)
+        assert cluster.started() == ["b#1"], "the younger one has what the older does not want"
+        await cluster.rest(10)
+        assert (cluster.entry("a").phase, cluster.entry("a", "south").phase) == ("InProgress", "Pending")
