@@ -31,6 +31,8 @@ _FIRST_WINDOW = 2
 first node is not to wait for dozens of TLS handshakes."""
 _HANGS = 1.0
 """Seconds after which a patch keeps its place among `cordons_at_once`, and holds up no other."""
+_LASTING = 2
+"""Failed tries of a cordon from which on its job says so."""
 
 
 class Trouble(msgspec.Struct, frozen=True):
@@ -76,6 +78,8 @@ class Cordons:
         self._under_way: dict[str, UnderWay] = {}
         self._trouble: dict[str, Trouble] = {}
         self._window = _FIRST_WINDOW
+        self._assigned = False
+        """`owners` was read from the jobs; until then every cordon would look like nobody's."""
 
     def take_refusals(self) -> dict[str, str]:
         """Node -> why its cordon is refused, for the plan.
@@ -89,6 +93,11 @@ class Cordons:
                 self._trouble[node] = msgspec.structs.replace(one, refused=False)
         return {node: one.why for node, one in found.items()}
 
+    def held_up(self) -> dict[str, str]:
+        """Marked node -> why its cordon does not stand, after more than a hiccup."""
+        lasting = ((node, one.why) for node, one in self._trouble.items() if one.tries >= _LASTING)
+        return {node: why for node, why in lasting if self.stood_at.get(node) == math.inf}
+
     def troubles(self) -> list[tuple[str, str]]:
         """The nodes whose last patch does not stand, each with why; asked by a probe, in a thread of its own."""
         return [(node, one.why) for node, one in self._trouble.copy().items()]
@@ -100,7 +109,7 @@ class Cordons:
 
     def assign(self) -> None:
         """Read from the written statuses again whose the nodes are."""
-        former = self.owners
+        former, self._assigned = self.owners, True
         self.owners = {
             entry.node_name: Owner(
                 desk.job.metadata.name, desk.uid, attempt_of(entry, desk.job.status), entry.historic_version
@@ -120,8 +129,9 @@ class Cordons:
 
     def touch(self, name: str) -> None:
         """Look at this node: it changed."""
-        self._queue[name] = None
-        self._pump()
+        if self._assigned:
+            self._queue[name] = None
+            self._pump()
 
     def _pump(self) -> None:
         """Begin as many patches as may be under way; the others follow as those are answered, or hang."""
@@ -174,7 +184,7 @@ class Cordons:
             else:
                 late = None
         if node is None or not operations:
-            self._trouble.pop(name, None)
+            self._relieve(name)
             self.late.pop(name, None)
             return
         meta = node.metadata
@@ -215,12 +225,12 @@ class Cordons:
         self._window += 1
         match answer:
             case Patched(object=Node() as node):
-                self._trouble.pop(name, None)
+                self._relieve(name)
                 self._books.adopt_node(node)
                 if sent.late is not None and self.late.get(name) == sent.late:
                     del self.late[name]
             case Missing():
-                self._trouble.pop(name, None)
+                self._relieve(name)
                 self._books.drop_node(name, sent.uid)
             case Stale(object=Node() as node) if went_back(node, sent.version):
                 self._postpone(name, SET_BACK, refused=False)
@@ -238,13 +248,18 @@ class Cordons:
         entry = desk.entry(name) if desk else None
         return desk is not None and entry is not None and deadline(entry, desk.job.spec) <= self._world.now()
 
+    def _relieve(self, name: str) -> None:
+        """Its trouble is over, which its job may have to say."""
+        if self._trouble.pop(name, None):
+            self._alarm.soon()
+
     def _postpone(self, name: str, why: str, refused: bool) -> None:
         former = self._trouble.get(name)
         tries = former.tries + 1 if former else 1
         delays = doubling(self._config.retry_first, self._config.retry_cap)
         pause = next(delay for index, delay in enumerate(delays, 1) if index == min(tries, 16))
         self._trouble[name] = Trouble(why, tries, self._alarm.now + pause, refused and self._is_overdue(name))
-        if self._trouble[name].refused:
+        if self._trouble[name].refused or tries == _LASTING:
             self._alarm.soon()
         if tries == 1:
             log.warning("node %s cannot be patched for now: %s", name, why)

@@ -200,6 +200,7 @@ class Term:
         news = News(
             reports=books.reports(),
             cordons=self._cordons.take_refusals(),
+            held_up=self._cordons.held_up(),
             cordoned_at=self._cordons.stood_at,
             free=frozenset(self.listening.free),
             critical=books.critical,

@@ -116,7 +116,14 @@ def _open(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     notes = [] if job.spec.suspend or job.spec.abort else mark(job, entries, scene)
     _stop(job, entries, scene.now)
     status = counted(job.status, all_fitted(entries, old, job))
-    return _headed(job, status, notes, scene.now)
+    return _headed(job, status, [*_held_up(entries, scene), *notes], scene.now)
+
+
+def _held_up(entries: Sequence[NodeEntry], scene: Scene) -> list[Note]:
+    """Who is marked, and waits for its cordon."""
+    why = scene.news.held_up
+    untold = (one.node_name for one in entries if one.phase == IN_PROGRESS and not one.revision)
+    return [Note(node, f"not cordoned, so not started: {why[node]}") for node in untold if node in why] if why else []
 
 
 def _heard(job: NodeUpgradeJob, old: Sequence[NodeEntry], scene: Scene) -> list[NodeEntry]:

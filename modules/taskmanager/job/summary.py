@@ -63,22 +63,24 @@ def counted(status: JobStatus, entries: Sequence[NodeEntry]) -> JobStatus:
     )
 
 
-def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Iterable[Note]) -> str:
+def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[Note]) -> str:
     """One sentence: what an open job waits for; a note about a node that was closed since says nothing."""
     parts = []
-    pending = {entry.node_name for entry in entries if entry.phase == PENDING}
-    if flying := [entry for entry in entries if entry.phase == IN_PROGRESS]:
+    pending = sum(entry.phase == PENDING for entry in entries)
+    noted = {note.node for note in notes}
+    still_open = {entry.node_name for entry in entries if entry.node_name in noted and entry.phase in OPEN}
+    if flying := [entry for entry in entries if entry.phase == IN_PROGRESS and entry.node_name not in noted]:
         parts.append(some(flying, lambda entry: f"{entry.node_name} ({step_of(entry)})"))
     if job.spec.suspend and pending:
         parts.append("suspended: no further node is started")
     grouped: dict[str, list[str]] = {}
     for note in notes:
-        if note.node not in pending:
+        if note.node not in still_open:
             continue
         grouped.setdefault(note.why, []).append(note.node)
     parts += [f"{some(nodes)}: {why}" for why, nodes in list(grouped.items())[:_NAMED]]
     if not parts:
-        parts.append(f"{codes.nodes(len(pending))} to start")
+        parts.append(f"{codes.nodes(pending)} to start")
     return codes.sentence("; ".join(parts), _LONGEST)
 
 

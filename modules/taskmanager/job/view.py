@@ -32,6 +32,8 @@ class News(Struct, frozen=True):
     """Job uid -> node -> what it said, in any order."""
     cordons: Mapping[str, str] = {}
     """Node -> why its cordon is refused."""
+    held_up: Mapping[str, str] = {}
+    """Marked node -> why its cordon does not stand yet; it is tried again."""
     cordoned_at: Mapping[str, float] = {}
     """Marked node -> when this leader's cordon stood, in seconds since the epoch; infinite: it does not yet."""
     free: frozenset[str] = frozenset()

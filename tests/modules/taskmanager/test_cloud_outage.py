@@ -1,11 +1,12 @@
 """The API server is away, slow or refuses for a while, with the times that are shipped: afterwards all goes on."""
 
+import asyncio
 import gc
 from typing import Any
 
 import pytest
 
-from beehive.messages.objects import Denied, PatchJobStatus, PatchNode
+from beehive.messages.objects import Away, Denied, ListJobs, PatchJobStatus, PatchNode
 from beehive.world import World
 from modules.informer.answers import Reply, refusal
 from modules.taskmanager.cloud.desk import JobDesk
@@ -191,3 +192,35 @@ async def test_cordon_that_is_still_refused_when_the_job_can_be_written_again_is
         await cluster.rest(400)
         cluster.tampers = lambda request: FORBIDDEN if isinstance(request, PatchNode) else None
         await cluster.until(lambda: phases(cluster.status()) == {"a": "Failure/CordonFailed"}, "it fails", limit=25)
+
+
+async def test_a_leader_that_has_not_read_the_jobs_yet_uncordons_nobody(world: World) -> None:
+    cluster = connected(world, "a")
+    async with cluster.planner():
+        cluster.apply("a", timeout_seconds=600)
+        await cluster.until(cluster.started, "it is told")
+        cluster.lead(0)
+        cluster.peers.answer(ListJobs, lambda _: asyncio.sleep(40))
+        cluster.lead()
+        await cluster.rest(1)
+        labels = cluster.store.nodes["a"].metadata.labels or {}
+        for rack in "12":
+            cluster.change_node("a", labels={**labels, "rack": rack})
+        await cluster.rest(100)
+        assert (cluster.entry("a").phase, cluster.is_cordoned("a")) == ("InProgress", True)
+
+
+@pytest.mark.parametrize("answer", [Away("failed calling webhook"), Denied("a webhook says no")])
+async def test_a_job_says_who_waits_for_a_cordon_and_why(world: World, answer: Away | Denied) -> None:
+    cluster = connected(world, "a", "b")
+    cluster.tampers = lambda write: answer if isinstance(write, PatchNode) and write.name == "a" else None
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a", "b", concurrency=2)
+        await cluster.rest(BACK)
+        assert cluster.status().waiting == f"b (started); a: not cordoned, so not started: {answer.reason}"
+        writes = cluster.writes()
+        await cluster.rest(200)
+        assert cluster.writes() == writes, "it is said once"
+        cluster.tampers = None
+        await cluster.rest(BACK)
+        assert (cluster.started(), cluster.status().waiting) == (["b#1", "a#1"], "a (started), b (started)")
