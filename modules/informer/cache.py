@@ -110,6 +110,11 @@ class Cache(Generic[T]):
         """A write or a read was answered with it. It adds nothing: the object may have been deleted meanwhile."""
         return self._take(one) if one.metadata.name in self._entries else []
 
+    def passed(self, version: str) -> None:
+        """The watch has come this far, be it by a bookmark: where nothing changes, only that shows a later restore."""
+        if version.isdecimal():
+            self.newest = max(self.newest, int(version))
+
     def remove(self, name: str, version: str) -> list[Change[T]]:
         """The watch says that it was deleted at this version."""
         entry, number = self._entries.get(name), int(version)

@@ -222,6 +222,7 @@ class Reflector(Generic[T]):
         finally:
             if version:
                 self._step(watch.Progress(version))
+                self.cache.passed(version)
             if changes:
                 self._tell(changes)
         return None

@@ -43,3 +43,27 @@ async def test_every_watch_begins_anew(world: World, monkeypatch: pytest.MonkeyP
         assert peers.all_of(NodeChanged)[-1].node.spec.unschedulable
         await asyncio.sleep(60)
         assert len(peers.all_of(StoreSetBack)) == 2, "once for jobs, once for Nodes"
+
+
+async def test_a_fresh_list_finds_it_though_only_bookmarks_moved_the_watch_of_jobs(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """No job has changed since the backup, as on any day without an upgrade."""
+    theatre, backup = Theatre(world, ("a",)), Theatre(world, ("a",))
+    for one in (theatre, backup):
+        await one.furnish()
+    serving = [theatre.application]
+
+    async def either(*call: Any) -> None:
+        await serving[-1](*call)
+
+    monkeypatch.setattr(theatre, "application", either)
+    async with alone(Informer(theatre.reach, world, theatre.client_of(Deeds(0, False)))) as peers:
+        await asyncio.sleep(600)  # the renewals of the Lease alone raise the store's revision
+        serving.append(backup.application)
+        await peers.ask(ListJobs(fresh=True))  # as a new leader
+        await asyncio.sleep(2)
+        assert peers.all_of(StoreSetBack)
+        await backup.admin.patch(f"{JOBS}/north", b'{"spec":{"abort":true}}', MERGE_PATCH)
+        await asyncio.sleep(0.1)
+        assert peers.all_of(JobChanged)[-1].job.spec.abort
