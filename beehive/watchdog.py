@@ -1,8 +1,9 @@
 """Is the event loop turning, and how long do messages wait? Found out from a thread, at no cost to any message.
 
-Once a second the thread asks the loop to turn. A loop that does not is held by somebody: the task that is running and
+Again and again the thread asks the loop to turn. A loop that does not is held by somebody: the task that is running and
 the stack of the loop's thread tell by whom and where. Or nobody holds it, and the machine has no CPU for it: the kernel
-counts how long a thread was ready to run and did not.
+counts how long a thread was ready to run and did not. While the interpreter's lock is held (a look for garbage, a
+decoder) the thread cannot even ask, so the time counts from when it was due to.
 """
 
 import asyncio
@@ -16,6 +17,9 @@ from types import FrameType
 from beehive.inbox import Inbox
 from beehive.notify import ServiceManager
 from beehive.supervisor import Supervisor
+
+_LOOKS = 10
+"""Looks within the limit: a stall may begin just after one, and seems shorter by the time between two."""
 
 
 class Ages:
@@ -92,7 +96,7 @@ class Watchdog:
         """Seconds that the loop took for its last turn that was asked for."""
         self._supervisor, self._loop = supervisor, loop
         self._manager = manager or ServiceManager()
-        every = every or min(1.0, limit / 2)
+        every = every or min(1.0, limit / _LOOKS)
         self._limit, self._every = limit, min(every, self._manager.every or every)
         self._said = 0.0
         self._loops_thread = threading.get_ident()
@@ -106,17 +110,20 @@ class Watchdog:
         self._end.set()
 
     def _watch(self) -> None:
-        while not self._end.wait(self._every):
+        while True:
+            due = time.monotonic() + self._every
+            if self._end.wait(self._every):
+                return
             turned = threading.Event()
             self._starved.begin()
-            begun = time.monotonic()
+            left = due + self._limit - time.monotonic()
             try:
                 self._loop.call_soon_threadsafe(self._turn, turned)
             except RuntimeError:  # the loop is closed
                 return
-            if not turned.wait(self._limit) and not self._end.is_set():
-                self._stall(begun, turned)
-            self.delay = time.monotonic() - begun
+            if (left < 0 or not turned.wait(left)) and not self._end.is_set():
+                self._stall(due, turned, seen_late=left < 0)
+            self.delay = time.monotonic() - due
             self._say_that_it_turns()
 
     def _say_that_it_turns(self) -> None:
@@ -129,13 +136,15 @@ class Watchdog:
         self.ages.mark(time.monotonic())
         turned.set()
 
-    def _stall(self, begun: float, turned: threading.Event) -> None:
+    def _stall(self, begun: float, turned: threading.Event, seen_late: bool) -> None:
         """Say once who it is, and wait until it is over."""
         self.stalls += 1
         module, where = self._who()
         seconds = time.monotonic() - begun
         if (starved := self._starved.seconds()) > seconds / 2:
             where += f", without a CPU for {starved:.1f}s of it: the machine is overloaded"
+        elif seen_late:
+            where += ", or just before: the whole process stood still"
         self._supervisor.observer.blocked(module, seconds, where)
         before = begun
         while not self._end.is_set():

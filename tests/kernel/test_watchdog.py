@@ -1,6 +1,7 @@
 """Who holds the loop, and how long messages wait."""
 
 import asyncio
+import ctypes
 import json
 import os
 import subprocess
@@ -8,6 +9,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from contextlib import closing
 
 import pytest
 from hypothesis import given, settings
@@ -21,6 +23,7 @@ from beehive.router import Declaration, Kinds
 from beehive.supervisor import Supervisor
 from beehive.watchdog import Ages, Starved, Watchdog
 from beehive.world import World
+from tests.contracts.place import until
 from tests.kernel.talk import Do
 from tests.kernel.test_supervisor import Heard
 
@@ -107,6 +110,18 @@ async def test_who_holds_the_loop_is_named_with_the_place(hold: Hold) -> None:
     assert watchdog.stalls == len(blocks.blocks)
     assert watchdog.stalled >= 0.1
     TASKS.clear()
+
+
+@pytest.mark.parametrize("library", [ctypes.PyDLL, ctypes.CDLL], ids=["lock held", "lock free"])
+async def test_a_stall_a_little_over_the_limit_is_counted(library: type[ctypes.CDLL]) -> None:
+    """`PyDLL` keeps the interpreter's lock, as a look for garbage or a decoder does: no thread runs meanwhile."""
+    blocks = Blocks()
+    watchdog = Watchdog(Supervisor(Bus((), {}), World(), observer=blocks), asyncio.get_running_loop(), limit=1)
+    with closing(watchdog):
+        await until(lambda: watchdog.delay, "it has just looked")
+        library(None).usleep(1_400_000)
+        await until(lambda: watchdog.stalled >= 1, "the stall is counted")
+    assert watchdog.stalls == len(blocks.blocks) >= 1
 
 
 async def test_a_loop_that_gets_no_cpu_is_nobodys_fault(monkeypatch: pytest.MonkeyPatch) -> None:
