@@ -1,11 +1,12 @@
 """`make bench NAME=wave [NODES=1000,5000] [ROUNDS=3]`: a whole fleet on a real kube-apiserver, one job or, of more than
 5,000 nodes, several at once; writes `.bench/wave.json`.
 
-The edges are scripted and live in a process of their own; they speak the real protocol over TLS. Each round has a new
-server, a new cloud and new edges, and afterwards the floor (`wave_floor.py`). Times count from just before the call
-that creates the first job is sent, so a little before the job exists; the bench's own TLS handshake lies before that,
-and has a row. Jobs are watched: to ask for them again and again would cost the server as much as the wave's own writes
-of them. The controller's CPU counts until its last Event is written.
+The edges are scripted and live in a process of their own; they speak the real protocol over TLS, four reports each as
+ours do. Each round has a new server, a new cloud and new edges, and afterwards the floor (`wave_floor.py`). The sizes
+take turns, so that their CPU can be compared. Times count from just before the call that creates the first job is sent,
+so a little before the job exists; the bench's own TLS handshake lies before that, and has a row. Jobs are watched: to
+ask for them again and again would cost the server as much as the wave's own writes of them. The controller's CPU counts
+until its last Event is written.
 
 With `WEBHOOKS=1` the process also serves admission and conversion, as the chart has it: the API server then has each
 version of a job converted to v1alpha1 for its own cache.
@@ -45,12 +46,13 @@ _REST = 3.0
 _BLOCKED, _STARVED = "event loop is blocked", "without a CPU"
 _REQUESTS = re.compile(r"apiserver_request_total\{(.*)\} (\S+)")
 FIRST, LAST, ENDED = "first told, s", "last told, s", "Completed beyond the work of a node, s"
-CPU, RSS, STALLS = "controller CPU per node, ms", "controller RSS at most, MB", "loop stalls over 100 ms"
+CPU, RSS, STALLS = "controller CPU per node, ms", "controller RSS at most, MB", "loop stalls over 90 ms"
 GOALS: dict[int, dict[str, float]] = {
     1000: {FIRST: 0.3, LAST: 3, ENDED: 5, CPU: 2.5, RSS: 200},
     5000: {LAST: 15, ENDED: 40, STALLS: 0},
 }
-"""By the number of nodes, the most that the median may be."""
+"""By the number of nodes, the most that the median may be; of stalls, the worst round."""
+_FLAT = 1.5
 
 
 class Wave(NamedTuple):
@@ -63,12 +65,22 @@ class Wave(NamedTuple):
 
 def main(counts: Iterable[int], rounds: int, webhooks: bool = False) -> None:
     """Measure, print, write."""
-    found = {}
-    for count in counts:
-        waves = [measured(count, webhooks) for _ in range(rounds)]
+    found: dict[int, list[Wave]] = {count: [] for count in counts}
+    for _ in range(rounds):
+        for count, waves in found.items():
+            waves.append(measured(count, webhooks))
+    for count, waves in found.items():
         show(count, waves)
-        found[count] = [one._asdict() for one in waves]
-    print(f"written: {write('wave', found)}", file=sys.stderr)
+    if 1000 in found and 5000 in found:
+        pairs = zip(found[5000], found[1000], strict=True)
+        grown = spread([large.figures[CPU] / small.figures[CPU] for large, small in pairs])
+        print(f"CPU per node, 5,000 nodes over 1,000: {grown}  {_verdict(grown.median, _FLAT)}")
+    plain = {count: [one._asdict() for one in waves] for count, waves in found.items()}
+    print(f"written: {write('wave', plain)}", file=sys.stderr)
+
+
+def _verdict(figure: float, most: float) -> str:
+    return f"≤ {most:g}: {'reached' if figure <= most else 'NOT REACHED'}"
 
 
 def show(count: int, waves: list[Wave]) -> None:
@@ -76,10 +88,10 @@ def show(count: int, waves: list[Wave]) -> None:
     rows = []
     for name in waves[0].figures:
         found, most = spread([one.figures[name] for one in waves]), GOALS.get(count, {}).get(name)
-        goal = "" if most is None else f"≤ {most:g}: {'reached' if found.median <= most else 'NOT REACHED'}"
+        goal = "" if most is None else _verdict(found.high if name == STALLS else found.median, most)
         rows.append((name, str(found), goal))
     print(table((f"{count:,} nodes", f"{len(waves)} rounds", "goal"), rows))
-    calls = (f"{n:,} {what}" for what, n in sorted(waves[-1].calls.items()) if not what.startswith("GET"))
+    calls = (f"{n:,} {what}" for what, n in sorted(waves[-1].calls.items()))
     stood = (f"the loop stood still: {stall}" for one in waves for stall in one.stalls)
     print(f"\nAPI calls: {', '.join(calls)}", *stood, "", sep="\n", flush=True)
 
@@ -92,7 +104,7 @@ def measured(count: int, webhooks: bool = False) -> Wave:
     try:
         cloud = field.add_cloud(lease={}, taskmanager={})
         settings = json.loads(cloud.config.read_text())
-        settings["runtime"]["blockedAfter"] = "100ms"
+        settings["runtime"]["blockedAfter"] = "90ms"  # it looks every 9 ms: no stall of 100 ms slips through
         if webhooks:
             server.kubectl("apply", "-f", str(TOP / "configs" / "webhooks.yaml"))
             port = reserved_port(cloud)
@@ -114,7 +126,7 @@ def wave(field: Field, cloud: Cloud) -> Wave:
     """One job at full concurrency, or as many at once as the fleet needs."""
     count = len(field.nodes)
     jobs = {f"wave-{at}": field.nodes[at : at + MOST_NODES] for at in range(0, count, MOST_NODES)}
-    with field.edges(seconds=600, work=WORK, repeat=_BEAT) as edges, watching(field.server) as lines:
+    with field.edges(seconds=600, work=WORK, steps=True, repeat=_BEAT) as edges, watching(field.server) as lines:
         calls = requests(field.server)  # before the rest: to print its metrics is much work for the server
         time.sleep(_REST)
         cpu, before = cpu_of(cloud), len(stalls(cloud))
@@ -140,6 +152,7 @@ def wave(field: Field, cloud: Cloud) -> Wave:
         "job writes per 1,000 nodes": 1000 * made["PATCH nodeupgradejobs/status"] / count,
         "KB of job rewritten per node": sum(sizes) / count / 1000,
         "patches of each Node": made["PATCH nodes"] / count,
+        "reports acknowledged per node": saw.acknowledgements / count,
         "Events per node": made["POST events"] / count,
         "largest job object, KB": max(sizes) / 1000,
     }
@@ -222,7 +235,7 @@ def peak_of(cloud: Cloud) -> int:
 
 
 def stalls(cloud: Cloud) -> list[str]:
-    """What stood on its loop's stack whenever that did not turn for more than 100 ms, by its own log."""
+    """What stood on its loop's stack whenever that did not turn for more than 90 ms, by its own log."""
     lines = cloud.log.read_text().splitlines()
     return [line[line.index(_BLOCKED) + len(_BLOCKED) :].strip() for line in lines if _BLOCKED in line]
 

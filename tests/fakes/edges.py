@@ -29,7 +29,7 @@ from beehive.messages.tasks import CancelTask, ReportSeen, StartTask, TaskReport
 from beehive.world import World
 from modules.cloudhub import pki
 from modules.edgehub.uplink import Dial, Uplink, dial
-from tests.fakes.jobs import OLD, rolled_back, success
+from tests.fakes.jobs import OLD, a_report, rolled_back, success
 
 _AGAIN = 0.1
 _DIALS = 32
@@ -45,6 +45,8 @@ class Settings(Struct, frozen=True):
     nodes: tuple[str, ...]
     work: float = 0.1
     """Seconds that an upgrade takes."""
+    steps: bool = False
+    """Each also says when Check, BackUp and Upgrade begin, as our edge does: four reports in all."""
     failing: tuple[str, ...] = ()
     words: dict[str, tuple[str, str, str]] = {}
     """Node -> code, reason and version of its last word, where it is neither success nor rolled back."""
@@ -81,6 +83,8 @@ class Records(Struct):
     """Node, uid and attempt of each upgrade that really began."""
     unseen: int = 0
     """Last words that nobody has acknowledged."""
+    acknowledgements: int = 0
+    """Of all reports."""
     ended: dict[str, float] = {}
     """Node -> when its last upgrade ended, by `time.monotonic()`."""
     acknowledged: dict[str, float] = {}
@@ -196,6 +200,7 @@ class Edges:
         key = (node, body.uid, body.attempt)
         seen = Seen(time.monotonic(), node, type(body).__name__, body.uid, body.attempt, server)
         if isinstance(body, ReportSeen):
+            self.records.acknowledgements += 1
             if key in self._said and body.revision >= self._said[key].revision:
                 self._unseen.get(node, set()).discard(key)
                 self.records.acknowledged.setdefault(node, seen.at)
@@ -222,19 +227,26 @@ class Edges:
         task.add_done_callback(self._working.discard)
 
     async def _work(self, key: tuple[str, str, int], order: StartTask) -> None:
-        await asyncio.sleep(self.settings.work)
         node, uid, attempt = key
+        about: dict[str, Any] = {"job": order.job, "uid": uid, "attempt": attempt}
+        await (self._take_steps(node, about) if self.settings.steps else asyncio.sleep(self.settings.work))
         self.records.ended[node] = time.monotonic()
         if node in self.settings.silent:
             return
         make: Callable[..., TaskReport] = rolled_back if node in self.settings.failing else success
-        about = {"job": order.job, "uid": uid, "attempt": attempt}
         if node in self.settings.words:
             code, reason, version = self.settings.words[node]
             about |= {"code": code, "reason": reason, "to_version": version}
         self._said[key] = make(4, **about)
         self._unseen.setdefault(node, set()).add(key)
         await self._say(node, self._said[key])
+
+    async def _take_steps(self, node: str, about: dict[str, Any]) -> None:
+        flow, begun = success().results, time.monotonic()
+        for done, step in enumerate(flow):
+            versions = {"from_version": OLD, "to_version": OLD} if done else {}
+            await self._say(node, a_report(done + 1, action=step.action, results=flow[:done], **versions, **about))
+            await asyncio.sleep(begun + (done + 1) * self.settings.work / len(flow) - time.monotonic())
 
     def saw(self) -> Records:
         """What they saw so far."""

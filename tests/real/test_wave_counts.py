@@ -33,3 +33,4 @@ def test_two_patches_of_each_node_and_few_of_the_job(field: Field) -> None:
     assert made["PATCH nodeupgradejobs/status"] <= 0.1 * len(NODES)
     assert made["PATCH nodeupgradejobs"] == 1, "the finalizer"
     assert figures["KB of job rewritten per node"] <= 20
+    assert figures["reports acknowledged per node"] >= 4, "as many as our edge says; what is late is repeated"
