@@ -42,6 +42,15 @@ class Blocks(Heard):
             self.named.set()
 
 
+class Noting(Watchdog):
+    """Keeps the longest delay: the next look replaces it sooner than a test may see it."""
+
+    longest = 0.0
+
+    def _say_that_it_turns(self) -> None:
+        self.longest = max(self.longest, self.delay)
+
+
 Hold = Callable[[threading.Event], object]
 
 
@@ -95,10 +104,10 @@ async def test_who_holds_the_loop_is_named_with_the_place(hold: Hold) -> None:
     stop = asyncio.Event()
     running = asyncio.create_task(supervisor.run(stop))
     await supervisor.keepers[0].endpoint.is_ready.wait()
-    watchdog = Watchdog(supervisor, asyncio.get_running_loop(), limit=0.1)
+    watchdog = Noting(supervisor, asyncio.get_running_loop(), limit=0.1)
     await Endpoint("caller", bus).send(Do(n=1))
     async with asyncio.timeout(30):
-        while not (blocks.named.is_set() and watchdog.delay > 0.1):  # noqa: ASYNC110 - a thread sets both
+        while not (blocks.named.is_set() and watchdog.longest > 0.1):  # noqa: ASYNC110 - a thread sets both
             await asyncio.sleep(0.01)
     watchdog.close()
     stop.set()
