@@ -43,6 +43,8 @@ _BEAT = 15.0
 """Seconds between two signs of life of an edge, and between two repetitions of an unacknowledged report."""
 _REST = 3.0
 """Seconds between the last edge's coming and the job: what their coming costs is the hub's bench."""
+_WATCHED = 5000
+"""From so many nodes on stalls are looked for. That costs a tenth more CPU, which counts as the controller's."""
 _BLOCKED, _STARVED = "event loop is blocked", "without a CPU"
 _REQUESTS = re.compile(r"apiserver_request_total\{(.*)\} (\S+)")
 FIRST, LAST, ENDED = "first told, s", "last told, s", "Completed beyond the work of a node, s"
@@ -104,7 +106,8 @@ def measured(count: int, webhooks: bool = False) -> Wave:
     try:
         cloud = field.add_cloud(lease={}, taskmanager={})
         settings = json.loads(cloud.config.read_text())
-        settings["runtime"]["blockedAfter"] = "90ms"  # it looks every 9 ms: no stall of 100 ms slips through
+        if count >= _WATCHED:
+            settings["runtime"]["blockedAfter"] = "90ms"  # it looks every 9 ms: no stall of 100 ms slips through
         if webhooks:
             server.kubectl("apply", "-f", str(TOP / "configs" / "webhooks.yaml"))
             port = reserved_port(cloud)
@@ -147,8 +150,6 @@ def wave(field: Field, cloud: Cloud) -> Wave:
         ENDED: ended - WORK,
         CPU: 1000 * spent / count,
         RSS: peak_of(cloud) / 1e6,
-        STALLS: sum(_STARVED not in one for one in stood),
-        "the same, for want of a CPU": sum(_STARVED in one for one in stood),
         "job writes per 1,000 nodes": 1000 * made["PATCH nodeupgradejobs/status"] / count,
         "KB of job rewritten per node": sum(sizes) / count / 1000,
         "patches of each Node": made["PATCH nodes"] / count,
@@ -156,6 +157,9 @@ def wave(field: Field, cloud: Cloud) -> Wave:
         "Events per node": made["POST events"] / count,
         "largest job object, KB": max(sizes) / 1000,
     }
+    if count >= _WATCHED:
+        figures[STALLS] = sum(_STARVED not in one for one in stood)
+        figures["the same, for want of a CPU"] = sum(_STARVED in one for one in stood)
     return Wave(figures, made, stood)
 
 
