@@ -1,7 +1,7 @@
 """What the planner knows: the jobs with what is pending for each, the nodes, the sessions. No memory of its own:
 everything here is read from the API server and the hub, or is about to be written there."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
@@ -127,5 +127,6 @@ class Books:
         """Words of nodes that stand in no status yet; asked by a scrape, in a thread of its own."""
         return sum(len(words) for desk in tuple(self.desks.values()) for words in tuple(desk.said.values()))
 
-    def reports(self) -> Mapping[str, Mapping[str, tuple[TaskReport, ...]]]:
-        return {uid: desk.reports() for uid, desk in self.desks.items() if desk.said}
+    def reports(self, held: Container[str]) -> Mapping[str, Mapping[str, tuple[TaskReport, ...]]]:
+        """What no status holds, by job; nothing for those that are `held`, whose words may be thousands."""
+        return {uid: desk.reports() for uid, desk in self.desks.items() if desk.said and uid not in held}

@@ -30,6 +30,11 @@ class Breath:
         await asyncio.sleep(0)
         self.check()
 
+    async def after(self, nodes: int) -> None:
+        """Others have their turn if the work was for many nodes. Raises Over."""
+        if nodes >= _BREATH:
+            await self.take()
+
     async def between(self, items: Iterable[T]) -> AsyncIterator[T]:
         """Each in order; after some of them others have their turn. Raises Over."""
         for count, item in enumerate(items, 1):

@@ -39,9 +39,9 @@ class Telling:
         self._counted: dict[str, tuple[tuple[str, int], set[str]]] = {}
         """Node -> uid and attempt, and which of its steps were counted: agent and tool both say the last word."""
 
-    def count(self, words: Iterable[Said]) -> None:
+    async def count(self, words: Iterable[Said]) -> None:
         """How long the steps took, of each attempt that ended."""
-        for said in words:
+        async for said in self._breath.between(words):
             node, attempt = said.heard.node, (said.report.uid, said.report.attempt)
             if not said.report.final:
                 continue

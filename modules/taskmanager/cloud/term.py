@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SUCCESSFUL, JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.figures import Figures
 from beehive.messages.fleet import Heard
 from beehive.messages.objects import Patched
@@ -162,9 +162,9 @@ class Term:
         """The status stands: acknowledge what it holds, stop who was closed without a word, tell the story."""
         desk = written.desk
         desk.base = desk.job.status  # the former one is as large, and an ended job stays
-        self.telling.count(written.seen)
+        await self.telling.count(written.seen)
         await self._acknowledge(desk, written.seen)
-        for old, new in _moved(written.before, desk.job.status):
+        for old, new in written.moved():
             if old.phase == IN_PROGRESS and not _is_own_word(old, new):
                 await self.telling.cancel(desk, new, "its time is over")
             if new.phase == SUCCESSFUL and old.phase != IN_PROGRESS:
@@ -181,7 +181,7 @@ class Term:
         for desk in [desk for desk in self.books.desks.values() if desk.found()]:
             await self._follow(Written(desk, desk.base, self.listening.standing(desk)))
             self._cordons.assign()  # its marks may be old by now: the plan must know that nobody was told
-        planned = self._plan()
+        planned = await self._plan()
         self.alarm.plan_at = planned.look_again
         await self._breath.take()
         for uid, status in planned.statuses.items():
@@ -194,25 +194,28 @@ class Term:
         await self._act(planned)
         self.alarm.ended(began)
 
-    def _plan(self) -> Plan:
+    async def _plan(self) -> Plan:
         books = self.books
         self._finalizing.look()
+        digests = self._lookups.look()
+        held = frozenset(uid for uid, desk in books.desks.items() if self._is_held(desk))
         news = News(
-            reports=books.reports(),
+            reports=books.reports(held),
             cordons=self._cordons.take_refusals(),
             held_up=self._cordons.held_up(),
             cordoned_at=self._cordons.stood_at,
             free=frozenset(self.listening.free),
             critical=books.critical,
-            digests=self._lookups.look(),
+            digests=digests,
             unanswered={uid: tuple(desk.unanswered) for uid, desk in books.desks.items() if desk.unanswered},
-            held=frozenset(uid for uid, desk in books.desks.items() if self._is_held(desk)),
+            held=held,
             stuck=frozenset(uid for uid, desk in books.desks.items() if desk.is_aside or desk.denied is not None),
         )
         one = Round(books.jobs(), books.nodes, books.fleet(), news, self._world.now())
         for step, job in one.steps():
             with self._aside.job(books.desks[job.metadata.uid]):
                 step(job)
+            await self._breath.after(len(news.reports.get(job.metadata.uid, ())))
         self._planned = {uid for uid, desk in books.desks.items() if not desk.is_aside} - news.held
         if not news.held:  # a job that could not be planned has yet to hear of them
             self.listening.free.clear()
@@ -286,9 +289,3 @@ def _is_own_word(old: NodeEntry, new: NodeEntry) -> bool:
     """The node itself closed the entry, or set it back: it was busy."""
     set_back = new.phase == PENDING and new.revision > old.revision
     return set_back or codes.is_own_word(new.phase, new.reason_code)
-
-
-def _moved(before: JobStatus, after: JobStatus) -> list[tuple[NodeEntry, NodeEntry]]:
-    """Entries whose phase changed."""
-    pairs = zip(before.node_status or (), after.node_status or (), strict=False)
-    return [(old, new) for old, new in pairs if old is not new and old.phase != new.phase]

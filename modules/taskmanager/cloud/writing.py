@@ -7,7 +7,7 @@ from collections.abc import Callable
 import msgspec
 
 from beehive.api.meta import Condition, set_condition
-from beehive.api.nodeupgradejob import FINALIZER, JobStatus, NodeUpgradeJob
+from beehive.api.nodeupgradejob import FINALIZER, JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.figures import Figures
 from beehive.messages.objects import (
     Away,
@@ -43,6 +43,11 @@ class Written(msgspec.Struct, frozen=True):
     desk: JobDesk
     before: JobStatus
     seen: tuple[Said, ...]
+
+    def moved(self) -> list[tuple[NodeEntry, NodeEntry]]:
+        """Entries whose phase changed, before and now."""
+        pairs = zip(self.before.node_status or (), self.desk.job.status.node_status or (), strict=False)
+        return [(old, new) for old, new in pairs if old is not new and old.phase != new.phase]
 
 
 class Writing:

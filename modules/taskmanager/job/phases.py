@@ -30,10 +30,8 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.selection import selected
 from beehive.api.size import beside, fits
 from beehive.api.validate import problems
-from beehive.messages.tasks import TaskReport
 from beehive.world import rfc3339
 from modules.taskmanager import codes
-from modules.taskmanager.fold import fold
 from modules.taskmanager.job.deadline import expire
 from modules.taskmanager.job.entries import OPEN, Budget, attempt_of, entries_of, moved
 from modules.taskmanager.job.marks import mark
@@ -106,7 +104,7 @@ def _refused(job: NodeUpgradeJob, status: JobStatus, wrong: Sequence[str], now: 
 
 def _open(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     old = entries_of(job.status)
-    entries = _heard(job, old, scene)
+    entries = list(scene.heard[job.metadata.uid])
     _adopt(job, entries, scene.now)
     if _is_retried(job):
         _try_again(job, entries, scene.now)
@@ -124,28 +122,6 @@ def _held_up(entries: Sequence[NodeEntry], scene: Scene) -> list[Note]:
     why = scene.news.held_up
     untold = (one.node_name for one in entries if one.phase == IN_PROGRESS and not one.revision)
     return [Note(node, f"not cordoned, so not started: {why[node]}") for node in untold if node in why] if why else []
-
-
-def _heard(job: NodeUpgradeJob, old: Sequence[NodeEntry], scene: Scene) -> list[NodeEntry]:
-    """The entries with all that the nodes said folded in."""
-    said = scene.news.reports.get(job.metadata.uid)
-    if not said:
-        return list(old)
-    return [_told(entry, said[entry.node_name], job, scene.now) if entry.node_name in said else entry for entry in old]
-
-
-def _told(entry: NodeEntry, said: Sequence[TaskReport], job: NodeUpgradeJob, now: float) -> NodeEntry:
-    folded = entry
-    for report in said:
-        folded = fold(folded, report, job)
-    if folded == entry:
-        return entry
-    if entry.phase == PENDING and folded.phase == IN_PROGRESS:
-        text = codes.explain(PENDING, codes.CANCELLING, "")
-        folded = _replace(
-            entry, reason_code=codes.CANCELLING, reason=text, revision=folded.revision, action_flow=folded.action_flow
-        )
-    return _replace(folded, since=rfc3339(now))
 
 
 def _adopt(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
@@ -235,7 +211,7 @@ def _ended(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     if job.metadata.uid not in scene.news.reports:
         return status
     old = entries_of(status)
-    entries = _heard(job, old, scene)
+    entries = list(scene.heard[job.metadata.uid])
     if all(new is entry for new, entry in zip(entries, old, strict=True)):
         return status
     return counted(status, all_fitted(entries, old, job))
@@ -254,7 +230,7 @@ def _observed(job: NodeUpgradeJob, status: JobStatus, now: float) -> JobStatus:
 
 def _reopened(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     old = entries_of(job.status)
-    entries = _heard(job, old, scene)
+    entries = list(scene.heard[job.metadata.uid])
     _adopt(job, entries, scene.now)
     _try_again(job, entries, scene.now)
     status = counted(job.status, all_fitted(entries, old, job))

@@ -7,6 +7,7 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, FINALIZER, IN_PROGRESS, PENDING, JobStatus, NodeUpgradeJob
 from beehive.api.selection import selected
 from modules.taskmanager.job.entries import entries_of
+from modules.taskmanager.job.heard import heard
 from modules.taskmanager.job.phases import begins, next_status
 from modules.taskmanager.job.view import Fleet, Holder, News, Plan, Scene, Start
 
@@ -36,16 +37,22 @@ class Round:
 
     def steps(self) -> Iterator[tuple[Callable[[NodeUpgradeJob], None], NodeUpgradeJob]]:
         """What is to be done, and with which job. All have claimed their nodes before the first is planned."""
-        return product((self._claim, self._take, self._note_starts), self._order)
+        return product((self._claim, self._hear, self._take, self._note_starts), self._order)
 
     def result(self) -> Plan:
         """What the steps came to."""
         return Plan(self._statuses, tuple(self._start), min(self._scene.alarms, default=None))
 
-    def _take(self, job: NodeUpgradeJob) -> None:
-        """Plan this one, unless it may not be written now or is being deleted."""
+    def _hear(self, job: NodeUpgradeJob) -> None:
+        """Fold in what its nodes said, unless it may not be written now or is being deleted."""
         uid = job.metadata.uid
-        if uid in self._news.held or job.metadata.deletion_timestamp:
+        if uid not in self._news.held and not job.metadata.deletion_timestamp:
+            self._scene.heard[uid] = heard(job, self._news.reports.get(uid, {}), self._scene.now)
+
+    def _take(self, job: NodeUpgradeJob) -> None:
+        """Plan this one, if it was heard: its write acknowledges every word."""
+        uid = job.metadata.uid
+        if uid not in self._scene.heard:
             return
         status = next_status(job, self._scene)
         if status != job.status:

@@ -1,11 +1,11 @@
 """What the plan looks at, and what it says."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
+from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.messages.tasks import TaskReport
 
 
@@ -88,6 +88,8 @@ class Scene:
         """Node -> the job for which it is in flight, as written, as may be written, or as just planned."""
         self.wanted: dict[str, Holder] = {}
         """Node -> the oldest job that would start it."""
+        self.heard: dict[str, Sequence[NodeEntry]] = {}
+        """Uid of a job that is to be planned -> its entries with all that the nodes said."""
         self.alarms: list[float] = []
 
     def taken_by_other(self, node: str, job: NodeUpgradeJob) -> str:

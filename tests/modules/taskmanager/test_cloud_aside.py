@@ -194,6 +194,20 @@ async def test_job_that_trips_where_all_jobs_are_looked_at_spoils_no_other(
         assert cluster.started() == ["b#1"]
 
 
+async def test_word_that_could_not_be_folded_in_is_not_acknowledged(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    trip_on(monkeypatch, "job.heard.fold", "Upgrade")
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it is told")
+        await cluster.say("a", success(uid="uid-of-north"))
+        await cluster.rest(60)
+        assert (said(cluster), cluster.seen()) == ("SetAside", [])
+
+
 async def test_job_that_trips_before_its_registry_is_asked_spoils_no_other(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

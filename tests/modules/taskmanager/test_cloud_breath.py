@@ -1,7 +1,9 @@
 """The planner gives way in the middle of much work; what happens meanwhile counts before it goes on."""
 
 import asyncio
+import pkgutil
 from collections.abc import Callable
+from itertools import product
 from typing import Any, cast
 
 import pytest
@@ -91,8 +93,8 @@ async def test_nor_does_it_write_what_it_had_planned(world: World, monkeypatch: 
     turns: list[asyncio.Task[None]] = []
     plain = Term._plan
 
-    def plan(self: Term) -> Plan:
-        found = plain(self)
+    async def plan(self: Term) -> Plan:
+        found = await plain(self)
         if found.statuses and not turns:
             turns.append(asyncio.create_task(stopped_until_granted_anew(cluster, lambda: True)))
         return found
@@ -126,3 +128,35 @@ async def test_nor_does_it_tell_the_next_when_the_hub_had_no_room_for_so_long(wo
     with pytest.raises(Over):
         await telling.answer(Heard(node="b", epoch=1, body=success()), order)
     assert said == ["a"]
+
+
+async def test_many_words_are_folded_in_one_turn_and_planned_in_another(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With 5,000 nodes both together held the loop for 100 ms. And of a node's snapshots the newest alone is read."""
+    done: list[str] = []
+
+    def noted(rule: str) -> None:
+        plain = pkgutil.resolve_name(rule)
+
+        def call(*given: object) -> object:
+            done.append(plain.__name__)
+            asyncio.get_running_loop().call_soon(done.append, "turn")
+            return plain(*given)
+
+        monkeypatch.setattr(rule, call)
+
+    cluster = Cluster(world, *NODES)
+    cluster.connect(*NODES)
+    async with cluster.planner(inbox=10_000):
+        cluster.apply(*NODES, **LONG)
+        await cluster.until(lambda: len(cluster.started()) == 600, "all are told")
+        await cluster.rest(30)
+        for node, revision in product(NODES, (1, 2, 3)):
+            await cluster.say(node, a_report(revision, **MINE))
+        await cluster.rest(0.01)
+        noted("modules.taskmanager.fold._in_flight")
+        noted("modules.taskmanager.job.round.next_status")
+        await cluster.until(lambda: len(cluster.seen()) == 1800, "all are acknowledged")
+    assert done[:601] == ["_in_flight"] * 600 + ["turn"]
+    assert "next_status" in done
