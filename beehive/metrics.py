@@ -42,7 +42,7 @@ _OLDEST = Metric(
     _MODULE,
 )
 _OF_LOOP: dict[Metric, Callable[[Watchdog], float]] = {
-    Metric("beehive_loop_delay_seconds", GAUGE, "What the event loop's last turn took"): lambda one: one.delay,
+    Metric("beehive_loop_delay_seconds", GAUGE, "How late the event loop's last timer came"): lambda one: one.delay,
     Metric("beehive_loop_stalls", COUNTER, "How often the event loop stood still"): lambda one: one.stalls,
     Metric("beehive_loop_stalled_seconds", COUNTER, "For how long it stood still"): lambda one: one.stalled,
 }

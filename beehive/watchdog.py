@@ -1,9 +1,9 @@
-"""Is the event loop turning, and how long do messages wait? Found out from a thread, at no cost to any message.
+"""Is the event loop turning, and how long do messages wait? Found out by a timer and a thread, at no cost to a message.
 
-Again and again the thread asks the loop to turn. A loop that does not is held by somebody: the task that is running and
-the stack of the loop's thread tell by whom and where. Or nobody holds it, and the machine has no CPU for it: the kernel
-counts how long a thread was ready to run and did not. While the interpreter's lock is held (a look for garbage, a
-decoder) the thread cannot even ask, so the time counts from when it was due to.
+A timer of the loop that comes late is a stall. The thread looks while it lasts: the task that is running and the stack
+of the loop's thread tell who holds the loop, and where. Or nobody holds it, and the machine has no CPU for it: the
+kernel counts how long a thread was ready to run and did not. While the interpreter's lock is held (a look for garbage,
+a decoder) the thread cannot look; such a stall is told when it is over.
 """
 
 import asyncio
@@ -20,6 +20,7 @@ from beehive.supervisor import Supervisor
 
 _LOOKS = 10
 """Looks within the limit: a stall may begin just after one, and seems shorter by the time between two."""
+_ALL_STOOD = "the whole process stood still"
 
 
 class Ages:
@@ -90,41 +91,47 @@ class Watchdog:
         self.ages = Ages(supervisor.bus.inboxes)
         self.stalls = 0
         """How often the loop did not turn for `limit` seconds."""
-        self.stalled = 0.0
-        """Seconds of those stalls in all."""
         self.delay = 0.0
-        """Seconds that the loop took for its last turn that was asked for."""
+        """Seconds by which the last timer came late."""
         self._supervisor, self._loop = supervisor, loop
         self._manager = manager or ServiceManager()
         every = every or min(1.0, limit / _LOOKS)
         self._limit, self._every = limit, min(every, self._manager.every or every)
-        self._said = 0.0
+        self._said = self._told = 0.0
+        """When the service manager heard of us; when the timer of the last stall that was told was due."""
+        self._telling = threading.Lock()
         self._loops_thread = threading.get_ident()
         self._starved = Starved(threading.get_native_id())
         self._end = threading.Event()
-        self._thread = threading.Thread(target=self._watch, name="watchdog", daemon=True)
-        self._thread.start()
+        self._set_timer(time.monotonic(), 0.0)
+        threading.Thread(target=self._watch, name="watchdog", daemon=True).start()
+
+    @property
+    def stalled(self) -> float:
+        """Seconds of those stalls in all, with one that still lasts."""
+        due, before = self._state
+        late = time.monotonic() - due
+        return before + late if late > self._limit and not self._end.is_set() else before
 
     def close(self) -> None:
-        """Stop watching; the thread ends by itself, for it may be waiting for a turn of the loop."""
+        """Stop watching; on the loop's own thread."""
         self._end.set()
+        self._timer.cancel()
 
-    def _watch(self) -> None:
-        while True:
-            due = time.monotonic() + self._every
-            if self._end.wait(self._every):
-                return
-            turned = threading.Event()
-            self._starved.begin()
-            left = due + self._limit - time.monotonic()
-            try:
-                self._loop.call_soon_threadsafe(self._turn, turned)
-            except RuntimeError:  # the loop is closed
-                return
-            if (left < 0 or not turned.wait(left)) and not self._end.is_set():
-                self._stall(due, turned, seen_late=left < 0)
-            self.delay = time.monotonic() - due
-            self._say_that_it_turns()
+    def _set_timer(self, now: float, stalled: float) -> None:
+        self._state = now + self._every, stalled
+        """When the timer is due, and the seconds of the stalls before: other threads read both at once."""
+        self._timer = self._loop.call_later(self._every, self._turn)
+
+    def _turn(self) -> None:
+        (due, stalled), now = self._state, time.monotonic()
+        self.delay = max(0.0, now - due)
+        is_stall = self.delay > self._limit
+        self._set_timer(now, stalled + is_stall * self.delay)
+        if is_stall:
+            self._tell(due, "?", f"?: {_ALL_STOOD}")
+        self.ages.mark(now)
+        self._say_that_it_turns()
 
     def _say_that_it_turns(self) -> None:
         now = time.monotonic()
@@ -132,26 +139,33 @@ class Watchdog:
             self._said = now
             self._manager.say("WATCHDOG=1")
 
-    def _turn(self, turned: threading.Event) -> None:
-        self.ages.mark(time.monotonic())
-        turned.set()
+    def _watch(self) -> None:
+        """Wakes a little after each timer is due, and once more at the limit if that has not come."""
+        grace = self._limit / _LOOKS
+        while not self._end.wait(max(grace, self._state[0] + grace - time.monotonic())):
+            now, due = time.monotonic(), self._state[0]
+            if now < due or due == self._told:
+                continue
+            self._starved.begin()
+            left = due + self._limit - now
+            if not self._end.wait(max(0.0, left)) and self._state[0] == due:
+                self._blame(due, seen_late=left < 0)
 
-    def _stall(self, begun: float, turned: threading.Event, seen_late: bool) -> None:
-        """Say once who it is, and wait until it is over."""
-        self.stalls += 1
+    def _blame(self, due: float, seen_late: bool) -> None:
         module, where = self._who()
-        seconds = time.monotonic() - begun
-        if (starved := self._starved.seconds()) > seconds / 2:
+        if (starved := self._starved.seconds()) > (time.monotonic() - due) / 2:
             where += f", without a CPU for {starved:.1f}s of it: the machine is overloaded"
         elif seen_late:
-            where += ", or just before: the whole process stood still"
-        self._supervisor.observer.blocked(module, seconds, where)
-        before = begun
-        while not self._end.is_set():
-            over = turned.wait(0.2)
-            self.stalled, before = self.stalled + time.monotonic() - before, time.monotonic()
-            if over:
+            where += f", or just before: {_ALL_STOOD}"
+        self._tell(due, module, where)
+
+    def _tell(self, due: float, module: str, where: str) -> None:
+        """Once for each stall, by whoever comes first: the thread or the timer."""
+        with self._telling:
+            if due <= self._told:
                 return
+            self._told, self.stalls = due, self.stalls + 1
+        self._supervisor.observer.blocked(module, time.monotonic() - due, where)
 
     def _who(self) -> tuple[str, str]:
         """The module, and where it stands: its own innermost line, and the innermost of all if that is another."""

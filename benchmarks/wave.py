@@ -44,7 +44,7 @@ _BEAT = 15.0
 _REST = 3.0
 """Seconds between the last edge's coming and the job: what their coming costs is the hub's bench."""
 _WATCHED = 5000
-"""From so many nodes on stalls are looked for. That costs a tenth more CPU, which counts as the controller's."""
+"""From so many nodes on stalls are looked for. What that costs counts as the controller's CPU."""
 _BLOCKED, _STARVED = "event loop is blocked", "without a CPU"
 _REQUESTS = re.compile(r"apiserver_request_total\{(.*)\} (\S+)")
 FIRST, LAST, ENDED = "first told, s", "last told, s", "Completed beyond the work of a node, s"

@@ -127,10 +127,33 @@ async def test_a_stall_a_little_over_the_limit_is_counted(library: type[ctypes.C
     blocks = Blocks()
     watchdog = Watchdog(Supervisor(Bus((), {}), World(), observer=blocks), asyncio.get_running_loop(), limit=1)
     with closing(watchdog):
-        await until(lambda: watchdog.delay, "it has just looked")
         library(None).usleep(1_400_000)
-        await until(lambda: watchdog.stalled >= 1, "the stall is counted")
+        await until(lambda: blocks.blocks and watchdog.stalled >= 1, "the stall is told")
     assert watchdog.stalls == len(blocks.blocks) >= 1
+
+
+async def test_a_stall_that_begins_right_after_a_look_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+    loop, blocks, stalls = asyncio.get_running_loop(), Blocks(), [400_000]
+    hold = ctypes.PyDLL(None).usleep
+    monkeypatch.setattr(Ages, "mark", lambda *_: stalls and loop.call_soon(hold, stalls.pop()))
+    with closing(Watchdog(Supervisor(Bus((), {}), World(), observer=blocks), loop, limit=0.2)) as watchdog:
+        await until(lambda: watchdog.stalls, "the stall is counted", 5)
+
+
+async def test_a_watchdog_that_is_late_itself_blames_no_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A busy loop takes the interpreter's lock back before the thread has it."""
+    plain, blocks, woke = threading.Event.wait, Blocks(), list[float]()
+
+    def oversleeps(event: threading.Event, seconds: float | None = None) -> bool:
+        if threading.current_thread().name == "watchdog" and not event.is_set():
+            woke.append(time.monotonic())
+            return plain(event, 2.5)
+        return plain(event, seconds)
+
+    monkeypatch.setattr(threading.Event, "wait", oversleeps)
+    with closing(Watchdog(Supervisor(Bus((), {}), World(), observer=blocks), asyncio.get_running_loop(), limit=2)):
+        await until(lambda: len(woke) > 1, "it woke up")
+    assert blocks.blocks == []
 
 
 async def test_a_loop_that_gets_no_cpu_is_nobodys_fault(monkeypatch: pytest.MonkeyPatch) -> None:
