@@ -39,6 +39,8 @@ class Trouble(msgspec.Struct, frozen=True):
     """A patch that does not stand, and when it is tried again (on the loop's clock)."""
 
     why: str
+    told: str
+    """What its job says: `why` of the second try, the fourth, the eighth… A text may change with each try."""
     tries: int
     at: float
     refused: bool
@@ -95,7 +97,7 @@ class Cordons:
 
     def held_up(self) -> dict[str, str]:
         """Marked node -> why its cordon does not stand, after more than a hiccup."""
-        lasting = ((node, one.why) for node, one in self._trouble.items() if one.tries >= _LASTING)
+        lasting = ((node, one.told) for node, one in self._trouble.items() if one.tries >= _LASTING)
         return {node: why for node, why in lasting if self.stood_at.get(node) == math.inf}
 
     def troubles(self) -> list[tuple[str, str]]:
@@ -258,7 +260,8 @@ class Cordons:
         tries = former.tries + 1 if former else 1
         delays = doubling(self._config.retry_first, self._config.retry_cap)
         pause = next(delay for index, delay in enumerate(delays, 1) if index == min(tries, 16))
-        self._trouble[name] = Trouble(why, tries, self._alarm.now + pause, refused and self._is_overdue(name))
+        told = former.told if former and tries.bit_count() > 1 else why
+        self._trouble[name] = Trouble(why, told, tries, self._alarm.now + pause, refused and self._is_overdue(name))
         if self._trouble[name].refused or tries == _LASTING:
             self._alarm.soon()
         if tries == 1:
