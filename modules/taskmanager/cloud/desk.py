@@ -23,6 +23,7 @@ from beehive.messages.fleet import Heard
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.bucket import Bucket
 from modules.taskmanager.config import CloudConfig
+from modules.taskmanager.job import begins
 
 MOST_SAID = 64
 """Unwritten words kept for one node of one job; what is more is not acknowledged, so the node repeats it."""
@@ -90,6 +91,11 @@ class JobDesk:
     def is_aside(self) -> bool:
         """Its plan failed, and its spec is still the same."""
         return self.aside == self.job.metadata.generation
+
+    @property
+    def is_stuck(self) -> bool:
+        """Nobody is to wait for it: it is set aside, refused for good, or cannot even be begun."""
+        return self.is_aside or self.denied is not None or (bool(self.trouble) and begins(self.job))
 
     @property
     def open(self) -> bool:

@@ -209,7 +209,7 @@ class Term:
             digests=digests,
             unanswered={uid: tuple(desk.unanswered) for uid, desk in books.desks.items() if desk.unanswered},
             held=held,
-            stuck=frozenset(uid for uid, desk in books.desks.items() if desk.is_aside or desk.denied is not None),
+            stuck=frozenset(uid for uid, desk in books.desks.items() if desk.is_stuck),
         )
         one = Round(books.jobs(), books.nodes, books.fleet(), news, self._world.now())
         for step, job in one.steps():

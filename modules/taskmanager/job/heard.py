@@ -25,7 +25,7 @@ def heard(job: NodeUpgradeJob, said: Mapping[str, Sequence[TaskReport]], now: fl
 
 def _told(entry: NodeEntry, said: Sequence[TaskReport], job: NodeUpgradeJob, now: float) -> NodeEntry:
     folded = entry
-    for report in sorted(said, key=_REVISION, reverse=True):  # any order gives the same, and this one costs least
+    for report in sorted(said, key=_REVISION, reverse=True):  # a snapshot holds all before it, which then cost little
         folded = fold(folded, report, job)
     if folded == entry:
         return entry

@@ -1,6 +1,6 @@
 """One look at all jobs: the older first, each leaving to the others what it took."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import product
 
 from beehive.api.node import Node
@@ -37,7 +37,7 @@ class Round:
 
     def steps(self) -> Iterator[tuple[Callable[[NodeUpgradeJob], None], NodeUpgradeJob]]:
         """What is to be done, and with which job. All have claimed their nodes before the first is planned."""
-        return product((self._claim, self._hear, self._take, self._note_starts), self._order)
+        return product((self._hold, self._want, self._hear, self._take, self._note_starts), self._order)
 
     def result(self) -> Plan:
         """What the steps came to."""
@@ -58,27 +58,25 @@ class Round:
         if status != job.status:
             self._statuses[uid] = status
 
-    def _claim(self, job: NodeUpgradeJob) -> None:
-        """What this job has in flight, surely or perhaps, and what it would start.
+    def _hold(self, job: NodeUpgradeJob) -> None:
+        """What this job has in flight, surely or perhaps.
 
         Nothing once our finalizer is off: then we are done with it, however long others keep it.
         """
-        holder, deleted = Holder(job.metadata.uid, job.metadata.name), job.metadata.deletion_timestamp is not None
-        if deleted and FINALIZER not in (job.metadata.finalizers or ()):
-            return
-        statuses = (job.status, *self._news.unanswered.get(holder.uid, ()))
-        wants = not (job.spec.suspend or job.spec.abort or deleted)
-        if wants and begins(job):
-            for name in selected(job.spec, self._scene.nodes):
-                self._scene.wanted.setdefault(name, holder)
-        for status in statuses:
-            if status.phase in (COMPLETED, FAILURE):
-                continue
-            for entry in entries_of(status):
-                if entry.phase == IN_PROGRESS:
-                    self._scene.taken.setdefault(entry.node_name, holder)
-                elif entry.phase == PENDING and wants:
-                    self._scene.wanted.setdefault(entry.node_name, holder)
+        if not job.metadata.deletion_timestamp or FINALIZER in (job.metadata.finalizers or ()):
+            _claim(self._scene.taken, self._nodes_in(IN_PROGRESS, job), job)
+
+    def _want(self, job: NodeUpgradeJob) -> None:
+        """What it would start; before its Init, what it would select."""
+        if not (job.spec.suspend or job.spec.abort or job.metadata.deletion_timestamp):
+            names = selected(job.spec, self._scene.nodes) if begins(job) else self._nodes_in(PENDING, job)
+            _claim(self._scene.wanted, names, job)
+
+    def _nodes_in(self, phase: str, job: NodeUpgradeJob) -> list[str]:
+        """By the status that stands, and by those that may."""
+        statuses = (job.status, *self._news.unanswered.get(job.metadata.uid, ()))
+        still_open = (status for status in statuses if status.phase not in (COMPLETED, FAILURE))
+        return [entry.node_name for status in still_open for entry in entries_of(status) if entry.phase == phase]
 
     def _note_starts(self, job: NodeUpgradeJob) -> None:
         """Marks that stand, unless they are taken back now or may have been taken back already."""
@@ -98,6 +96,13 @@ class Round:
             ours = entry.attempt > 0  # else the mark is another controller's, and is taken over first
             if entry.phase == IN_PROGRESS and ours and (entry.node_name, entry.attempt) not in closed:
                 self._start.append(Start(uid, entry.node_name, entry.attempt))
+
+
+def _claim(holders: dict[str, Holder], names: Iterable[str], job: NodeUpgradeJob) -> None:
+    """These nodes are the job's, where no job before it has them."""
+    holder = Holder(job.metadata.uid, job.metadata.name)
+    for name in names:
+        holders.setdefault(name, holder)
 
 
 def age(job: NodeUpgradeJob) -> tuple[str, str]:

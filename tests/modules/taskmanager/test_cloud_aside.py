@@ -178,7 +178,7 @@ async def test_job_that_trips_what_follows_from_its_marks_spoils_no_other(
         assert 0 < sum("was set aside" in one for one in caplog.messages) < 15
 
 
-@pytest.mark.parametrize("rule", ["_claim", "_note_starts"])
+@pytest.mark.parametrize("rule", ["_hold", "_want", "_note_starts"])
 async def test_job_that_trips_where_all_jobs_are_looked_at_spoils_no_other(
     world: World, monkeypatch: pytest.MonkeyPatch, rule: str
 ) -> None:
@@ -192,6 +192,20 @@ async def test_job_that_trips_where_all_jobs_are_looked_at_spoils_no_other(
         await cluster.until(lambda: said(cluster) == "SetAside", "it is set aside", limit=10)
         await cluster.rest(60)
         assert cluster.started() == ["b#1"]
+
+
+async def test_job_that_trips_over_what_it_wants_keeps_what_it_has_in_flight(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it is told")
+        trip_on(monkeypatch, "job.round.begins", "north")
+        cluster.apply("a", name="south", version="v1.24.0")
+        await cluster.rest(30)
+        assert (said(cluster), cluster.entry("a", "south").phase) == ("SetAside", "Pending")
 
 
 async def test_word_that_could_not_be_folded_in_is_not_acknowledged(

@@ -2,11 +2,12 @@
 
 import asyncio
 import gc
+from itertools import count
 from typing import Any
 
 import pytest
 
-from beehive.messages.objects import Away, Denied, ListJobs, PatchJobStatus, PatchNode
+from beehive.messages.objects import Away, Denied, ListJobs, PatchJob, PatchJobStatus, PatchNode
 from beehive.world import World
 from modules.informer.answers import Reply, refusal
 from modules.taskmanager.cloud.desk import JobDesk
@@ -224,3 +225,24 @@ async def test_a_job_says_who_waits_for_a_cordon_and_why(world: World, answer: A
         cluster.tampers = None
         await cluster.rest(BACK)
         assert (cluster.started(), cluster.status().waiting) == (["b#1", "a#1"], "a (started), b (started)")
+
+
+async def test_a_reason_that_changes_with_each_try_is_seldom_written(world: World) -> None:
+    cluster, ports = connected(world, "a"), count(40_000)
+    cluster.tampers = lambda write: Away(f"tcp :{next(ports)}: reset") if isinstance(write, PatchNode) else None
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest(3600)
+        assert "reset" in cluster.status().waiting
+        assert cluster.writes() <= 12
+
+
+@pytest.mark.parametrize("kind", [PatchJob, PatchJobStatus])
+async def test_an_older_job_that_cannot_begin_holds_up_nobody(world: World, kind: type[Write]) -> None:
+    cluster = connected(world, "a")
+    cluster.tampers = lambda write: FORBIDDEN if isinstance(write, kind) and write.name == "north" else None
+    async with cluster.planner(SHIPPED):
+        cluster.apply("a")
+        await cluster.rest(2)
+        cluster.apply("a", name="south")
+        await cluster.until(cluster.started, "the younger one has the node", limit=BACK)

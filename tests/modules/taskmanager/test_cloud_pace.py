@@ -25,12 +25,12 @@ def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """Plans take their time; when each began."""
     plain, began = Term._plan, []
 
-    def plan(self: Term) -> Plan:
+    async def plan(self: Term) -> Plan:
         loop = asyncio.get_running_loop()
         assert isinstance(loop, VirtualLoop)
         began.append(loop.time())
         loop._leaping.now += COST
-        return plain(self)
+        return await plain(self)
 
     monkeypatch.setattr(Term, "_plan", plan)
     return began
