@@ -1,8 +1,8 @@
 """When a process with thousands of sessions looks for garbage in cycles.
 
-A whole look stands still for some 0.3 µs an object: 60-100 ms with 5,000 sessions on a quick machine, and Python begins
-one whenever enough has been made, so in the middle of the work. Here it is begun when the loop is at rest, and what
-survives is set aside, so that the looks in between have little to look at. At the edge Python does it by itself.
+A whole look stands still for some 0.3 µs an object: 0.1-0.3 s with 5,000 sessions, and Python begins one whenever
+enough has been made, so in the middle of the work. Here it is begun when the loop is at rest, and what survives is set
+aside, so that the looks in between have little to look at. At the edge Python does it by itself.
 """
 
 import asyncio
@@ -29,6 +29,8 @@ _NEVER = 1_000_000
 _TICK = 1.0
 _RESTS = 20
 """At most so many messages in a tick."""
+_CALM = 30
+"""Such ticks in a row are a rest. Fewer are a lull: a write is waited for, or a job's last Events are written."""
 
 
 def is_due(age: float, younger: int, *, rests: bool) -> bool:
@@ -46,7 +48,7 @@ class Cycles:
         self._before = gc.get_threshold()
         gc.set_threshold(_YOUNG, 0, _NEVER)
         self._last = clock() - _SELDOM
-        self._gone = 0
+        self._gone, self._calm = 0, _CALM
         self._timer = loop.call_later(_TICK, self._tick)
 
     def close(self) -> None:
@@ -57,14 +59,15 @@ class Cycles:
 
     def _tick(self) -> None:
         now = self._clock()
-        if is_due(now - self._last, gc.get_count()[2], rests=self._rests()):
+        self._calm = self._calm + 1 if self._is_calm() else 0
+        if is_due(now - self._last, gc.get_count()[2], rests=self._calm >= _CALM):
             gc.unfreeze()
             gc.collect()
             gc.freeze()
             self._last = now
         self._timer = self._loop.call_later(_TICK, self._tick)
 
-    def _rests(self) -> bool:
+    def _is_calm(self) -> bool:
         """Nothing waits, and little has passed since the last look."""
         inboxes = self._bus.inboxes.values()
         gone, before = sum(one.gone for one in inboxes), self._gone

@@ -98,6 +98,25 @@ async def test_it_does_not_look_while_a_message_waits(bus: Bus, closing: context
     await until(lambda: knot() is None)
 
 
+async def test_a_lull_is_no_rest(bus: Bus, closing: contextlib.ExitStack) -> None:
+    """A job has them while a write is answered, and while its last Events are written."""
+    ticks: list[int] = []
+
+    def clock() -> float:
+        ticks.append(gc.get_freeze_count())
+        return 0.0
+
+    inbox = bus.inboxes["a"]
+    inbox.accept(Envelope("b", Word()))
+    closing.callback(Cycles(bus, asyncio.get_running_loop(), clock).close)
+    knot = an_old_knot()
+    await until(lambda: len(ticks) > 2)
+    assert len(list(inbox.take())) == 1
+    ticks.clear()
+    await until(lambda: knot() is None)
+    assert ticks.count(0) >= 30
+
+
 async def test_what_is_set_aside_is_looked_at_again(bus: Bus, closing: contextlib.ExitStack) -> None:
     now = 0.0
     closing.callback(Cycles(bus, asyncio.get_running_loop(), lambda: now).close)
