@@ -121,6 +121,7 @@ async def test_who_holds_the_loop_is_named_with_the_place(hold: Hold) -> None:
     TASKS.clear()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("library", [ctypes.PyDLL, ctypes.CDLL], ids=["lock held", "lock free"])
 async def test_a_stall_a_little_over_the_limit_is_counted(library: type[ctypes.CDLL]) -> None:
     """`PyDLL` keeps the interpreter's lock, as a look for garbage or a decoder does: no thread runs meanwhile."""
@@ -140,6 +141,7 @@ async def test_a_stall_that_begins_right_after_a_look_is_counted(monkeypatch: py
         await until(lambda: watchdog.stalls, "the stall is counted", 5)
 
 
+@pytest.mark.long
 async def test_a_watchdog_that_is_late_itself_blames_no_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     """A busy loop takes the interpreter's lock back before the thread has it."""
     plain, blocks, woke = threading.Event.wait, Blocks(), list[float]()
