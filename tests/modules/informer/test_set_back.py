@@ -1,6 +1,7 @@
 """A restore of etcd that no watch has noticed: they stay open and silent, and somebody else finds it out."""
 
 import asyncio
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -17,22 +18,29 @@ from tests.modules.informer.test_write_faults import cordon
 pytestmark = pytest.mark.virtual_time
 
 
-@pytest.mark.parametrize("found_by", ["a fresh list", "a write"])
-async def test_every_watch_begins_anew(world: World, monkeypatch: pytest.MonkeyPatch, found_by: str) -> None:
+async def with_backup(world: World, monkeypatch: pytest.MonkeyPatch) -> tuple[Theatre, Theatre, Callable[[], None]]:
+    """A store, its backup, and what lets the backup answer the informer's new calls."""
     theatre, backup = Theatre(world, ("a",)), Theatre(world, ("a",))
     for one in (theatre, backup):
         await one.furnish()
-    for number in range(20):
-        await theatre.admin.patch(f"{NODES}/a", b'{"metadata":{"labels":{"lost":"%d"}}}' % number, MERGE_PATCH)
-    node, serving = await theatre.get(f"{NODES}/a"), [theatre.application]
+    serving = [theatre.application]
 
     async def either(*call: Any) -> None:
         await serving[-1](*call)
 
     monkeypatch.setattr(theatre, "application", either)
+    return theatre, backup, lambda: serving.append(backup.application)
+
+
+@pytest.mark.parametrize("found_by", ["a fresh list", "a write"])
+async def test_every_watch_begins_anew(world: World, monkeypatch: pytest.MonkeyPatch, found_by: str) -> None:
+    theatre, backup, restore = await with_backup(world, monkeypatch)
+    for number in range(20):
+        await theatre.admin.patch(f"{NODES}/a", b'{"metadata":{"labels":{"lost":"%d"}}}' % number, MERGE_PATCH)
+    node = await theatre.get(f"{NODES}/a")
     async with alone(Informer(theatre.reach, world, theatre.client_of(Deeds(0, False)))) as peers:
         await asyncio.sleep(1)
-        serving.append(backup.application)
+        restore()
         await (peers.ask(cordon(node)) if found_by == "a write" else peers.ask(ListJobs(fresh=True)))
         await asyncio.sleep(2)
         assert "lost" not in ((await peers.ask(ListNodes())).items[0].metadata.labels or {})
@@ -49,18 +57,10 @@ async def test_a_fresh_list_finds_it_though_only_bookmarks_moved_the_watch_of_jo
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No job has changed since the backup, as on any day without an upgrade."""
-    theatre, backup = Theatre(world, ("a",)), Theatre(world, ("a",))
-    for one in (theatre, backup):
-        await one.furnish()
-    serving = [theatre.application]
-
-    async def either(*call: Any) -> None:
-        await serving[-1](*call)
-
-    monkeypatch.setattr(theatre, "application", either)
+    theatre, backup, restore = await with_backup(world, monkeypatch)
     async with alone(Informer(theatre.reach, world, theatre.client_of(Deeds(0, False)))) as peers:
         await asyncio.sleep(600)  # the renewals of the Lease alone raise the store's revision
-        serving.append(backup.application)
+        restore()
         await peers.ask(ListJobs(fresh=True))  # as a new leader
         await asyncio.sleep(2)
         assert peers.all_of(StoreSetBack)
