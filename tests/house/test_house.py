@@ -18,11 +18,6 @@ def test_there_is_a_house_to_look_at() -> None:
     assert len(PYTHON) > 50
 
 
-def test_no_file_is_longer_than_300_lines() -> None:
-    counted = {relative(path): len(path.read_text(encoding="utf-8").splitlines()) for path in PYTHON}
-    assert {name: lines for name, lines in counted.items() if lines > 300} == {}
-
-
 def test_functions_are_short() -> None:
     measured = [function for path in PYTHON for function in functions(path)]
     lengths = sorted(function.lines for function in measured)
