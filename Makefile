@@ -21,7 +21,7 @@ help:
 	@echo 'make setup                       the environment in .venv, as locked'
 	@echo 'make bench NAME=bus              measure beside peers: one table, and .bench/NAME.json'
 	@echo 'make mutants [K=words]           put faults into a copy, one at a time, and see the tests notice'
-	@echo 'make servers                     the real servers of the tests, once per machine: 5 minutes'
+	@echo 'make servers                     the real servers of the tests, once per machine: 2 minutes'
 	@echo 'make dist                        the tarball for edge hosts, in dist/: a minute'
 	@echo 'make image [IMAGE=name:tag]       the container image of the cloud side, with buildah'
 	@echo 'make docs                        write docs/metrics.md and docs/reasons.md anew from the code'

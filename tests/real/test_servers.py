@@ -81,7 +81,7 @@ def things(apiserver: ApiServer) -> ApiServer:
 class TestKubeApiserver:
     def test_client_and_server_have_the_version_that_the_lock_names(self, apiserver: ApiServer) -> None:
         versions = json.loads(apiserver.kubectl("version", "-o", "json"))
-        assert versions["clientVersion"]["gitVersion"] == versions["serverVersion"]["gitVersion"] == "v1.34.4"
+        assert versions["clientVersion"]["gitVersion"] == versions["serverVersion"]["gitVersion"] == "v1.34.3"
 
     def test_a_custom_resource_is_stored_defaulted_and_validated(self, things: ApiServer) -> None:
         things.apply({**thing("stored"), "spec": {}})

@@ -110,7 +110,7 @@ def test_the_plain_manifest_is_the_charts(helm: Path) -> None:
 )  # fmt: skip
 def test_values_that_make_no_sense_are_refused(helm: Path, tmp_path: Path, wrong: Object) -> None:
     (tmp_path / "values.yaml").write_text(yaml.safe_dump(wrong))
-    options = ("--kube-version", "1.34.4", "--values", tmp_path / "values.yaml")
+    options = ("--kube-version", "1.34.3", "--values", tmp_path / "values.yaml")
     command: list[str | Path] = [helm, "template", "beehive", CHART, *options]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode != 0

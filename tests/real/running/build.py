@@ -1,10 +1,9 @@
-"""Builds the servers that the tests start, from Go modules, once per machine.
+"""Provides the third-party programs that the tests start, once per machine.
 
-``python -m tests.real.running.build`` builds what is missing and prints what it did and how long it took; ``--list``
-prints where each program lies. A program lies in the user's cache folder under a name made of its version and a digest
-of everything that decides its content, so another version never takes its place. It is built beside that place and
-renamed: half a build is never seen. To add a server, add its import to a Go module in ``tests/real/servers`` and a
-line to ``PROGRAMS``.
+Kubernetes and Helm come from conda-forge at pinned versions. etcd, toxiproxy and the stand-ins are compiled from the Go
+modules in ``tests/real/servers``. ``python -m tests.real.running.build`` provides what is missing; ``--list`` prints
+the paths. Each program is cached under a name that includes its version, so one version never replaces another, and
+an interrupted installation is never used.
 """
 
 import fcntl
@@ -20,6 +19,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from tests.real.running import conda
 from tests.real.running.go import BuildError, find_go, go_environment, install_go
 
 SERVERS = Path(__file__).resolve().parent.parent / "servers"
@@ -50,20 +50,34 @@ class Program:
         return cache_folder() / self.key() / self.name
 
 
-_KUBERNETES = {
-    "k8s.io/component-base/version.gitVersion": "v1.34.4",
-    "k8s.io/component-base/version.gitMajor": "1",
-    "k8s.io/component-base/version.gitMinor": "34",
-}
-KUBE_APISERVER = Program("kube-apiserver", "v1.34.4", "kubernetes", "k8s.io/kubernetes/cmd/kube-apiserver", _KUBERNETES)
-KUBECTL = Program("kubectl", "v1.34.4", "kubernetes", "k8s.io/kubernetes/cmd/kubectl", _KUBERNETES)
+@dataclass(frozen=True)
+class Packaged:
+    """One executable of a conda-forge package."""
+
+    name: str
+    package: str
+    version: str
+
+    def path(self) -> Path:
+        """Where the executable is once it is installed."""
+        return cache_folder() / f"{self.package}-{self.version}" / "bin" / self.name
+
+
+def kubernetes(name: str, version: str = "1.34.3") -> Packaged:
+    """A Kubernetes program, such as ``kubelet`` or ``kube-apiserver``, of a version that conda-forge has."""
+    part = {"kubectl": "client", "kubelet": "node", "kube-proxy": "node"}.get(name, "server")
+    return Packaged(name, f"kubernetes-{part}", version)
+
+
+KUBE_APISERVER = kubernetes("kube-apiserver")
+OLD_KUBE_APISERVER = kubernetes("kube-apiserver", "1.29.4")
+"""The oldest API server that is tested."""
+KUBECTL = kubernetes("kubectl")
+HELM = Packaged("helm", "kubernetes-helm", "3.19.0")
 ETCD = Program("etcd", "v3.6.16", "etcd", "go.etcd.io/etcd/server/v3")
 ETCDCTL = Program("etcdctl", "v3.6.16", "etcd", "go.etcd.io/etcd/etcdctl/v3")
-HELM = Program("helm", "v3.19.0", "helm", "helm.sh/helm/v3/cmd/helm", {
-    "helm.sh/helm/v3/internal/version.version": "v3.19.0",
-})  # fmt: skip
 TOXIPROXY = Program("toxiproxy", "v2.12.0", "toxiproxy", "github.com/Shopify/toxiproxy/v2/cmd/server")
-PROGRAMS = (ETCD, ETCDCTL, KUBECTL, KUBE_APISERVER, HELM, TOXIPROXY)
+PROGRAMS = (ETCD, ETCDCTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, TOXIPROXY)
 
 
 def cache_folder() -> Path:
@@ -72,15 +86,31 @@ def cache_folder() -> Path:
     return Path(base) / "beehive" / "servers"
 
 
-def build(program: Program) -> Path:
-    """The executable of ``program``, built now unless it is there. Several builders at once wait for each other."""
+def build(program: Program | Packaged) -> Path:
+    """Return the path of ``program``, after compiling or installing it if it is missing. Safe to call concurrently."""
     target = program.path()
     if target.exists():
         return target
-    with _locked(cache_folder() / f".{program.name}.lock"):
-        if not target.exists():
+    with _locked(cache_folder() / f".{program.package if isinstance(program, Packaged) else program.name}.lock"):
+        if target.exists():
+            return target
+        if isinstance(program, Packaged):
+            _install(program, target.parents[1])
+        else:
+            install_go()
             _compile(program, target.parent)
     return target
+
+
+def _install(program: Packaged, prefix: Path) -> None:
+    """These Go programs do not depend on their prefix, so it can be renamed into place when it is complete."""
+    partial = prefix.with_name(f".{prefix.name}.partial")
+    shutil.rmtree(partial, ignore_errors=True)
+    try:
+        conda.install([f"{program.package}=={program.version}"], partial)
+    except conda.InstallError as error:
+        raise BuildError(str(error)) from error
+    partial.rename(prefix)
 
 
 def _compile(program: Program, folder: Path) -> None:
@@ -125,11 +155,10 @@ def main(arguments: list[str]) -> int:
     return 0
 
 
-def _build_aloud(program: Program) -> None:
+def _build_aloud(program: Program | Packaged) -> None:
     began = time.monotonic()
-    sys.stderr.write(f"building {program.name} {program.version} … ")
+    sys.stderr.write(f"providing {program.name} {program.version} … ")
     sys.stderr.flush()
-    install_go()
     build(program)
     sys.stderr.write(f"{time.monotonic() - began:.0f} s\n")
 

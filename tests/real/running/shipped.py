@@ -23,6 +23,8 @@ PARTS = (
     *("beehive", "modules", "cmd", "shipping", "configs"),
     *("requirements.lock", "pyproject.toml", "LICENSE", "README.md"),
 )
+KEPT = 8
+"""Builds of one kind that stay cached: tests in another checkout may still be using theirs."""
 SUITE = "bookworm"
 BUILDER = ("python3", "python3-venv", "libpython3.11", "binutils", "ca-certificates")
 """What a root needs beside Debian's minimum to build what is shipped."""
@@ -139,7 +141,7 @@ def _do(command: Sequence[str]) -> None:
 
 
 def _made(name: str, make: Callable[[Path], None]) -> Path:
-    """The folder of this name, made now unless it is there; older ones of its kind are removed."""
+    """The folder of this name, made now unless it is there; the oldest ones of its kind are removed."""
     folder = cache_folder() / name
     with _locked(cache_folder() / f".{name.partition('-')[0]}.lock"):
         if not folder.exists():
@@ -147,9 +149,9 @@ def _made(name: str, make: Callable[[Path], None]) -> Path:
             try:
                 beside.chmod(0o755)
                 make(beside)
-                if not name.startswith("root-"):
-                    for old in folder.parent.glob(f"{name.partition('-')[0]}-*"):
-                        shutil.rmtree(old, ignore_errors=True)
+                others = folder.parent.glob(f"{name.partition('-')[0]}-*")
+                for old in sorted(others, key=lambda one: one.stat().st_mtime)[:-KEPT]:
+                    shutil.rmtree(old, ignore_errors=True)
                 beside.rename(folder)
             finally:
                 shutil.rmtree(beside, ignore_errors=True)
