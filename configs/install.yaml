@@ -1,10 +1,8 @@
 # All of Beehive's cloud side, made from configs/helm/beehive by `make manifests`; change that, not this.
+#   kubectl get namespace kubeedge || kubectl create namespace kubeedge
 #   kubectl apply --server-side -f configs/install.yaml
 # Put your image and the names by which edge hosts reach the hub in place first; the chart has more to choose from.
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: kubeedge
+# The namespace is not in this file, so that `kubectl delete -f` does not remove KubeEdge's CloudCore with it.
 ---
 # Source: beehive/crds/nodeupgradejobs.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -1510,6 +1508,13 @@ spec:
             matchLabels:
               app.kubernetes.io/name: beehive
               app.kubernetes.io/component: cloud
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              - key: node-role.kubernetes.io/edge
+                operator: DoesNotExist
       tolerations:
         - effect: NoSchedule
           key: node-role.kubernetes.io/control-plane

@@ -1,4 +1,5 @@
 # What the cloud side may do, and nothing more. Apply it with: kubectl apply -f configs/rbac.yaml
+# Never pass this file to `kubectl delete`: it contains the namespace, in which KubeEdge's CloudCore may run.
 apiVersion: v1
 kind: Namespace
 metadata:

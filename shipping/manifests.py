@@ -14,12 +14,10 @@ KUBERNETES = "1.34.4"
 
 _HEAD = """\
 # All of Beehive's cloud side, made from configs/helm/beehive by `make manifests`; change that, not this.
+#   kubectl get namespace kubeedge || kubectl create namespace kubeedge
 #   kubectl apply --server-side -f configs/install.yaml
 # Put your image and the names by which edge hosts reach the hub in place first; the chart has more to choose from.
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: kubeedge
+# The namespace is not in this file, so that `kubectl delete -f` does not remove KubeEdge's CloudCore with it.
 """
 
 

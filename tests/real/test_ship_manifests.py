@@ -22,6 +22,14 @@ from tests.real.running.processes import wait_until
 
 TOP = CHART.parents[2]
 Object = dict[str, Any]
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+NOT_EDGE = {"key": "node-role.kubernetes.io/edge", "operator": "DoesNotExist"}
+IN_ZONE = {"key": "topology.kubernetes.io/zone", "operator": "In", "values": ["a"]}
+BY_NAME = {"key": "metadata.name", "operator": "In", "values": ["cloud-1"]}
+ZONES: Object = {
+    "nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": [IN_ZONE]}, {"matchFields": [BY_NAME]}]}},
+    "podAntiAffinity": {REQUIRED: [{"topologyKey": "kubernetes.io/hostname", "labelSelector": {}}]},
+}
 VALUES: dict[str, Object] = {
     "defaults": {},
     "one replica on a port of the nodes": {
@@ -36,6 +44,9 @@ VALUES: dict[str, Object] = {
         "networkPolicy": {"metricsFrom": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}]},
         "priorityClassName": "system-cluster-critical", "nodeSelector": {"kubernetes.io/os": "linux"},
         "podAnnotations": {"note": "for tests"}, "podLabels": {"team": "edge"},
+        "affinity": ZONES, "tolerations": [{"key": "dedicated", "operator": "Exists"}],
+        "env": [{"name": "HTTPS_PROXY", "value": "http://proxy.example:3128"},
+                {"name": "NO_PROXY", "valueFrom": {"configMapKeyRef": {"name": "proxy", "key": "except"}}}],
     },
 }  # fmt: skip
 
@@ -106,6 +117,9 @@ def test_the_plain_manifest_is_the_charts(helm: Path) -> None:
         {"config": {"runtime": {"admin": {"port": 9}}}}, {"config": {"cloudhub": {"websocket": {"port": 9}}}},
         {"config": {"informer": {"namespace": "other"}}}, {"config": {"runtime": {"data": "/data"}}},
         {"metrics": {"serviceMonitor": {"enabled": "yes"}}}, {"metrics": {"serviceMonitor": {"interval": "often"}}},
+        {"allowEdgeNodes": "no"}, {"affinity": {"nodeAfinity": {}}}, {"env": {"A": "b"}}, {"env": [{"value": "b"}]},
+        {"env": [{"name": "A", "value": 1}]}, {"env": [{"name": "BEEHIVE_INFORMER_POD", "value": "other"}]},
+        {"tolerations": [{"key": "a", "efect": "NoSchedule"}]},
     ],
 )  # fmt: skip
 def test_values_that_make_no_sense_are_refused(helm: Path, tmp_path: Path, wrong: Object) -> None:
@@ -177,6 +191,58 @@ def test_who_may_view_reads_jobs_and_only_who_is_bound_by_name_changes_the_fleet
     assert may("operator", "get", "configmaps/beehive-etcd", "--namespace=kubeedge")
     assert not may("operator", "patch", jobs, "--subresource=status")
     assert not any(may("operator", "get", what, "--namespace=kubeedge") for what in ("secrets", "configmaps"))
+
+
+def test_pods_avoid_edge_nodes_unless_allowed(rendered: Callable[..., list[Object]]) -> None:
+    """The Pods can read the CA key, and so can whoever controls their node."""
+
+    def affinity(values: Object) -> Object | None:
+        return of(rendered(values), "Deployment")["spec"]["template"]["spec"].get("affinity")
+
+    assert affinity({}) == {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": [NOT_EDGE]}]}}}
+    terms = [{"matchExpressions": [IN_ZONE, NOT_EDGE]}, {"matchFields": [BY_NAME], "matchExpressions": [NOT_EDGE]}]
+    assert affinity({"affinity": ZONES}) == {**ZONES, "nodeAffinity": {REQUIRED: {"nodeSelectorTerms": terms}}}
+    assert affinity({"allowEdgeNodes": True}) is None
+    assert affinity({"allowEdgeNodes": True, "affinity": ZONES}) == ZONES
+
+
+def test_env_is_added_to_the_charts_own(rendered: Callable[..., list[Object]]) -> None:
+    (container,) = of(rendered(VALUES["everything"]), "Deployment")["spec"]["template"]["spec"]["containers"]
+    assert [one["name"] for one in container["env"]] == ["BEEHIVE_INFORMER_POD", "TMPDIR", "HTTPS_PROXY", "NO_PROXY"]
+
+
+def test_deleting_the_plain_manifest_keeps_the_namespace(cluster: ApiServer) -> None:
+    """CloudCore runs in the same namespace."""
+    said = cluster.kubectl("delete", "--dry-run=server", "--ignore-not-found", "-o", "name", "-f", str(INSTALL))
+    assert "namespace/kubeedge" not in said
+
+
+@pytest.mark.parametrize(
+    ("service", "flags"),
+    [
+        ({}, "--cloud https://HUB:10002 --token-file"),
+        ({"websocketPort": 443, "httpsPort": 8443}, "--cloud https://HUB:8443 --hub HUB:443 "),
+        ({"type": "NodePort", "websocketNodePort": 30100, "httpsNodePort": 30102},
+         "--cloud https://HUB:30102 --hub HUB:30100 "),
+        ({"type": "NodePort"}, "--cloud https://HUB:HTTPS_PORT --hub HUB:WEBSOCKET_PORT "),
+    ],
+)  # fmt: skip
+def test_the_notes_name_the_ports_that_hosts_reach(
+    helm: Path, cluster: ApiServer, tmp_path: Path, service: Object, flags: str
+) -> None:
+    (tmp_path / "values.yaml").write_text(yaml.safe_dump({"hub": {"service": service}}))
+    options = (
+        "--kubeconfig",
+        cluster.kubeconfig,
+        "--dry-run=client",
+        "--take-ownership",
+        "-f",
+        tmp_path / "values.yaml",
+    )
+    done = subprocess.run([helm, "install", "beehive", CHART, *options], capture_output=True, text=True, check=True)
+    notes = done.stdout.partition("NOTES:")[2]
+    assert flags in notes
+    assert ("get service beehive-hub" in notes) is ("HTTPS_PORT" in flags)
 
 
 def test_no_service_sets_our_settings_by_its_name(rendered: Callable[..., list[Object]]) -> None:

@@ -80,11 +80,14 @@ def test_the_plain_manifest_is_applied_as_the_paper_says(shell: Shell) -> None:
     assert shell.has("crd", "nodeupgradejobs.operations.kubeedge.io")
 
 
-def test_helm_installs_as_the_paper_says(shell: Shell, own_apiserver: ApiServer) -> None:
+def test_helm_installs_and_removes_as_the_paper_says(shell: Shell, own_apiserver: ApiServer) -> None:
     by_helm, _ = blocks("install.md", "The cloud side")
     assert "STATUS: deployed" in shell.types(by_helm)
     image = own_apiserver.kubectl("-n", "kubeedge", "get", "deploy", "beehive", "-o", "jsonpath={..image}")
     assert image.startswith("registry.example/beehive:")
+    shell.types(*blocks("install.md", "Removing the cloud side"))
+    assert not shell.has("deployment", "beehive")
+    assert not shell.has("crd", CRD)
 
 
 def test_what_the_paper_on_the_command_line_shows_works_on_a_job_that_has_ended(
@@ -143,7 +146,7 @@ def asked() -> dict[str, str]:
     for path in sorted((TOP / "docs").glob("*.md")):
         for span in re.findall(r"(?<!`)`(kubectl [^`]+)`(?!`)", path.read_text(encoding="utf-8")):
             line = " ".join(span.split())
-            if not re.search(r"\b[A-Z]{3,}\b|…|nuj|kubectl beehive", line):
+            if not re.search(r"\b[A-Z]{3,}\b|…|nuj|kubectl beehive|delete -f", line):
                 found[line] = path.name
     return found
 

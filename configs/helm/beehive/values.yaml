@@ -72,7 +72,13 @@ resources:
 priorityClassName: ""
 # Labels of the nodes on which the replicas may run.
 nodeSelector: {}
-# By default also on control-plane nodes.
+# The Pods can read the CA key, so they avoid nodes with the label node-role.kubernetes.io/edge. true lifts that rule.
+allowEdgeNodes: false
+# Affinity of the Pods. The rule against edge nodes is added to each required node selector term.
+affinity: {}
+# More environment variables of the container, such as HTTPS_PROXY: [{ name: …, value: … }], or with valueFrom.
+env: []
+# Tolerations of the Pods. The default lets them run on control-plane nodes too.
 tolerations:
   - { key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }
 # Added to the Pods; labels that the chart sets itself are refused.

@@ -19,6 +19,23 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end -}}
 {{- end -}}
 
+{{- /* .Values.affinity without edge nodes. Node selector terms are alternatives, so each one gets the exclusion. */ -}}
+{{- define "beehive.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) -}}
+{{- if not .Values.allowEdgeNodes -}}
+{{- $notEdge := dict "key" "node-role.kubernetes.io/edge" "operator" "DoesNotExist" -}}
+{{- $node := $affinity.nodeAffinity | default dict -}}
+{{- $required := $node.requiredDuringSchedulingIgnoredDuringExecution | default dict -}}
+{{- $terms := $required.nodeSelectorTerms | default (list dict) -}}
+{{- range $term := $terms -}}
+{{- $_ := set $term "matchExpressions" (append ($term.matchExpressions | default list) $notEdge) -}}
+{{- end -}}
+{{- $_ := set $node "requiredDuringSchedulingIgnoredDuringExecution" (dict "nodeSelectorTerms" $terms) -}}
+{{- $_ = set $affinity "nodeAffinity" $node -}}
+{{- end -}}
+{{- with $affinity }}{{ toYaml . }}{{ end -}}
+{{- end -}}
+
 {{- /* cloud.yaml: what the chart knows, and what .Values.config says over it. */ -}}
 {{- define "beehive.config" -}}
 {{- $register := dict -}}

@@ -43,6 +43,7 @@ spec:
             - name: BEEHIVE_INFORMER_POD # its label beehive/role says whether it leads
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - { name: TMPDIR, value: /var/lib/beehive } # the root file system is read-only
+            {{- with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - { name: websocket, containerPort: 10000 }
             - { name: https, containerPort: 10002 }
@@ -76,6 +77,9 @@ spec:
             matchLabels: {{- include "beehive.selector" . | nindent 14 }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with include "beehive.affinity" . }}
+      affinity: {{- . | nindent 8 }}
       {{- end }}
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
