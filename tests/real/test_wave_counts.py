@@ -31,6 +31,6 @@ def test_two_patches_of_each_node_and_few_of_the_job(field: Field) -> None:
     figures, made, _ = wave(field, field.clouds[0])
     assert made["PATCH nodes"] == 2 * len(NODES)
     assert made["PATCH nodeupgradejobs/status"] <= 0.1 * len(NODES)
-    assert made["PATCH nodeupgradejobs"] == 1, "the finalizer"
+    assert made["PATCH nodeupgradejobs"] <= 2, "the finalizer is added and removed"
     assert figures["KB of job rewritten per node"] <= 20
     assert figures["reports acknowledged per node"] >= 4, "as many as our edge says; what is late is repeated"

@@ -24,6 +24,7 @@ from beehive.messages.tasks import TaskReport
 from modules.taskmanager.bucket import Bucket
 from modules.taskmanager.config import CloudConfig
 from modules.taskmanager.job import begins
+from modules.taskmanager.job.phases import is_retried
 
 MOST_SAID = 64
 """Unwritten words kept for one node of one job; what is more is not acknowledged, so the node repeats it."""
@@ -64,6 +65,9 @@ class JobDesk:
         """Generation for which the plan failed; -1: none."""
         self.incident = ""
         """Where the log tells how."""
+        self.released = False
+        """This leader removed the finalizer after the job finished. It does not do so twice: KubeEdge's controller, if
+        it still runs, adds the same finalizer back, and both would write without end."""
         self._config = config
         self._delays = doubling(config.retry_first, config.retry_cap)
         self._refusal = ""
@@ -100,6 +104,11 @@ class JobDesk:
     @property
     def open(self) -> bool:
         return self.job.status.phase not in (COMPLETED, FAILURE)
+
+    @property
+    def active(self) -> bool:
+        """The job is open, or a retry is about to reopen it. It needs the finalizer before it is planned."""
+        return self.open or is_retried(self.job)
 
     @property
     def is_foreign(self) -> bool:

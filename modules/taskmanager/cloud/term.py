@@ -140,6 +140,8 @@ class Term:
         lost: list[JobDesk] = []
         if isinstance(note, StatusWritten) and isinstance(note.answer, Patched):  # what failed tells no pace
             desk.bucket.wrote(note.answer.took or note.took)
+        if isinstance(note, JobWritten) and isinstance(note.answer, Patched):
+            desk.released = not desk.active
         written = self._writing.answered(desk, note.answer, lost.append)
         if written is not None:
             self.alarm.hurry()
@@ -192,6 +194,7 @@ class Term:
                 self._writing.set_aside(desk, self._world.now())
         await self._acknowledge_repeated(planned)
         await self._act(planned)
+        self._finalizing.release_finished()
         self.alarm.ended(began)
 
     async def _plan(self) -> Plan:
@@ -236,7 +239,7 @@ class Term:
 
     def _is_held(self, desk: JobDesk) -> bool:
         """It may not be planned now; comes again by itself when it may."""
-        if desk.deleting or desk.is_aside or (desk.open and not desk.is_ours):
+        if desk.deleting or desk.is_aside or (desk.active and not desk.is_ours):
             return True
         return not self._may_write(desk)
 

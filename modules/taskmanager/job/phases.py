@@ -90,7 +90,7 @@ def registry_to_ask(job: NodeUpgradeJob) -> RegistryAPI | None:
 
 def begins(job: NodeUpgradeJob) -> bool:
     """No node was chosen yet: it is new, or it was refused, which may have passed, and is tried again."""
-    return job.status.phase == NEW or (job.status.reason == codes.INVALID and _is_retried(job))
+    return job.status.phase == NEW or (job.status.reason == codes.INVALID and is_retried(job))
 
 
 def _refused(job: NodeUpgradeJob, status: JobStatus, wrong: Sequence[str], now: float) -> JobStatus:
@@ -106,7 +106,7 @@ def _open(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     old = entries_of(job.status)
     entries = list(scene.heard[job.metadata.uid])
     _adopt(job, entries, scene.now)
-    if _is_retried(job):
+    if is_retried(job):
         _try_again(job, entries, scene.now)
     expire(job, entries, scene)
     _settle(entries, scene)
@@ -134,7 +134,8 @@ def _adopt(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
             entries[index] = _replace(entry, attempt=attempt_of(entry, job.status), since=entry.since or rfc3339(now))
 
 
-def _is_retried(job: NodeUpgradeJob) -> bool:
+def is_retried(job: NodeUpgradeJob) -> bool:
+    """Return whether spec.retry was raised and the status does not reflect that yet."""
     return job.spec.retry > job.status.observed_retry and not job.spec.abort
 
 
@@ -205,7 +206,7 @@ def _end(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> tuple[str, str]:
 
 
 def _ended(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
-    if _is_retried(job):
+    if is_retried(job):
         return _reopened(job, scene)
     status = _observed(job, job.status, scene.now)
     if job.metadata.uid not in scene.news.reports:
