@@ -43,7 +43,8 @@ class AdminConfig(Struct, frozen=True, kw_only=True, rename="camel"):
     address: str = "127.0.0.1"
     """Where it listens; 0.0.0.0 in a container, :: where there is IPv6."""
     port: Port = 10350
-    """0 asks the kernel for a free one; the real one is written to `admin.address` in the data directory."""
+    """The default becomes 10360 where this host's EdgeCore configuration claims 10350. 0 asks the kernel for a free
+    port. The port in use is written to `admin.address` in the data directory."""
 
 
 class Config(Struct, frozen=True, kw_only=True, rename="camel"):

@@ -2,6 +2,7 @@
 # What is not said here has its default; `beehive config show edge.yaml` prints everything with its value.
 runtime:
   data: /var/lib/beehive
+  admin: { port: 10360 } # probes and metrics; 10350 is EdgeCore's readOnlyPort
 
 edgehub:
   servers: ["cloud.example:10000"] # tried in order

@@ -1,6 +1,7 @@
 """`beehive ready`: the probe of a container that has no curl."""
 
 import http.client
+from pathlib import Path
 
 import click
 
@@ -19,13 +20,22 @@ def ready(file: str | None, live: bool) -> None:
     runtime = load(sections(MODULES), read(file, {}))["runtime"]
     admin = runtime.admin
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(admin.address, admin.address)  # noqa: S104 - not bound, asked
+    port = admin.port or _assigned_port(Path(runtime.data, "admin.address"))
     try:
-        connection = http.client.HTTPConnection(host, admin.port, timeout=8)
+        connection = http.client.HTTPConnection(host, port, timeout=8)
         connection.request("GET", "/livez" if live else "/readyz?verbose")
         answer = connection.getresponse()
         said = answer.read(65536).decode("utf-8", "replace")
     except (OSError, http.client.HTTPException) as error:
-        raise Refused(f"Nobody answers on port {admin.port} of {host}: {error}. Is the process running?") from None
+        raise Refused(f"Nobody answers on port {port} of {host}: {error}. Is the process running?") from None
     click.echo(said, nl=False, err=answer.status != 200)
     if answer.status != 200:
         raise Refused(f"It is not {'alive' if live else 'ready'}.")
+
+
+def _assigned_port(file: Path) -> int:
+    """Return the port that the kernel chose for `port: 0`, which the process writes to this file."""
+    try:
+        return int(file.read_text(encoding="utf-8").rpartition(":")[2])
+    except (OSError, ValueError):
+        raise Refused(f"The admin port is 0 and {file} names no port. Is the process running?") from None

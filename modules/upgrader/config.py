@@ -36,7 +36,8 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     systemd does not read this: there the unit says it."""
     control: str = ""
     """Where the target is Beehive itself: its own socket (`control.socket`). Then the running process is asked there,
-    and must answer with its version and a nonce, at the beginning of the soak and at its end. Empty: `--version`."""
+    and must answer with its version and a nonce, at the beginning of the soak and at its end. Empty: the version is
+    that of the running executable."""
     format: Literal["elf", "any"] = "elf"
     """`elf`: the program must be an executable of this machine's architecture; `any`: scripts are good too."""
 
@@ -152,7 +153,7 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     stop_timeout: Duration = Duration(90)
     """How long a service may take to stop, then it is killed; default 90s."""
     version_timeout: Duration = Duration(10)
-    """How long a program may take to answer `--version`; default 10s."""
+    """How long a program may take to print its version, where it has to be run for that; default 10s."""
 
 
 def to_json(config: Config) -> bytes:

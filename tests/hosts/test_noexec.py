@@ -11,7 +11,7 @@ from tests.hosts.running.forge import Forge
 from tests.hosts.running.shipped import Bare
 from tests.real.running.images import OciLayout, installation_package
 from tests.real.running.shipped import TOP, tool
-from tests.real.running.standins import standin
+from tests.real.running.standins import edgecore
 
 pytestmark = pytest.mark.timeout(900)  # the first test of a new state of the source builds it
 IMAGES = "/var/lib/images"
@@ -20,12 +20,12 @@ IMAGES = "/var/lib/images"
 @pytest.fixture
 def host(forge: Forge) -> Iterator[Bare]:
     """With EdgeCore, and nothing of ours but the one file."""
-    made = Bare(forge.machine(), standin(OLD))
+    made = Bare(forge.machine(), edgecore(OLD))
     keadm = made.machine.path("/usr/local/bin/keadm")
     keadm.write_bytes(tool().read_bytes())
     keadm.chmod(0o755)
     made.owner_allows({"soak": "1s", "images": {"registry": False, "layout": IMAGES}})
-    OciLayout(made.machine.path(IMAGES)).add(NEW, installation_package(standin(NEW)))
+    OciLayout(made.machine.path(IMAGES)).add(NEW, installation_package(edgecore(NEW)))
     made.machine.sync()
     made.machine.boot()
     yield made

@@ -19,7 +19,7 @@ from tests.real.running.build import KUBECTL, build
 from tests.real.running.images import installation_package
 from tests.real.running.registry import Registry
 from tests.real.running.shipped import TOP, tarball
-from tests.real.running.standins import standin
+from tests.real.running.standins import edgecore
 
 pytestmark = pytest.mark.timeout(900)  # the first test of a new state of the source builds it
 ADDRESS = "127.77.0.1"
@@ -63,9 +63,11 @@ def registry(tmp_path: Path) -> Iterator[Registry]:
 
 @pytest.fixture
 def host(forge: Forge) -> Iterator[Bare]:
-    made = Bare(forge.machine(), standin(OLD), tarball())
+    made = Bare(forge.machine(), edgecore(OLD), tarball())
     with (made.machine.root / "etc/hosts").open("a") as hosts:
         hosts.write(f"{ADDRESS} hub.example\n")
+    for port in (10000, 10002):
+        made.network.forward(f"{ADDRESS}:{port}")
     made.machine.boot()
     yield made
     made.machine.remove()
@@ -88,9 +90,9 @@ def test_what_the_papers_tell_to_type_works(host: Bare, cluster: Cluster, regist
     assert not host.machine.path("/root/join.token").exists()
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
 
-    registry.push("kubeedge/installation-package", NEW, installation_package(standin(NEW)))
+    registry.push("kubeedge/installation-package", NEW, installation_package(edgecore(NEW)))
     mirrors = [{"host": registry.address}]
-    host.owner_allows({"soak": "1s", "images": {"mirrors": mirrors, "insecureHosts": [registry.address]}})
+    host.owner_allows({"images": {"mirrors": mirrors, "insecureHosts": [registry.address]}})
     host.machine.run("systemctl", "restart", AGENT)
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
     cluster.add_node("edge-7", OLD)
@@ -112,6 +114,7 @@ def test_what_the_papers_tell_to_type_works(host: Bare, cluster: Cluster, regist
 def sit_down(host: Bare, cluster: Cluster) -> None:
     """A kubectl, and the administrator's kubeconfig where it is looked for."""
     shutil.copy(build(KUBECTL), host.machine.path("/usr/local/bin/kubectl"))
+    host.network.forward(cluster.url.removeprefix("https://"))
     home = host.machine.path("/root/.kube")
     home.mkdir()
     shutil.copy(cluster.ca, home / "ca.crt")

@@ -20,7 +20,7 @@ from tests.hosts.running.machine import wait_until
 from tests.hosts.running.shipped import AGENT, TREE, Bare
 from tests.real.running.images import OciLayout
 from tests.real.running.shipped import tarball, tarball_of
-from tests.real.running.standins import Variant, standin
+from tests.real.running.standins import Variant, edgecore, standin
 
 pytestmark = pytest.mark.timeout(900)  # the first test of a new state of the source builds it twice
 NEXT = "0.99.0"
@@ -104,7 +104,7 @@ def itself(forge: Forge) -> Iterator[Make]:
     made: list[Itself] = []
 
     def make() -> Itself:
-        host = Itself(forge.machine(), standin(EDGECORE), tarball())
+        host = Itself(forge.machine(), edgecore(EDGECORE), tarball())
         made.append(host)
         host.machine.boot()
         host.set_up()

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from modules.demo.cluster import Cluster, running
-from tests.hosts.running.edge import NEW, OLD
+from tests.hosts.running.edge import EDGECORE, NEW, OLD
 from tests.hosts.running.forge import Forge
 from tests.hosts.running.machine import wait_until
 from tests.hosts.running.root import HostsError
@@ -18,7 +18,7 @@ from tests.real.running.buildah import Buildah
 from tests.real.running.images import installation_package
 from tests.real.running.registry import Registry
 from tests.real.running.shipped import TOP, tarball
-from tests.real.running.standins import Variant, standin
+from tests.real.running.standins import Variant, edgecore, standin
 
 pytestmark = pytest.mark.timeout(900)  # the first test of a new state of the source builds it
 REPOSITORY = "kubeedge/installation-package"
@@ -31,8 +31,8 @@ def bare(forge: Forge) -> Iterator[Make]:
     """Makes booted hosts with the tarball in /root, and removes them after the test."""
     made: list[Bare] = []
 
-    def make(*, packed: bool = True) -> Bare:
-        host = Bare(forge.machine(), standin(OLD), tarball() if packed else None)
+    def make(*, packed: bool = True, kubeedge: bool = True) -> Bare:
+        host = Bare(forge.machine(), edgecore(OLD) if kubeedge else None, tarball() if packed else None)
         made.append(host)
         host.machine.boot()
         assert host.machine.say("/usr/bin/python3", "--version").returncode != 0
@@ -62,6 +62,8 @@ def joining(host: Bare, cluster: Cluster, token: str) -> str:
     """What a person types after unpacking; the token is in a file."""
     (host.machine.root / "root/join.token").write_text(f"{token}\n")
     cloud = cluster.cloud
+    for port in (cloud.https_port, cloud.websocket_port):
+        host.network.forward(f"127.0.0.1:{port}")
     return (
         f"{TREE}/install.sh --cloud https://127.0.0.1:{cloud.https_port} --hub 127.0.0.1:{cloud.websocket_port} "
         "--token-file join.token --node edge-7"
@@ -97,6 +99,43 @@ def test_one_line_joins_a_second_changes_nothing_and_a_boot_brings_it_back(bare:
     host.machine.shut_down()
     host.machine.boot()
     wait_until(lambda: host.state(AGENT) == "active" and host.is_connected(), "it is back", 60, host.explain)
+
+
+def test_on_a_host_without_kubeedge_the_agent_starts_and_checks_a_program_in_its_sandbox(
+    bare: Make, cluster: Cluster, registry: Registry
+) -> None:
+    """The staged program is run inside the agent's hardened unit, and the running one inside the tool's."""
+    host, image = bare(kubeedge=False), f"{registry.address}/{REPOSITORY}"
+    registry.push(REPOSITORY, NEW, installation_package(standin(NEW)))
+    host.put_in_place(standin(OLD))
+    host.machine.path("/etc/systemd/system/other.service").write_text(f"[Service]\nExecStart={EDGECORE}\n")
+    assert not host.layout.etc.exists()
+    code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    assert code == 0, said + host.explain()
+    target = {"service": "other", "config": "", "database": ""}
+    images = {"allow": [image], "insecureHosts": [registry.address]}
+    host.owner_allows({"soak": "1s", "target": target, "images": images})
+    host.machine.run("systemctl", "restart", "other", AGENT)
+    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    cluster.add_node("edge-7", OLD)
+    cluster.create_job("north", {"version": NEW, "image": image, "nodeNames": ["edge-7"]})
+    wait_until(lambda: ended(cluster), "the job ends", 120, host.explain)
+    assert ended(cluster) == [("edge-7", "Successful")], f"{cluster.job('north').status}\n{host.explain()}"
+    assert host.starts() == [OLD, NEW]
+
+
+def test_settings_that_name_no_admin_port_leave_10350_to_edgecore(bare: Make, cluster: Cluster) -> None:
+    """The first release installed such settings, and the installer never overwrites them."""
+    host = bare()
+    host.machine.run("systemctl", "stop", "edgecore")  # the agent binds first
+    host.machine.path("/etc/beehive").mkdir()
+    host.machine.path("/etc/beehive/edge.yaml").write_text('edgehub:\n  servers: ["cloud.example:10000"]\n')
+    code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    assert code == 0, said
+    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    host.machine.run("systemctl", "start", "edgecore")
+    assert host.running() == OLD, host.explain()
+    host.machine.run("beehive", "ready", "--config", "/etc/beehive/edge.yaml")
 
 
 def test_the_next_run_starts_what_others_only_installed_and_the_version_before_stays(bare: Make) -> None:
@@ -164,7 +203,7 @@ def test_a_wrong_token_leaves_a_host_that_the_right_one_lets_in(bare: Make, clus
 def test_an_installed_host_is_upgraded_by_a_job_and_removing_beehive_leaves_the_backups(
     bare: Make, cluster: Cluster, registry: Registry
 ) -> None:
-    registry.push(REPOSITORY, NEW, installation_package(standin(NEW)))
+    registry.push(REPOSITORY, NEW, installation_package(edgecore(NEW)))
     host, image = bare(), f"{registry.address}/{REPOSITORY}"
     line = joining(host, cluster, cluster.cloud.join_token())
     code, said = host.say_to_shell(f"{UNPACK} && {line}")
@@ -178,7 +217,7 @@ def test_an_installed_host_is_upgraded_by_a_job_and_removing_beehive_leaves_the_
     wait_until(lambda: ended(cluster), "the job ends", 120, host.explain)
     assert ended(cluster) == [("edge-7", "Successful")], host.explain()
     assert host.running() == NEW
-    assert host.starts() == [OLD, NEW]
+    assert host.starts() == [OLD, NEW], "no version query started a second EdgeCore"
 
     wait_until(lambda: not tools_at_work(host), "the tool has ended, too", 60, host.explain)
     kept = sorted(path.name for path in host.layout.backups.iterdir())
@@ -250,9 +289,9 @@ class RealEdgeCore:
         self.image = f"{registry.address}/{REPOSITORY}"
         host.owner_allows({"soak": "1s", "images": {"allow": [self.image], "insecureHosts": [registry.address]}})
 
-    def publish(self, version: str, variant: Variant = Variant.GOOD) -> None:
+    def publish(self, version: str, program: Path) -> None:
         """Our package with an EdgeCore in it, in the registry."""
-        self._buildah.with_file("package", standin(version, variant), "/usr/local/bin/edgecore", f"package-{version}")
+        self._buildah.with_file("package", program, "/usr/local/bin/edgecore", f"package-{version}")
         self._buildah.push(f"package-{version}", f"{self.image}:{version}")
 
     def copy_keadm(self, version: str) -> None:
@@ -281,26 +320,26 @@ def test_a_real_edgecore_can_use_the_tool_as_one_file_from_the_package(
 ) -> None:
     """Nothing else of ours is on the host: no tree, no units, no Python."""
     host = bare(packed=False)
-    edgecore = RealEdgeCore(host, buildah, registry)
-    edgecore.publish(NEW)
-    edgecore.copy_keadm(NEW)
+    peer = RealEdgeCore(host, buildah, registry)
+    peer.publish(NEW, edgecore(NEW))
+    peer.copy_keadm(NEW)
     installed = {path.name for path in host.machine.path("/usr/local/bin").iterdir()}
     assert installed == {"edgecore", "keadm"}
-    edgecore.upgrade(NEW)
-    assert host.report() == {"event": "Upgrade", "success": True, "fromVersion": OLD, "toVersion": NEW}, edgecore.log()
+    peer.upgrade(NEW)
+    assert host.report() == {"event": "Upgrade", "success": True, "fromVersion": OLD, "toVersion": NEW}, peer.log()
     wait_until(lambda: host.running() == NEW, "the new version runs", 30, host.explain)
     assert host.starts() == [OLD, NEW]
 
     bad = "v1.24.0"
-    edgecore.publish(bad, Variant.CRASHING)
-    edgecore.upgrade(bad)
+    peer.publish(bad, standin(bad, Variant.CRASHING))
+    peer.upgrade(bad)
     report = host.report()
-    assert (report["event"], report["success"], report["toVersion"]) == ("Rollback", True, NEW), edgecore.log()
+    assert (report["event"], report["success"], report["toVersion"]) == ("Rollback", True, NEW), peer.log()
     assert "nil pointer" in report["errorMessage"]
     wait_until(lambda: host.running() == NEW, "the new version runs", 30, host.explain)
 
     back = host.machine.say("/usr/local/bin/keadm", "rollback", "edge", "--historical-version", OLD, timeout=120)
-    assert back.returncode == 0, back.stderr + edgecore.log()
+    assert back.returncode == 0, back.stderr + peer.log()
     assert host.running() == OLD
     assert not host.layout.lock.exists()
     assert not list(host.machine.path("/tmp").glob("_MEI*")), "it took away what it had unpacked"

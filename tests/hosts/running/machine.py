@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from tests.hosts.running import groups, remains
+from tests.hosts.running.network import Network
 from tests.hosts.running.root import HostsError
 from tests.real.running import spilled
 
@@ -32,6 +33,8 @@ class Machine:
         self.binds = dict(binds or {})
         self.shared: dict[str, Path] = {}
         """Writable binds: place in the host → here. What lies there is not on the host's disk."""
+        self.network: Network | None = None
+        """Its own network namespace, closed by `remove`. None: it shares this machine's network."""
         self.name = f"beehive-{uuid.uuid4().hex[:12]}"
         self._nspawn: subprocess.Popen[bytes] | None = None
         self._leader = 0
@@ -77,7 +80,7 @@ class Machine:
         places = " ".join(str(group) for group in groups.make(self.name))
         with (self.folder / "console.log").open("ab") as console:
             self._nspawn = subprocess.Popen(
-                [*enter, *command, "--console=pipe", "-M", self.name, "--link-journal=no", *binds],
+                [*enter, *self._in_network(), *command, "--console=pipe", "-M", self.name, "--link-journal=no", *binds],
                 stdin=subprocess.DEVNULL,
                 stdout=console,
                 stderr=console,
@@ -148,6 +151,8 @@ class Machine:
         self._kill()
         told = self._spilled()
         self.unmount()
+        if self.network:
+            self.network.close()
         shutil.rmtree(self.folder)
         if told:
             raise HostsError("a secret got into a log:\n  " + "\n  ".join(told))
@@ -190,7 +195,7 @@ class Machine:
         """Run a command in the host, as root."""
         enter = ("nsenter", "-t", str(self._leader), "-m", "-u", "-i", "-p", "-r", "-w")
         return subprocess.run(
-            [*enter, *_ENVIRONMENT, *command],
+            [*self._in_network(), *enter, *_ENVIRONMENT, *command],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
@@ -213,7 +218,9 @@ class Machine:
         """Begin a command in the host; whoever calls this ends it."""
         enter = ("nsenter", "-t", str(self._leader), "-m", "-u", "-i", "-p", "-r", "-w")
         null = subprocess.DEVNULL
-        return subprocess.Popen([*enter, *_ENVIRONMENT, *command], stdin=null, stdout=null, stderr=null)
+        return subprocess.Popen(
+            [*self._in_network(), *enter, *_ENVIRONMENT, *command], stdin=null, stdout=null, stderr=null
+        )
 
     def run(self, *command: str, timeout: float = 60.0) -> str:
         """The same; its output. It must succeed."""
@@ -238,6 +245,9 @@ class Machine:
     def journal(self, *arguments: str) -> str:
         """For a failure's message."""
         return self.say("journalctl", "--no-pager", "-q", "-o", "short-precise", *arguments).stdout[-6000:]
+
+    def _in_network(self) -> list[str]:
+        return ["nsenter", f"--net={self.network.path}"] if self.network else []
 
     def _console(self) -> str:
         return (self.folder / "console.log").read_text(errors="replace")[-2000:]

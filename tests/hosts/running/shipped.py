@@ -11,36 +11,52 @@ import httpx
 import yaml
 
 from tests.hosts.running.database import make_database
-from tests.hosts.running.edge import EDGECORE, EDGECORE_UNIT, Edge
+from tests.hosts.running.edge import EDGECORE, Edge
 from tests.hosts.running.machine import Machine
+from tests.hosts.running.network import Network
 
 TREE = "/root/beehive"
 AGENT = "beehive-edge.service"
-_EDGECORE = "etc/systemd/system/edgecore.service"
-# The host shares this machine's loopback, and so would all agents their admin port.
-_DROP_IN = f"etc/systemd/system/{AGENT}.d/any-port.conf"
-_ANY_PORT = "[Service]\nEnvironment=BEEHIVE_RUNTIME_ADMIN_PORT=0\n"
+# The settings that `keadm join` gives EdgeCore's unit.
+_EDGECORE_UNIT = f"""[Service]
+ExecStart={EDGECORE}
+KillMode=process
+Restart=always
+RestartSec=10
+
+[Install]
+WantedBy=multi-user.target
+"""
 
 
 class Bare(Edge):
-    """Such a host; `say_to_shell` is what a person types as root in /root."""
+    """Such a host, with a network of its own; `say_to_shell` is what a person types as root in /root.
 
-    def __init__(self, machine: Machine, old: Path, packed: Path | None = None) -> None:
+    Nothing is prepared for Beehive. With `old=None` the host has never seen KubeEdge either.
+    """
+
+    def __init__(self, machine: Machine, old: Path | None, packed: Path | None = None) -> None:
         super().__init__(machine)
         machine.binds.clear()
+        self.network = machine.network = Network()
         root = machine.mount()
-        for place, text in ((_EDGECORE, EDGECORE_UNIT.format(kind="simple", program=EDGECORE)), (_DROP_IN, _ANY_PORT),
-                            ("etc/kubeedge/config/edgecore.yaml", "kind: EdgeCore\n")):  # fmt: skip
-            (root / place).parent.mkdir(parents=True, exist_ok=True)
-            (root / place).write_text(text)
-        self.enable("edgecore.service")
-        shutil.copy(old, root / "usr/local/bin/edgecore")
-        (root / "usr/local/bin/edgecore").chmod(0o755)
-        assert self.layout.database
-        make_database(self.layout.database)
+        if old:
+            self._install_edgecore(old)
         if packed:
             shutil.copy(packed, root / "root" / packed.name)
         machine.sync()
+
+    def _install_edgecore(self, program: Path) -> None:
+        config, database = self.layout.config, self.layout.database
+        assert config
+        assert database
+        self.machine.path("/etc/systemd/system/edgecore.service").write_text(_EDGECORE_UNIT)
+        self.enable("edgecore.service")
+        config.parent.mkdir(parents=True)
+        config.write_text("kind: EdgeCore\n")
+        config.chmod(0o600)
+        self.put_in_place(program)
+        make_database(database)
 
     def say_to_shell(self, script: str, seconds: float = 240) -> tuple[int, str]:
         """Its exit code, and all that it printed."""
@@ -48,20 +64,26 @@ class Bare(Edge):
         return done.returncode, done.stdout + done.stderr
 
     def owner_allows(self, more: Mapping[str, object]) -> None:
-        """The owner's own, in the section `upgrader` of the agent's settings."""
+        """The owner's own, in the section `upgrader` of the agent's settings. Its registries become reachable."""
         place = self.machine.path("/etc/beehive/edge.yaml")
         place.parent.mkdir(exist_ok=True)
         found = yaml.safe_load(place.read_text()) if place.exists() else {}
         found.setdefault("upgrader", {}).update(more)
         place.write_text(yaml.safe_dump(found))
+        for registry in found["upgrader"].get("images", {}).get("insecureHosts", ()):
+            self.network.forward(registry)
 
     def is_connected(self) -> bool:
         """Its agent has a session with the cloud, by its own readiness."""
+        response = self.get("http://127.0.0.1:10360/readyz")
+        return response is not None and response.status_code == 200
+
+    def get(self, url: str) -> httpx.Response | None:
+        """The response to a request from inside the host; None if nothing listens."""
         try:
-            address = self.machine.path("/var/lib/beehive/admin.address").read_text(encoding="utf-8").strip()
-            return httpx.get(f"http://{address}/readyz", timeout=5, trust_env=False).status_code == 200
-        except (OSError, httpx.HTTPError):
-            return False
+            return self.network.call(httpx.get, url, timeout=5, trust_env=False)
+        except httpx.HTTPError:
+            return None
 
     def listing(self) -> dict[str, tuple[int, int, int]]:
         """Everything that an installation makes: mode, i-node and time of writing."""

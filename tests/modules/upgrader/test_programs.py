@@ -37,6 +37,7 @@ def program(tmp_path: Path) -> Callable[[str], Path]:
         ("1.12.1", "v1.12.1"),
         ("v1.23.1-acme.5.", "v1.23.1-acme.5"),
         ("warning: libfoo.so.1.2.3 is old\nKubeEdge v1.23.0", "v1.23.0"),
+        ("dial 10.0.0.1: permission denied\nKubeEdge v1.23.0", "v1.23.0"),
         ("no version here 1.2", ""),
         ("", ""),
     ],
@@ -137,7 +138,7 @@ def test_one_that_may_not_be_ended_is_refused_and_not_waited_for(
     monkeypatch.setattr(programs, "end_group", refuse)
     try:
         with pytest.raises(Refused, match=r"edgecore --version cannot be ended: only with CAP_KILL"):
-            programs._end(child, "edgecore", 65534)
+            programs._end(child, "edgecore --version", 65534)
         assert child.poll() is None
     finally:
         child.kill()

@@ -35,14 +35,17 @@ class Program:
     package: str
     values: Mapping[str, str] = field(default_factory=dict)
     """Variables that the linker sets."""
+    trimpath: bool = True
+    """Build with ``-trimpath``, which also omits ``values`` from the build information."""
 
     def key(self) -> str:
         """Names this exact build."""
         digest = hashlib.sha256()
         folder = SERVERS / self.module
-        for path in sorted(p for p in folder.iterdir() if p.suffix in {".go", ".mod", ".sum"}):
+        for path in sorted(p for p in folder.rglob("*") if p.suffix in {".go", ".mod", ".sum"}):
             digest.update(path.read_bytes())
         digest.update(repr((self.package, sorted(self.values.items()))).encode())
+        digest.update(b"" if self.trimpath else b"untrimmed")
         return f"{self.name}-{self.version}-{digest.hexdigest()[:12]}"
 
     def path(self) -> Path:
@@ -120,7 +123,8 @@ def _compile(program: Program, folder: Path) -> None:
         shutil.rmtree(broken_off, ignore_errors=True)
     beside = Path(tempfile.mkdtemp(prefix=f".{folder.name}.", dir=folder.parent))
     try:
-        options = ["-trimpath", "-mod=readonly", "-buildvcs=false", f"-ldflags={flags}", f"-o={beside / program.name}"]
+        options = ["-mod=readonly", "-buildvcs=false", f"-ldflags={flags}", f"-o={beside / program.name}"]
+        options += ["-trimpath"] if program.trimpath else []
         command: list[str | Path] = [go, "build", *options, program.package]
         where = SERVERS / program.module
         done = subprocess.run(command, cwd=where, env=go_environment(), capture_output=True, text=True, check=False)

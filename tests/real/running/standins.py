@@ -35,3 +35,22 @@ def standin(version: str, variant: Variant = Variant.GOOD, *, schema: int = 0, l
     if variant is Variant.DYING:
         values["main.lives"] = lives
     return build(Program("edgecore", version, "standin", ".", values))
+
+
+def edgecore(version: str, *, trimpath: bool = False) -> Path:
+    """The stand-in that behaves as KubeEdge's EdgeCore does; ``tests/contracts/edgecore.py`` holds it to that."""
+    return _kubeedge("edgecore", "./edge/cmd/edgecore", version, trimpath)
+
+
+def keadm(version: str, *, trimpath: bool = False) -> Path:
+    """The stand-in for KubeEdge's keadm, with its commands ``version`` and ``backup edge``."""
+    return _kubeedge("keadm", "./keadm/cmd/keadm", version, trimpath)
+
+
+def _kubeedge(name: str, package: str, version: str, trimpath: bool) -> Path:
+    """A release also sets the versions of Kubernetes' libraries, which must not be taken for the program's."""
+    values = {
+        "github.com/kubeedge/kubeedge/pkg/version.gitVersion": version,
+        "k8s.io/component-base/version.gitVersion": f"v1.32.10-kubeedge-{version}",
+    }
+    return build(Program(name, version, "kubeedge-standin", package, values, trimpath))

@@ -48,7 +48,7 @@ func main() {
 	state := stateDirectory()
 	for _, argument := range os.Args[1:] {
 		if argument == "--version" || argument == "--version=true" {
-			fmt.Println("KubeEdge " + spoken(state))
+			fmt.Println("KubeEdge " + spoken())
 			return
 		}
 	}
@@ -99,20 +99,21 @@ func stateDirectory() string {
 	return filepath.Join("/", root, "var/lib/kubeedge")
 }
 
-// spoken is the version that this build answers: a lying one changes its mind once a process of it runs.
-func spoken(state string) string {
-	if variant != "lying" {
+// spoken is the version that this build answers: a lying one changes its mind once a process of it runs. It looks at
+// command lines because the sandbox in which it is asked cannot read the state directory.
+func spoken() string {
+	executable, err := os.Executable()
+	if variant != "lying" || err != nil {
 		return version
 	}
-	var now Running
-	text, err := os.ReadFile(filepath.Join(state, "running"))
-	if err != nil || json.Unmarshal(text, &now) != nil || now.Variant != variant || now.Version != version {
-		return version
+	processes, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	for _, process := range processes {
+		line, _ := os.ReadFile(process)
+		if strings.HasPrefix(string(line), executable+"\x00") && !strings.Contains(string(line), "--version") {
+			return claims
+		}
 	}
-	if syscall.Kill(now.PID, 0) != nil {
-		return version
-	}
-	return claims
+	return version
 }
 
 func serve(state string) {
