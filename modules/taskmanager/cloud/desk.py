@@ -65,6 +65,8 @@ class JobDesk:
         """Generation for which the plan failed; -1: none."""
         self.incident = ""
         """Where the log tells how."""
+        self.releasing = False
+        """This leader has tried to remove the finalizer since the job finished."""
         self.released = False
         """This leader removed the finalizer after the job finished. It does not do so twice: KubeEdge's controller, if
         it still runs, adds the same finalizer back, and both would write without end."""

@@ -147,6 +147,8 @@ class Term:
             self.alarm.hurry()
         if written is not None and isinstance(note, StatusWritten):
             await self._follow(written)
+        elif written is not None:
+            desk.base = desk.job.status  # do not keep a second copy of a large status
         for one in lost:
             await self.gone(one)
 

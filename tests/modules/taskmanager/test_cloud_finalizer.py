@@ -1,12 +1,15 @@
 """The finalizer is on a job only while the controller may have something to undo for it."""
 
+import pytest
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import FINALIZER
 from beehive.messages.objects import Denied, JobChanged, PatchJob, PatchNode
 from beehive.world import World
 from tests.fakes.jobs import rolled_back, success
-from tests.modules.taskmanager.cluster import Cluster
+from tests.modules.taskmanager.cluster import Cluster, Write, away
+
+pytestmark = pytest.mark.virtual_time
 
 
 def finalizers(cluster: Cluster) -> tuple[str, ...]:
@@ -94,3 +97,17 @@ async def test_a_rejected_release_does_not_block_a_late_report(world: World) -> 
         assert cluster.entry("a").phase == "Unknown"
         await cluster.say("a", success(**job))
         await cluster.until(lambda: cluster.entry("a").phase == "Successful", "the report is stored", limit=30)
+
+
+async def test_a_release_whose_response_is_lost_leaves_no_warning(world: World) -> None:
+    cluster = Cluster(world, "a")
+
+    def lose_the_response(request: Write) -> object:
+        return away(cluster.commit(request)) if isinstance(request, PatchJob) else None
+
+    async with cluster.planner():
+        job = await start(cluster)
+        cluster.tampers = lose_the_response
+        await cluster.say("a", success(**job))
+        await cluster.rest(30)
+        assert (finalizers(cluster), cluster.manager.warning) == ((), "")
