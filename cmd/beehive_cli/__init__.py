@@ -17,9 +17,10 @@ def main() -> None:
     name = Path(sys.argv[0]).name
     arguments = sys.argv[1:]
     if name == "keadm":
-        from beehive_cli.keadm import run as keadm  # noqa: PLC0415 - start fast: import what is used
+        from beehive_cli import keadm  # noqa: PLC0415 - start fast: import what is used
 
-        sys.exit(keadm(arguments))
+        keadm.delegate(sys.argv[0], arguments)
+        sys.exit(keadm.run(arguments))
     mode = {"cloudcore": "cloud", "edgecore": "edge"}.get(name)
     if mode:
         arguments = ["--mode", mode, *arguments]

@@ -1,5 +1,7 @@
 """`keadm`, and `beehive keadm`: the tool that backs up, upgrades and rolls back a host."""
 
+import os
+import shutil
 import sys
 from collections.abc import Sequence
 
@@ -7,6 +9,36 @@ from beehive.errors import EXIT_FAILED
 
 _OWNER = ("confirm", "reject")
 _OURS = {"--reason": "--reason", "--settings": "--config"}
+_ON_EDGE = ("backup", "upgrade", "rollback", "recover")
+_TRIED = "_BEEHIVE_KEADM_TRIED"
+"""The programs that have passed this command on already, so that two installations or a shim cannot loop."""
+
+
+def delegate(program: str, arguments: Sequence[str]) -> None:
+    """Become the next `keadm` on PATH if Beehive lacks this subcommand. Return if it has it, or there is no other."""
+    if _is_implemented(arguments):
+        return
+    tried = [*filter(None, os.environ.get(_TRIED, "").split(os.pathsep)), os.path.realpath(program)]
+    for directory in filter(os.path.isabs, os.get_exec_path()):
+        other = shutil.which("keadm", path=directory)
+        if other and os.path.realpath(other) not in tried:
+            environment = {**os.environ, _TRIED: os.pathsep.join([*tried, os.path.realpath(other)])}
+            try:
+                os.execve(other, [other, *arguments], environment)  # noqa: S606 - the user's own command
+            except OSError as error:
+                sys.exit(f"{other} cannot be run: {error.strerror}")
+
+
+def _is_implemented(arguments: Sequence[str]) -> bool:
+    command, subject, *_ = (*arguments, "", "")
+    if command in ("", "-h", "--help"):
+        return True
+    subjects = _OWNER if command == "ctl" else ("edge",) if command in _ON_EDGE else ()
+    # Options may precede the subject, as in `upgrade --force edge`.
+    return bool(subjects) and (
+        subject in (*subjects, "", "-h", "--help")
+        or (subject.startswith("-") and any(word in subjects for word in arguments))
+    )
 
 
 def run(arguments: Sequence[str]) -> int:

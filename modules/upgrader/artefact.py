@@ -102,7 +102,7 @@ async def bring(host: Host, request: ImageRequest) -> Extracted:
     beside = folder.with_name(f".{folder.name}.new")
     await anyio.to_thread.run_sync(host.files.remove_tree, beside)
     program, keadm = beside / layout.program, beside / KEADM
-    tool = WantedFile(path=KEADM_IN_IMAGE, to=keadm, mode=0o700, policy="any", optional=True)
+    tool = WantedFile(path=KEADM_IN_IMAGE, to=keadm, mode=0o755, policy="any", optional=True)
     fetched = await fetch(
         request,
         (*_wanted(host, program), tool),

@@ -11,7 +11,7 @@ from beehive.messages.host import RunStep, Verdict, WatchStep
 from modules.upgrader import artefact, evidence
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, who_holds
-from modules.upgrader.host.names import attempt_key, checked_version
+from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
 from modules.upgrader.host.service import Status, ended
 from modules.upgrader.sentences import with_last_words
 from modules.upgrader.tool.orders import how_to_mend, how_to_start, last_backup
@@ -209,7 +209,7 @@ class Handover:
         if record is None and self._is_good(None):
             return Verdict("RollBack", True, ROLLED_BACK, reason, installed, installed)
         if record:  # what is begun is brought to its end; whatever else a person does would do that first
-            mend = "keadm recover edge"
+            mend = f"{KEADM_COMMAND} recover edge"
         elif installed and not same(installed, self._version):  # nothing was begun: an older backup is not meant
             mend = how_to_start(self._host)
         else:

@@ -6,6 +6,7 @@ from modules.upgrader.checks import Room
 from modules.upgrader.host import measures
 from modules.upgrader.host.backup import size_of_data, size_of_installed
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.keadm import is_kubeedges
 
 
 def rooms(host: Host, version: str, image: int) -> list[Room]:
@@ -13,7 +14,8 @@ def rooms(host: Host, version: str, image: int) -> list[Room]:
     times = 2 if image else 1  # extracted, and once more beside its place while it is swapped
     image = max(0, image - _downloaded(host.layout.download(version)))
     layout, reserve = host.layout, host.config.limits.reserve_bytes
-    needs = {"backup": size_of_installed(layout), "program": times * host.program.size()}
+    keadm = layout.keadm.stat().st_size if is_kubeedges(layout.keadm) else 0
+    needs = {"backup": size_of_installed(layout), "program": times * (host.program.size() + keadm)}
     # As the old version leaves it, and once more beside its place if it has to come back.
     database = 2 * size_of_data(layout)
     if _device(layout.etc) == _device(layout.state):

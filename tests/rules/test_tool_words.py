@@ -79,7 +79,7 @@ def test_a_failed_rollback_explains_itself_within_256_characters() -> None:
     verdict = verdict_of(record, "")
     assert len(verdict.reason) <= LONGEST
     assert verdict.reason.endswith(
-        "on disk: no program that answers; mend it: keadm rollback edge --historical-version v1.22.1"
+        "on disk: no program that answers; mend it: beehive keadm rollback edge --historical-version v1.22.1"
     )
     assert of_verdict(ORDER, verdict).success is False
 

@@ -6,13 +6,16 @@ from pathlib import Path
 from typing import Literal
 
 import msgspec
+import yaml
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.api.version import same
 from beehive.errors import BeehiveError, Refused
-from modules.upgrader.host.database import copy_database
+from modules.upgrader.host.database import copy_database, is_intact
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import MANIFEST, Layout
+from modules.upgrader.host.names import KEADM_COMMAND
 from modules.upgrader.host.program import program_of
 from modules.upgrader.host.sequence import next_number
 from modules.upgrader.host.service import Unit
@@ -124,17 +127,45 @@ def load_backup(layout: Layout, version: str, place: Path | None = None) -> Back
     except FileNotFoundError as error:
         raise Refused(f"There is no backup of {version} in {layout.backups}") from error
     except msgspec.MsgspecError as error:
-        raise Refused(f"Backup {place} has no readable {MANIFEST}; make it again: keadm backup edge") from error
+        raise Refused(
+            f"Backup {place} has no readable {MANIFEST}; make it again: {KEADM_COMMAND} backup edge"
+        ) from error
     if not same(backup.version, version):
         raise Refused(f"Backup {place} holds {backup.version}, not {version}")
     for file in backup.files:
         if Path(file.name).name != file.name:
             raise Refused(f"Backup {place} names a file outside itself: {file.name!r}")
-        if file.name and _digest(layout, place, file) != file.sha256:
-            raise Refused(f"Backup {place} is damaged: {file.name} has not the digest that its manifest says")
     if backup.file("executable") is None:
         raise Refused(f"Backup {place} holds no program")
-    return backup
+    return replace(backup, files=tuple(_verified(layout, place, backup, file) for file in backup.files))
+
+
+def _verified(layout: Layout, place: Path, backup: Backup, file: SavedFile) -> SavedFile:
+    """Return the entry for the file as it is now. Raises Refused if the file is damaged."""
+    if not file.name or (digest := _digest(layout, place, file)) == file.sha256:
+        return file
+    with contextlib.suppress(FileNotFoundError):
+        if digest and _is_rewritten_by_kubeedge(place, backup, file):
+            return replace(file, sha256=digest, size=(place / file.name).stat().st_size)
+    raise Refused(f"Backup {place} is damaged: {file.name} has not the digest that its manifest says")
+
+
+def _is_rewritten_by_kubeedge(place: Path, backup: Backup, file: SavedFile) -> bool:
+    """KubeEdge's `keadm backup edge` overwrites the database, the configuration and last the program in this directory.
+
+    A program that was written after both the manifest and this file shows that such a run completed; its digest must
+    still match. That keadm copies the database while EdgeCore writes to it, so the content is checked as well.
+    """
+    copy = place / file.name
+    manifest, written, program = (
+        path.stat().st_mtime_ns for path in (place / MANIFEST, copy, place / backup.executable.name)
+    )
+    if program <= manifest or program < written:
+        return False
+    if file.role == "config":
+        with contextlib.suppress(yaml.YAMLError, ValueError, RecursionError):
+            return isinstance(yaml.safe_load(copy.read_bytes()), dict)
+    return file.role == "database" and is_intact(copy)
 
 
 def give_back(files: Files, layout: Layout, backup: Backup) -> None:

@@ -17,6 +17,17 @@ def is_sqlite(path: Path) -> bool:
         return file.read(len(_MAGIC)) == _MAGIC
 
 
+def is_intact(copy: Path) -> bool:
+    """Does this copy, which no process writes to, pass SQLite's integrity check?"""
+    import sqlite3  # noqa: PLC0415 - an idle agent needs none
+
+    try:
+        with contextlib.closing(sqlite3.connect(f"{copy.absolute().as_uri()}?immutable=1", uri=True)) as database:
+            return is_sqlite(copy) and database.execute("PRAGMA integrity_check(1)").fetchall() == [("ok",)]
+    except sqlite3.Error:
+        return False
+
+
 def copy_database(files: Files, source: Path, target: Path) -> None:
     """Put a whole copy at `target`, durably. Refused when the source is damaged; raises Unavailable, OSError."""
     if is_sqlite(source):

@@ -1,12 +1,17 @@
 """Names that come from somebody else and become part of a path: one check for all of them. Pure."""
 
 import re
+import sys
+from pathlib import Path
 
 from beehive.api.version import is_version, normalised
 from beehive.errors import Refused
 
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_+-]|\.(?!\.)){0,99}")
 _LONGEST_SHOWN = 64
+
+KEADM_COMMAND = "keadm" if getattr(sys, "frozen", False) and Path(sys.executable).name == "keadm" else "beehive keadm"
+"""The command in advice to users. A bare `keadm` is KubeEdge's, except where the single-file build has replaced it."""
 
 
 def checked_name(text: str) -> str:

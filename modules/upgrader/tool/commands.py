@@ -20,7 +20,7 @@ from modules.upgrader.config import Config
 from modules.upgrader.evidence import is_healthy
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, Lock, held
-from modules.upgrader.host.names import attempt_key, checked_version
+from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
 from modules.upgrader.sentences import of_error, reason
 from modules.upgrader.tool import orders, rehearsal
@@ -43,7 +43,7 @@ def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
         request, config = read_request(arguments.request)
         return _by_request(Host(config), request)
     if not arguments.to_version:
-        print("Say to which version: keadm upgrade edge --toVersion v1.23.0", file=sys.stderr)
+        print(f"Say to which version: {KEADM_COMMAND} upgrade edge --toVersion v1.23.0", file=sys.stderr)
         return EXIT_USAGE
     version = checked_version(arguments.to_version)
     host = Host(config)

@@ -13,7 +13,7 @@ from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.lock import Busy, Holder, Lock, who_holds
-from modules.upgrader.host.names import attempt_key, unit_key
+from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, unit_key
 from modules.upgrader.host.service import ended
 from modules.upgrader.host.systemd import has_unit
 from modules.upgrader.tool.attempts import carry_out
@@ -84,6 +84,6 @@ def _followed(host: Host, order: Order) -> Verdict:
         if time.monotonic() - alive > _PATIENCE:
             raise Unavailable(
                 f"The tool {ended(status)} without a verdict (unit {unit_key(order.uid, order.attempt)}); "
-                "bring it to its end: keadm recover edge"
+                f"bring it to its end: {KEADM_COMMAND} recover edge"
             )
         time.sleep(_POLL)

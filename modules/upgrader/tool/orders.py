@@ -6,7 +6,7 @@ from beehive.errors import Refused
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST
-from modules.upgrader.host.names import attempt_key
+from modules.upgrader.host.names import KEADM_COMMAND, attempt_key
 from modules.upgrader.host.sequence import age_of
 from modules.upgrader.tool.record import Order, load_record
 from modules.upgrader.tool.request import Request
@@ -70,7 +70,7 @@ def how_to_mend(host: Host, backup: str) -> str:
     whole = [version for _, version, _ in _backups(host)]
     if not backup or backup in whole:
         return rollback_to(backup)
-    return rollback_to(whole[-1]) if whole else f"keadm upgrade edge --toVersion {backup}"
+    return rollback_to(whole[-1]) if whole else f"{KEADM_COMMAND} upgrade edge --toVersion {backup}"
 
 
 def how_to_start(host: Host) -> str:

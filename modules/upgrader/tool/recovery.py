@@ -20,6 +20,7 @@ from beehive.errors import EXIT_FAILED, EXIT_OK, BeehiveError, ConfigError, Unav
 from modules.upgrader.config import Config
 from modules.upgrader.evidence import unit_runs
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.keadm import sweep_keadm
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.process import boot_id
@@ -141,6 +142,7 @@ def _sweep(host: Host) -> None:
         for left in layout.backups.glob(".*.new"):
             host.files.remove_tree(left)
         host.program.sweep()
+        sweep_keadm(host)
 
 
 class AtBoot(Tool):

@@ -6,6 +6,7 @@ from modules.upgrader.host.backup import give_back, load_backup
 from modules.upgrader.host.database import restore_database, set_aside
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.keadm import restore_keadm, sweep_keadm
 from modules.upgrader.host.units import restore_unit
 from modules.upgrader.tool.asked import came_back, kept_in
 from modules.upgrader.tool.record import Record
@@ -25,8 +26,9 @@ def restore(host: Host, record: Record, saved: Path) -> None:
     if config and layout.config and digest_of(layout.config) != config.sha256:
         files.directory(layout.config.parent)
         files.install(place / config.name, layout.config)
-    if tool and digest_of(layout.keadm) != tool.sha256:
-        files.install(place / tool.name, layout.keadm)
+    if tool:
+        sweep_keadm(host)
+        restore_keadm(host, place / tool.name, tool.sha256)
     if not record.at_rest:
         copy = backup.file("database")
         fresh = record.saved_database and not came_back(order) and digest_of(saved) == record.saved_database

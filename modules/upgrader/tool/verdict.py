@@ -1,6 +1,7 @@
 """The word that ends an attempt. Pure."""
 
 from beehive.messages.host import Verdict
+from modules.upgrader.host.names import KEADM_COMMAND
 from modules.upgrader.sentences import LONGEST, reason, shortened
 from modules.upgrader.tool.phases import UNDO, Phase
 from modules.upgrader.tool.record import Record
@@ -41,7 +42,7 @@ def _explained(record: Record, installed: str, running: str, mend: str) -> str:
 
 def rollback_to(backup: str) -> str:
     """The command that restores a backup."""
-    return f"keadm rollback edge --historical-version {backup}" if backup else "keadm rollback edge"
+    return f"{KEADM_COMMAND} rollback edge" + (f" --historical-version {backup}" if backup else "")
 
 
 def with_mend(problem: str, installed: str, running: str, command: str) -> str:

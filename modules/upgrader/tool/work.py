@@ -10,10 +10,12 @@ from msgspec.structs import replace
 from beehive.api.version import same
 from beehive.errors import BeehiveError, Refused, Unavailable
 from beehive.messages.host import Verdict
+from modules.upgrader.artefact import load_extracted
 from modules.upgrader.host.backup import load_backup, save_program_ahead
 from modules.upgrader.host.database import copy_database
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.keadm import is_kubeedges, update_keadm
 from modules.upgrader.host.process import boot_id, uptime
 from modules.upgrader.host.service import Status
 from modules.upgrader.host.units import is_current
@@ -268,6 +270,17 @@ class Tool:
         if not self.record.down:
             self._note_downtime()
         verify(self.host, self.record.order.to_version)
+        self._update_keadm()
+
+    def _update_keadm(self) -> None:
+        """This ends the phase VERIFY and needs no phase of its own, which an older release could not read.
+
+        It adds no downtime there. After a power cut the attempt either verifies again or restores the backup.
+        """
+        order = self.record.order
+        extracted = load_extracted(self.layout, order.to_version) if is_kubeedges(self.layout.keadm) else None
+        if extracted and extracted.keadm and extracted.program == order.new_digest:
+            update_keadm(self.host, order.to_version, extracted.keadm, load_backup(self.layout, order.backup))
 
     def _note_downtime(self) -> None:
         if self.record.stopped_at:

@@ -69,7 +69,9 @@ def test_with_its_backup_whole_it_names_that(
         assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
     said = str(host.report()["errorMessage"])
     assert "rollback failed: No space left on device" in said
-    assert said.endswith(f"runs: nothing; on disk: {NEW}; mend it: keadm rollback edge --historical-version {OLD}")
+    assert said.endswith(
+        f"runs: nothing; on disk: {NEW}; mend it: beehive keadm rollback edge --historical-version {OLD}"
+    )
     assert host.layout.database
     assert host.layout.database.read_text() == "9\n"
     assert keadm(host, "rollback", "edge", "--historical-version", OLD, "--dry-run") == 0

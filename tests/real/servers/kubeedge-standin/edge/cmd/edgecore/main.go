@@ -77,7 +77,7 @@ func main() {
 			defer session.Close()
 		}
 	}
-	if port := config.get(kubelet+"readOnlyPort", "10350"); port != "0" {
+	if port := config.get(kubelet+"readOnlyPort", "10350"); port != "0" && config["modules.edged.enable"] != "false" {
 		serveHealth(net.JoinHostPort(config.get(kubelet+"address", "127.0.0.1"), port))
 	}
 	running := filepath.Join(filepath.Dir(database), "running")

@@ -1,0 +1,69 @@
+"""Keeps KubeEdge's own keadm at the version of EdgeCore, as KubeEdge's upgrade job does."""
+
+import logging
+from pathlib import Path
+
+from beehive.api.version import same
+from beehive.errors import Refused
+from modules.upgrader.host import buildinfo
+from modules.upgrader.host.backup import Backup
+from modules.upgrader.host.files import digest_of
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.layout import KEADM
+from modules.upgrader.host.programs import version_of
+
+_log = logging.getLogger("beehive.tool")
+
+
+def is_kubeedges(path: Path) -> bool:
+    """Is this KubeEdge's keadm, in a regular file? Beehive's keadm, a wrapper script and a symlink are not."""
+    if path.is_symlink() or not path.is_file():
+        return False
+    with path.open("rb") as file:
+        return buildinfo.read_build_info(file.fileno()).package == buildinfo.KEADM
+
+
+def update_keadm(host: Host, version: str, digest: str, backup: Backup) -> None:
+    """Replace KubeEdge's keadm atomically with the staged one, whose digest was `digest` when it was extracted.
+
+    The installed keadm stays unless the image has KubeEdge's keadm for this version and machine, and the backup can
+    restore it. Idempotent. Raises Refused, OSError.
+    """
+    installed, staged = host.layout.keadm, host.layout.upgrade(version) / KEADM
+    if digest_of(staged) != digest:
+        raise Refused(f"{staged} is not the keadm of the image that was checked; start the upgrade again")
+    if digest_of(installed) == digest:
+        host.files.sync(installed.parent)  # an earlier run may have been killed just before this
+    elif backup.file("tool") and _is_successor(staged, installed, version, host.config.version_timeout):
+        host.files.install(staged, installed, like=installed)
+    else:
+        _log.warning("%s stays: the image has no KubeEdge keadm %s for it, or the backup lacks it", installed, version)
+
+
+def restore_keadm(host: Host, saved: Path, digest: str) -> None:
+    """Put the backed-up keadm back atomically, but never replace KubeEdge's keadm with another program."""
+    installed = host.layout.keadm
+    if digest_of(installed) != digest and (is_kubeedges(saved) or not is_kubeedges(installed)):
+        host.files.install(saved, installed)
+
+
+def sweep_keadm(host: Host) -> None:
+    """Remove the partial copy that an interrupted replacement left."""
+    for partial in host.layout.keadm.parent.glob(f".{KEADM}.new"):
+        host.files.remove(partial)
+
+
+def _is_successor(staged: Path, installed: Path, version: str, timeout: float) -> bool:
+    if not is_kubeedges(staged) or _machine(staged) != _machine(installed):
+        return False
+    try:
+        return same(version_of(staged, timeout), version)
+    except Refused:
+        return False
+
+
+def _machine(path: Path) -> bytes:
+    """Return the word size, byte order and `e_machine` of an ELF file."""
+    with path.open("rb") as file:
+        header = file.read(20)
+    return header[4:6] + header[18:20]

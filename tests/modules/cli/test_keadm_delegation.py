@@ -1,0 +1,46 @@
+"""The `keadm` that pip installs does not hide KubeEdge's."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+OURS = Path(sys.executable).with_name("keadm")
+
+
+def keadm(directories, *arguments):
+    environment = {"PATH": os.pathsep.join(map(str, directories))}
+    return subprocess.run([OURS, *arguments], env=environment, capture_output=True, text=True, timeout=60, check=False)
+
+
+@pytest.fixture
+def path(tmp_path):
+    """Ours, a second installation of ours, ours again, and another program."""
+    for name in ("second", "other"):
+        (tmp_path / name).mkdir()
+    shutil.copy(OURS, tmp_path / "second")
+    (tmp_path / "other/keadm").write_text('#!/bin/sh\nprintf "<%s>" "$@"\nexit 7\n')
+    (tmp_path / "other/keadm").chmod(0o755)
+    return [OURS.parent, tmp_path / "second", OURS.parent, tmp_path / "other"]
+
+
+@pytest.mark.parametrize("arguments", [("join", "--token", "a b"), ("upgrade", "cloud"), ("ctl", "get", "pod")])
+def test_a_subcommand_that_it_lacks_goes_to_the_next_keadm(path, arguments):
+    done = keadm(path, *arguments)
+    assert (done.returncode, done.stdout) == (7, "".join(f"<{word}>" for word in arguments))
+
+
+@pytest.mark.parametrize(
+    "arguments", [("--help",), ("rollback", "edge", "--help"), ("upgrade", "--force", "edge", "-h")]
+)
+def test_its_own_subcommands_stay(path, arguments):
+    done = keadm(path, *arguments)
+    assert (done.returncode, done.stdout.startswith("usage: keadm")) == (0, True)
+
+
+def test_without_another_keadm_it_is_a_usage_error(path):
+    done = keadm(path[:-1], "join")
+    assert (done.returncode, "invalid choice: 'join'" in done.stderr) == (2, True)
