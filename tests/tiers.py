@@ -43,7 +43,7 @@ class Tier:
 
 TIERS = {
     "unit": Tier(
-        ("tests/rules", "tests/kernel", "tests/modules", "tests/stories", "tests/house"),
+        ("tests/rules", "tests/kernel", "tests/modules", "tests/stories", "tests/house", "tests/compat"),
         ("ruff format --check -q .", "ruff check -q .", "lint-imports", "mypy"),
     ),
     "real": Tier(

@@ -1,0 +1,1 @@
+"""Compatibility with the released commit. `golden/` was written by that commit's code; see `generate.py`."""

@@ -1,0 +1,130 @@
+"""The stored formats: their types, samples that use every field, and a check that reading loses nothing.
+
+This file runs on both sources. `python -m tests.compat.formats FOLDER` reads every stored file below the folder and
+prints which it read and what it lost.
+"""
+
+import enum
+import json
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec import inspect
+
+from tests.compat.internals import internal
+
+FORMATS = {
+    "journal": ("modules.taskmanager.record:Record", "taskmanager/attempt.json"),
+    "outbox": ("modules.edgehub.outbox:Kept", "edgehub/report-*.json"),
+    "identity": ("modules.edgehub.identity:About", "pki/identity.json"),
+    "keadm-request": ("modules.upgrader.tool.request:Request", "requests/*.json"),
+    "keadm-settings": ("modules.upgrader.config:Config", ""),
+    "keadm-record": ("modules.upgrader.tool.record:Record", "records/*.json"),
+    "backup-manifest": ("modules.upgrader.host.backup:Backup", "backup/*/manifest.json"),
+    "extracted-manifest": ("modules.upgrader.artefact:Extracted", "upgrade/*/manifest.json"),
+    "lock": ("modules.upgrader.host.lock:Holder", ""),
+    "confirmation-request": ("beehive.messages.host:Waiting", "owner/waiting.json"),
+    "confirmation-answer": ("modules.upgrader.confirmation:Word", "owner/word-*.json"),
+    "hub-epochs": ("modules.cloudhub.module:Epochs", ""),
+    "join-token": ("modules.cloudhub.tokens:Token", ""),
+    "revocation": ("modules.cloudhub.revocations:Revocation", ""),
+    "job-v1alpha2": ("beehive.api.nodeupgradejob:NodeUpgradeJob", ""),
+    "cordon-annotation": ("beehive.api.node:Cordon", ""),
+    "etcd-learner": ("modules.etcdmanager.records:OwnRecord", ""),
+    "etcd-report": ("modules.etcdmanager.report:Report", ""),
+}
+"""Name -> its type in the released source, and the pattern of its files on a disk (empty if it has no file)."""
+
+_VARIANTS = 32
+_SCALARS = {inspect.BoolType: True, inspect.IntType: 7, inspect.FloatType: 2.5}
+
+
+def samples(name: str) -> list[Any]:
+    """JSON values of a format in which every field is set, and which together use every value of every enum."""
+    described = inspect.type_info(internal(FORMATS[name][0]))
+    encoded = (msgspec.json.encode(_filled(described, name, n), enc_hook=float) for n in range(_VARIANTS))
+    return [json.loads(one) for one in dict.fromkeys(encoded)]
+
+
+def _filled(kind: Any, name: str, variant: int) -> Any:
+    match kind:
+        case inspect.Metadata():
+            return _filled(kind.type, name, variant)
+        case inspect.StructType():
+            values = {field.name: _filled(field.type, field.encode_name, variant) for field in kind.fields}
+            for field in kind.fields:
+                if field.default is True:
+                    values[field.name] = False
+            return kind.cls(**values)
+        case inspect.UnionType():
+            choices = [one for one in kind.types if not isinstance(one, inspect.NoneType)]
+            return _filled(choices[variant % len(choices)], name, variant)
+        case inspect.LiteralType() | inspect.EnumType():
+            choices = list(kind.cls) if isinstance(kind, inspect.EnumType) else sorted(kind.values)
+            chosen = choices[variant % len(choices)]
+            return chosen.value if isinstance(chosen, enum.Enum) else chosen
+        case inspect.TupleType():
+            return tuple(_filled(one, name, variant) for one in kind.item_types)
+        case inspect.CollectionType():
+            return (_filled(kind.item_type, name, variant),)
+        case inspect.DictType():
+            return {"key": _filled(kind.value_type, name, variant)}
+        case inspect.RawType():
+            return msgspec.Raw(b"{}")
+        case inspect.CustomType():  # Duration
+            return kind.cls(2.5)
+        case inspect.StrType() | inspect.AnyType():
+            return f"{name} é"
+    return _SCALARS[type(kind)]
+
+
+def reread(name: str, value: Any) -> Any:
+    """The JSON value after this source has read and written it."""
+    kind = internal(FORMATS[name][0])
+    read = msgspec.json.decode(json.dumps(value), type=kind, dec_hook=lambda custom, plain: custom(plain))
+    return json.loads(msgspec.json.encode(read, enc_hook=float))
+
+
+def lost(before: Any, after: Any, path: str = "$") -> Iterator[str]:
+    """The values of `before` that `after` lacks or has changed. Additional keys do not count."""
+    if isinstance(before, dict) and isinstance(after, dict):
+        for key, value in before.items():
+            yield from lost(value, after[key], f"{path}.{key}") if key in after else [f"{path}.{key} is missing"]
+    elif isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
+        for index, pair in enumerate(zip(before, after, strict=True)):
+            yield from lost(*pair, f"{path}[{index}]")
+    elif before != after:
+        yield f"{path} was {before!r} and is {after!r}"
+
+
+def stored_files(folder: Path) -> Iterator[tuple[str, Path]]:
+    """Every file of a known format below the folder, with the name of its format."""
+    for name, (_, pattern) in FORMATS.items():
+        for path in sorted(folder.rglob(pattern)) if pattern else ():
+            yield name, path
+
+
+def misread(name: str, value: Any) -> list[str]:
+    """What this source gets wrong in a value that a newer one wrote. It may ignore keys that it does not know."""
+    try:
+        return list(lost(reread(name, value), value))
+    except msgspec.ValidationError as error:
+        return [str(error)]
+
+
+def _read_all(folder: Path) -> dict[str, Any]:
+    found = [(name, str(path), json.loads(path.read_bytes())) for name, path in stored_files(folder)]
+    for path in folder.glob("samples/*.json"):
+        found += [(path.stem, str(path), value) for value in json.loads(path.read_bytes())]
+    for path in folder.rglob("requests/*.json"):
+        request, _ = internal("modules.upgrader.tool.request:read_request")(path)
+        found.append(("keadm-settings", str(path), json.loads(bytes(request.settings))))
+    problems = [f"{where}: {problem}" for name, where, value in found for problem in misread(name, value)]
+    return {"read": sorted({name for name, _, _ in found}), "problems": problems}
+
+
+if __name__ == "__main__":
+    sys.stdout.write(json.dumps(_read_all(Path(sys.argv[1]))))

@@ -1,0 +1,79 @@
+"""Every frame and HTTP body of the wire protocol, written and read by whichever source runs this file.
+
+`python -m tests.compat.frames FILE` prints what this source reads from the frames in the JSON file.
+"""
+
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from beehive.api.nodeupgradejob import ActionResult
+from beehive.messages import wire
+from beehive.messages.tasks import CancelTask, Hello, ReportSeen, SendSnapshot, StartTask, TaskReport, TaskSpec
+
+NOW = 1_790_000_000.25
+UID = "6b1f2c34-0000-4000-8000-000000000000"
+
+
+def written() -> dict[str, str]:
+    """Name -> frame. A name begins with its direction: `up` to the cloud, `down` to the edge, or `post` for HTTP."""
+    attempt: dict[str, Any] = {"job": "north", "uid": UID, "attempt": 2}
+    spec = TaskSpec(
+        version="v1.23.0", image="registry.example.org/package", digests={"amd64": "sha256:" + "a" * 64},
+        check_items=("cpu", "mem", "disk"), require_confirmation=True, allow_downgrade=True,
+        upgrade_tool="image-keadm", timeout_seconds=600,
+    )  # fmt: skip
+    start = StartTask(**attempt, spec=spec, lease_seconds=540.5)
+    minimal = StartTask(**attempt, spec=TaskSpec(version="v1.23.0", image="kubeedge/package"), lease_seconds=1.0)
+    failed = ActionResult(action="Upgrade", status="False", reason="it <crashed> & é", time="2026-09-21T14:13:20Z")
+    results = (failed, ActionResult(action="RollBack", status="True", time="2026-09-21T14:13:21Z"))
+    final = TaskReport(
+        **attempt, revision=5, action="RollBack", results=results, final=True, code="RolledBack", reason=failed.reason,
+        from_version="v1.22.0", to_version="v1.22.0",
+    )  # fmt: skip
+    waiting = TaskReport(
+        **attempt, revision=2, action="WaitingConfirmation", code="WaitingConfirmation", wait_seconds=3600.0
+    )
+    stamp = ("message-1", NOW)
+    to = ("edge-1", *stamp)
+    asked = wire.from_edge(wire.keepalive("message-0", NOW))
+    frames = {
+        "down-start": wire.to_edge(start, *to),
+        "down-start-minimal": wire.to_edge(minimal, *to),
+        "down-start-kubeedge": wire.to_legacy_edge(start, *to),
+        "down-cancel": wire.to_edge(CancelTask(**attempt, reason="aborted"), *to),
+        "down-send-snapshot": wire.to_edge(SendSnapshot(**attempt), *to),
+        "down-report-seen": wire.to_edge(ReportSeen(**attempt, revision=5, lease_seconds=30.0), *to, "message-0"),
+        "down-ca-changed": wire.ca_changed("b" * 64, *stamp),
+        "down-error": wire.answer(asked, wire.ERROR, "not known here", *stamp),
+        "up-report-final": wire.to_cloud(final, *to),
+        "up-report-waiting": wire.to_cloud(waiting, *to),
+        "up-report-kubeedge": wire.to_legacy_cloud(final, failed, *to),
+        "up-hello": wire.to_cloud(Hello(**attempt, action="Upgrade"), *to),
+        "up-keepalive": wire.keepalive(*stamp),
+        "up-response": wire.answer(asked, wire.RESPONSE, "ack", *stamp),
+        "up-other-task": wire.legacy_status(
+            "operations.kubeedge.io/v1alpha2/imageprepulljob/pull/nodes/edge-1", "Check", "not supported", *stamp
+        ),
+    }
+    verdict = {"UpgradeID": "north", "HistoryID": f"{UID}.2", "NodeName": "edge-1", "FromVersion": "v1.22.0",
+               "ToVersion": "v1.23.0", "Reason": "it crashed"}  # fmt: skip
+    for status in ("upgrade_success", "upgrade_failed_rollback_success", "upgrade_failed_rollback_failed"):
+        frames[f"post-{status}"] = json.dumps({**verdict, "Status": status}).encode()
+    return {name: frame.decode() for name, frame in frames.items()}
+
+
+def read(name: str, frame: str) -> Any:
+    """What the receiver understands, as a JSON value."""
+    if name.startswith("post"):
+        return json.loads(msgspec.json.encode(wire.verdict(frame.encode(), NOW)))
+    message = wire.from_edge(frame.encode(), "edge-1") if name.startswith("up") else wire.from_cloud(frame.encode())
+    return json.loads(msgspec.json.encode(message))
+
+
+if __name__ == "__main__":
+    given = json.loads(Path(sys.argv[1]).read_bytes())
+    sys.stdout.write(json.dumps({name: read(name, frame) for name, frame in given.items()}))

@@ -1,0 +1,15 @@
+"""Finds internal names, which may move, in the released source and in today's source alike."""
+
+import os
+import pkgutil
+from typing import Any
+
+from tests.compat.released import MARK
+
+MOVED: dict[str, str] = {}
+"""`module:name` in the released source -> where it is today. Add a line here when you move or rename an internal."""
+
+
+def internal(released_name: str) -> Any:
+    """The object that had this name in the released source. Never use it for a public name: those must not move."""
+    return pkgutil.resolve_name(released_name if MARK in os.environ else MOVED.get(released_name, released_name))

@@ -1,0 +1,140 @@
+"""Today's code reads all that the released code stored or sent, and the released code reads what today's writes."""
+
+import base64
+import json
+import subprocess
+
+import msgspec
+import pytest
+
+from beehive.api.convert import converted
+from beehive.api.node import Node
+from tests.compat import formats, frames
+from tests.compat.internals import internal
+from tests.compat.released import GOLDEN, MissingCommitError, Released
+
+
+def golden(name):
+    return json.loads((GOLDEN / name).read_bytes())
+
+
+def secret(name):
+    (found,) = (one for one in golden("cluster/secrets.json")["items"] if one["metadata"]["name"] == name)
+    return {key: base64.b64decode(value) for key, value in found["data"].items()}
+
+
+WIRE = golden("wire.json")
+FILES = list(formats.stored_files(GOLDEN / "disk"))
+IDENTITY = GOLDEN / "disk/rolled-back/etc/beehive/pki"
+RECORDED_AT = json.loads((IDENTITY / "identity.json").read_bytes())["ends"] - 365 * 86400 + 60
+
+
+@pytest.mark.parametrize("name", formats.FORMATS)
+def test_every_field_of_a_stored_format_survives(name):
+    for value in golden(f"samples/{name}.json"):
+        assert list(formats.lost(value, formats.reread(name, value))) == []
+
+
+def test_the_files_of_a_released_host_are_read_whole():
+    assert {name for name, _ in FILES} >= {
+        "journal", "outbox", "identity", "keadm-request", "keadm-record", "backup-manifest", "extracted-manifest",
+    }  # fmt: skip
+    for name, path in FILES:
+        value = json.loads(path.read_bytes())
+        assert list(formats.lost(value, formats.reread(name, value))) == [], path
+        if name == "keadm-request":
+            _, settings = internal("modules.upgrader.tool.request:read_request")(path)
+            assert (
+                list(formats.lost(value["settings"], json.loads(msgspec.json.encode(settings, enc_hook=float)))) == []
+            )
+
+
+def test_the_identity_loads():
+    assert internal("modules.edgehub.identity:load")(IDENTITY)[0] == "edge-1"
+
+
+@pytest.mark.parametrize("job", ["in-progress", "succeeded", "rolled-back"])
+def test_stored_jobs_are_read_whole(job):
+    stored = golden(f"cluster/job-{job}.v1alpha2.json")
+    read = formats.reread("job-v1alpha2", stored)
+    # Defaults, which the API server fills in, are left out when a job is written.
+    assert list(formats.lost(read, stored)) == []
+    assert list(formats.lost(stored["status"]["nodeStatus"], read["status"]["nodeStatus"])) == []
+    assert read["spec"]["version"] == stored["spec"]["version"]
+
+
+@pytest.mark.parametrize("job", ["succeeded", "rolled-back"])
+@pytest.mark.parametrize(("source", "target"), [("v1alpha1", "v1alpha2"), ("v1alpha2", "v1alpha1")])
+def test_jobs_convert_as_they_did(job, source, target):
+    wanted = golden(f"cluster/job-{job}.{target}.json")
+    made = converted(golden(f"cluster/job-{job}.{source}.json"), wanted["apiVersion"])
+    for part in ("spec", "status"):
+        assert list(formats.lost(wanted[part], made[part])) == []
+
+
+def test_a_cordon_is_recognised():
+    node = msgspec.convert(golden("cluster/node-cordoned.json"), Node)
+    cordon = internal("modules.taskmanager.cordon:cordon_of")(node)
+    assert cordon.uid == golden("cluster/job-in-progress.v1alpha2.json")["metadata"]["uid"]
+
+
+def test_a_join_token_is_still_redeemed():
+    book = internal("modules.cloudhub.tokens:read")(secret("beehive-tokens"))
+    use = internal("modules.cloudhub.tokens:Use")("edge-2", "fingerprint")
+    token = golden("cluster/join-token.json").strip().partition(".")[2]
+    after = internal("modules.cloudhub.tokens:redeem")(book, token, use, RECORDED_AT)
+    assert sorted(used.node for one in after.tokens for used in one.used) == ["edge-1", "edge-2"]
+
+
+def test_a_revocation_still_holds():
+    (entry,) = internal("modules.cloudhub.revocations:read")(secret("beehive-revoked")).all()
+    assert (entry.node, entry.reason) == ("edge-9", "stolen")
+
+
+@pytest.mark.anyio
+async def test_the_certificates_in_secrets_are_used_and_not_replaced():
+    async def ask(request):
+        assert not hasattr(request, "data"), f"the Secret {request.name} is overwritten"
+        return msgspec.defstruct("Found", ["data"])(secret(request.name))
+
+    vault = internal("modules.cloudhub.vault:Vault")(ask, internal("modules.cloudhub.config:Secrets")())
+    authority = await vault.authority(RECORDED_AT)
+    assert authority.ca.certificate == secret("beehive-ca")["cadata"]
+    assert len(authority.trusted) == len(authority.crosses) == 1
+    config = internal("modules.admission.config:Config")()
+    keys = await internal("modules.admission.keys:keys")(config, ask, RECORDED_AT)
+    assert keys.server.certificate == secret("beehive-admission")["tls.crt"]
+
+
+@pytest.mark.parametrize("name", WIRE)
+def test_a_frame_is_read_and_written_as_it_was(name):
+    recorded = WIRE[name]
+    assert list(formats.lost(recorded["read"], frames.read(name, recorded["frame"]))) == []
+    assert list(formats.lost(json.loads(recorded["frame"]), json.loads(frames.written()[name]))) == []
+
+
+def test_the_released_code_reads_todays_frames(released, tmp_path):
+    (tmp_path / "frames.json").write_text(json.dumps(frames.written()))
+    read = json.loads(released.run("tests.compat.frames", tmp_path / "frames.json"))
+    assert list(formats.lost({name: one["read"] for name, one in WIRE.items()}, read)) == []
+
+
+def test_the_released_code_reads_every_value_that_todays_code_can_store(released, tmp_path):
+    """After a rollback it has to. It ignores a new field, but a new value of an enum makes the file unreadable."""
+    (tmp_path / "samples").mkdir()
+    for name in formats.FORMATS:
+        (tmp_path / f"samples/{name}.json").write_text(json.dumps(formats.samples(name)))
+    found = json.loads(released.run("tests.compat.formats", tmp_path))
+    assert found == {"read": sorted(formats.FORMATS), "problems": []}
+
+
+def test_a_changed_or_missing_value_counts_as_lost_and_a_new_one_does_not():
+    before = {"a": [{"b": 1}], "c": 2}
+    assert list(formats.lost(before, {"a": [{"b": 1, "new": 3}], "c": 2})) == []
+    assert list(formats.lost(before, {"a": [{"b": 2}]})) == ["$.a[0].b was 1 and is 2", "$.c is missing"]
+
+
+def test_a_clone_without_the_released_commit_is_told_what_to_do(tmp_path):
+    subprocess.run(["git", "init", "-q", tmp_path], check=True)
+    with pytest.raises(MissingCommitError, match="git fetch --unshallow"):
+        Released(tmp_path / "source", repository=tmp_path)

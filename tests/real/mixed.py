@@ -1,0 +1,110 @@
+"""A cloud and agents on a real API server, each of which runs either today's source or the released source."""
+
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from modules.demo.children import Child, wait_until
+from modules.demo.cloud import Cloud, reserved_port
+from modules.demo.hosts import Host
+from tests.compat.released import TOP
+from tests.fakes.edge_host import OLD, program
+from tests.real.running.apiserver import ApiServer
+from tests.real.running.images import OciLayout, installation_package
+
+Command = Sequence[str]
+"""How one version of `beehive` is started."""
+
+
+def run(beehive: Command, *arguments: object) -> str:
+    done = subprocess.run((*beehive, *map(str, arguments)), capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+class MixedFleet:
+    """`installer` is the version whose CRD is installed. The upgraded programs are shell scripts."""
+
+    def __init__(self, server: ApiServer, directory: Path, installer: Command) -> None:
+        self.server, self.directory = server, directory
+        self.hosts: list[Host] = []
+        self.images = OciLayout(directory / "images")
+        self.install_crd(installer)
+        token = server.service_account_token("beehive", "kubeedge", TOP / "configs/rbac.yaml")
+        (directory / "token").write_text(token)
+        informer = {"server": server.url, "tokenFile": str(directory / "token"), "caFile": str(server.ca_file)}
+        port = reserved_port(self)
+        admission = {"address": "127.0.0.1", "port": port, "register": {"url": f"https://127.0.0.1:{port}"}}
+        self.cloud = Cloud(
+            directory / "cloud", {**informer, "leaderElection": False}, admission=admission,
+            taskmanager={"cloud": {"flush": "200ms"}},
+        )  # fmt: skip
+        self._cloud_command = installer
+
+    def install_crd(self, beehive: Command) -> None:
+        self.server.kubectl("apply", "-f", "-", stdin=run(beehive, "crd"))
+        self.server.kubectl("wait", "--for=condition=Established", "crd/nodeupgradejobs.operations.kubeedge.io")
+
+    def start_cloud(self, beehive: Command) -> None:
+        """Replaces the cloud that runs, if one does."""
+        self.cloud.end()
+        self._cloud_command = beehive
+        arguments = (*beehive, "--mode", "cloud", "--config", str(self.cloud.config))
+        self.cloud.process = Child("the cloud", arguments, self.cloud.log)
+        self.cloud.wait_until_ready(60)
+
+    def offer(self, version: str, manner: str = ":") -> None:
+        self.images.add(version, installation_package(program(version, manner=manner)))
+
+    def join(self, name: str, beehive: Command, executable: bytes, **upgrader: Any) -> Host:
+        """A host with its Node and its identity, on which nothing runs yet."""
+        images = {"layout": str(self.images.folder), "registry": False}
+        host = Host(name, self.directory / name, self.cloud, {"images": images, **upgrader})
+        self.hosts.append(host)
+        host.install(executable, 7)
+        metadata = {"name": name, "labels": {"node-role.kubernetes.io/edge": ""}}
+        status = {"conditions": [{"type": "Ready", "status": "True"}]}
+        self.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "status": status})
+        token = host.directory / "join.token"
+        token.write_text(run(self._cloud_command, "token", "create", "--config", self.cloud.config))
+        url, config = f"https://127.0.0.1:{self.cloud.https_port}", host.directory / "edge.yaml"
+        run(beehive, "edge", "join", "--cloud", url, "--node", name, "--token-file", token, "--config", config)
+        return host
+
+    def add_host(self, name: str, beehive: Command) -> Host:
+        """A host whose program runs and whose agent is connected."""
+        start = ["{executable}", "--config", "{config}", "{database}"]
+        target = {"format": "any", "database": "/var/lib/kubeedge/schema", "start": start}
+        host = self.join(name, beehive, program(OLD), target=target)
+        host.start_program()
+        self.start_agent(host, beehive)
+        return host
+
+    def start_agent(self, host: Host, beehive: Command) -> None:
+        """Replaces the agent that runs, if one does."""
+        if host.agent:
+            host.agent.end()
+        arguments = (*beehive, "--mode", "edge", "--config", str(host.directory / "edge.yaml"))
+        host.agent = Child(host.name, arguments, host.directory / "agent.log")
+        wait_until(host.is_connected, 60, f"The connection of {host.name}", host.agent)
+
+    def apply_job(self, name: str, version: str, **spec: Any) -> None:
+        """A job for all hosts."""
+        spec = {"version": version, "nodeNames": [host.name for host in self.hosts], "onOffline": "Wait", **spec}
+        head = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
+        self.server.apply({**head, "metadata": {"name": name}, "spec": spec})
+
+    def status(self, job: str) -> Any:
+        path = f"/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs/{job}"
+        return self.server.request("GET", path).json().get("status", {})
+
+    def outcome(self, job: str) -> list[tuple[str, str]]:
+        """The phase and the reason code of each node, once the job has ended."""
+        wait_until(lambda: self.status(job).get("completionTime"), 90, f"The end of job {job}", self.cloud.process)
+        return [(one["phase"], one.get("reasonCode", "")) for one in self.status(job)["nodeStatus"]]
+
+    def end(self) -> None:
+        for host in self.hosts:
+            host.end()
+        self.cloud.end()
