@@ -1,9 +1,12 @@
 """A cloud and agents on a real API server, each of which runs either today's source or the released source."""
 
+import json
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
+
+import yaml
 
 from modules.demo.children import Child, wait_until
 from modules.demo.cloud import Cloud, reserved_port
@@ -13,6 +16,9 @@ from tests.fakes.edge_host import OLD, program
 from tests.real.running.apiserver import ApiServer
 from tests.real.running.images import OciLayout, installation_package
 
+CRD = "crd/nodeupgradejobs.operations.kubeedge.io"
+_STAY_UP = "while :; do sleep 0.2; done"
+"""Short sleeps, so that none outlives a program that is killed."""
 Command = Sequence[str]
 """How one version of `beehive` is started."""
 
@@ -30,7 +36,8 @@ class MixedFleet:
         self.server, self.directory = server, directory
         self.hosts: list[Host] = []
         self.images = OciLayout(directory / "images")
-        self.install_crd(installer)
+        server.kubectl("apply", "-f", "-", stdin=run(installer, "crd"))
+        server.kubectl("wait", "--for=condition=Established", CRD)
         token = server.service_account_token("beehive", "kubeedge", TOP / "configs/rbac.yaml")
         (directory / "token").write_text(token)
         informer = {"server": server.url, "tokenFile": str(directory / "token"), "caFile": str(server.ca_file)}
@@ -42,9 +49,10 @@ class MixedFleet:
         )  # fmt: skip
         self._cloud_command = installer
 
-    def install_crd(self, beehive: Command) -> None:
-        self.server.kubectl("apply", "-f", "-", stdin=run(beehive, "crd"))
-        self.server.kubectl("wait", "--for=condition=Established", "crd/nodeupgradejobs.operations.kubeedge.io")
+    def update_crd(self, beehive: Command) -> None:
+        """Installs this version's schemas and keeps the address that the cloud has registered."""
+        patch = {"spec": {"versions": yaml.safe_load(run(beehive, "crd"))["spec"]["versions"]}}
+        self.server.kubectl("patch", CRD, "--type=merge", "--patch-file=/dev/stdin", stdin=json.dumps(patch))
 
     def start_cloud(self, beehive: Command) -> None:
         """Replaces the cloud that runs, if one does."""
@@ -54,7 +62,7 @@ class MixedFleet:
         self.cloud.process = Child("the cloud", arguments, self.cloud.log)
         self.cloud.wait_until_ready(60)
 
-    def offer(self, version: str, manner: str = ":") -> None:
+    def offer(self, version: str, manner: str = _STAY_UP) -> None:
         self.images.add(version, installation_package(program(version, manner=manner)))
 
     def join(self, name: str, beehive: Command, executable: bytes, **upgrader: Any) -> Host:
@@ -76,7 +84,7 @@ class MixedFleet:
         """A host whose program runs and whose agent is connected."""
         start = ["{executable}", "--config", "{config}", "{database}"]
         target = {"format": "any", "database": "/var/lib/kubeedge/schema", "start": start}
-        host = self.join(name, beehive, program(OLD), target=target)
+        host = self.join(name, beehive, program(OLD, manner=_STAY_UP), target=target)
         host.start_program()
         self.start_agent(host, beehive)
         return host
