@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
+import msgspec
 from msgspec import Struct
 from picows import WSCloseCode
 
@@ -61,6 +62,7 @@ class Fleet:
         self._endpoint = endpoint
         self._world = world
         self._seam = Seam("a message of a node", world, log)
+        self._unencodable = Seam("a message for a node", world, log)
         self._start = start
         self._pace = pace
         self._refilled_at = 0.0
@@ -245,10 +247,18 @@ class Fleet:
             self.counters["tell_without_leadership"] += 1
         elif peer is None:
             self.counters["tell_without_session"] += 1
-        elif peer.legacy:
-            self._tell_legacy(peer, tell)
         else:
-            self._write(peer, wire.to_edge(tell.body, tell.node, self._new_id(), self._world.now(), tell.answers))
+            try:
+                if peer.legacy:
+                    self._tell_legacy(peer, tell)
+                else:
+                    self._write(
+                        peer, wire.to_edge(tell.body, tell.node, self._new_id(), self._world.now(), tell.answers)
+                    )
+            except (TypeError, ValueError, OverflowError, msgspec.EncodeError) as error:
+                # Only this attempt suffers: the node stays silent, and its deadline ends it.
+                self.counters["unencodable"] += 1
+                self._unencodable.sets_aside(error, node=tell.node, job=tell.body.job)
 
     async def tell_ca(self, digest: str) -> None:
         """To all of our own edges that are connected: they renew, for what they have is not believed for ever."""

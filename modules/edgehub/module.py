@@ -10,9 +10,11 @@ from pathlib import Path
 from beehive.errors import Unavailable
 from beehive.figures import CERTIFICATE_ENDS, Figures, Labels
 from beehive.journal import Journal
+from beehive.messages import wire
 from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, Say
 from beehive.module import Endpoint
+from beehive.seam import Seam
 from beehive.world import World
 from modules.edgehub import figures as shown
 from modules.edgehub import identity, link
@@ -47,6 +49,7 @@ class EdgeHub:
         self.counters: Counter[str] = Counter()
         self._notes = Notes(journal, self.counters)
         self._outbox = Outbox()
+        self._seam = Seam("a message for the cloud", world, log)
         self._session: Session | None = None
         self._since = world.now()
         self._url = ""
@@ -81,6 +84,11 @@ class EdgeHub:
 
     async def _say(self, say: Say) -> None:
         """Written down first, then said; a Hello is only said."""
+        with self._seam.guarding(job=say.body.job) as guard:
+            wire.to_cloud(say.body, "", "", 0.0)
+        if guard.incident:  # in the outbox it would fail every session
+            self.counters["unencodable"] += 1
+            return
         if isinstance(say.body, TaskReport):
             kept = self._outbox.put(say.body)
             if kept is None:

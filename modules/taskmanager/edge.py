@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable
 
 from beehive.journal import Journal
-from beehive.message import Lagged
+from beehive.message import Lagged, ModuleFailed
 from beehive.messages.attempts import ListAttempts
 from beehive.messages.host import Evidence, Inspect, OwnerSaid, RunStep, StepDone, StopStep, WatchStep
 from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask, TaskReport
@@ -18,6 +18,7 @@ from beehive.module import Endpoint
 from beehive.world import World
 from modules.taskmanager.clock import host_moment
 from modules.taskmanager.config import EdgeConfig
+from modules.taskmanager.encoding import encoding_problem, without_unencodable
 from modules.taskmanager.hearing import pause, step
 from modules.taskmanager.record import SCHEMA, Decision, Moment, Policy, Record
 from modules.taskmanager.resume import resume
@@ -25,6 +26,8 @@ from modules.taskmanager.words import remembered
 
 RECORD = "attempt"
 """Key of the record in the journal."""
+
+_RUNS_STEPS = "upgrader"
 
 _log = logging.getLogger(__name__)
 
@@ -34,6 +37,7 @@ class EdgeTaskManager:
 
     accepts = (
         StartTask, CancelTask, SendSnapshot, ReportSeen, StepDone, OwnerSaid, CloudReached, Lagged, ListAttempts,
+        ModuleFailed,
     )  # fmt: skip
     sends = (RunStep, WatchStep, StopStep, Say)
     asks = (Inspect,)
@@ -47,7 +51,9 @@ class EdgeTaskManager:
     ) -> None:
         self._config, self._world, self._journal, self._moment = config, world, journal, moment
         self._policy = Policy(
-            confirmation_limit=config.confirmation_limit, ask_again=config.ask_again, stop_again=config.stop_again
+            confirmation_limit=float(config.confirmation_limit),  # it is reported, and msgspec encodes no subclass
+            ask_again=config.ask_again,
+            stop_again=config.stop_again,
         )
         self._record = Record()
         self._saved: Record | None = None
@@ -64,6 +70,9 @@ class EdgeTaskManager:
                 endpoint.reply(envelope, remembered(self._record, self._now()))
             elif isinstance(body, Lagged):
                 await self._resume(endpoint, restarted=False)
+            elif isinstance(body, ModuleFailed):
+                if body.module == _RUNS_STEPS:  # its next instance knows nothing of the step in progress
+                    await self._resume(endpoint, restarted=True)
             else:
                 await self._do(endpoint, step(self._record, body, self._now(), self._policy))
 
@@ -89,6 +98,9 @@ class EdgeTaskManager:
         await self._do(endpoint, resume(self._record, evidence, self._now(), self._policy, restarted))
 
     async def _do(self, endpoint: Endpoint, decision: Decision) -> None:
+        if problem := encoding_problem(decision):
+            _log.error("a report or the journal record cannot be encoded: %s", problem)
+            decision = without_unencodable(self._record, decision, problem, self._now())
         if decision.record != self._saved:
             await self._save(endpoint, decision.record)
         _tell(self._record, decision)

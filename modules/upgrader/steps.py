@@ -1,6 +1,7 @@
 """What each step of an upgrade means on a host. Each is idempotent, and ends in a StepDone."""
 
 import contextlib
+import logging
 import os
 import time
 from collections.abc import Awaitable, Callable
@@ -14,6 +15,9 @@ from msgspec.structs import replace
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
 from beehive.errors import Refused, Unavailable
 from beehive.messages.host import OwnerSaid, RunStep, StepDone, Verdict, Waiting, WatchStep
+from beehive.observe import describe
+from beehive.seam import Seam
+from beehive.world import World
 from modules.upgrader import artefact, checks, confirmation, evidence
 from modules.upgrader.checks import Objection
 from modules.upgrader.handover import Handover, needs_image
@@ -48,13 +52,14 @@ class Outcome(Struct, frozen=True):
 
 
 class Steps:
-    """The steps of this host. Raises nothing but bugs and cancellation."""
+    """The steps of this host. Raises nothing but cancellation: a bug fails its step."""
 
     def __init__(self, host: Host, publish: Callable[[OwnerSaid], None], now: Callable[[], float] = time.time) -> None:
         self._host = host
         self._publish = publish
         self._now = now
         self._spoke = anyio.Event()
+        self._seam = Seam("a step", World(), logging.getLogger(__name__))
         self._meaning: dict[str, Callable[[Task], Awaitable[Outcome]]] = {
             CHECK: self._check,
             WAITING_CONFIRMATION: self._wait,
@@ -65,6 +70,22 @@ class Steps:
 
     async def run(self, task: Task) -> StepDone:
         """Do it, or find that it is done."""
+        with self._seam.guarding(job=task.job, step=task.step) as guard:
+            outcome = await self._outcome(task)
+        if guard.error:
+            outcome = _failed(f"internal error {guard.incident}: {describe(guard.error)}", task)
+        return StepDone(
+            uid=task.uid,
+            attempt=task.attempt,
+            step=task.step,
+            ok=outcome.ok,
+            code=outcome.code,
+            reason=sentence(outcome.reason),
+            from_version=outcome.from_version,
+            to_version=outcome.to_version,
+        )
+
+    async def _outcome(self, task: Task) -> Outcome:
         try:
             attempt_key(task.uid, task.attempt)
             checked_version(task.spec.version)
@@ -77,16 +98,7 @@ class Steps:
         except OSError as error:
             where = f"{error.filename}: " if error.filename else ""
             outcome = _failed(f"{where}{error.strerror or error}", task)
-        return StepDone(
-            uid=task.uid,
-            attempt=task.attempt,
-            step=task.step,
-            ok=outcome.ok,
-            code=outcome.code,
-            reason=sentence(outcome.reason),
-            from_version=outcome.from_version,
-            to_version=outcome.to_version,
-        )
+        return outcome
 
     # ---- Check ----------------------------------------------------------------------------------------------------
 

@@ -4,10 +4,12 @@ import logging
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
-from beehive.messages.fleet import Tell
-from beehive.messages.tasks import StartTask
-from beehive.messages.uplink import CloudReached, LinkState
+from beehive.config import Duration
+from beehive.messages.fleet import Heard, Tell
+from beehive.messages.tasks import StartTask, TaskReport
+from beehive.messages.uplink import CloudReached, LinkState, Say
 from modules.edgehub import foreign
 from tests.modules.cloudhub.ends import TASK, edge, hub, until
 
@@ -37,3 +39,23 @@ async def test_a_bug_in_taking_a_message_costs_that_message_alone(
             assert (await host.ask(LinkState())).connected
             assert fleet.peer("edge-a") is peer, "over the same link"
     assert any("a message of the cloud was set aside" in one.message for one in caplog.records)
+
+
+async def test_an_unencodable_message_costs_neither_hub_its_link(tmp_path: Path) -> None:
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        await cloud.join("edge-a", tmp_path / "a")
+        async with edge(tmp_path / "a", cloud.server) as (uplink, host):
+            await host.heard(CloudReached)
+            await cloud.peers.send(Tell(node="edge-a", body=replace(TASK, lease_seconds=Duration(1))))
+            await cloud.peers.send(Tell(node="edge-a", body=TASK))
+            assert await host.heard(StartTask) == TASK
+            report = TaskReport(job=TASK.job, uid=TASK.uid, attempt=TASK.attempt, revision=1, action="Check")
+            await host.send(Say(body=replace(report, wait_seconds=Duration(1))))
+            await host.send(Say(body=report))
+            assert (await cloud.peers.heard(Heard)).body == report
+            assert (cloud.counted("unencodable"), uplink.counters["unencodable"], cloud.counted("sessions")) == (
+                1,
+                1,
+                1,
+            )
