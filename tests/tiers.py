@@ -55,6 +55,7 @@ TIERS = {
             "debootstrap": "debootstrap",
             "objdump": "binutils",
             "setpriv": "util-linux",
+            "ip": "iproute2",
             "faketime": "faketime",
             "etcd": "etcd-server",
             "prometheus": "prometheus",

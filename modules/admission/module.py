@@ -7,6 +7,7 @@ controller; `/readyz?verbose` says what it waits for.
 import asyncio
 import contextlib
 import logging
+import os
 import socket
 
 from beehive.backoff import doubling
@@ -22,7 +23,7 @@ from modules.admission.config import Config
 from modules.admission.connections import bound
 from modules.admission.keys import Keys, asked, context, keys
 from modules.admission.looker import Looker
-from modules.admission.registration import patches
+from modules.admission.registration import patches, unreachable
 from modules.admission.server import Webhook
 
 log = logging.getLogger(__name__)
@@ -46,7 +47,8 @@ class Admission:
         """The server, once it serves."""
         self.figures = Figures(*shown.ALL)
         self.figures.derived(CERTIFICATE_ENDS, self._certificate_ends)
-        self.warning = ""
+        self._unreachable = unreachable(config.register, in_pod="KUBERNETES_SERVICE_HOST" in os.environ)
+        self.warning = self._unreachable
         """What is wrong although it serves, for `/readyz?verbose`."""
         self._said = ""
         self._ends: dict[str, float] = {}
@@ -66,6 +68,8 @@ class Admission:
             self._listening = bound(self._config.address, self._config.port)
             self.port = self._listening.getsockname()[1]
             log.info("webhook on port %d", self.port)
+            if self._unreachable:
+                log.warning("%s", self._unreachable)
 
     def release(self) -> None:
         """Give the port up."""
@@ -107,7 +111,7 @@ class Admission:
             await self._register(endpoint, trusted)
             await asyncio.sleep(self._config.look)
             found = await self._keys(endpoint)
-            self.warning = ""
+            self.warning = self._unreachable
             trusted = (found.ca,)
             if found == before:
                 continue

@@ -37,6 +37,21 @@ def client_of(register: Register, path: str) -> dict[str, Any] | None:
     return None
 
 
+def unreachable(register: Register, *, in_pod: bool) -> str:
+    """Why the API server probably cannot call this process to convert a job; empty if nothing suggests that."""
+    if register.url or (register.service and in_pod):
+        return ""
+    cause = (
+        f"the Service {register.namespace}/{register.service} is registered, but this process runs outside a Pod"
+        if register.service
+        else "no webhook address is registered by this process"
+    )
+    return (
+        f"v1alpha1 jobs fail unless the conversion webhook is served another way: {cause}; "
+        "set admission.register.url (admission.register.service in a Pod), or write jobs as v1alpha2"
+    )
+
+
 def service_names(register: Register) -> tuple[str, ...]:
     """DNS names under which the API server calls a Service."""
     return (f"{register.service}.{register.namespace}.svc",) if register.service else ()

@@ -19,7 +19,7 @@ async def test_an_outage_at_a_look_leaves_it_ready_for_what_it_has_still_holds()
         secrets.away = 3
         await until(lambda: secrets.away == 0)
         assert module.warning.startswith("serves with the certificate of before: ")
-        await until(lambda: module.warning == "")
+        await until(lambda: module.warning.startswith("v1alpha1 jobs fail"))  # its only other warning
         assert peers.module.waits_for == ""
         async with client(module) as http:
             assert (await http.post("/validate", content=b"{}", headers=JSON)).status_code == 400
@@ -40,4 +40,4 @@ async def test_a_file_that_is_missing_at_a_look_is_said_and_forgotten_when_it_is
         await until(lambda: "No such file" in module.warning)
         assert peers.module.waits_for == "", "the hub of this process must not leave its Service"
         (tmp_path / "key").write_bytes(server.key)
-        await until(lambda: module.warning == "")
+        await until(lambda: module.warning.startswith("v1alpha1 jobs fail"))  # its only other warning
