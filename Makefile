@@ -2,7 +2,7 @@
 MAKEFLAGS += --no-print-directory
 SHELL = /bin/sh
 ARGS =
-TIERS = unit real hosts
+TIERS =
 K =
 UNIT = tests/rules tests/kernel tests/modules tests/stories tests/house tests/compat
 BIN = .venv/bin
@@ -89,10 +89,15 @@ mutants: .venv/.dev
 servers: .venv/.dev
 	@$(BIN)/python -m tests.real.running.build
 
-dist: .venv/.made
+VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
+ARCH = $(shell uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
+TARBALL = dist/beehive-$(VERSION)-linux-$(ARCH).tar.gz
+# Directories are listed too, so that a deleted file causes a new build.
+SHIPPED = $(shell find beehive modules cmd shipping configs -name __pycache__ -prune -o -print)
+dist: $(TARBALL)
+$(TARBALL): $(SHIPPED) pyproject.toml requirements.lock LICENSE README.md | .venv/.made
 	@$(BIN)/python shipping/build.py
 
-VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 IMAGE = beehive:$(VERSION)
 BUILDAH = buildah build --format docker --build-arg VERSION=$(VERSION)
 image: dist

@@ -53,3 +53,13 @@ def anyio_backend(request: pytest.FixtureRequest) -> tuple[str, dict[str, object
 def world() -> World:
     """The virtual world (for tests marked `virtual_time`)."""
     return virtual_world()
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Print what tests recorded for the reader, whichever worker ran them."""
+    reports = [one for kind in ("passed", "failed") for one in terminalreporter.stats.get(kind, [])]
+    for name, title in (("cuts", "power cuts"), ("upgrades", "many upgrades"), ("transcript", "on real software")):
+        texts = [text for one in reports for called, text in getattr(one, "user_properties", []) if called == name]
+        if texts:
+            terminalreporter.section(title)
+            terminalreporter.write_line("\n\n".join(texts))

@@ -39,7 +39,22 @@ class Tier:
     """Whether it needs Go itself, for the programs that its tests build."""
     root: bool = False
     """Whether it needs to be root: it mounts disks and boots hosts."""
+    variables: tuple[str, ...] = ()
+    """Environment variables that name programs which cannot be installed. Without them it is not run by default."""
 
+
+_HOST_PROGRAMS = {
+    "debootstrap": "debootstrap",
+    "systemd-nspawn": "systemd-container",
+    "mkfs.ext4": "e2fsprogs",
+    "mount": "mount",
+    "nsenter": "util-linux",
+    "ip": "iproute2",
+    "docker-registry": "docker-registry",
+    "skopeo": "skopeo",
+    "buildah": "buildah",
+    "objdump": "binutils",
+}
 
 TIERS = {
     "unit": Tier(
@@ -66,19 +81,17 @@ TIERS = {
     ),
     "hosts": Tier(
         ("tests/hosts",),
-        programs={
-            "debootstrap": "debootstrap",
-            "systemd-nspawn": "systemd-container",
-            "mkfs.ext4": "e2fsprogs",
-            "mount": "mount",
-            "nsenter": "util-linux",
-            "docker-registry": "docker-registry",
-            "skopeo": "skopeo",
-            "buildah": "buildah",
-            "objdump": "binutils",
-        },
+        programs=_HOST_PROGRAMS,
         go=True,
         root=True,
+    ),
+    "cluster": Tier(("tests/cluster",), programs=_HOST_PROGRAMS, servers=True, root=True),
+    "kubeedge": Tier(
+        ("tests/kubeedge",),
+        programs=_HOST_PROGRAMS,
+        servers=True,
+        root=True,
+        variables=("KUBEEDGE_BIN", "KUBEEDGE_CRDS"),
     ),
 }
 
@@ -92,10 +105,22 @@ def missing_packages(tier: Tier) -> list[str]:
     return sorted({package for program, package in tier.programs.items() if shutil.which(program) is None})
 
 
+def unset_variables(tier: Tier) -> list[str]:
+    """The environment variables that the tier needs and that are not set."""
+    return [name for name in tier.variables if not os.environ.get(name)]
+
+
+def default_tiers() -> list[str]:
+    """Every tier, except those for which none of their variables is set."""
+    return [name for name, tier in TIERS.items() if not tier.variables or set(tier.variables) & os.environ.keys()]
+
+
 def prepare(name: str, tier: Tier) -> None:
     """Installs and builds what the tier needs and this machine lacks; ``CannotRunError`` if it can't."""
     if tier.root and os.geteuid() != 0:
         raise CannotRunError(f"the {name} tier mounts disks and boots hosts: run it as root")
+    if unset := unset_variables(tier):
+        raise CannotRunError(f"the {name} tier needs {' and '.join(unset)}: see docs/contributing.md")
     packages = missing_packages(tier)
     if packages:
         _install(name, packages)
@@ -149,7 +174,11 @@ def _code(command: list[str]) -> int:
 def summary(results: Mapping[str, str]) -> str:
     """The last line: how each tier ended, and which were left out."""
     ran = ", ".join(f"{name} {result}" for name, result in results.items())
-    left_out = [name for name in TIERS if name not in results]
+    left_out = [
+        f"{name} (set {' and '.join(unset)})" if (unset := unset_variables(tier)) else name
+        for name, tier in TIERS.items()
+        if name not in results
+    ]
     return f"tiers: {ran}; not run: {', '.join(left_out) or 'none'}"
 
 
@@ -161,10 +190,12 @@ def succeeded(results: Mapping[str, str]) -> bool:
 def main(arguments: Sequence[str]) -> int:
     """Runs the tiers named in ``arguments``; 0 if all passed."""
     parser = argparse.ArgumentParser(prog="make test")
-    parser.add_argument("tiers", nargs="+", choices=list(TIERS), metavar="TIERS")
+    parser.add_argument("tiers", nargs="*", metavar="TIERS", help=f"any of {', '.join(TIERS)}")
     parser.add_argument("-k", dest="expression", default="")
     asked = parser.parse_args(arguments)
-    results = {name: run(name, TIERS[name], asked.expression) for name in dict.fromkeys(asked.tiers)}
+    if unknown := [name for name in asked.tiers if name not in TIERS]:
+        parser.error(f"{unknown[0]} is not a tier: choose from {', '.join(TIERS)}")
+    results = {name: run(name, TIERS[name], asked.expression) for name in dict.fromkeys(asked.tiers or default_tiers())}
     sys.stdout.write(f"{summary(results)}\n")
     return 0 if succeeded(results) else 1
 

@@ -55,13 +55,3 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if "hosts" in item.path.parts and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(400))
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Prints the matrices of power cuts and what many upgrades left, whichever process tried them."""
-    reports = [one for kind in ("passed", "failed") for one in terminalreporter.stats.get(kind, [])]
-    for name, title in (("cuts", "power cuts"), ("upgrades", "many upgrades")):
-        texts = [text for one in reports for called, text in getattr(one, "user_properties", []) if called == name]
-        if texts:
-            terminalreporter.section(title)
-            terminalreporter.write_line("\n\n".join(texts))

@@ -45,9 +45,24 @@ def test_every_test_folder_belongs_to_a_tier() -> None:
         ({"unit": "nothing selected"}, "tiers: unit nothing selected; not run: real, hosts", False),
     ],
 )
-def test_the_last_line_tells_all_and_the_exit_code_agrees(results: dict[str, str], line: str, good: bool) -> None:
+def test_the_last_line_tells_all_and_the_exit_code_agrees(results, line, good, monkeypatch):
+    monkeypatch.setattr(tiers, "TIERS", {name: tiers.TIERS[name] for name in ("unit", "real", "hosts")})
     assert tiers.summary(results) == line
     assert tiers.succeeded(results) is good
+
+
+def test_kubeedge_tier_runs_only_with_its_programs_and_the_last_line_says_so(monkeypatch):
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    for name in ("KUBEEDGE_BIN", "KUBEEDGE_CRDS"):
+        monkeypatch.delenv(name, raising=False)
+    assert set(tiers.TIERS) - set(tiers.default_tiers()) == {"kubeedge"}
+    line = tiers.summary(dict.fromkeys(tiers.default_tiers(), "passed"))
+    assert line.endswith("not run: kubeedge (set KUBEEDGE_BIN and KUBEEDGE_CRDS)")
+    monkeypatch.setenv("KUBEEDGE_BIN", "/programs")
+    assert "kubeedge" in tiers.default_tiers()
+    assert tiers.run("kubeedge", tiers.TIERS["kubeedge"], "").startswith(
+        "failed: the kubeedge tier needs KUBEEDGE_CRDS"
+    )
 
 
 def test_a_missing_program_is_named_with_its_package_to_whoever_cannot_install_it(
@@ -96,7 +111,7 @@ def test_a_failed_check_fails_the_tier_unless_tests_are_selected(tmp_path: Path)
     assert tiers.run("unit", tier, "nothing_like_it") == "nothing selected"
 
 
-@pytest.mark.parametrize("arguments", [["units"], [], ["unit", "hots"]])
+@pytest.mark.parametrize("arguments", [["units"], ["unit", "hots"]])
 def test_an_unknown_tier_is_refused_with_the_known_ones(arguments: list[str]) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "tests.tiers", *arguments], capture_output=True, text=True, check=False

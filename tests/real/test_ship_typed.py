@@ -59,20 +59,6 @@ def shell(own_apiserver: ApiServer, tmp_path: Path) -> Shell:
     return Shell(own_apiserver, tmp_path)
 
 
-def test_the_quick_start_installs_and_takes_away(shell: Shell, own_apiserver: ApiServer) -> None:
-    (install,) = blocks("quickstart.md", "3. The cloud side")
-    assert "STATUS: deployed" in shell.types(install)
-    hub = json.loads(own_apiserver.kubectl("-n", "kubeedge", "get", "service", "beehive-hub", "-o", "json"))
-    assert {port["nodePort"] for port in hub["spec"]["ports"]} == {30100, 30102}
-    settings = own_apiserver.kubectl("-n", "kubeedge", "get", "configmap", "beehive-config", "-o", "yaml")
-    assert "192.0.2.1" in settings
-    (away,) = blocks("quickstart.md", "6. Away with it")
-    said = shell.types(away)
-    assert 'release "beehive" uninstalled' in said
-    assert not shell.has("deployment", "beehive")
-    assert not shell.has("crd", "nodeupgradejobs.operations.kubeedge.io")
-
-
 def test_the_plain_manifest_is_applied_as_the_paper_says(shell: Shell) -> None:
     _, plain = blocks("install.md", "The cloud side")
     assert "serverside-applied" in shell.types(plain)

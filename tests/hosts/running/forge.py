@@ -19,16 +19,19 @@ class Forge:
         self.folder = folder
         self.names: list[str] = []
         """Of all machines that were made."""
-        self._image = base_image()
         self._binds = binds(code(folder / "code"))
         self._numbers = itertools.count()
         self._lock = threading.Lock()
 
-    def machine(self, image: Path | None = None) -> Machine:
-        """A host that is not booted yet; with a copy of the base disk, or with this disk."""
+    def machine(self, image: Path | None = None, *, base: Path | None = None) -> Machine:
+        """A host that is not booted yet. It takes the disk `image`, or else a copy of `base` or of the usual disk.
+
+        Only hosts with the usual disk see this checkout's code and Python.
+        """
         with self._lock:
             number = next(self._numbers)
-        made = Machine(self.folder / f"h{number}", image or self._image, self._binds, move=image is not None)
+        disk, visible = image or base or base_image(), None if base else self._binds
+        made = Machine(self.folder / f"h{number}", disk, visible, move=image is not None)
         self.names.append(made.name)
         return made
 

@@ -1,27 +1,38 @@
-"""A control group for each host: without one, hosts of one machine would share the groups of their units."""
+"""A control group for each test host. Without one, the hosts of a machine would share the groups of their units."""
 
 import contextlib
 import os
 from pathlib import Path
 
 _TOP = Path("/sys/fs/cgroup")
-_HIERARCHIES = ("systemd", "unified", "cpu", "cpuacct", "memory", "devices", "blkio", "pids")
-"""Those of cgroup v1 that a systemd looks after."""
 ENTER = 'for group in $GROUPS_OF_HOST; do echo $$ > "$group/cgroup.procs"; done; exec "$@"'
-"""Shell: enter the groups that the environment names, then become the arguments."""
+"""A shell script that enters the groups named in the environment and then executes its arguments."""
+
+
+def _parents() -> list[Path]:
+    """Return this process's group in each hierarchy. Hosts go below them, so that its limits apply to them too."""
+    if (_TOP / "cgroup.controllers").exists():
+        return [_TOP]  # in cgroup v2 a group that holds processes cannot pass controllers on
+    entries = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]
+    found = [_TOP / (names.removeprefix("name=") or "unified") / path.lstrip("/") for _, names, path in entries]
+    return [parent for parent in found if (parent / "cgroup.procs").exists()]
 
 
 def make(name: str) -> list[Path]:
-    """The host's groups, one in each hierarchy."""
-    tops = [_TOP] if (_TOP / "cgroup.controllers").exists() else [_TOP / one for one in _HIERARCHIES]
-    groups = [top / name for top in tops if (top / "cgroup.procs").exists()]
+    """Create the host's group in each hierarchy."""
+    groups = [parent / name for parent in _parents()]
     for group in groups:
-        group.mkdir(exist_ok=True)
+        if group.exists():
+            continue
+        group.mkdir()
+        if (group / "cpuset.effective_cpus").exists():  # a new cpuset of cgroup v1 is empty and takes no process
+            for setting in ("cpuset.cpus", "cpuset.mems"):
+                (group / setting).write_text((group.parent / setting).read_text())
     return groups
 
 
 def remove(groups: list[Path]) -> None:
-    """Take them away, from the innermost on; the host has ended."""
+    """Remove the groups of a host that has stopped, innermost first."""
     for group in groups:
         for folder, _, _ in os.walk(group, topdown=False):
             with contextlib.suppress(OSError):
@@ -29,5 +40,5 @@ def remove(groups: list[Path]) -> None:
 
 
 def left(name: str) -> list[str]:
-    """Groups whose name begins so."""
-    return [str(group) for group in (*_TOP.glob(f"{name}*"), *_TOP.glob(f"*/{name}*"))]
+    """Return the groups whose name starts with `name`."""
+    return [str(group) for parent in _parents() for group in parent.glob(f"{name}*")]

@@ -35,6 +35,8 @@ class Machine:
         """Writable binds: place in the host → here. What lies there is not on the host's disk."""
         self.network: Network | None = None
         """Its own network namespace, closed by `remove`. None: it shares this machine's network."""
+        self.options: list[str] = []
+        """More options of systemd-nspawn, such as a network namespace to boot in."""
         self.name = f"beehive-{uuid.uuid4().hex[:12]}"
         self._nspawn: subprocess.Popen[bytes] | None = None
         self._leader = 0
@@ -80,7 +82,17 @@ class Machine:
         places = " ".join(str(group) for group in groups.make(self.name))
         with (self.folder / "console.log").open("ab") as console:
             self._nspawn = subprocess.Popen(
-                [*enter, *self._in_network(), *command, "--console=pipe", "-M", self.name, "--link-journal=no", *binds],
+                [
+                    *enter,
+                    *self._in_network(),
+                    *command,
+                    *self.options,
+                    "--console=pipe",
+                    "-M",
+                    self.name,
+                    "--link-journal=no",
+                    *binds,
+                ],
                 stdin=subprocess.DEVNULL,
                 stdout=console,
                 stderr=console,
@@ -193,9 +205,9 @@ class Machine:
 
     def say(self, *command: str, timeout: float = 60.0) -> "subprocess.CompletedProcess[str]":
         """Run a command in the host, as root."""
-        enter = ("nsenter", "-t", str(self._leader), "-m", "-u", "-i", "-p", "-r", "-w")
+        enter = ("nsenter", "-t", str(self._leader), "-m", "-u", "-i", "-p", "-n", "-r", "-w")
         return subprocess.run(
-            [*self._in_network(), *enter, *_ENVIRONMENT, *command],
+            [*enter, *_ENVIRONMENT, *command],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
@@ -216,11 +228,9 @@ class Machine:
 
     def begin(self, *command: str) -> "subprocess.Popen[bytes]":
         """Begin a command in the host; whoever calls this ends it."""
-        enter = ("nsenter", "-t", str(self._leader), "-m", "-u", "-i", "-p", "-r", "-w")
+        enter = ("nsenter", "-t", str(self._leader), "-m", "-u", "-i", "-p", "-n", "-r", "-w")
         null = subprocess.DEVNULL
-        return subprocess.Popen(
-            [*self._in_network(), *enter, *_ENVIRONMENT, *command], stdin=null, stdout=null, stderr=null
-        )
+        return subprocess.Popen([*enter, *_ENVIRONMENT, *command], stdin=null, stdout=null, stderr=null)
 
     def run(self, *command: str, timeout: float = 60.0) -> str:
         """The same; its output. It must succeed."""

@@ -35,20 +35,20 @@ def cache_folder() -> Path:
     return Path(base) / "beehive" / "hosts"
 
 
-def base_image() -> Path:
+def base_image(packages: Sequence[str] = PACKAGES, size: str = SIZE) -> Path:
     """The disk, made now unless it is there (about a minute). Several at once wait for each other."""
-    key = hashlib.sha256(repr((SUITE, PACKAGES, SIZE, _UNWANTED)).encode()).hexdigest()[:12]
+    key = hashlib.sha256(repr((SUITE, tuple(packages), size, _UNWANTED)).encode()).hexdigest()[:12]
     image = cache_folder() / f"{SUITE}-{key}.img"
-    with _locked(cache_folder() / ".lock"):
+    with _locked(cache_folder() / f".{key}.lock"):
         if not image.exists():
-            _make(image)
+            _make(image, packages, size)
     return image
 
 
-def _make(image: Path) -> None:
+def _make(image: Path, packages: Sequence[str], size: str) -> None:
     with tempfile.TemporaryDirectory(prefix=".making-", dir=image.parent) as folder:
         root, disk = Path(folder, "root"), Path(folder, "disk")
-        _do(["debootstrap", "--variant=minbase", f"--include={','.join(PACKAGES)}", SUITE, str(root)])
+        _do(["debootstrap", "--variant=minbase", f"--include={','.join(packages)}", SUITE, str(root)])
         shutil.rmtree(root / "var/cache/apt/archives")
         shutil.rmtree(root / "usr/share/doc")
         shutil.rmtree(root / "usr/share/locale")
@@ -56,7 +56,7 @@ def _make(image: Path) -> None:
         (root / "etc/hostname").write_text("edge\n")
         for unit in _UNWANTED:
             (root / "etc/systemd/system" / unit).symlink_to("/dev/null")
-        _do(["mkfs.ext4", "-q", "-F", "-d", str(root), str(disk), SIZE])
+        _do(["mkfs.ext4", "-q", "-F", "-d", str(root), str(disk), size])
         disk.rename(image)
 
 

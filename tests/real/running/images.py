@@ -29,9 +29,9 @@ class OciLayout:
         (folder / "blobs" / "sha256").mkdir(parents=True, exist_ok=True)
         (folder / "oci-layout").write_text('{"imageLayoutVersion": "1.0.0"}')
 
-    def add(self, tag: str, layers: Sequence[Files], architecture: str = "amd64") -> str:
+    def add(self, tag: str, layers: Sequence[Files], architecture: str = "amd64", command: Sequence[str] = ()) -> str:
         """Adds an image under ``tag``; its manifest's digest."""
-        return self._name(tag, self._manifest(layers, architecture))
+        return self._name(tag, self._manifest(layers, architecture, command))
 
     def add_index(self, tag: str, images: Mapping[str, Sequence[Files]]) -> str:
         """Adds an index of several architectures (architecture → layers) under ``tag``; the index's digest."""
@@ -64,14 +64,14 @@ class OciLayout:
         )
         return str(descriptor["digest"])
 
-    def _manifest(self, layers: Sequence[Files], architecture: str) -> dict[str, Any]:
+    def _manifest(self, layers: Sequence[Files], architecture: str, command: Sequence[str] = ()) -> dict[str, Any]:
         tars = [_tar(files) for files in layers]
         packed = [self.blob(gzip.compress(tar, 1, mtime=0), f"{_IMAGE}.layer.v1.tar+gzip") for tar in tars]
         digests = [f"sha256:{hashlib.sha256(tar).hexdigest()}" for tar in tars]
         config = {
             "architecture": architecture,
             "os": "linux",
-            "config": {},
+            "config": {"Cmd": list(command), "Env": ["PATH=/usr/local/bin:/bin"]} if command else {},
             "rootfs": {"type": "layers", "diff_ids": digests},
         }
         described = self.blob(json.dumps(config).encode(), f"{_IMAGE}.config.v1+json")

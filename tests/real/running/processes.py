@@ -176,7 +176,7 @@ def with_free_ports(start: Callable[[list[int]], T], count: int) -> T:
     return start(free_ports(count))
 
 
-def wait_until(check: Callable[[], T], seconds: float, what: str) -> T:
+def wait_until(check: Callable[[], T], seconds: float, what: str, pause: float = 0.02) -> T:
     """The first true answer of ``check``, asked again and again; ``AssertionError`` with the last after ``seconds``."""
     end = time.monotonic() + seconds
     while True:
@@ -185,4 +185,4 @@ def wait_until(check: Callable[[], T], seconds: float, what: str) -> T:
             return answer
         if time.monotonic() > end:
             raise AssertionError(f"not within {seconds:g} s: {what}; seen instead: {answer!r}")
-        time.sleep(0.02)
+        time.sleep(pause)

@@ -1,0 +1,79 @@
+"""Puts the network, the control plane, the registry and the nodes together."""
+
+import contextlib
+import shutil
+from pathlib import Path
+
+from tests.hosts.running.forge import Forge
+from tests.hosts.running.machine import Machine
+from tests.hosts.running.root import base_image
+from tests.real.running.images import Files
+from tests.real.running.processes import wait_until
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.network import Network
+from tests.support.cluster.node import DISK_SIZE, PACKAGES, PAUSE, Node
+from tests.support.cluster.registry import Registry
+
+SLEEP = ("/bin/sh", "-c", "trap exit TERM INT; sleep 2000000000 & wait")
+
+
+class Cluster:
+    """One cluster. `start` brings up the control plane, `add_node` adds hosts, and `close` leaves only logs."""
+
+    def __init__(self, folder: Path, forge: Forge) -> None:
+        self.folder, self._forge = folder, forge
+        self.network = Network(folder)
+        self.api = ControlPlane(folder, self.network)
+        self.registry = Registry(folder, self.network)
+        self.nodes: dict[str, Node] = {}
+        self._machines: list[Machine] = []
+
+    def start(self) -> None:
+        """Start the control plane."""
+        self.api.start()
+
+    def add_node(self, name: str, kubelet: str = "") -> Node:
+        """Boot a host. With a version in `kubelet` it joins the cluster; without one it only runs containerd."""
+        machine = self._forge.machine(base=base_image(PACKAGES, DISK_SIZE))
+        self._machines.append(machine)
+        node = self.nodes[name] = Node(name, machine, *self.network.add_host(name), self.registry.ca_file)
+        if len(self.nodes) == 1:
+            self.registry.push(PAUSE.partition("/")[2], [self.busybox()], SLEEP)
+        if kubelet:
+            node.install_kubelet(self.api, kubelet)
+        machine.boot()
+        return node
+
+    def busybox(self) -> Files:
+        """Return an image layer with a shell and the few programs that the tests' containers run."""
+        program = self._machines[0].path("/bin/busybox").read_bytes()
+        return {f"/bin/{name}": program for name in ("sh", "sleep", "cp")}
+
+    def wait_for_node(self, name: str, version: str) -> None:
+        """Wait until the Node is Ready and its kubeletVersion ends with `version`."""
+
+        def ready() -> bool:
+            status = self.api.succeeds("get", "node", name) and self.api.get("node", name)["status"]
+            is_ready = status and any(c["type"] == "Ready" and c["status"] == "True" for c in status["conditions"])
+            return is_ready and status["nodeInfo"]["kubeletVersion"].endswith(version)
+
+        try:
+            wait_until(ready, 240, f"Node {name} is Ready at {version}", pause=1)
+        except AssertionError as error:
+            raise AssertionError(f"{error}\n{self.nodes[name].machine.journal('-n', '30')}") from None
+
+    def run_pod(self, name: str, node: str) -> None:
+        """Run a Pod on this node and wait until it is Ready."""
+        wait_until(lambda: self.api.succeeds("get", "serviceaccount", "default"), 120, "the default account", pause=1)
+        spec = {"nodeName": node, "automountServiceAccountToken": False, "containers": [{"name": "c", "image": PAUSE}]}
+        self.api.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
+        self.api.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=240s")
+
+    def close(self) -> None:
+        """Stop everything. Raises if a host's secret is found in one of its logs."""
+        with contextlib.ExitStack() as cleanup:
+            for data in ("etcd", "images"):
+                cleanup.callback(shutil.rmtree, self.folder / data, ignore_errors=True)
+            cleanup.callback(self.network.close)
+            for machine in self._machines:
+                cleanup.callback(machine.remove)

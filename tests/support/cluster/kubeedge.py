@@ -1,0 +1,94 @@
+"""A real KubeEdge in the test cluster, from the release programs that the environment names.
+
+``KUBEEDGE_BIN`` is a directory with ``VERSION/edgecore`` and ``VERSION/keadm`` for OLD and NEW, and ``NEW/cloudcore``.
+``KUBEEDGE_CRDS`` is a directory with KubeEdge's CustomResourceDefinitions.
+"""
+
+import base64
+import json
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+from tests.support.cluster.cluster import SLEEP, Cluster
+from tests.support.cluster.network import GATEWAY
+from tests.support.cluster.node import Node
+
+OLD, NEW = "v1.22.2", "v1.23.1"
+
+
+def program(version: str, name: str) -> Path:
+    """Return one of KubeEdge's release programs."""
+    path = Path(os.environ["KUBEEDGE_BIN"], version, name)
+    assert path.is_file(), f"{path} is missing: KUBEEDGE_BIN must hold KubeEdge's {name} {version} there"
+    return path
+
+
+def publish(cluster: Cluster, version: str) -> None:
+    """Publish KubeEdge's installation image under its usual name: a base, then one layer for each program."""
+    programs = [{f"/usr/local/bin/{name}": program(version, name)} for name in ("edgecore", "keadm")]
+    cluster.registry.push(f"kubeedge/installation-package:{version}", [cluster.busybox(), *programs], SLEEP)
+
+
+class CloudCore:
+    """CloudCore next to the control plane, with its task manager switched off as docs/beside-kubeedge.md says."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster, folder = cluster, cluster.folder
+        cluster.api.kubectl("create", "namespace", "kubeedge")
+        cluster.api.kubectl("apply", "--server-side", "-f", os.environ["KUBEEDGE_CRDS"])
+        absent = ("tlsCAFile", "tlsCAKeyFile", "tlsCertFile", "tlsPrivateKeyFile")  # so it creates them as Secrets
+        hub = {
+            "advertiseAddress": [GATEWAY],
+            "unixsocket": {"enable": False, "address": f"unix://{folder}/cloudcore.sock"},
+            **{name: str(folder / "absent" / name) for name in absent},
+        }
+        settings = {
+            "apiVersion": "cloudcore.config.kubeedge.io/v1alpha2",
+            "kind": "CloudCore",
+            "commonConfig": {"monitorServer": {"enableProfiling": True}},
+            "kubeAPIConfig": {"kubeConfig": str(cluster.api.kubeconfig)},
+            "modules": {
+                "cloudHub": hub,
+                "iptablesManager": {"enable": False, "mode": "external"},
+                "taskManager": {"enable": False},
+            },
+        }
+        config = folder / "cloudcore.yaml"
+        config.write_text(json.dumps(settings))
+        self._daemon = cluster.network.start("cloudcore", program(NEW, "cloudcore"), "--config", config)
+        self._daemon.wait_ready(self._serves, 180)
+
+    def _serves(self) -> bool:
+        listens = self._cluster.network.run("ss", "-Hltn", "sport = :10002").stdout
+        return bool(listens) and self._cluster.api.succeeds("-n", "kubeedge", "get", "secret", "tokensecret")
+
+    def restart(self) -> None:
+        """Stop it and start it again."""
+        self._daemon.stop()
+        self._daemon.start(self._serves, 180)
+
+    def join(self, node: Node, version: str) -> None:
+        """Join the host with KubeEdge's own keadm."""
+        shutil.copy(program(version, "keadm"), node.machine.path("/usr/local/bin"))
+        secret = self._cluster.api.get("-n", "kubeedge", "secret", "tokensecret")
+        token = base64.b64decode(secret["data"]["tokendata"]).decode()
+        node.machine.run(
+            "keadm", "join", f"--cloudcore-ipport={GATEWAY}:10000", f"--edgenode-name={node.name}",
+            f"--kubeedge-version={version}", f"--token={token}", timeout=400,
+        )  # fmt: skip
+
+    def displaced_sessions(self, node: str) -> int:
+        """Count how often a second connection under this node's name took the place of a live one."""
+        return self._daemon.log.read_text().count(f"session exists for {node}")
+
+    def heap(self) -> int:
+        """Return the bytes of its live heap, after a garbage collection."""
+        url = "http://127.0.0.1:9091/debug/pprof/heap?gc=1&debug=1"
+        fetch = "import sys, urllib.request; sys.stdout.buffer.write(urllib.request.urlopen(sys.argv[1]).read())"
+        done = self._cluster.network.run(sys.executable, "-c", fetch, url)
+        found = re.search(r"# HeapAlloc = (\d+)", done.stdout)
+        assert found, done.stderr
+        return int(found[1])

@@ -1,0 +1,67 @@
+"""The operator's machine: a clone of the project, with kubectl, Helm and buildah, in the cluster's network."""
+
+import shutil
+import sys
+from pathlib import Path
+
+from tests.hosts.running.remains import PREFIX
+from tests.real.running.build import HELM, KUBECTL, build
+from tests.real.running.buildah import Buildah
+from tests.real.running.shipped import TOP, copy_source, tarball
+from tests.support.cluster.cluster import Cluster
+from tests.support.cluster.registry import HOSTS_FILE
+
+BASE_IMAGES = ("docker.io/library/debian:bookworm-slim", "docker.io/library/python:3.11-bookworm")
+"""What the Dockerfile starts from. A Debian made by debootstrap takes their place, since Docker Hub is out of reach."""
+_SESSION = f"""
+grep -o '/[^ ]*/{PREFIX}[^ ]*/root ' /proc/self/mounts | xargs -r umount --lazy || true
+mount --bind "$HOME/hosts" /etc/hosts
+cd "$HOME/clone"
+[ ! -e "$HOME/path" ] || PATH=$(cat "$HOME/path")
+trap 'echo "$PATH" > "$HOME/path"' EXIT
+exec 2>&1
+"""
+"""Runs before each block. It releases the disks of test hosts, which a new mount namespace would keep mounted, and
+carries PATH from one block to the next, as one shell would."""
+
+
+class Workstation:
+    """Where the commands of the documentation are typed."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._network, self._home = cluster.network, cluster.folder / "workstation"
+        self.clone = self._home / "clone"
+        for folder in ("bin", ".kube", "buildah", "clone/dist"):
+            (self._home / folder).mkdir(parents=True)
+        copy_source(self.clone)
+        for name in ("Makefile", "Dockerfile", ".dockerignore"):
+            shutil.copy(TOP / name, self.clone)
+        self.tarball = Path(shutil.copy(tarball(), self.clone / "dist"))  # built once for all tests, from this source
+        for program in (HELM, KUBECTL):
+            (self._home / "bin" / program.name).symlink_to(build(program))
+        shutil.copy(cluster.api.kubeconfig, self._home / ".kube/config")
+        (self._home / "hosts").write_text(HOSTS_FILE)
+        store = self._home / "buildah"
+        self._buildah = Buildah(store)
+        self._buildah("tag", "localhost/base", *BASE_IMAGES)
+        storage = f'[storage]\ndriver = "overlay"\ngraphroot = "{store}/store"\nrunroot = "{store}/run"\n'
+        (store / "storage.conf").write_text(storage)
+        self._environment = {
+            "HOME": str(self._home),
+            "PATH": f"{self._home}/bin:{Path(sys.base_prefix, 'bin')}:/usr/sbin:/usr/bin:/sbin:/bin",
+            "SSL_CERT_FILE": str(cluster.registry.ca_file),
+            "CONTAINERS_STORAGE_CONF": str(store / "storage.conf"),
+            "BUILDAH_ISOLATION": "chroot",
+        }
+
+    def type(self, script: str) -> str:
+        """Run commands at the top of the clone, and return all that they printed. Each must succeed."""
+        shell = ("unshare", "--mount", "bash", "-euo", "pipefail", "-c", _SESSION + script)
+        done = self._network.run(*shell, environment=self._environment, timeout=600)
+        assert done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}"
+        return done.stdout
+
+    def close(self) -> None:
+        """Delete the clone and the images."""
+        self._buildah.remove()
+        shutil.rmtree(self._home)
