@@ -96,7 +96,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "{{ $value }} hosts run neither the new version nor the old one."
-      action: "beehive job list, then describe: the hosts that say RollbackFailed need a hand now: keadm rollback edge. This alert ends when the job is tried again or deleted."
+      action: "Run beehive job describe JOB. On each host with reason RollbackFailed, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when the job is retried or deleted."
       runbook: docs/operations.md#beehiverollbackfailed
   - alert: BeehiveJobFailed
     expr: max(delta(beehive_jobs{phase="Failure"}[10m])) > 0

@@ -78,3 +78,10 @@ def test_every_alert_has_a_place_that_says_what_to_do() -> None:
     for rule in rules:
         assert rule["annotations"]["runbook"] == f"docs/operations.md#{rule['alert'].lower()}"
         assert {"summary", "action"} <= rule["annotations"].keys()
+
+
+def test_no_alert_advises_a_rollback_without_a_version():
+    """A bare rollback restores the newest backup, which after a failed rollback can be of another version."""
+    alerts = (TOP / "configs/prometheus/alerts.yaml").read_text()
+    assert "BeehiveRollbackFailed" in alerts
+    assert not re.findall(r"keadm rollback edge(?! --historical-version)", alerts)
