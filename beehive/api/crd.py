@@ -1,7 +1,7 @@
 """The CustomResourceDefinition of NodeUpgradeJob, made from the Structs (product.md 3).
 
-`configs/crd/nodeupgradejobs.yaml` holds it as YAML; a test fails when they differ. It needs Kubernetes 1.30 or newer
-(CEL rules with `optionalOldSelf`). Without a running webhook everything works but reading and writing v1alpha1.
+`configs/crd/nodeupgradejobs.yaml` holds it as YAML; a test fails when they differ. It needs Kubernetes 1.27 or newer.
+Without a running webhook everything works but reading and writing v1alpha1.
 """
 
 from collections.abc import Mapping

@@ -1,7 +1,8 @@
-"""What each field of a NodeUpgradeJob may hold, as far as the API server can judge it with our webhook down.
+"""The CRD's validation rules for a NodeUpgradeJob, which the API server enforces even while the webhook is down.
 
-Sentences are CEL rules: a failed `pattern` would print the bare regular expression (libraries.md trap 22). A pattern
-stands only where a rule for each of 5,000 items would be too costly.
+Formats are CEL rules, because a failed `pattern` would print only the regular expression. A pattern is used where a
+rule for each of 5,000 items would exceed the cost limit. Rules use only `rule`, `message` and `messageExpression`:
+Kubernetes 1.27 rejects `reason` and `fieldPath`, and 1.29 rejects `optionalOldSelf`.
 """
 
 from collections.abc import Mapping
@@ -29,8 +30,8 @@ _SENTENCES = 32768
 _WORD = {"maxLength": 64}
 
 
-def _rule(test: str, message: str, **more: Any) -> Schema:
-    return {"rule": test, "message": message, **more}
+def _rule(test: str, message: str) -> Schema:
+    return {"rule": test, "message": message}
 
 
 def _matches(pattern: str, message: str, longest: int, empty: bool = False) -> Schema:
@@ -61,28 +62,25 @@ _FIELDS = (
 def immutable(field: str) -> Schema:
     return _rule(
         _SAME_WHEN.get(field, _SAME).format(field),
-        f"it cannot change after creation (only {', '.join(sorted(MUTABLE))} can); make a new job",
-        fieldPath=f".{field}",
-        reason="FieldValueForbidden",
+        f"{field} cannot change after creation (only {', '.join(sorted(MUTABLE))} can); make a new job",
     )
 
 
 OF_THE_OBJECT = {
     "x-kubernetes-validations": [
         _rule(
-            f"oldSelf.hasValue() || size(self.metadata.name) <= {limits.LONGEST_JOB_NAME}",
+            f"has(self.status) || size(self.metadata.name) <= {limits.LONGEST_JOB_NAME}",
             f"the name of a job has at most {limits.LONGEST_JOB_NAME} characters, for its Events are named after it",
-            optionalOldSelf=True,
         )
     ]
 }
-"""Rules about the object as a whole, at its creation only: what is stored must go on."""
+"""Rules for new jobs only. The API server drops the status of a new object, so a job with one is already stored."""
 
 _ONE_OF = "give exactly one of nodeNames and labelSelector"
 _NAMED = "has(self.nodeNames) && size(self.nodeNames) > 0"
 ONE_SELECTOR = (
-    _rule(f"({_NAMED}) || has(self.labelSelector)", _ONE_OF, reason="FieldValueRequired"),
-    _rule(f"!({_NAMED}) || !has(self.labelSelector)", _ONE_OF, reason="FieldValueForbidden"),
+    _rule(f"({_NAMED}) || has(self.labelSelector)", _ONE_OF),
+    _rule(f"!({_NAMED}) || !has(self.labelSelector)", _ONE_OF),
 )
 
 OF_OBJECTS: Mapping[type[Struct], Schema] = {
@@ -92,9 +90,7 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
             *(immutable(field) for field in _FIELDS),
             _rule(
                 "!self.abort || self.retry == oldSelf.retry",
-                "an aborted job is not tried again; make a new job",
-                fieldPath=".retry",
-                reason="FieldValueForbidden",
+                "retry cannot change in an aborted job; make a new job",
             ),
         ]
     },
@@ -103,7 +99,6 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
             _rule(
                 "(self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)",
                 "In and NotIn need values, Exists and DoesNotExist take none",
-                fieldPath=".values",
             )
         ]
     },
@@ -140,21 +135,9 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         },
         "onOffline": {"enum": list(limits.ON_OFFLINE)},
         "abort": {
-            "x-kubernetes-validations": [
-                _rule("self || !oldSelf", "an abort cannot be taken back; make a new job", reason="FieldValueForbidden")
-            ]
+            "x-kubernetes-validations": [_rule("self || !oldSelf", "an abort cannot be taken back; make a new job")]
         },
-        "retry": _INT32
-        | {
-            "x-kubernetes-validations": [
-                _rule(
-                    "oldSelf.hasValue() ? self >= oldSelf.value() : self == 0",
-                    "it is 0 in a new job and may only grow",
-                    optionalOldSelf=True,
-                    reason="FieldValueForbidden",
-                )
-            ]
-        },
+        "retry": _INT32 | {"x-kubernetes-validations": [_rule("self >= oldSelf", "it may only grow")]},
     },
     LabelSelector: {
         "matchLabels": {

@@ -143,7 +143,6 @@ spec:
                           && size(self.values) > 0)
                         message: In and NotIn need values, Exists and DoesNotExist
                           take none
-                        fieldPath: .values
                     maxItems: 64
                     x-kubernetes-list-type: atomic
               image:
@@ -314,7 +313,6 @@ spec:
                 x-kubernetes-validations:
                 - rule: self || !oldSelf
                   message: an abort cannot be taken back; make a new job
-                  reason: FieldValueForbidden
               retry:
                 description: Raise it by one to try again the nodes that failed, were
                   silent, or were skipped because they were away or the budget was
@@ -325,102 +323,70 @@ spec:
                 minimum: 0
                 maximum: 2147483647
                 x-kubernetes-validations:
-                - rule: 'oldSelf.hasValue() ? self >= oldSelf.value() : self == 0'
-                  message: it is 0 in a new job and may only grow
-                  optionalOldSelf: true
-                  reason: FieldValueForbidden
+                - rule: self >= oldSelf
+                  message: it may only grow
             required:
             - version
             x-kubernetes-validations:
             - rule: (has(self.nodeNames) && size(self.nodeNames) > 0) || has(self.labelSelector)
               message: give exactly one of nodeNames and labelSelector
-              reason: FieldValueRequired
             - rule: '!(has(self.nodeNames) && size(self.nodeNames) > 0) || !has(self.labelSelector)'
               message: give exactly one of nodeNames and labelSelector
-              reason: FieldValueForbidden
             - rule: has(self.version) == has(oldSelf.version) && (!has(self.version)
                 || self.version == oldSelf.version)
-              message: it cannot change after creation (only abort, retry, suspend
+              message: version cannot change after creation (only abort, retry, suspend
                 can); make a new job
-              fieldPath: .version
-              reason: FieldValueForbidden
             - rule: '(has(self.nodeNames) ? self.nodeNames : []) == (has(oldSelf.nodeNames)
                 ? oldSelf.nodeNames : [])'
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .nodeNames
-              reason: FieldValueForbidden
+              message: nodeNames cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.labelSelector) == has(oldSelf.labelSelector) && (!has(self.labelSelector)
                 || self.labelSelector == oldSelf.labelSelector)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .labelSelector
-              reason: FieldValueForbidden
+              message: labelSelector cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.image) == has(oldSelf.image) && (!has(self.image) ||
                 self.image == oldSelf.image)
-              message: it cannot change after creation (only abort, retry, suspend
+              message: image cannot change after creation (only abort, retry, suspend
                 can); make a new job
-              fieldPath: .image
-              reason: FieldValueForbidden
             - rule: has(self.imageDigestGatter) == has(oldSelf.imageDigestGatter)
                 && (!has(self.imageDigestGatter) || self.imageDigestGatter == oldSelf.imageDigestGatter)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .imageDigestGatter
-              reason: FieldValueForbidden
+              message: imageDigestGatter cannot change after creation (only abort,
+                retry, suspend can); make a new job
             - rule: has(self.upgradeTool) == has(oldSelf.upgradeTool) && (!has(self.upgradeTool)
                 || self.upgradeTool == oldSelf.upgradeTool)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .upgradeTool
-              reason: FieldValueForbidden
+              message: upgradeTool cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.timeoutSeconds) == has(oldSelf.timeoutSeconds) && (!has(self.timeoutSeconds)
                 || self.timeoutSeconds == oldSelf.timeoutSeconds)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .timeoutSeconds
-              reason: FieldValueForbidden
+              message: timeoutSeconds cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.concurrency) == has(oldSelf.concurrency) && (!has(self.concurrency)
                 || self.concurrency == oldSelf.concurrency)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .concurrency
-              reason: FieldValueForbidden
+              message: concurrency cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.failureTolerate) == has(oldSelf.failureTolerate) && (!has(self.failureTolerate)
                 || self.failureTolerate == oldSelf.failureTolerate)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .failureTolerate
-              reason: FieldValueForbidden
+              message: failureTolerate cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: '(has(self.checkItems) ? self.checkItems : []) == (has(oldSelf.checkItems)
                 ? oldSelf.checkItems : [])'
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .checkItems
-              reason: FieldValueForbidden
+              message: checkItems cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.requireConfirmation) == has(oldSelf.requireConfirmation)
                 && (!has(self.requireConfirmation) || self.requireConfirmation ==
                 oldSelf.requireConfirmation)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .requireConfirmation
-              reason: FieldValueForbidden
+              message: requireConfirmation cannot change after creation (only abort,
+                retry, suspend can); make a new job
             - rule: has(self.onOffline) == has(oldSelf.onOffline) && (!has(self.onOffline)
                 || self.onOffline == oldSelf.onOffline)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .onOffline
-              reason: FieldValueForbidden
+              message: onOffline cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.allowDowngrade) == has(oldSelf.allowDowngrade) && (!has(self.allowDowngrade)
                 || self.allowDowngrade == oldSelf.allowDowngrade)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .allowDowngrade
-              reason: FieldValueForbidden
+              message: allowDowngrade cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: '!self.abort || self.retry == oldSelf.retry'
-              message: an aborted job is not tried again; make a new job
-              fieldPath: .retry
-              reason: FieldValueForbidden
+              message: retry cannot change in an aborted job; make a new job
           status:
             description: How far the job is; written by the controller alone.
             type: object
@@ -691,10 +657,9 @@ spec:
             required:
             - phase
         x-kubernetes-validations:
-        - rule: oldSelf.hasValue() || size(self.metadata.name) <= 200
+        - rule: has(self.status) || size(self.metadata.name) <= 200
           message: the name of a job has at most 200 characters, for its Events are
             named after it
-          optionalOldSelf: true
   - name: v1alpha1
     served: true
     storage: false
@@ -823,7 +788,6 @@ spec:
                           && size(self.values) > 0)
                         message: In and NotIn need values, Exists and DoesNotExist
                           take none
-                        fieldPath: .values
                     maxItems: 64
                     x-kubernetes-list-type: atomic
               image:
@@ -925,77 +889,53 @@ spec:
             x-kubernetes-validations:
             - rule: (has(self.nodeNames) && size(self.nodeNames) > 0) || has(self.labelSelector)
               message: give exactly one of nodeNames and labelSelector
-              reason: FieldValueRequired
             - rule: '!(has(self.nodeNames) && size(self.nodeNames) > 0) || !has(self.labelSelector)'
               message: give exactly one of nodeNames and labelSelector
-              reason: FieldValueForbidden
             - rule: has(self.version) == has(oldSelf.version) && (!has(self.version)
                 || self.version == oldSelf.version)
-              message: it cannot change after creation (only abort, retry, suspend
+              message: version cannot change after creation (only abort, retry, suspend
                 can); make a new job
-              fieldPath: .version
-              reason: FieldValueForbidden
             - rule: has(self.upgradeTool) == has(oldSelf.upgradeTool) && (!has(self.upgradeTool)
                 || self.upgradeTool == oldSelf.upgradeTool)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .upgradeTool
-              reason: FieldValueForbidden
+              message: upgradeTool cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.timeoutSeconds) == has(oldSelf.timeoutSeconds) && (!has(self.timeoutSeconds)
                 || self.timeoutSeconds == oldSelf.timeoutSeconds)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .timeoutSeconds
-              reason: FieldValueForbidden
+              message: timeoutSeconds cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: '(has(self.nodeNames) ? self.nodeNames : []) == (has(oldSelf.nodeNames)
                 ? oldSelf.nodeNames : [])'
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .nodeNames
-              reason: FieldValueForbidden
+              message: nodeNames cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.labelSelector) == has(oldSelf.labelSelector) && (!has(self.labelSelector)
                 || self.labelSelector == oldSelf.labelSelector)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .labelSelector
-              reason: FieldValueForbidden
+              message: labelSelector cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.image) == has(oldSelf.image) && (!has(self.image) ||
                 self.image == oldSelf.image)
-              message: it cannot change after creation (only abort, retry, suspend
+              message: image cannot change after creation (only abort, retry, suspend
                 can); make a new job
-              fieldPath: .image
-              reason: FieldValueForbidden
             - rule: has(self.imageDigestGatter) == has(oldSelf.imageDigestGatter)
                 && (!has(self.imageDigestGatter) || self.imageDigestGatter == oldSelf.imageDigestGatter)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .imageDigestGatter
-              reason: FieldValueForbidden
+              message: imageDigestGatter cannot change after creation (only abort,
+                retry, suspend can); make a new job
             - rule: has(self.concurrency) == has(oldSelf.concurrency) && (!has(self.concurrency)
                 || self.concurrency == oldSelf.concurrency)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .concurrency
-              reason: FieldValueForbidden
+              message: concurrency cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.failureTolerate) == has(oldSelf.failureTolerate) && (!has(self.failureTolerate)
                 || self.failureTolerate == oldSelf.failureTolerate)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .failureTolerate
-              reason: FieldValueForbidden
+              message: failureTolerate cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: '(has(self.checkItems) ? self.checkItems : []) == (has(oldSelf.checkItems)
                 ? oldSelf.checkItems : [])'
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .checkItems
-              reason: FieldValueForbidden
+              message: checkItems cannot change after creation (only abort, retry,
+                suspend can); make a new job
             - rule: has(self.requireConfirmation) == has(oldSelf.requireConfirmation)
                 && (!has(self.requireConfirmation) || self.requireConfirmation ==
                 oldSelf.requireConfirmation)
-              message: it cannot change after creation (only abort, retry, suspend
-                can); make a new job
-              fieldPath: .requireConfirmation
-              reason: FieldValueForbidden
+              message: requireConfirmation cannot change after creation (only abort,
+                retry, suspend can); make a new job
           status:
             description: How far the job is; written by the controller.
             type: object
@@ -1135,7 +1075,6 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
         x-kubernetes-validations:
-        - rule: oldSelf.hasValue() || size(self.metadata.name) <= 200
+        - rule: has(self.status) || size(self.metadata.name) <= 200
           message: the name of a job has at most 200 characters, for its Events are
             named after it
-          optionalOldSelf: true

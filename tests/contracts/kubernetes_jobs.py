@@ -8,7 +8,7 @@ import pytest
 from tests.contracts.api import AS_TABLE, MERGE_PATCH, Api, fresh
 
 JOBS = "/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs"
-FORBIDDEN, INVALID, REQUIRED = "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"
+INVALID, REQUIRED = "FieldValueInvalid", "FieldValueRequired"
 
 
 def job(**spec: Any) -> dict[str, Any]:
@@ -34,9 +34,9 @@ class Jobs:
             ({"version": "v1.23.0\n"}, "spec.version", INVALID),
             ({"version": "v1.٢.0"}, "spec.version", INVALID),
             ({"version": None}, "spec.version", REQUIRED),
-            ({"nodeNames": None}, "spec", REQUIRED),
-            ({"nodeNames": []}, "spec", REQUIRED),
-            ({"labelSelector": {}}, "spec", FORBIDDEN),
+            ({"nodeNames": None}, "spec", INVALID),
+            ({"nodeNames": []}, "spec", INVALID),
+            ({"labelSelector": {}}, "spec", INVALID),
             ({"concurrency": 0}, "spec.concurrency", INVALID),
             ({"concurrency": 2**31}, "spec.concurrency", INVALID),
             ({"failureTolerate": "most"}, "spec.failureTolerate", INVALID),
@@ -45,7 +45,6 @@ class Jobs:
             ({"upgradeTool": "../../bin/sh"}, "spec.upgradeTool", INVALID),
             ({"image": "https://registry/x"}, "spec.image", INVALID),
             ({"imageDigestGatter": {"amd64": "sha256:12"}}, "spec.imageDigestGatter.amd64", INVALID),
-            ({"retry": 1}, "spec.retry", FORBIDDEN),
         ],
         ids=str,
     )
@@ -74,16 +73,18 @@ class Jobs:
     )  # fmt: skip
     def test_what_cannot_change(self, api: Api, change: dict[str, Any]) -> None:
         path = f"{JOBS}/{api.make(JOBS, job())['metadata']['name']}"
-        (field,) = change
-        assert api.causes("PATCH", path, {"spec": change}, media=MERGE_PATCH) == {(f"spec.{field}", FORBIDDEN)}
+        assert api.causes("PATCH", path, {"spec": change}, media=MERGE_PATCH) == {("spec", INVALID)}
 
     def test_what_can_change(self, api: Api) -> None:
         path = f"{JOBS}/{api.make(JOBS, job())['metadata']['name']}"
         for change in ({"suspend": True}, {"suspend": False}, {"retry": 1}, {"abort": True}):
             api.patch(path, {"spec": change})
-        assert api.causes("PATCH", path, {"spec": {"abort": False}}, media=MERGE_PATCH) == {("spec.abort", FORBIDDEN)}
-        assert api.causes("PATCH", path, {"spec": {"retry": 2}}, media=MERGE_PATCH) == {("spec.retry", FORBIDDEN)}
-        assert api.causes("PATCH", path, {"spec": {"retry": 0}}, media=MERGE_PATCH) == {("spec.retry", FORBIDDEN)}
+        assert api.causes("PATCH", path, {"spec": {"abort": False}}, media=MERGE_PATCH) == {("spec.abort", INVALID)}
+        assert api.causes("PATCH", path, {"spec": {"retry": 2}}, media=MERGE_PATCH) == {("spec", INVALID)}
+        assert api.causes("PATCH", path, {"spec": {"retry": 0}}, media=MERGE_PATCH) == {
+            ("spec", INVALID),
+            ("spec.retry", INVALID),
+        }
         assert api.patch(path, {"metadata": {"finalizers": ["kubeedge.io/nodeupgradejob-controller"]}})
 
     def test_columns(self, api: Api) -> None:

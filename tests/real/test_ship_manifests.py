@@ -132,8 +132,9 @@ def test_values_that_make_no_sense_are_refused(helm: Path, tmp_path: Path, wrong
 
 
 def test_an_older_kubernetes_is_refused(helm: Path) -> None:
-    done = subprocess.run([helm, "template", CHART, "--kube-version", "1.29.9"], capture_output=True, text=True)  # noqa: PLW1510
-    assert "incompatible with Kubernetes v1.29.9" in done.stderr
+    done = subprocess.run([helm, "template", CHART, "--kube-version", "1.26.9"], capture_output=True, text=True)  # noqa: PLW1510
+    assert "incompatible with Kubernetes v1.26.9" in done.stderr
+    subprocess.run([helm, "template", CHART, "--kube-version", "1.27.0"], capture_output=True, check=True)
 
 
 @pytest.mark.parametrize("name", VALUES)

@@ -70,9 +70,22 @@ def test_every_default_of_the_spec_is_told_and_is_the_structs_own() -> None:
 
 
 def test_a_rule_stands_for_every_field_that_may_not_change() -> None:
-    told = {rule.get("fieldPath") for rule in OF_OBJECTS[NodeUpgradeJobSpec]["x-kubernetes-validations"]}
+    told = {
+        rule["message"].partition(" cannot change")[0]
+        for rule in OF_OBJECTS[NodeUpgradeJobSpec]["x-kubernetes-validations"]
+    }
     fields = {one.encode_name for one in msgspec.structs.fields(NodeUpgradeJobSpec)}
-    assert {f".{one}" for one in fields - {"suspend", "abort"}} == told - {None}
+    assert fields - {"suspend", "abort"} == told & fields
+
+
+def test_rules_use_only_keys_that_kubernetes_1_27_knows():
+    def keys(node):
+        if isinstance(node, dict):
+            yield from (key for rule in node.get("x-kubernetes-validations", ()) for key in rule)
+        for child in node.values() if isinstance(node, dict) else node if isinstance(node, list) else ():
+            yield from keys(child)
+
+    assert set(keys(crd())) == {"rule", "message", "messageExpression"}
 
 
 def test_no_rule_is_about_a_field_that_does_not_exist() -> None:

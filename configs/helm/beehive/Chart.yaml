@@ -4,5 +4,5 @@ description: Upgrades the agents of edge nodes from one Kubernetes object, and s
 type: application
 version: 0.1.0
 appVersion: 0.1.0
-kubeVersion: ">=1.30.0-0" # the CRD's rules use optionalOldSelf
+kubeVersion: ">=1.27.0-0" # the CRD's rules use messageExpression
 keywords: [kubeedge, edge, upgrade, nodeupgradejob, etcd]

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.real.running.build import KUBE_APISERVER, KUBECTL
+from tests.real.running.build import KUBE_APISERVER, KUBECTL, Packaged
 from tests.real.running.keys import serving_certificate, signing_key
 from tests.real.running.processes import Daemon, with_free_ports
 from tests.real.running.store import Etcd
@@ -54,7 +54,7 @@ class ApiServer:
     ``process`` pauses, resumes, stops and kills it; ``start`` starts it again.
     """
 
-    def __init__(self, folder: Path, etcd: Etcd, port: int) -> None:
+    def __init__(self, folder: Path, etcd: Etcd, port: int, program: Packaged = KUBE_APISERVER) -> None:
         self.etcd = etcd
         self.url = f"https://127.0.0.1:{port}"
         self.admin_token = secrets.token_hex(16)
@@ -64,7 +64,7 @@ class ApiServer:
         tokens.write_text(f'{self.admin_token},admin,admin,"system:masters"\n')
         key = signing_key(folder)
         argv: list[str | Path] = [
-            KUBE_APISERVER.path(),
+            program.path(),
             *_FLAGS,
             f"--etcd-servers={etcd.url}",
             f"--secure-port={port}",
@@ -80,12 +80,12 @@ class ApiServer:
         self.kubeconfig = self.kubeconfig_for(self.admin_token, "admin")
 
     @classmethod
-    def started(cls, folder: Path) -> "ApiServer":
+    def started(cls, folder: Path, program: Packaged = KUBE_APISERVER) -> "ApiServer":
         """A new API server on a new empty etcd, ready and with its default namespace."""
         etcd = Etcd.started(folder)
 
         def start(ports: list[int]) -> ApiServer:
-            server = cls(folder, etcd, ports[0])
+            server = cls(folder, etcd, ports[0], program)
             server.start()
             return server
 
