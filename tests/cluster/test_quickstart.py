@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from tests.real.running.build import build, kubernetes
-from tests.support.cluster.quickstart import PAGE, install_agent, install_cloud
+from tests.support.cluster.quickstart import PAGE, build_and_load, install_agent, install_cloud
 from tests.support.docs import blocks
 
 OLD, NEW = "1.33.4", "1.34.3"
@@ -21,7 +21,8 @@ def test_quickstart_upgrades_a_real_kubelet(cluster, workstation, record_propert
     assert len(containers) == 2, "the Pod's sandbox and its container"
     assert not edge.machine.path("/etc/kubeedge").exists()
 
-    notes = install_cloud(workstation, cloud)
+    build_and_load(workstation, cloud)
+    notes = install_cloud(workstation)
     assert "https://192.0.2.1:30102" in notes
     assert {pod["spec"]["nodeName"] for pod in cluster.api.get("pods", "-n", "kubeedge")["items"]} == {"cloud-1"}
     assert "edge-7 has joined" in install_agent(workstation, edge)

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.cluster import kubeedge
 from tests.support.cluster.kubeedge import NEW, OLD, CloudCore
-from tests.support.cluster.quickstart import install_agent, install_cloud
+from tests.support.cluster.quickstart import build_and_load, install_agent, install_cloud
 from tests.support.docs import blocks
 
 HISTORY = "nodeupgradejob.operations.kubeedge.io/history"
@@ -35,8 +35,9 @@ def test_real_edgecore_is_upgraded_and_taken_back(cluster, workstation, record_p
     containers = edge.containers()
     assert len(containers) == 2, "the Pod's sandbox and its container"
 
-    install_cloud(workstation, cloud)
+    build_and_load(workstation, cloud)
     workstation.type(blocks("beside-kubeedge.md", "Beehive instead of KubeEdge's upgrades")[0])
+    install_cloud(workstation)
     assert {pod["spec"]["nodeName"] for pod in cluster.api.get("pods", "-n", "kubeedge")["items"]} == {"cloud-1"}
     install_agent(workstation, edge)
     displaced = cloudcore.displaced_sessions("edge-7")

@@ -7,13 +7,17 @@ from tests.support.docs import blocks
 PAGE = "quickstart.md"
 
 
-def install_cloud(workstation: Workstation, node: Node) -> str:
-    """Build the image, load it into the node and install the chart. Return what the installation printed."""
+def build_and_load(workstation: Workstation, node: Node) -> None:
+    """Build the image and the command, and load the image into the node."""
     (build,) = blocks(PAGE, "1. Build")
     workstation.type(build)
     containerd, _k3s, _kind = blocks(PAGE, "2. Load the image")
     node.receive(workstation.clone / "beehive.tar")
     node.type(containerd)
+
+
+def install_cloud(workstation: Workstation) -> str:
+    """Install the chart, and return what was printed."""
     (install,) = blocks(PAGE, "3. Install the cloud side")
     return workstation.type(install)
 
