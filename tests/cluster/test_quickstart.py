@@ -23,7 +23,7 @@ def test_quickstart_upgrades_a_real_kubelet(cluster, workstation, record_propert
 
     build_and_load(workstation, cloud)
     notes = install_cloud(workstation)
-    assert "https://192.0.2.1:30102" in notes
+    assert "--cloud https://HUB:30102 --hub HUB:30100" in notes
     assert {pod["spec"]["nodeName"] for pod in cluster.api.get("pods", "-n", "kubeedge")["items"]} == {"cloud-1"}
     assert "edge-7 has joined" in install_agent(workstation, edge)
 
