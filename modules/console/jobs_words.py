@@ -18,6 +18,7 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.reasons import REASONS
 from beehive.api.tolerance import tolerance
 from modules.console.times import moment, nodes, relative, spoken
+from modules.taskmanager.job.hold import hold_message, is_on_hold
 from modules.taskmanager.job.summary import step_of
 
 _MOST_REMEDIES = 3
@@ -85,6 +86,8 @@ def reasons(job: NodeUpgradeJob, now: float) -> list[str]:
     """Why it is not done, or how it ended, and what to do about it."""
     if ended(job):
         return [*_end(job), *_remedies(job)]
+    if is_on_hold(job) and not (job.spec.abort or job.metadata.deletion_timestamp):
+        return [f"It is {hold_message(job)}", f"If it is no longer wanted, run: beehive job abort {job.metadata.name}"]
     return [*_waiting(job, now), budget(job), *_remedies(job)] if job.status.phase else list(_unseen(job, now))
 
 

@@ -6,6 +6,7 @@ the decision was made on, or not at all. The cache holds the object as answered 
 
 import asyncio
 from collections.abc import Callable
+from itertools import takewhile
 from typing import Generic, TypeVar
 from urllib.parse import quote
 
@@ -111,9 +112,12 @@ class Writer(Generic[T]):
             request, deleting=bool(known and known.metadata.deletion_timestamp)
         )
         address, query = f"{self._address(name)}{subresource}", STRICT if asked else None
+        # The CRD check overwrites part of the object, so the request's leading tests must run before it.
+        tests: tuple[PatchOperation, ...] = tuple(takewhile(lambda one: one.op == "test", request.operations))
+        operations = (*tests, *asked, *request.operations[len(tests) :])
         answer: WriteAnswer = Stale()
         for _ in range(_TRIES):
-            body = guarded((*asked, *request.operations), uid, version)
+            body = guarded(operations, uid, version)
             patience = self._patience.get(name, 1.0)
             reply = await self._client.patch(address, body, JSON_PATCH, self._grant, patience, query)
             if reply.status == 404 and not isinstance(request, PatchNode):

@@ -20,6 +20,7 @@ from beehive.api.nodeupgradejob import (
 )
 from beehive.messages.objects import RecordEvent
 from modules.taskmanager import codes
+from modules.taskmanager.job.hold import HELD, hold_message, shows_hold
 from modules.taskmanager.job.summary import some
 
 _EACH = 3
@@ -55,11 +56,20 @@ def _was_judged(before: JobStatus, after: JobStatus) -> bool:
     return retried or before.phase == NEW != after.phase
 
 
+def _was_held(before: JobStatus, after: JobStatus) -> bool:
+    """This write is the first to report the hold of an open job."""
+    return shows_hold(after) and not shows_hold(before) and after.phase not in _ENDED
+
+
 def _head(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
     status, spec = job.status, job.spec
+    if shows_hold(before) and not shows_hold(status):
+        yield _on_job(job, "Released", "the hold was released")
     if _was_judged(before, status) and status.reason == codes.INVALID:
         wrong = next((one.message for one in status.conditions or () if one.type == "Accepted"), "")
         yield _on_job(job, codes.INVALID, wrong, warning=True)
+    elif _was_held(before, status):
+        yield _on_job(job, HELD, hold_message(job), warning=True)
     elif _was_judged(before, status):
         text = f"{codes.nodes(status.total)}, {spec.concurrency} at a time, tolerance {spec.failure_tolerate or '0.1'}"
         yield _on_job(job, "Started", text)
@@ -99,7 +109,9 @@ class Line(Struct, frozen=True):
 def log_lines(before: JobStatus, job: NodeUpgradeJob) -> Iterator[Line]:
     """What an operator would act on, of a status that was just written."""
     status, name = job.status, job.metadata.name
-    if _was_judged(before, status):
+    if _was_held(before, status):
+        yield Line("job held", {"job": name, "reason": hold_message(job)}, warning=True)
+    elif _was_judged(before, status):
         yield Line(
             "job began", {"job": name, "version": job.spec.version, "nodes": status.total, "phase": status.phase}
         )

@@ -235,6 +235,15 @@ class InformerContract:
             assert isinstance(answer, Patched)
             await hear(peers, JobGone, lambda said: said.name == name)
 
+    async def test_a_job_patch_tests_the_stored_status(self, place: Place) -> None:
+        job = await place.job()
+        async with leading(place) as peers:
+            status = (op("add", "/status", {"phase": "Init", "observedGeneration": 1}),)
+            meta = job_of(await peers.ask(PatchJobStatus(**guards(job), operations=status))).metadata
+            hold = (op("test", "/status/observedGeneration", 0), op("add", "/spec/suspend", True))
+            request = PatchJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=hold)
+            assert isinstance(await peers.ask(request), Stale)
+
     async def test_one_condition_is_written_and_the_others_stay(self, place: Place) -> None:
         name = (await place.node())["metadata"]["name"]
         voter = NodeCondition(

@@ -107,7 +107,11 @@ class Store:
         steps = msgspec.json.decode(msgspec.json.encode(operations))
         result = patch_json.apply(plain, steps)
         result["metadata"]["resourceVersion"] = self.next()
-        return msgspec.convert(result, type(found))
+        changed = msgspec.convert(result, type(found))
+        if isinstance(found, NodeUpgradeJob) and changed.spec != found.spec:
+            result["metadata"]["generation"] = found.metadata.generation + 1
+            changed = msgspec.convert(result, type(found))
+        return changed
 
 
 class MemoryInformer:

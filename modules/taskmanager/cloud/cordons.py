@@ -24,6 +24,7 @@ from modules.taskmanager.config import CloudConfig
 from modules.taskmanager.cordon import Change, Owner, Patch, cordon_of, late_history, patch_of, stands
 from modules.taskmanager.job.deadline import deadline
 from modules.taskmanager.job.entries import attempt_of
+from modules.taskmanager.job.hold import is_on_hold, needs_hold
 
 log = logging.getLogger(__name__)
 _FIRST_WINDOW = 2
@@ -112,17 +113,26 @@ class Cordons:
     def assign(self) -> None:
         """Read from the written statuses again whose the nodes are."""
         former, self._assigned = self.owners, True
+        now = self._world.now()
+        held = {uid for uid, desk in self._books.desks.items() if is_on_hold(desk.job) or needs_hold(desk.job, now)}
         self.owners = {
             entry.node_name: Owner(
                 desk.job.metadata.name, desk.uid, attempt_of(entry, desk.job.status), entry.historic_version
             )
             for desk, entry in self._books.in_flight()
             if not desk.deleting
+            if desk.uid not in held or self._is_cordoned_for(entry.node_name, desk.uid)
         }
         self.stood_at = {name: at for name, at in self.stood_at.items() if name in self.owners}
         for name, owner in self.owners.items():
             if former.get(name) != owner and not self.stands(name):
                 self.stood_at[name] = math.inf
+
+    def _is_cordoned_for(self, name: str, uid: str) -> bool:
+        """A running job of ours looks unseen while KubeEdge's CRD is installed, and must keep its cordons."""
+        node = self._books.nodes.get(name)
+        cordon = cordon_of(node) if node else None
+        return cordon is not None and cordon.uid == uid
 
     def mend(self) -> None:
         """Look at every node that the rule concerns."""

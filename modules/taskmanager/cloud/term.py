@@ -33,6 +33,7 @@ from modules.taskmanager.cloud.writing import Writing, Written
 from modules.taskmanager.config import CloudConfig
 from modules.taskmanager.fold import is_free
 from modules.taskmanager.job import News, Plan, Round
+from modules.taskmanager.job.hold import needs_hold
 from modules.taskmanager.job.verdict import stands_otherwise
 from modules.taskmanager.orders import start_task
 
@@ -201,6 +202,7 @@ class Term:
 
     async def _plan(self) -> Plan:
         books = self.books
+        self._hold_old_jobs()
         self._finalizing.look()
         digests = self._lookups.look()
         held = frozenset(uid for uid, desk in books.desks.items() if self._is_held(desk))
@@ -226,6 +228,13 @@ class Term:
             self.listening.free.clear()
         return one.result()
 
+    def _hold_old_jobs(self) -> None:
+        """The hold is the first write to such a job, which is not planned until the hold is stored."""
+        now = self._world.now()
+        for desk in self.books.desks.values():
+            if needs_hold(desk.job, now) and self._may_write(desk):
+                self._writing.hold(desk, now)
+
     async def _acknowledge(self, desk: JobDesk, words: Iterable[Said]) -> None:
         async for said in self._breath.between(words):
             if is_free(said.report):  # it refused what it was told last: if it is marked now, that is news to it
@@ -243,7 +252,7 @@ class Term:
         """It may not be planned now; comes again by itself when it may."""
         if desk.deleting or desk.is_aside or (desk.active and not desk.is_ours):
             return True
-        return not self._may_write(desk)
+        return not self._may_write(desk) or needs_hold(desk.job, self._world.now())
 
     def _may_write(self, desk: JobDesk) -> bool:
         """Its status may be written now; if it is only too early, there is another look in time."""

@@ -28,6 +28,7 @@ from modules.taskmanager.cloud.background import Background
 from modules.taskmanager.cloud.books import Books
 from modules.taskmanager.cloud.desk import SET_BACK, JobDesk, Said, is_alike, went_back
 from modules.taskmanager.cloud.notes import JobWritten, StatusWritten
+from modules.taskmanager.job.hold import hold_patch
 from modules.taskmanager.job.marks import head_start
 from modules.taskmanager.job.summary import PROGRESSING
 from modules.taskmanager.patch import status_patch
@@ -102,17 +103,22 @@ class Writing:
 
     def finalizer(self, desk: JobDesk, there: bool) -> None:
         """Put ours on the job, or take it off."""
-        meta, term = desk.job.metadata, self._background.term
-        present = meta.finalizers or ()
+        present = desk.job.metadata.finalizers or ()
         if there:
             where = "/metadata/finalizers/-" if present else "/metadata/finalizers"
             operation = PatchOperation(op="add", path=where, value=FINALIZER if present else [FINALIZER])
         else:
             operation = PatchOperation(op="remove", path=f"/metadata/finalizers/{present.index(FINALIZER)}")
+        self._patch_job(desk, (operation,))
+
+    def hold(self, desk: JobDesk, now: float) -> None:
+        """Hold a job that is too old to start unasked; `now` is by the wall clock."""
+        self._patch_job(desk, hold_patch(desk.job, now))
+
+    def _patch_job(self, desk: JobDesk, operations: tuple[PatchOperation, ...]) -> None:
+        meta, term = desk.job.metadata, self._background.term
         desk.begin()
-        request = PatchJob(
-            name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=(operation,)
-        )
+        request = PatchJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
         self._background.ask(request, lambda answer, _: JobWritten(term=term, uid=meta.uid, answer=answer))
 
     def answered(self, desk: JobDesk, answer: WriteAnswer, gone: Callable[[JobDesk], None]) -> Written | None:

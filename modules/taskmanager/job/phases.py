@@ -34,6 +34,7 @@ from beehive.world import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.job.deadline import expire
 from modules.taskmanager.job.entries import OPEN, Budget, attempt_of, entries_of, moved
+from modules.taskmanager.job.hold import is_on_hold
 from modules.taskmanager.job.marks import mark
 from modules.taskmanager.job.size import all_fitted
 from modules.taskmanager.job.summary import Note, accepted, conditions, counted, waiting
@@ -103,6 +104,8 @@ def _refused(job: NodeUpgradeJob, status: JobStatus, wrong: Sequence[str], now: 
 
 
 def _open(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
+    if is_on_hold(job):
+        return _on_hold(job, scene)
     old = entries_of(job.status)
     entries = list(scene.heard[job.metadata.uid])
     _adopt(job, entries, scene.now)
@@ -115,6 +118,16 @@ def _open(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
     _stop(job, entries, scene.now)
     status = counted(job.status, all_fitted(entries, old, job))
     return _headed(job, status, [*_held_up(entries, scene), *notes], scene.now)
+
+
+def _on_hold(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
+    """Entries are not taken over and do not time out. An abort closes all open ones, since we started none of them."""
+    entries = list(scene.heard[job.metadata.uid])
+    if job.spec.abort:
+        why = codes.explain(SKIPPED, codes.ABORTED, job.spec.version)
+        entries = [moved(one, scene.now, SKIPPED, codes.ABORTED, why) if one.phase in OPEN else one for one in entries]
+    status = counted(job.status, all_fitted(entries, entries_of(job.status), job))
+    return _headed(job, status, (), scene.now)
 
 
 def _held_up(entries: Sequence[NodeEntry], scene: Scene) -> list[Note]:

@@ -30,6 +30,7 @@ from beehive.api.tolerance import tolerance
 from beehive.world import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.job.entries import OPEN
+from modules.taskmanager.job.hold import HELD, hold_message, is_on_hold
 
 T = TypeVar("T")
 _NAMED = 3
@@ -65,6 +66,8 @@ def counted(status: JobStatus, entries: Sequence[NodeEntry]) -> JobStatus:
 
 def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[Note]) -> str:
     """One sentence: what an open job waits for; a note about a node that was closed since says nothing."""
+    if is_on_hold(job):
+        return hold_message(job)
     parts = []
     pending = sum(entry.phase == PENDING for entry in entries)
     noted = {note.node for note in notes}
@@ -152,16 +155,20 @@ def _said(job: NodeUpgradeJob, status: JobStatus) -> Iterable[tuple[str, bool, s
     failed = status.failed + status.unknown
     yield FAILED, status.phase == FAILURE, *_failure(job, status, failed)
     reason, text = ("Suspended", "no further node is started") if job.spec.suspend else ("Running", "not suspended")
+    if is_on_hold(job):
+        reason, text = HELD, "the job ended while it was held" if ended else hold_message(job)
     yield SUSPENDED, job.spec.suspend, reason, text
 
 
 def _stands_still(job: NodeUpgradeJob, status: JobStatus) -> bool:
-    return job.spec.suspend and not status.in_progress
+    return is_on_hold(job) or (job.spec.suspend and not status.in_progress)
 
 
 def _progress(job: NodeUpgradeJob, status: JobStatus) -> tuple[str, str]:
     if status.phase in (COMPLETED, FAILURE):
         return status.reason or status.phase, f"{status.done} done"
+    if is_on_hold(job):
+        return HELD, hold_message(job)
     if status.in_progress:
         text = f"{status.in_progress} of {job.spec.concurrency} slots busy: {status.waiting}"
         return "NodesInFlight", text
