@@ -74,6 +74,21 @@ class Fleet:
         self._left: dict[str, tuple[float, float]] = {}
         """The allowance with which a node went, and when: coming again earns it nothing."""
         self._said: dict[str, float] = {}
+        self._edgecores: set[str] = set()
+        """The nodes whose current session is a KubeEdge EdgeCore."""
+        self._edgecore_logged = False
+
+    @property
+    def warning(self) -> str:
+        """A warning while any EdgeCore is connected; otherwise empty."""
+        if not self._edgecores:
+            return ""
+        others = f" and {len(self._edgecores) - 1:,} more" if len(self._edgecores) > 1 else ""
+        return (
+            f"KubeEdge's EdgeCore is connected to this hub as node {min(self._edgecores)}{others}. This hub cannot "
+            "keep its Node Ready or run its Pods. Connect EdgeCore to CloudCore and the Beehive agent to this hub; "
+            "see docs/beside-kubeedge.md"
+        )
 
     def peer(self, node: str) -> Peer | None:
         """The node's newest session."""
@@ -111,11 +126,19 @@ class Fleet:
             self.counters["replaced"] += 1
             former.close(WSCloseCode.POLICY_VIOLATION, "a newer connection of the same node took its place")
         self._endpoint.publish(NodeOnline(node=node, epoch=session.epoch, legacy=peer.legacy))
+        if not peer.legacy:
+            self._edgecores.discard(node)
+            return
+        self._edgecores.add(node)
+        if not self._edgecore_logged:
+            self._edgecore_logged = True
+            log.warning("%s", self.warning)
 
     def gone(self, peer: Peer) -> None:
         """Its connection ended; only the end of the newest means that the node is offline."""
         if peer.node and self.sessions.end(peer.node, peer.epoch):
             del self._peers[peer.node]
+            self._edgecores.discard(peer.node)
             self._left[peer.node] = peer.allowance, self._clock()
             self._endpoint.publish(NodeOffline(node=peer.node, epoch=peer.epoch))
 

@@ -67,6 +67,11 @@ class CloudHub:
         fleet = self.fleet
         return dict(fleet.counters, frames_in=fleet.frames_in, frames_out=fleet.frames_out) if fleet else {}
 
+    @property
+    def warning(self) -> str:
+        """For `/readyz?verbose`: an EdgeCore is connected."""
+        return self.fleet.warning if self.fleet else ""
+
     def claim(self) -> None:
         """Both ports, shut: who comes is sent away until this process leads. Raises RuntimeFailed when one is taken."""
         if self._gates:

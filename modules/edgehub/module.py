@@ -54,6 +54,8 @@ class EdgeHub:
         self._since = world.now()
         self._url = ""
         self._trouble = _UNTRIED
+        self.warning = ""
+        """For `/readyz?verbose`: the server last connected to is a CloudCore. It stays between connections."""
         self._nudge = asyncio.Event()
         self._keeper = Keeper(config, world, self.counters, self._renewed)
         self.figures = Figures(*shown.ALL)
@@ -187,6 +189,7 @@ class EdgeHub:
         endpoint.ready()
         endpoint.publish(CloudReached(url=self._url))
         log.info("connected to %s as %s", self._url, self._network.node)
+        self._warn_of_cloudcore(connection)
         try:
             await session.run(endpoint, self._config)
         finally:
@@ -198,6 +201,20 @@ class EdgeHub:
         endpoint.publish(CloudLost(reason=self._trouble))
         endpoint.waiting_for(self._trouble)
         return spread
+
+    def _warn_of_cloudcore(self, connection: Connection) -> None:
+        """Log only the first of a series of connections: a CloudCore may end one every 30 s."""
+        if not connection.legacy:
+            self.warning = ""
+            return
+        logged = bool(self.warning)
+        self.warning = (
+            f"{self._url} is KubeEdge's CloudCore, which keeps one session per node name. This agent disconnects an "
+            f"EdgeCore named {self._network.node} every 30 s. Point edgehub.servers at a Beehive cloud; "
+            "see docs/beside-kubeedge.md"
+        )
+        if not logged:
+            log.warning("%s", self.warning)
 
 
 class Network:

@@ -120,3 +120,16 @@ async def test_reports_are_half_a_second_apart(tmp_path: Path, world: World) -> 
     times = [when for when, data in link.up if b'"UpdateNodeActionStatus"' in data]
     assert len(times) == 6
     assert min(later - earlier for earlier, later in itertools.pairwise(times)) >= 0.5
+
+
+async def test_the_agent_warns_until_it_reaches_a_beehive_cloud_and_logs_it_once(tmp_path, world, caplog):
+    links = [Wire(legacy=True), Wire(legacy=True), Wire()]
+    agent = hub_with(tmp_path, world, *links)
+    async with alone(agent, world=world):
+        await asyncio.sleep(1)
+        for link in links[:2]:
+            assert all(part in agent.warning for part in ("CloudCore", "EdgeCore", "docs/beside-kubeedge.md"))
+            link.say(None)
+            await asyncio.sleep(10)
+        assert agent.warning == ""
+    assert [one.levelname for one in caplog.records if "beside-kubeedge.md" in one.getMessage()] == ["WARNING"]
