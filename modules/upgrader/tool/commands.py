@@ -152,7 +152,9 @@ def _tell(host: Host, key: str) -> None:
     from modules.upgrader.tool.telling import tell  # noqa: PLC0415 - brings an HTTP client
 
     record = load_record(host.layout, key)
-    if record and record.verdict and not record.answered and tell(host, record.order, record.verdict):
+    if record is None or not record.order.is_posted:
+        return
+    if record.verdict and not record.answered and tell(host, record.order, record.verdict):
         with contextlib.suppress(OSError):  # then it is told once more
             ended = record.ended or host.layout.record(key).stat().st_mtime
             save_record(host.files, host.layout, key, replace(record, answered=True, ended=ended))

@@ -39,6 +39,15 @@ class Order(Struct, frozen=True, kw_only=True):
     turned: bool = False
     """A rollback that was asked for has turned round, and goes back to what it had replaced."""
 
+    @property
+    def is_posted(self) -> bool:
+        """Whether the result goes to `POST /nodeupgrade`: only for a job that a Beehive cloud started.
+
+        A Beehive cloud numbers attempts from 0; those of KubeEdge's CloudCore have -1. CloudCore's route loses the job
+        and node names and swaps the rollback results, so it gets the agent's report alone.
+        """
+        return bool(self.job) and self.attempt >= 0
+
 
 class Record(Struct, frozen=True, kw_only=True):
     """Where the attempt is. Written before each phase begins and after it ended: a phase is the one that is begun."""
@@ -119,7 +128,7 @@ def untold_records(layout: Layout) -> dict[str, Record]:
 def unanswered(layout: Layout) -> Record | None:
     """The last attempt of a job, if the cloud has not answered the tool's word on its verdict."""
     last = next((one for one in reversed(all_records(layout).values()) if one.order.job), None)
-    return last if last and last.verdict and last.told and not last.answered else None
+    return last if last and last.order.is_posted and last.verdict and last.told and not last.answered else None
 
 
 def prune_records(files: Files, layout: Layout, keep: int) -> None:

@@ -6,19 +6,22 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
 from beehive.config import Duration
+from beehive.messages import wire
 from beehive.messages.fleet import Answer, Heard
-from modules.upgrader.host.names import attempt_key
+from modules.upgrader.host.names import attempt_key, unit_key
 from modules.upgrader.state import state_of
 from modules.upgrader.tool import main
 from modules.upgrader.tool.record import Record, load_record, save_record, unanswered
 from modules.upgrader.tool.recovery import at_boot
+from modules.upgrader.tool.request import Request, write_request
 from tests.fakes.edge_host import NEW, OLD, EdgeHost, until
 from tests.fakes.memory_host import MemoryHost
-from tests.modules.cloudhub.ends import UID, hub
+from tests.modules.cloudhub.ends import TASK, UID, hub
 from tests.modules.upgrader.test_recovery import given_up
 from tests.modules.upgrader.test_recovery import run as run_recovery
 from tests.modules.upgrader.test_telling import GOOD, ORDER, asked, joined
@@ -152,3 +155,34 @@ def record_of(host: EdgeHost) -> Record | None:
 
 def wait_for(condition: Callable[[], bool]) -> None:
     until(condition, "the verdict", 30)
+
+
+def of_cloudcore():
+    """The order of an attempt that a KubeEdge CloudCore started."""
+    task = wire.from_cloud(wire.to_legacy_edge(TASK, "edge-a", UID, 1.0)).body
+    return replace(ORDER, uid=task.uid, attempt=task.attempt)
+
+
+def test_a_boot_starts_no_tool_to_post_to_a_cloudcore(tmp_path):
+    host, order = host_with(tmp_path, replace(TOLD, answered=True)), of_cloudcore()
+    save_record(host.disk, host.layout, attempt_key(order.uid, order.attempt), replace(TOLD, order=order, number=2))
+    assert at_boot(host) == 0
+    assert host.memory.launched == []
+
+
+async def test_the_result_of_a_cloudcores_job_is_not_posted(edge, tmp_path):
+    """The hub stands in for CloudCore's HTTPS port, and would receive the POST."""
+    host, order = edge(), of_cloudcore()
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        await joined(cloud, host.host)
+        usual = msgspec.json.decode(
+            await asyncio.to_thread(Path(asked(host, patience=Duration(1))).read_bytes), type=Request
+        )
+        write_request(host.host.files, host.layout, replace(usual, uid=order.uid, attempt=order.attempt))
+        request = str(host.layout.request(unit_key(order.uid, order.attempt)))
+        assert await asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]) == 0
+        assert host.runs() == NEW
+        with pytest.raises(AssertionError, match="no Heard within"):
+            await cloud.peers.heard(Heard, 0.2)
+    assert unanswered(host.layout) is None
