@@ -24,6 +24,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from msgspec import Struct
 
 from beehive.errors import Refused
+from beehive.text import shortened
 from modules.cloudhub.identity import ORGANISATION, common_name
 
 CA_LIFETIME = 100 * 364 * 86400.0
@@ -122,7 +123,7 @@ def csr_key(csr: bytes) -> ec.EllipticCurvePublicKey:
         key = request.public_key()
         good = request.is_signature_valid
     except _UNREADABLE as error:
-        raise Refused(f"the body is not a certificate signing request in DER: {str(error)[:120]}") from None
+        raise Refused(f"the body is not a certificate signing request in DER: {shortened(str(error), 120)}") from None
     if not good:
         raise Refused("the signing request is not signed by its own key")
     if not isinstance(key, ec.EllipticCurvePublicKey) or key.curve.name not in ("secp256r1", "secp384r1"):
@@ -194,7 +195,7 @@ def _opened(pair: Pair) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
         key = load_der_private_key(pair.key, None)
         _ = certificate.public_key(), certificate.subject
     except _UNREADABLE as error:
-        raise Refused(f"a certificate or its key cannot be read: {str(error)[:120]}") from None
+        raise Refused(f"a certificate or its key cannot be read: {shortened(str(error), 120)}") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise Refused("a private key is not an ECDSA key")
     return certificate, key

@@ -4,6 +4,7 @@ import asyncio
 import ssl
 
 from beehive.errors import Refused, Unavailable
+from beehive.text import shortened
 from modules.digests.answer import ACCEPT, MOST_BYTES, Answer
 
 _TO_CONNECT = 0.45
@@ -65,5 +66,5 @@ def _explained(error: BaseException, host: str, timeout: float) -> Refused | Una
             return Unavailable(f"registry {host} did not answer within {timeout:g} s")
         cause = cause.__cause__ or cause.__context__
     return Unavailable(
-        f"registry {host} cannot be reached: {' '.join(str(error).split())[:150] or type(error).__name__}"
+        f"registry {host} cannot be reached: {shortened(' '.join(str(error).split()), 150) or type(error).__name__}"
     )

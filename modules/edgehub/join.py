@@ -24,6 +24,7 @@ from beehive.errors import Refused, Unavailable
 from beehive.files import Files
 from beehive.journal import write_durably
 from beehive.messages import wire
+from beehive.text import shortened
 from modules.edgehub import identity
 from modules.edgehub.config import NO_SOCKS
 
@@ -185,7 +186,7 @@ async def _get(url: str, through: Through, headers: dict[str, str] | None = None
         raise Unavailable(f"{url} cannot be reached: {NO_SOCKS}") from None
     except (httpx.HTTPError, httpx.InvalidURL, ValueError, TimeoutError) as error:
         raise Unavailable(f"{url} does not answer: {str(error) or type(error).__name__}") from None
-    text = content.decode(errors="replace").strip()[:300] if answer.status_code != 200 else ""
+    text = shortened(content.decode(errors="replace").strip(), 300) if answer.status_code != 200 else ""
     if answer.status_code in (400, 401, 403, 404, 413):
         raise Refused(f"the cloud refuses: {text or answer.status_code}")
     if answer.status_code != 200:

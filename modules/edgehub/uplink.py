@@ -12,6 +12,7 @@ from websockets.typing import Data
 
 from beehive.errors import Unavailable
 from beehive.messages import wire
+from beehive.text import shortened
 from modules.edgehub.config import NO_SOCKS
 
 _QUIET = logging.Logger("websockets.edge", level=logging.CRITICAL)
@@ -89,7 +90,7 @@ async def dial(to: Dial, context: ssl.SSLContext) -> Connection:
             logger=_QUIET,
         )
     except InvalidStatus as error:
-        text = (error.response.body or b"").decode(errors="replace").strip()[:200]
+        text = shortened((error.response.body or b"").decode(errors="replace").strip(), 200)
         raise Unavailable(f"{to.server} answers {error.response.status_code}: {text}") from None
     except ssl.SSLCertVerificationError as error:
         raise Unavailable(f"{to.server} is not trusted: {error.verify_message}") from None

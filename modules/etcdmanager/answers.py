@@ -1,6 +1,8 @@
 """What does an error of etcd mean? Pure. By its text first, then by its code: UNKNOWN and UNAVAILABLE each mean
 several things (spec/k3s-etcd.md 12.2)."""
 
+from beehive.text import shortened
+
 NEXT, UNKNOWN, REFUSED, GONE, WAIT, AGAIN = "next", "unknown", "refused", "gone", "wait", "again"
 """Ask another member, for this one did not take it; taken perhaps, with an open outcome; refused for this state of the
 cluster; the member is in the list no more; not yet, the learner lags; ask once more, the leader just changed."""
@@ -53,4 +55,4 @@ def in_words(code: str, details: str) -> str:
         return "the connection is closed at once: does it speak TLS? Write https:// then"
     if "http1.x" in plain or "Received http2 header with status" in plain:
         return "something answers that is not etcd"
-    return f"{code.lower()}: {plain[:200]}"
+    return f"{code.lower()}: {shortened(plain, 200)}"

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from beehive.api.meta import Status
 from beehive.messages.objects import Away, Denied, Missing, Stale
+from beehive.text import shortened
 from modules.informer import definition
 
 _MOST_PATIENCE = 60.0
@@ -59,7 +60,7 @@ def refusal(reply: Reply) -> Stale | Missing | Denied | Away | None:
 def sentence(reply: Reply) -> str:
     """Why the server refused, in its own words where it has any; one line."""
     told = status_of(reply.body)
-    plain = "" if told is not _UNTOLD else reply.body[:200].decode("utf-8", "replace")
+    plain = "" if told is not _UNTOLD else shortened(reply.body.decode("utf-8", "replace").strip(), 200)
     words = " ".join((told.message or plain).split())
     return words or f"HTTP status {reply.status}"
 

@@ -23,6 +23,7 @@ from kubernetes_asyncio.client.configuration import Configuration
 from kubernetes_asyncio.config import ConfigException, load_kube_config
 
 from beehive.errors import ConfigError, Problem, Unavailable
+from beehive.text import shortened
 from modules.informer.config import Config
 from modules.informer.direct import Direct
 
@@ -273,4 +274,4 @@ def _words(error: BaseException) -> str:
     if isinstance(error, OSError) and error.errno and error.errno > 0:
         text = os.strerror(error.errno)
         return text[:1].lower() + text[1:]
-    return " ".join(str(error).split())[:300] or type(error).__name__
+    return shortened(" ".join(str(error).split()), 300) or type(error).__name__

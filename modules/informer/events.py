@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from beehive.api.nodeupgradejob import API_VERSION
 from beehive.messages.objects import RecordEvent
+from beehive.text import shortened, utf8_size
 from beehive.world import rfc3339
 
 NAMESPACE = "default"
@@ -49,7 +50,7 @@ class Ledger:
 
     def record(self, said: RecordEvent, now: float) -> tuple[Key, Line]:
         """It was said: the line that it belongs to, and its key."""
-        note = shortened(said.note)
+        note = fitted_note(said.note)
         story = (said.kind, said.uid, said.reason, said.warning)
         combined = self._is_one_too_many(story, note, now)
         key = (*story, "" if combined else note)
@@ -101,7 +102,6 @@ def again(line: Line) -> dict[str, Any]:
     return {"count": line.count, "lastTimestamp": rfc3339(line.last), "message": line.note}
 
 
-def shortened(note: str) -> str:
-    """At most 1 kB of it, in whole characters."""
-    raw = note.encode("utf-8", "replace")
-    return note if len(raw) <= _MOST_NOTE else raw[: _MOST_NOTE - 3].decode("utf-8", "ignore") + "…"
+def fitted_note(note: str) -> str:
+    """Return the note within the API server's limit, which is in bytes."""
+    return shortened(note, _MOST_NOTE, utf8_size)

@@ -7,6 +7,7 @@ to what the schema stores, so that no report can make a job's status impossible 
 import re
 
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SKIPPED, SUCCESSFUL
+from beehive.text import shortened
 
 ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED = "Aborted", "AlreadyAtVersion", "Newer", "Rejected"
 NOT_FOUND, NOT_AN_EDGE_NODE = "NotFound", "NotAnEdgeNode"
@@ -68,7 +69,7 @@ def sentence(text: str, longest: int = LONGEST_REASON) -> str:
     if not text:
         return ""
     line = (text if text.isprintable() else _CONTROL.sub(" ", text)).strip()
-    return line if len(line) <= longest else f"{line[: longest - 1]}…"
+    return shortened(line, longest)
 
 
 def nodes(count: int) -> str:

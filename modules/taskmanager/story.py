@@ -19,6 +19,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
 )
 from beehive.messages.objects import RecordEvent
+from beehive.text import shortened
 from modules.taskmanager import codes
 from modules.taskmanager.job.hold import HELD, hold_message, shows_hold
 from modules.taskmanager.job.summary import some
@@ -161,10 +162,12 @@ def _why(entry: NodeEntry, job: NodeUpgradeJob) -> str:
 def _on_job(job: NodeUpgradeJob, reason: str, note: str, warning: bool = False) -> RecordEvent:
     meta = job.metadata
     return RecordEvent(
-        kind="NodeUpgradeJob", name=meta.name, uid=meta.uid, warning=warning, reason=reason, note=note[:1000]
+        kind="NodeUpgradeJob", name=meta.name, uid=meta.uid, warning=warning, reason=reason, note=shortened(note, 1000)
     )
 
 
 def _on_node(node: Node, reason: str, note: str, warning: bool = False) -> RecordEvent:
     meta = node.metadata
-    return RecordEvent(kind="Node", name=meta.name, uid=meta.uid, warning=warning, reason=reason, note=note[:1000])
+    return RecordEvent(
+        kind="Node", name=meta.name, uid=meta.uid, warning=warning, reason=reason, note=shortened(note, 1000)
+    )

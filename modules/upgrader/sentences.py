@@ -3,6 +3,8 @@
 import re
 from collections.abc import Sequence
 
+from beehive.text import shortened
+
 LONGEST = 256
 """Characters of a reason (product.md 3.2)."""
 _HIDDEN = "[removed]"
@@ -49,11 +51,6 @@ def reason(text: str) -> str:
     return shortened(without_secrets(one_line(text)), LONGEST)
 
 
-def shortened(text: str, most: int) -> str:
-    """Cut, visibly, to at most `most` characters."""
-    return text if len(text) <= most else text[: most - 1] + "…"
-
-
 def with_last_words(text: str, log: Sequence[str]) -> str:
     """`v1.23.0 exited with code 1 after 0.3 s: "cannot open database: schema 9"`, if its log says anything.
 
@@ -62,6 +59,6 @@ def with_last_words(text: str, log: Sequence[str]) -> str:
     lines = [line for line in (one_line(line) for line in without_secrets("\n".join(log)).splitlines()) if line]
     if not lines:
         return reason(text)
-    head = reason(text)
-    room = LONGEST - len(head) - 4
-    return f'{head}: "{shortened(without_secrets(lines[-1]), room)}"' if room > 8 else head
+    last, room = without_secrets(lines[-1]), LONGEST - len(': ""')
+    head = shortened(reason(text), max(room // 2, room - len(last)))
+    return f'{head}: "{shortened(last, room - len(head))}"'

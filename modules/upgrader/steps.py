@@ -17,6 +17,7 @@ from beehive.errors import Refused, Unavailable
 from beehive.messages.host import OwnerSaid, RunStep, StepDone, Verdict, Waiting, WatchStep
 from beehive.observe import describe
 from beehive.seam import Seam
+from beehive.text import shortened
 from beehive.world import World
 from modules.upgrader import artefact, checks, confirmation, evidence
 from modules.upgrader.checks import Objection
@@ -26,7 +27,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, held, who_holds
 from modules.upgrader.host.names import attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
-from modules.upgrader.sentences import LONGEST, shortened
+from modules.upgrader.sentences import LONGEST
 from modules.upgrader.sentences import reason as sentence
 from modules.upgrader.supply import supply
 from modules.upgrader.tool.outdated import make_room, sweep

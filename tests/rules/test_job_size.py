@@ -92,7 +92,7 @@ def test_sentence_is_cut_between_characters() -> None:
 
 def test_letters_that_the_api_server_escapes_count_six_times() -> None:
     plain, marks = (msgspec.structs.replace(FULL, reason=letters * 80) for letters in ("abc", "<>&"))
-    kept, escaped = (len(fitted(one, a_job("a"), 10, 300).reason.rstrip("…")) for one in (plain, marks))
+    kept, escaped = (len(fitted(one, a_job("a"), 10, 300).reason.replace("…", "")) for one in (plain, marks))
     assert 0 < escaped == kept // 6
 
 

@@ -2,6 +2,8 @@
 
 import re
 
+from beehive.text import shortened, utf8_size
+
 PROTOCOL_HEADER = "Beehive-Protocol"
 PROTOCOL = "1"
 """Header of our own ends: in the edge's upgrade request, and in the cloud's answer to it."""
@@ -16,7 +18,9 @@ _SPREAD = re.compile(r"spread=([0-9]{1,6})ms(?: .*)?", re.DOTALL)
 
 def close_reason(text: str) -> bytes:
     """The reason of a close as its frame carries it: cut where it is too long, but never within a character."""
-    return text.encode(errors="replace")[:_MOST_REASON].decode(errors="ignore").encode()
+    spread = text[: text.find(" ") + 1] if _SPREAD.fullmatch(text) else ""  # the edge parses it, so it stays whole
+    why = shortened(text[len(spread) :], _MOST_REASON - len(spread), utf8_size)
+    return f"{spread}{why}".encode(errors="replace")
 
 
 def spread_reason(seconds: float, why: str) -> str:

@@ -21,6 +21,7 @@ from beehive.messages.objects import (
     Stale,
     WriteAnswer,
 )
+from beehive.text import shortened
 from beehive.world import rfc3339
 from modules.taskmanager import figures as shown
 from modules.taskmanager.cloud.aside import Aside
@@ -156,6 +157,11 @@ class Writing:
         if desk.refused(self.now(), why, for_good):
             log.error("the API server refuses to store what job %s came to: %s", name, why)
             event = RecordEvent(
-                kind="NodeUpgradeJob", name=name, uid=desk.uid, warning=True, reason="StatusRefused", note=why[:1000]
+                kind="NodeUpgradeJob",
+                name=name,
+                uid=desk.uid,
+                warning=True,
+                reason="StatusRefused",
+                note=shortened(why, 1000),
             )
             self._background.tell((event,))

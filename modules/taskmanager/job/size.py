@@ -3,7 +3,6 @@
 There is no pass that shortens later: what stands in an entry when it is written fits, whatever the others become.
 """
 
-from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import zip_longest
 
@@ -12,6 +11,7 @@ import msgspec
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.size import LARGEST_OBJECT, RESERVE, beside, weight
 from beehive.api.version import same
+from beehive.text import shortened
 
 _LARGE = 500
 """Jobs with more nodes keep the flow of those only that failed or were silent."""
@@ -49,10 +49,7 @@ def size(entry: NodeEntry) -> int:
 
 
 def _cut(entry: NodeEntry, over: int, share: int) -> NodeEntry:
-    text = entry.reason
-    room = weight(text) - over
-    kept = bisect_right(range(1, min(len(text), room)), room, key=lambda count: weight(f"{text[:count]}…"))
-    entry = _replace(entry, reason=f"{text[:kept]}…" if kept else "")
+    entry = _replace(entry, reason=shortened(entry.reason, weight(entry.reason) - over, weight))
     if size(entry) > share:
         entry = _replace(entry, reason="", current_version="", historic_version="")
     if size(entry) > share and entry.phase == IN_PROGRESS:

@@ -2,7 +2,7 @@
 
 Within a bounded time, after everything else is done, and once more after each boot until the cloud has answered: the
 agent's own report says the same and more, and the cloud counts the attempt once. This one arrives where the agent does
-not come up again.
+not come up again. KubeEdge's CloudCore is never told (`Order.is_posted`).
 """
 
 import contextlib
@@ -26,7 +26,7 @@ from beehive.errors import Unavailable
 from beehive.messages.host import Verdict
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
-from modules.upgrader.sentences import one_line
+from modules.upgrader.sentences import one_line, reason
 from modules.upgrader.tool.record import Order
 
 _log = logging.getLogger("beehive.tool")
@@ -161,8 +161,8 @@ def post(identity: Identity, body: bytes, timeout: float) -> Answer:
             text = _text(error)
         return Answer(error.code, text, _wait(error.headers))
     except (OSError, http.client.HTTPException) as error:
-        reason = error.reason if isinstance(error, urllib.error.URLError) else error
-        return Answer(0, f"{identity.url} does not answer: {one_line(str(reason) or type(error).__name__)}")
+        cause = error.reason if isinstance(error, urllib.error.URLError) else error
+        return Answer(0, f"{identity.url} does not answer: {one_line(str(cause) or type(error).__name__)}")
 
 
 class _Nowhere(urllib.request.HTTPRedirectHandler):
@@ -193,4 +193,4 @@ def _say(answer: Answer) -> None:
     if answer.status == http.client.OK:
         _log.info("the cloud has the verdict")
     else:
-        _log.warning("the cloud does not take the verdict: %s %s", answer.status, answer.text[:200])
+        _log.warning("the cloud does not take the verdict: %s %s", answer.status, reason(answer.text))

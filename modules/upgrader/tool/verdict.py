@@ -1,8 +1,9 @@
 """The word that ends an attempt. Pure."""
 
 from beehive.messages.host import Verdict
+from beehive.text import shortened
 from modules.upgrader.host.names import KEADM_COMMAND
-from modules.upgrader.sentences import LONGEST, reason, shortened
+from modules.upgrader.sentences import LONGEST, reason
 from modules.upgrader.tool.phases import UNDO, Phase
 from modules.upgrader.tool.record import Record
 

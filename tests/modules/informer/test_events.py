@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.messages.objects import RecordEvent
-from modules.informer.events import COMBINED, Ledger, again, shortened
+from modules.informer.events import COMBINED, Ledger, again, fitted_note
 
 
 def said(note: str = "n", uid: str = "u", reason: str = "Started", *, warning: bool = False) -> RecordEvent:
@@ -59,13 +59,13 @@ def test_the_body_is_an_event_of_the_object() -> None:
 
 @given(st.text())
 def test_a_note_is_at_most_a_kilobyte_in_whole_characters(note: str) -> None:
-    short = shortened(note * 50)
+    short = fitted_note(note * 50)
     assert len(short.encode("utf-8", "replace")) <= 1024
 
 
-def test_a_short_note_stays_and_a_long_one_ends_in_an_ellipsis() -> None:
-    assert shortened("short") == "short"
-    assert shortened("ö" * 600).endswith("ö…")
+def test_a_short_note_stays_and_a_long_one_loses_its_middle() -> None:
+    assert fitted_note("short") == "short"
+    assert fitted_note("ö" * 600) == f"{'ö' * 127}…{'ö' * 383}"
 
 
 @given(st.lists(st.tuples(st.integers(0, 7000), st.floats(0, 1000)), max_size=200))
