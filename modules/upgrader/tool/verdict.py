@@ -36,9 +36,13 @@ def why_undone(record: Record, starts: int) -> str:
 
 
 def _explained(record: Record, installed: str, running: str, mend: str) -> str:
-    undo = record.undo_problem or "unknown"
-    problem = f"rollback failed: {undo}" if not record.reason else f"{record.reason}; rollback failed: {undo}"
-    return with_mend(problem, installed, running, mend or rollback_to(record.order.backup))
+    """Why the upgrade failed and why the rollback failed. Each is shortened by itself, so that both causes stay."""
+    advice = _advice(installed, running, mend or rollback_to(record.order.backup))
+    first, undo = reason(record.reason), reason(record.undo_problem or "unknown")
+    label = "; rollback failed: " if first else "rollback failed: "
+    room = LONGEST - len(label) - len(advice)
+    first = shortened(first, max(room // 3, room - len(undo)))
+    return f"{first}{label}{shortened(undo, room - len(first))}{advice}"
 
 
 def rollback_to(backup: str) -> str:
@@ -48,6 +52,9 @@ def rollback_to(backup: str) -> str:
 
 def with_mend(problem: str, installed: str, running: str, command: str) -> str:
     """What went wrong, what runs, what lies on the disk, what a person types; all but the first are never cut off."""
-    there = f"runs: {running or 'nothing'}; on disk: {installed or 'no program that answers'}"
-    mend = f"{there}; mend it: {command}"
-    return f"{shortened(reason(problem), LONGEST - len(mend) - 2)}; {mend}"
+    advice = _advice(installed, running, command)
+    return f"{shortened(reason(problem), LONGEST - len(advice))}{advice}"
+
+
+def _advice(installed: str, running: str, command: str) -> str:
+    return f"; runs: {running or 'nothing'}; on disk: {installed or 'no program that answers'}; mend it: {command}"
