@@ -27,8 +27,8 @@ def failed(host: EdgeHost) -> str:
 
 def typed(host: EdgeHost, said: str) -> int:
     """Type what it says."""
-    name, *words = shlex.split(said.partition("mend it: ")[2])
-    assert name == "keadm"
+    command, name, *words = shlex.split(said.partition("mend it: ")[2])
+    assert (command, name) == ("beehive", "keadm")
     return main([*words, *(("--force",) if words[0] == "upgrade" else ()), "--settings", settings(host)])
 
 
@@ -83,6 +83,6 @@ def test_with_its_backup_whole_it_names_that(
     assert "The data that came back are not the backup's, but those of 2" in told
     host.layout.database.write_text("8")
     (back,) = (line.partition("For the backup's: ")[2] for line in told.splitlines() if "For the backup's: " in line)
-    assert keadm(host, *shlex.split(back)[1:]) == 0
+    assert keadm(host, *shlex.split(back)[2:]) == 0
     assert "the backup's" not in capsys.readouterr().out
     assert host.layout.database.read_text() == "7"
