@@ -51,7 +51,7 @@ def typed(host: MemoryHost, failed: Verdict) -> Verdict | None:
         host.services.stop(host.service)
         host.services.start(host.service)
         return None
-    assert words == ["keadm", "rollback", "edge", "--historical-version", OLD]
+    assert words == ["beehive", "keadm", "rollback", "edge", "--historical-version", OLD]
     return rolled_back(host)
 
 
