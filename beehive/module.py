@@ -76,3 +76,5 @@ class ModuleSpec(Struct, frozen=True):
     """Seconds from its start, or from when it last said what it waits for, until it must be ready."""
     stop_timeout: float = 10.0
     """Seconds that it has to end when its messages end; then it is cancelled."""
+    early: bool = False
+    """It starts together with the first module, because a module before it may need it to become ready."""

@@ -104,7 +104,7 @@ class Process:
         self.supervisor = Supervisor(self.bus, world)
         self.tracing = Tracing(self.bus)
         for spec in specs:
-            self.supervisor.add(spec.name, makers[spec.name], spec.start_timeout, spec.stop_timeout)
+            self.supervisor.add(spec.name, makers[spec.name], spec.start_timeout, spec.stop_timeout, early=spec.early)
 
     async def run(self) -> None:
         """Until SIGTERM or SIGINT; a second one ends at once. Raises RuntimeFailed."""

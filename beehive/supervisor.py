@@ -1,8 +1,9 @@
 """Start the modules in order, keep them, stop them in reverse, and end the process when that is the better way.
 
-Each module runs in a keeper task. It must be ready before the next one starts. A failure drops the message that it had
-in hand, so that a poison message fails once, tells its asker `PeerFailed`, keeps the inbox, and starts the module anew
-after a growing pause. Too many failures end the process: systemd or the kubelet begins with a clean slate.
+Each module runs in a keeper task. It must be ready before the next one starts, except that a module marked `early`
+starts together with the first. A failure drops the message that it had in hand, so that a poison message fails once,
+tells its asker `PeerFailed`, keeps the inbox, and starts the module anew after a growing pause. Too many failures end
+the process: systemd or the kubelet begins with a clean slate.
 """
 
 import asyncio
@@ -31,6 +32,7 @@ class Keeper:
         self.make = make
         self.start_timeout = 30.0
         self.stop_timeout = 10.0
+        self.early = False
         self.module: Module | None = None
         self.failures: list[float] = []
         """When it failed, as far back as the policy looks."""
@@ -202,11 +204,17 @@ class Supervisor:
         """Called then."""
 
     def add(
-        self, name: str, make: Callable[[], Module], start_timeout: float = 30.0, stop_timeout: float = 10.0
+        self,
+        name: str,
+        make: Callable[[], Module],
+        start_timeout: float = 30.0,
+        stop_timeout: float = 10.0,
+        *,
+        early: bool = False,
     ) -> None:
         """The next module in the order of starting."""
         keeper = Keeper(Endpoint(name, self.bus, self.world), make, self)
-        keeper.start_timeout, keeper.stop_timeout = start_timeout, stop_timeout
+        keeper.start_timeout, keeper.stop_timeout, keeper.early = start_timeout, stop_timeout, early
         self.keepers.append(keeper)
 
     def waits(self) -> dict[str, str]:
@@ -233,8 +241,10 @@ class Supervisor:
     async def _start(self, stopping: "asyncio.Task[bool]") -> None:
         """Each in its turn; ends early when told to stop, or when any module that was started can't be kept."""
         ends: list[asyncio.Task[Any]] = [stopping]
+        ends += [keeper.start() for keeper in self.keepers if keeper is self.keepers[0] or keeper.early]
         for keeper in self.keepers:
-            ends.append(keeper.start())
+            if keeper.task is None:
+                ends.append(keeper.start())
             started = asyncio.get_running_loop().create_task(keeper.started())
             await asyncio.wait((started, *ends), return_when=asyncio.FIRST_COMPLETED)
             if any(task.done() for task in ends):

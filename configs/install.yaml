@@ -30,6 +30,7 @@ spec:
           namespace: kubeedge
           port: 443
           path: /convert
+        url: null
       conversionReviewVersions:
       - v1
   versions:
@@ -1367,6 +1368,7 @@ spec:
   - name: webhook
     port: 443
     targetPort: 9443
+  publishNotReadyAddresses: true
 ---
 # Source: beehive/templates/deployment.yaml
 apiVersion: apps/v1

@@ -14,6 +14,7 @@ spec:
   - name: webhook
     port: 443
     targetPort: 9443
+  publishNotReadyAddresses: true
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration

@@ -37,7 +37,8 @@ def crd() -> dict[str, object]:
                 "shortNames": ["nuj"],
                 "categories": ["beehive"],
             },
-            "conversion": conversion({"service": {**SERVICE, "path": CONVERT_PATH}}),
+            # The null removes a URL that a cloud has registered; the API server rejects a URL beside a Service.
+            "conversion": conversion({"service": {**SERVICE, "path": CONVERT_PATH}, "url": None}),
             "versions": [
                 _version(VERSION, schema(), _COLUMNS, stored=True),
                 _version(v1alpha1.VERSION, schema_v1alpha1(), _COLUMNS_V1ALPHA1, stored=False),

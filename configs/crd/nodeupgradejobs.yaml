@@ -23,6 +23,7 @@ spec:
           namespace: kubeedge
           port: 443
           path: /convert
+        url: null
       conversionReviewVersions:
       - v1
   versions:

@@ -3,7 +3,8 @@
 What belongs here: the answers (`review.py`, `mutation.py`, `conversion.py`), the HTTPS server, its certificate, and
 keeping the caBundle of webhook configurations and CRD right. What does not: the rules about a job themselves and the
 conversion (`beehive.api`), and any word to the API server but through the informer. The controller judges again and
-speaks the stored version: nothing depends on this module being up but the clients of v1alpha1.
+speaks the stored version: nothing depends on this module being up but the clients of v1alpha1, and every
+list of jobs while one is still stored as v1alpha1.
 """
 
 from beehive.journal import Journal

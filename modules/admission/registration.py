@@ -137,6 +137,8 @@ def shipped() -> str:
         "spec": {
             "selector": {"app.kubernetes.io/name": "beehive", "app.kubernetes.io/component": "cloud"},
             "ports": [{"name": "webhook", "port": SERVICE["port"], "targetPort": 9443}],
+            # A Pod is ready only after it has listed the jobs, and a job stored as v1alpha1 needs this webhook for it.
+            "publishNotReadyAddresses": True,
         },
     }
     objects = [service]

@@ -1,12 +1,9 @@
 """A cloud and agents on a real API server, each of which runs either today's source or the released source."""
 
-import json
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
-
-import yaml
 
 from modules.demo.children import Child, wait_until
 from modules.demo.cloud import Cloud, reserved_port
@@ -50,9 +47,8 @@ class MixedFleet:
         self._cloud_command = installer
 
     def update_crd(self, beehive: Command) -> None:
-        """Installs this version's schemas and keeps the address that the cloud has registered."""
-        patch = {"spec": {"versions": yaml.safe_load(run(beehive, "crd"))["spec"]["versions"]}}
-        self.server.kubectl("patch", CRD, "--type=merge", "--patch-file=/dev/stdin", stdin=json.dumps(patch))
+        """Applies this version's CRD as the documents say. The cloud registers its address again when it starts."""
+        self.server.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=run(beehive, "crd"))
 
     def start_cloud(self, beehive: Command) -> None:
         """Replaces the cloud that runs, if one does."""

@@ -253,6 +253,7 @@ def test_what_is_shipped_is_what_is_kept_right() -> None:
     path = Path(__file__).parents[3] / "configs/webhooks.yaml"
     assert path.read_text() == shipped(), "registration.py changed; write registration.shipped() to it again"
     service, validating, mutating = yaml.safe_load_all(path.read_text())
+    assert service["spec"]["publishNotReadyAddresses"], "a Pod may need its own webhook to become ready"
     register = Register(service=service["metadata"]["name"], namespace=service["metadata"]["namespace"])
     kept = {one.path: one.patch for one in patches(register, (b"PEM",))}
     for shipped_one, address in ((validating, VALIDATING), (mutating, MUTATING)):
