@@ -37,6 +37,8 @@ class CloudCore:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, folder = cluster, cluster.folder
+        # CloudCore finds its own address by the default route. This one leads to an unused address on the bridge.
+        cluster.network.shell("ip route add default via 192.0.2.253")
         cluster.api.kubectl("create", "namespace", "kubeedge")
         cluster.api.kubectl("apply", "--server-side", "-f", os.environ["KUBEEDGE_CRDS"])
         absent = ("tlsCAFile", "tlsCAKeyFile", "tlsCertFile", "tlsPrivateKeyFile")  # so it creates them as Secrets
