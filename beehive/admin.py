@@ -1,8 +1,7 @@
-"""The admin port: probes, metrics and tracing; in threads, so that it answers also when the loop hangs.
+"""The admin port, with health probes, metrics and tracing. It runs in threads, so it responds while the loop hangs.
 
-`/livez`, `/readyz?verbose` and `/metrics` are for whoever can reach the port. `/trace` and `/story` show what modules
-say to each other and are for this machine alone: only from a loopback address, by a loopback name, and never from a web
-page.
+`/livez`, `/readyz?verbose` and `/metrics` are open to anyone who can reach the port. `/trace` and `/story` show the
+modules' messages, so they are served only to a loopback address, under a loopback name, and never to a web page.
 """
 
 import asyncio
@@ -23,13 +22,13 @@ from beehive.record import Tracing, heard, story
 from beehive.supervisor import Supervisor
 from beehive.watchdog import Watchdog
 
-_LOOK_UP = 600.0
-"""Seconds after which the port's thread looks up unasked; closing the socket wakes it."""
-_PATIENCE = 5.0
-"""Seconds that the event loop has to show that it lives."""
+_POLL_INTERVAL = 600.0
+"""The server thread's poll interval in seconds. It can be long, because closing the socket wakes the thread."""
+_LOOP_TIMEOUT = 5.0
+"""Seconds within which the event loop must respond."""
 
 Page = tuple[str, str, bytes]
-"""Status line, content type, body."""
+"""An HTTP response: status line, content type and body."""
 
 
 _KNOWN = "there is /livez, /readyz?verbose, /metrics, and on this machine /trace, POST /trace?on|off, /story?id=N\n"
@@ -40,13 +39,13 @@ T = TypeVar("T")
 
 
 class Asked(NamedTuple):
-    """What of an HTTP request is looked at."""
+    """The parts of an HTTP request that the admin port uses."""
 
     method: str
     path: str
     query: str
     is_local: bool
-    """From this machine, by a loopback name, and not from a page in a browser."""
+    """Whether it came from this machine, under a loopback name, and not from a web page."""
 
     @classmethod
     def from_wsgi(cls, environ: dict[str, Any]) -> "Asked":
@@ -81,11 +80,11 @@ class _Quiet(WSGIRequestHandler):
     timeout = 10
 
     def log_message(self, *_: Any) -> None:
-        """A probe every few seconds is nothing to log."""
+        """Log nothing: probes arrive every few seconds."""
 
 
 class Admin:
-    """Answers about one supervisor until it is closed."""
+    """Serves the admin port for one supervisor until it is closed."""
 
     def __init__(
         self, supervisor: Supervisor, loop: asyncio.AbstractEventLoop, address: str, port: int,
@@ -103,14 +102,16 @@ class Admin:
             ) from None
         self.port: int = self._server.server_port
         self.address = f"[{address}]:{self.port}" if is_6 else f"{address}:{self.port}"
-        """As it stands in a URL."""
-        self._thread = threading.Thread(target=self._server.serve_forever, args=(_LOOK_UP,), name="admin", daemon=True)
+        """The address and port in URL form."""
+        self._thread = threading.Thread(
+            target=self._server.serve_forever, args=(_POLL_INTERVAL,), name="admin", daemon=True
+        )
         self._thread.start()
 
     def close(self) -> None:
-        """Stop answering and free the port."""
+        """Stop serving and release the port."""
         with contextlib.suppress(OSError):
-            self._server.socket.shutdown(socket.SHUT_RDWR)  # wakes its thread, which looks up rarely
+            self._server.socket.shutdown(socket.SHUT_RDWR)  # wakes the server thread
         self._server.shutdown()
         self._server.server_close()
         self._thread.join(timeout=2)
@@ -120,27 +121,27 @@ class Admin:
         start(status, [("Content-Type", kind), ("Content-Length", str(len(body)))])
         return [body]
 
-    def _page(self, asked: Asked) -> Page:
+    def _page(self, request: Asked) -> Page:
         pages = {
             ("GET", "/livez"): self._livez, ("GET", "/readyz"): self._readyz, ("GET", "/metrics"): self._metrics,
             ("GET", "/trace"): self._trace, ("POST", "/trace"): self._switch, ("GET", "/story"): self._story,
         }  # fmt: skip
-        page = pages.get((asked.method, asked.path))
+        page = pages.get((request.method, request.path))
         if page is None:
             return _text("404 Not Found", _KNOWN)
-        if asked.path in ("/trace", "/story") and not asked.is_local:
-            return _text("403 Forbidden", "ask this from the machine itself, by the address 127.0.0.1\n")
-        return page(asked)
+        if request.path in ("/trace", "/story") and not request.is_local:
+            return _text("403 Forbidden", "this page is served only to local clients at 127.0.0.1\n")
+        return page(request)
 
     def _livez(self, _: Asked) -> Page:
         turned = threading.Event()
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(turned.set)
-        if turned.wait(_PATIENCE):
+        if turned.wait(_LOOP_TIMEOUT):
             return _text("200 OK", "ok\n")
         return _hangs()
 
-    def _readyz(self, asked: Asked) -> Page:
+    def _readyz(self, request: Asked) -> Page:
         waits = self._supervisor.waits()
         missing = {name: what for name, what in waits.items() if what}
         lines = [
@@ -148,38 +149,38 @@ class Admin:
             for name, what in waits.items()
         ]
         lines += [f"[!] {name} {what}" for name, what in _warnings(self._supervisor)]
-        verdict = "not ready" if missing else "ready"
-        body = "\n".join((*lines, verdict) if "verbose" in asked.query or missing else (verdict,)) + "\n"
+        result = "not ready" if missing else "ready"
+        body = "\n".join((*lines, result) if "verbose" in request.query or missing else (result,)) + "\n"
         return _text("503 Service Unavailable" if missing else "200 OK", body)
 
     def _metrics(self, _: Asked) -> Page:
         kind, body = exposition(self._supervisor, self._watchdog)
         return "200 OK", kind, body
 
-    # ---- tracing -----------------------------------------------------------------------------------------------
+    # ---- tracing ----------------------------------------------------------------------------------------------------
 
     def _trace(self, _: Asked) -> Page:
         record = self._tracing.record
         if record is None:
-            return _text("200 OK", "tracing is off, and nothing was recorded; POST /trace?on begins\n")
+            return _text("200 OK", "tracing is off, and nothing was recorded; POST /trace?on starts it\n")
         entries = self._on_loop(lambda: list(record.entries))
         if entries is None:
             return _hangs()
         state = "on" if self._tracing.is_on else "off"
         return _text("200 OK", "\n".join((f"tracing is {state}; the last messages:", *heard(entries), "")))
 
-    def _switch(self, asked: Asked) -> Page:
-        wanted = {"on": self._tracing.on, "off": self._tracing.off}.get(asked.query)
+    def _switch(self, request: Asked) -> Page:
+        wanted = {"on": self._tracing.on, "off": self._tracing.off}.get(request.query)
         if wanted is None:
             return _text("400 Bad Request", "POST /trace?on or /trace?off\n")
         if self._on_loop(lambda: wanted() or True) is None:
             return _hangs()
-        return _text("200 OK", f"tracing is {asked.query}\n")
+        return _text("200 OK", f"tracing is {request.query}\n")
 
-    def _story(self, asked: Asked) -> Page:
-        record, number = self._tracing.record, asked.query.removeprefix("id=")
+    def _story(self, request: Asked) -> Page:
+        record, number = self._tracing.record, request.query.removeprefix("id=")
         if record is None:
-            return _text("404 Not Found", "nothing was recorded; POST /trace?on begins\n")
+            return _text("404 Not Found", "nothing was recorded; POST /trace?on starts it\n")
         if not (number.isascii() and number.isdigit() and len(number) < 20):
             return _text("400 Bad Request", "GET /story?id=N, where N is the number of a message in /trace\n")
         entries = self._on_loop(lambda: list(record.entries))
@@ -188,19 +189,19 @@ class Admin:
         return _text("200 OK", "\n".join((*story(entries, int(number)), "")))
 
     def _on_loop(self, function: Callable[[], T]) -> T | None:
-        """Let the loop's own thread do it; None when the loop hangs."""
+        """Call `function` on the event loop's thread. Return None if the loop does not respond."""
         done: concurrent.futures.Future[T] = concurrent.futures.Future()
         try:
             self._loop.call_soon_threadsafe(lambda: done.set_result(function()))
-            return done.result(_PATIENCE)
+            return done.result(_LOOP_TIMEOUT)
         except (RuntimeError, TimeoutError):
             return None
 
 
 def _warnings(supervisor: Supervisor) -> list[tuple[str, str]]:
-    """What modules want an operator to know although they work: their attribute `warning`, where they have one."""
-    told = ((keeper.name, getattr(keeper.module, "warning", "")) for keeper in supervisor.keepers)
-    return [(name, what) for name, what in told if what]
+    """Return each module's `warning` attribute, for the modules that have one."""
+    warnings = ((keeper.name, getattr(keeper.module, "warning", "")) for keeper in supervisor.keepers)
+    return [(name, what) for name, what in warnings if what]
 
 
 def _text(status: str, body: str) -> Page:
@@ -208,4 +209,4 @@ def _text(status: str, body: str) -> Page:
 
 
 def _hangs() -> Page:
-    return _text("503 Service Unavailable", f"the event loop did not turn for {_PATIENCE:g} s\n")
+    return _text("503 Service Unavailable", f"the event loop did not respond for {_LOOP_TIMEOUT:g} s\n")

@@ -1,10 +1,10 @@
-"""Delays between tries, as iterators: who waits takes the next one, who succeeded takes a new iterator."""
+"""Retry delays as iterators. Take the next value after each failure, and create a new iterator after a success."""
 
 from collections.abc import Callable, Iterator
 
 
 def doubling(first: float, cap: float) -> Iterator[float]:
-    """`first`, twice that, … up to `cap` seconds, for ever."""
+    """Yield `first` seconds, then double the delay each time, up to `cap`."""
     delay = first
     while True:
         yield delay
@@ -12,6 +12,6 @@ def doubling(first: float, cap: float) -> Iterator[float]:
 
 
 def full_jitter(first: float, cap: float, random: Callable[[], float]) -> Iterator[float]:
-    """Evenly between 0 and the doubling delay, so that a fleet that lost its hub does not come back in one blow."""
+    """Yield a uniform value between 0 and the doubling delay, so that a fleet does not reconnect all at once."""
     for ceiling in doubling(first, cap):
         yield ceiling * random()

@@ -1,7 +1,4 @@
-"""The bus: inboxes, routes, and the questions that wait for an answer.
-
-Modules never see it; they speak through their `Endpoint`. Figures and reasons: architecture.md 4.
-"""
+"""The bus: the inboxes, the routing table and the pending requests. Modules use it only through an `Endpoint`."""
 
 import asyncio
 import math
@@ -15,12 +12,12 @@ from beehive.message import Envelope, Message, kind
 from beehive.router import Declaration, Routes, routes
 from beehive.trace import Tracer, Watch
 
-_READING = 2e-6
-"""Seconds after which one more question may be looked at: ten times what it takes."""
+_SCAN_INTERVAL = 2e-6
+"""The minimum interval between timeout scans, in seconds per pending request: ten times what scanning one costs."""
 
 
 class Bus:
-    """One inbox for each module, and the table of who gets what."""
+    """Holds one inbox for each module and the table that routes message types to inboxes."""
 
     def __init__(self, declarations: Iterable[Declaration], capacities: dict[str, int]) -> None:
         self.declarations = {one.name: one for one in declarations}
@@ -30,69 +27,69 @@ class Bus:
         self.questions = Questions()
 
     def owner_of(self, message: type[Message]) -> Inbox | None:
-        """The inbox of the one owner of a command or request; None where it was left out of this process."""
+        """Return the inbox of the owner of a command or request type, or None if that module is not in this process."""
         name = self.routes.owners.get(message)
         return self.inboxes[name] if name else None
 
     def subscribers_of(self, message: type[Message]) -> tuple[Inbox, ...]:
-        """The inboxes of all who want this event."""
+        """Return the inboxes of all subscribers of an event type."""
         return tuple(self.inboxes[name] for name in self.routes.subscribers.get(message, ()))
 
     def publishes(self, event: type[Message]) -> bool:
-        """Some module of this process says it."""
+        """Return whether a module of this process publishes the event."""
         return any(event in one.sends for one in self.declarations.values())
 
     def trace(self, tracer: Tracer | None) -> None:
-        """Attach a tracer, or take it off; can be done at any moment."""
+        """Attach a tracer, or detach it with None. This is safe at any time."""
         self.watch.attach(tracer)
         for inbox in self.inboxes.values():
             inbox.open_gate()
 
     def broadcast(self, event: Message, source: str = "kernel") -> None:
-        """Publish for the kernel itself, which needs no declaration."""
+        """Publish an event on behalf of the core, which needs no declaration."""
         for inbox in self.subscribers_of(type(event)):
             inbox.post(Envelope(source, event))
 
 
 class Questions:
-    """All asks that wait for their answer, with one timer for all of them.
+    """All requests that await a response, with one timer for all their timeouts.
 
-    The dict keeps no order of deadlines: when the timer fires it is read once, what is over gets NoAnswer, what was
-    cancelled meanwhile is forgotten, and the timer is set for the earliest of the rest, but not so early that reading
-    takes more than about a tenth of the time.
+    Deadlines are not kept sorted. When the timer fires, one scan fails the expired requests and removes the cancelled
+    ones. The timer is then set for the earliest remaining deadline, but late enough that scanning takes at most about a
+    tenth of the time.
     """
 
     __slots__ = ("_timer", "clock", "due", "loop", "waiting")
 
     def __init__(self) -> None:
         self.loop: asyncio.AbstractEventLoop | None = None
-        """Where they are asked, from the first on; to ask for it each time costs a system call."""
+        """The event loop of the first request, cached because looking it up costs a system call."""
         self.clock = time.monotonic
-        """The clock of that loop."""
+        """That loop's clock."""
         self.waiting: dict[asyncio.Future[Any], tuple[float, Envelope, str]] = {}
-        """The deadline on the loop's clock, the question, and whom it was put to."""
+        """For each pending request: its deadline in loop time, its envelope, and the name of its owner."""
         self.due = math.inf
-        """When the timer fires; who adds an earlier deadline must call `arm`."""
+        """When the timer fires. A caller that adds an earlier deadline must call `arm`."""
         self._timer: asyncio.TimerHandle | None = None
 
     def __len__(self) -> int:
         return len(self.waiting)
 
     def begin(self) -> asyncio.AbstractEventLoop:
-        """Belong to the running loop."""
+        """Bind to the running event loop and return it."""
         self.loop = loop = asyncio.get_running_loop()
-        if getattr(type(loop), "time", None) is not asyncio.BaseEventLoop.time:  # which is time.monotonic in a frame
+        if getattr(type(loop), "time", None) is not asyncio.BaseEventLoop.time:  # the default only wraps time.monotonic
             self.clock = loop.time
         return loop
 
     def arm(self, loop: asyncio.AbstractEventLoop, due: float) -> None:
-        """Look through those who wait at this time, on the loop's clock."""
+        """Schedule the next scan for expired requests at `due`, in loop time."""
         if self._timer:
             self._timer.cancel()
         self.due = due
-        self._timer = loop.call_at(due, self._look, loop)
+        self._timer = loop.call_at(due, self._expire, loop)
 
-    def _look(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _expire(self, loop: asyncio.AbstractEventLoop) -> None:
         self._timer, self.due = None, math.inf
         now = loop.time()
         for future, (deadline, envelope, owner) in list(self.waiting.items()):
@@ -106,4 +103,4 @@ class Questions:
                 future.exception()
         if self.waiting:
             earliest = min(deadline for deadline, _, _ in self.waiting.values())
-            self.arm(loop, max(earliest, now + _READING * len(self.waiting)))
+            self.arm(loop, max(earliest, now + _SCAN_INTERVAL * len(self.waiting)))

@@ -1,8 +1,8 @@
-"""Configuration: YAML, environment and flags -> one strict Struct per module.
+"""Loads the configuration from YAML, environment variables and flags into one validated Struct per module.
 
-All problems are reported at once, each with its line and path, so that one round mends them. A section is a Struct
-whose fields have defaults and docstrings; keys in files are written in camelCase (`rename="camel"`). A section may have
-a method `problems()` that says which of its settings do not fit each other.
+All problems are reported together, each with its line and path. A section is a Struct whose fields have defaults and
+docstrings; its keys are written in camelCase (`rename="camel"`). A section can define `problems()` to check settings
+against each other.
 """
 
 import re
@@ -24,39 +24,39 @@ _SERVICE = re.compile(r"[A-Z0-9_]+_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT
 
 @runtime_checkable
 class Judged(Protocol):
-    """A section, or a group in it, whose settings must fit each other."""
+    """A section, or a group within one, that validates its settings against each other."""
 
     def problems(self) -> Iterable[tuple[str, str]]:
-        """(name of the setting in the file, what is wrong and what to write instead), for each that does not fit."""
+        """Yield the key of each inconsistent setting, with what is wrong and what to write instead."""
 
 
 class Source(Struct, frozen=True):
-    """Where settings come from, lowest first: the file, the environment, the flags."""
+    """The sources of settings, in rising order of precedence: the file, the environment and the flags."""
 
     name: str = "configuration"
-    """Name of the file, for people."""
+    """The file's name, for error messages."""
     text: str = ""
     environment: Mapping[str, str] = {}
     flags: Mapping[str, str] = {}
-    """Dotted path -> value as on the command line."""
+    """Values from the command line, keyed by dotted path."""
 
 
 def load(sections: Mapping[str, type[Struct]], source: Source, *, others: bool = False) -> dict[str, Any]:
-    """Every section as its Struct; with `others` the file may have sections that are somebody else's.
+    """Return each section as its Struct. With `others`, sections that are not listed are ignored.
 
-    Raises ConfigError that holds all problems.
+    Raises ConfigError with all problems.
     """
     reader = Reader()
     loaded = _loaded(sections, source, reader, others)
     for name, section in loaded.items():
-        reader.problems += _misfits(section, name, reader)
+        reader.problems += _inconsistencies(section, name, reader)
     if reader.problems:
         raise ConfigError(source.name, reader.problems)
     return loaded
 
 
 def where(sections: Mapping[str, type[Struct]], source: Source, path: str) -> str:
-    """Where the setting `path` gets its value: `line 7`, a variable's or a flag's name, or `default`."""
+    """Return where a setting gets its value: `line 7`, the name of a variable or flag, or `default`."""
     reader = Reader()
     _loaded(sections, source, reader, others=True)
     return reader.lines.get(path, "default")
@@ -68,8 +68,8 @@ def _loaded(sections: Mapping[str, type[Struct]], source: Source, reader: Reader
     for name, (where, _) in tree.items():
         if name not in sections and not others:
             reader.complain(where, name, f"no such section{did_you_mean(name, sections)}")
-    _complain_of_unknown_flags(sections, source, reader)
-    _complain_of_unknown_variables(sections, source, reader)
+    _report_unknown_flags(sections, source, reader)
+    _report_unknown_variables(sections, source, reader)
     loaded = {}
     for name, kind in sections.items():
         values = reader.struct(tree[name][1], kind, name) if name in tree else {}
@@ -79,15 +79,15 @@ def _loaded(sections: Mapping[str, type[Struct]], source: Source, reader: Reader
 
 
 def checked(section: S, name: str) -> S:
-    """The same, if its settings fit each other: for one that was not loaded. Raises ConfigError with all problems."""
-    problems = list(_misfits(section, name, Reader()))
+    """Validate a section that was built in code, and return it. Raises ConfigError with all problems."""
+    problems = list(_inconsistencies(section, name, Reader()))
     if problems:
         raise ConfigError("the configuration", problems)
     return section
 
 
-def _misfits(section: Any, path: str, reader: Reader) -> Iterator[Problem]:
-    """What a section and its groups say of themselves, but not of a setting that is wrong already."""
+def _inconsistencies(section: Any, path: str, reader: Reader) -> Iterator[Problem]:
+    """Yield the `problems()` of a section and its groups, except for settings that already have an error."""
     if isinstance(section, Judged):
         for name, text in section.problems():
             full = f"{path}.{name}"
@@ -95,18 +95,18 @@ def _misfits(section: Any, path: str, reader: Reader) -> Iterator[Problem]:
                 yield Problem(reader.lines.get(full) or reader.lines.get(path) or "default", full, text)
     for field in msgspec.structs.fields(section):
         if is_struct(field.type):
-            yield from _misfits(getattr(section, field.name), f"{path}.{field.encode_name}", reader)
+            yield from _inconsistencies(getattr(section, field.name), f"{path}.{field.encode_name}", reader)
 
 
-def _complain_of_unknown_flags(sections: Mapping[str, type[Struct]], source: Source, reader: Reader) -> None:
+def _report_unknown_flags(sections: Mapping[str, type[Struct]], source: Source, reader: Reader) -> None:
     known = {path for name, kind in sections.items() for path, _ in _leaves(kind, name)}
     for path in source.flags:
         if path not in known:
             reader.complain("flag", path, f"no such setting{did_you_mean(path, known)}")
 
 
-def _complain_of_unknown_variables(sections: Mapping[str, type[Struct]], source: Source, reader: Reader) -> None:
-    """A name below one of our sections, or nearly one of our names, but no setting."""
+def _report_unknown_variables(sections: Mapping[str, type[Struct]], source: Source, reader: Reader) -> None:
+    """Report variables that name no setting but start with a section's prefix or closely resemble a setting."""
     known = [name for section, kind in sections.items() for name in environment_names(kind, section)]
     ours = tuple(f"BEEHIVE_{section.upper()}_" for section in sections)
     for name, value in source.environment.items():
@@ -118,14 +118,15 @@ def _complain_of_unknown_variables(sections: Mapping[str, type[Struct]], source:
 
 
 def _is_service_link(name: str, value: str) -> bool:
-    """Kubernetes puts these into every container for every Service (https://kubernetes.io/docs/concepts/services-
-    networking/service/#environment-variables); for one called `beehive-admission` they begin like settings of ours.
+    """Return whether Kubernetes injected this variable for a Service.
+
+    The variables of a Service named `beehive-admission` have the same prefix as the `admission` settings.
     """
     return bool(_SERVICE.fullmatch(name)) or (name.endswith("_PORT") and "://" in value)
 
 
 def build(kind: type[S], values: Mapping[str, Any]) -> S:
-    """Make the Struct from values that were each checked before."""
+    """Build the Struct from values that have already been validated."""
     made = {}
     for field in msgspec.structs.fields(kind):
         value = values.get(field.encode_name, msgspec.UNSET)
@@ -137,7 +138,7 @@ def build(kind: type[S], values: Mapping[str, Any]) -> S:
 
 
 def environment_names(kind: type[Struct], section: str) -> dict[str, str]:
-    """`BEEHIVE_CLOUDHUB_WEBSOCKET_PORT` -> `cloudhub.websocket.port`, for all leaves of a section."""
+    """Map each setting's variable to its path, such as `BEEHIVE_CLOUDHUB_HTTPS_PORT` to `cloudhub.https.port`."""
     return {"BEEHIVE_" + path.replace(".", "_").upper(): path for path, _ in _leaves(kind, section)}
 
 
@@ -152,10 +153,10 @@ def _leaves(kind: type[Struct], path: str) -> Iterator[tuple[str, Any]]:
 
 def _override(values: dict[str, Any], kind: type[Struct], section: str, source: Source, reader: Reader) -> None:
     leaves = dict(_leaves(kind, section))
-    said = [(name, path, source.environment[name]) for name, path in environment_names(kind, section).items()
+    given = [(name, path, source.environment[name]) for name, path in environment_names(kind, section).items()
             if name in source.environment and not _is_service_link(name, source.environment[name])]  # fmt: skip
-    said += [(f"--{path}", path, text) for path, text in source.flags.items() if path in leaves]
-    for where, path, text in said:
+    given += [(f"--{path}", path, text) for path, text in source.flags.items() if path in leaves]
+    for where, path, text in given:
         value = reader.text(text, leaves[path], where, path)
         inner = values
         *middle, last = path.split(".")[1:]

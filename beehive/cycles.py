@@ -1,8 +1,8 @@
-"""When a process with thousands of sessions looks for garbage in cycles.
+"""Schedules full garbage collections for times when the cloud process is idle.
 
-A whole look stands still for some 0.3 µs an object: 0.1-0.3 s with 5,000 sessions, and Python begins one whenever
-enough has been made, so in the middle of the work. Here it is begun when the loop is at rest, and what survives is set
-aside, so that the looks in between have little to look at. At the edge Python does it by itself.
+A full collection pauses the process for about 0.3 µs per object, which is 0.1 to 0.3 s with 5,000 sessions. Python
+triggers one by allocation count, which means under load. This scheduler runs it when the event loop is idle instead,
+and freezes the survivors so that later collections scan little. The edge agent keeps Python's default.
 """
 
 import asyncio
@@ -13,63 +13,68 @@ from collections.abc import Callable
 from beehive.bus import Bus
 
 _EVERY = 60.0
-"""Seconds between two whole looks while the loop rests, where it has made enough."""
+"""Seconds between full collections of an idle process that has allocated much."""
 _YOUNG = 10_000
-"""New objects after which Python looks at them. With its own 700 it looked at each call to the API server while that
-was under way: 400 looks in a job of 1,000 nodes, which found 24 objects."""
+"""The allocation threshold of the young generation. Python's default of 700 caused 400 collections in a job of 1,000
+nodes, and they found only 24 objects.
+"""
 _ENOUGH = 4
-"""Looks at what is younger since the last whole one, each after some 20,000 objects that stayed."""
+"""How many younger collections, each after about 20,000 surviving objects, count as much allocation."""
 _SELDOM = 600.0
-"""Seconds between two whole looks while the loop rests, where it has made less."""
+"""Seconds between full collections of an idle process that has allocated little."""
 _LATEST = 1200.0
-"""Seconds after which one is due though the loop never rests."""
-_MOST = 70
-"""As `_ENOUGH`, though the loop never rests: memory is not to grow unseen."""
+"""Seconds after which a full collection runs even if the process is never idle."""
+_MAX_YOUNGER = 70
+"""The number of younger collections after which a full one runs even under load, to bound memory growth."""
 _NEVER = 1_000_000
 _TICK = 1.0
-_RESTS = 20
-"""At most so many messages in a tick."""
-_CALM = 30
-"""Such ticks in a row are a rest. Fewer are a lull: a write is waited for, or a job's last Events are written."""
+_QUIET_MESSAGES = 20
+"""The maximum number of messages in a quiet tick."""
+_IDLE_TICKS = 30
+"""The number of consecutive quiet ticks that count as idle. Shorter gaps also occur in the middle of a job."""
 
 
 def is_due(age: float, younger: int, *, rests: bool) -> bool:
-    """Is a whole look due? `age` in seconds since the last one; `younger` looks at younger objects since. Pure."""
+    """Return whether a full collection is due.
+
+    `age` is the time in seconds since the last one, `younger` the number of younger collections since then, and `rests`
+    whether the process is idle.
+    """
     if rests:
         return younger > 0 and (age >= _SELDOM or (age >= _EVERY and younger >= _ENOUGH))
-    return younger >= _MOST or (younger > 0 and age >= _LATEST)
+    return younger >= _MAX_YOUNGER or (younger > 0 and age >= _LATEST)
 
 
 class Cycles:
-    """Takes over from Python until it is closed. Must be made on the loop's own thread."""
+    """Takes over the scheduling of full collections until it is closed. Create it on the event loop's thread."""
 
     def __init__(self, bus: Bus, loop: asyncio.AbstractEventLoop, clock: Callable[[], float] = time.monotonic) -> None:
         self._bus, self._loop, self._clock = bus, loop, clock
         self._before = gc.get_threshold()
         gc.set_threshold(_YOUNG, 0, _NEVER)
         self._last = clock() - _SELDOM
-        self._gone, self._calm = 0, _CALM
+        self._gone, self._quiet_ticks = 0, _IDLE_TICKS
         self._timer = loop.call_later(_TICK, self._tick)
 
     def close(self) -> None:
-        """Give it back to Python."""
+        """Restore Python's own scheduling."""
         self._timer.cancel()
         gc.set_threshold(*self._before)
         gc.unfreeze()
 
     def _tick(self) -> None:
         now = self._clock()
-        self._calm = self._calm + 1 if self._is_calm() else 0
-        if is_due(now - self._last, gc.get_count()[2], rests=self._calm >= _CALM):
+        self._quiet_ticks = self._quiet_ticks + 1 if self._is_quiet() else 0
+        if is_due(now - self._last, gc.get_count()[2], rests=self._quiet_ticks >= _IDLE_TICKS):
             gc.unfreeze()
             gc.collect()
             gc.freeze()
             self._last = now
         self._timer = self._loop.call_later(_TICK, self._tick)
 
-    def _is_calm(self) -> bool:
-        """Nothing waits, and little has passed since the last look."""
+    def _is_quiet(self) -> bool:
+        """Return whether all inboxes are empty and few messages were handled since the last tick."""
         inboxes = self._bus.inboxes.values()
         gone, before = sum(one.gone for one in inboxes), self._gone
         self._gone = gone
-        return gone - before <= _RESTS and not any(one.queue for one in inboxes)
+        return gone - before <= _QUIET_MESSAGES and not any(one.queue for one in inboxes)

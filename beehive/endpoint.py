@@ -1,4 +1,4 @@
-"""A module's own end of the bus: saying and hearing. What each costs: `make bench NAME=bus`."""
+"""A module's connection to the bus, for sending and receiving. `make bench NAME=bus` measures each operation."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -16,24 +16,24 @@ R = TypeVar("R")
 
 
 class Sender(Protocol[C_contra]):
-    """What `Endpoint.sender` gives."""
+    """A function that sends commands of one type, as returned by `Endpoint.sender`."""
 
-    def __call__(self, command: C_contra, patience: float = 5.0) -> Awaitable[None]:
-        """As `Endpoint.send`."""
+    def __call__(self, command: C_contra, timeout: float = 5.0, patience: float | None = None) -> Awaitable[None]:
+        """Send the command, as `Endpoint.send` does."""
 
 
 class Endpoint:
-    """A module's own end of the bus: the only way in which modules touch each other."""
+    """One module's connection to the bus. Modules interact only through their endpoints."""
 
     __slots__ = (
-        "_bus", "_is_ready", "_owners", "_questions", "_sent", "_topics", "_watch", "_world",
+        "_bus", "_is_ready", "_owners", "_requests", "_sent", "_topics", "_watch", "_world",
         "inbox", "last_sign", "name", "readied", "waits_for",
     )  # fmt: skip
 
     def __init__(self, name: str, bus: Bus, world: World | None = None) -> None:
         self.name = name
         self.inbox: Inbox = bus.inboxes[name]
-        self._bus, self._questions, self._watch = bus, bus.questions, bus.watch
+        self._bus, self._requests, self._watch = bus, bus.questions, bus.watch
         self._world = world or World()
         declared = bus.declarations[name]
         self._owners = {
@@ -49,16 +49,16 @@ class Endpoint:
         self._sent: asyncio.Future[None] | None = None
         self._is_ready: asyncio.Event | None = None
         self.readied = 0
-        """How often it said that it is ready."""
+        """How many times the module has reported that it is ready."""
         self.waits_for = "its start"
-        """What it waits for, as a sentence without a full stop; empty when it is ready."""
+        """What the module is waiting for, as a phrase; empty when it is ready."""
         self.last_sign = 0.0
-        """When it last said that it waits, on the loop's clock: a start that makes progress is not hung."""
+        """The loop time of the last `waiting_for` call. A start that reports progress does not count as hung."""
 
-    # ---- being alive -------------------------------------------------------------------------------------------
+    # ---- readiness --------------------------------------------------------------------------------------------------
 
     def ready(self) -> None:
-        """It can do its work (again)."""
+        """Report that the module can do its work, for the first time or again."""
         self.waits_for = ""
         self.readied += 1
         if self._is_ready:
@@ -66,7 +66,7 @@ class Endpoint:
 
     @property
     def is_ready(self) -> asyncio.Event:
-        """Set when it has been ready at least once."""
+        """An event that is set once the module has been ready."""
         if self._is_ready is None:
             self._is_ready = asyncio.Event()
             if self.readied:
@@ -74,18 +74,17 @@ class Endpoint:
         return self._is_ready
 
     def waiting_for(self, what: str) -> None:
-        """It can't do its work yet, or not now; `/readyz?verbose` shows `what`."""
+        """Report that the module is not ready. `/readyz?verbose` shows `what`."""
         self.waits_for = what
         self.last_sign = asyncio.get_running_loop().time()
 
-    # ---- saying ------------------------------------------------------------------------------------------------
+    # ---- sending ----------------------------------------------------------------------------------------------------
 
-    def send(self, command: Command, patience: float = 5.0) -> "asyncio.Future[None]":
-        """Hand a command to its owner; waits up to `patience` seconds while the owner's inbox is full.
+    def send(self, command: Command, timeout: float = 5.0, patience: float | None = None) -> "asyncio.Future[None]":
+        """Send a command to its owner, waiting up to `timeout` seconds while the owner's inbox is full.
 
-        What it returns is done already when there was a place.
-
-        Raises InboxFull, or Undeliverable when the owner has stopped or the type was not declared.
+        The returned future is already done if the inbox had space. `patience` is the released name of `timeout`. Raises
+        InboxFullError, or UndeliverableError if the owner has stopped or the type was not declared.
         """
         try:
             inbox = self._owners[type(command)]
@@ -98,30 +97,30 @@ class Endpoint:
         envelope = Envelope(self.name, command, None, watch.next_id(), watch.cause())
         if inbox.accept(envelope):
             return self._sent or self._done()
-        return inbox.wait(envelope, patience)
+        return inbox.wait(envelope, timeout if patience is None else patience)
 
     def sender(self, kind: type[C]) -> "Sender[C]":
-        """`send` for commands of one kind, with the route looked up once: for hubs, which say the same all day.
+        """Return a faster `send` for commands of one type, with the route resolved in advance.
 
-        To be called in `run`. Raises Undeliverable as `send` does.
+        Call it inside `run`. Raises UndeliverableError as `send` does.
         """
         try:
             inbox = self._owners[kind]
         except KeyError:
             raise self._undeliverable(kind) from None
-        name, queue, append, slowly = self.name, inbox.queue, inbox.queue.append, self.send
+        name, queue, append, slow_path = self.name, inbox.queue, inbox.queue.append, self.send
         sent = self._done()
 
-        def send(command: C, patience: float = 5.0) -> Awaitable[None]:
+        def send(command: C, timeout: float = 5.0, patience: float | None = None) -> Awaitable[None]:
             if len(queue) < inbox.room:
                 append(Envelope(name, command))
                 return sent
-            return slowly(command, patience)
+            return slow_path(command, timeout, patience)
 
         return send
 
     def publish(self, event: Event) -> None:
-        """Tell all subscribers; never waits. Who is full gets `Lagged` instead."""
+        """Deliver an event to all subscribers without waiting. A subscriber with a full inbox gets `Lagged` instead."""
         try:
             inboxes = self._topics[type(event)]
         except KeyError:
@@ -131,18 +130,19 @@ class Endpoint:
             if len(queue) < inbox.room:
                 queue.append(envelope)
             else:
-                inbox.post(self._seen(envelope) if self._watch.tracer else envelope)
+                inbox.post(self._traced(envelope) if self._watch.tracer else envelope)
 
     def ask(self, request: Request[R], timeout: float = 10.0) -> Awaitable[R]:
-        """Ask the one owner; waits at most `timeout` seconds in all, for a place in the inbox and for the answer.
+        """Send a request to its owner and return an awaitable for the response.
 
-        Raises NoAnswer, or PeerFailed at once when the owner failed on it or has stopped.
+        `timeout` covers both the wait for inbox space and the response. Raises RequestTimeoutError, or PeerFailedError
+        as soon as the owner fails on the request or stops.
         """
         try:
             inbox = self._owners[type(request)]
         except KeyError:
             raise self._undeliverable(type(request)) from None
-        questions = self._questions
+        questions = self._requests
         loop = questions.loop or questions.begin()
         future: asyncio.Future[R] = asyncio.Future(loop=loop)
         envelope = Envelope(self.name, request, future)
@@ -157,9 +157,9 @@ class Endpoint:
         return future
 
     def _ask_slowly(self, inbox: Inbox, envelope: Envelope, answer: "asyncio.Future[Any]") -> None:
-        """The way behind the shut gate; a place in the line where there is none in the inbox."""
+        """Deliver a request when the fast path is closed, queuing the sender if the inbox is full."""
         if self._watch.tracer:
-            envelope = self._seen(envelope)
+            envelope = self._traced(envelope)
         try:
             if not inbox.accept(envelope):
                 inbox.line_up(envelope, answer)
@@ -167,12 +167,12 @@ class Endpoint:
             fail(envelope, f"{inbox.owner} has stopped")
 
     def reply(self, envelope: Envelope, answer: object) -> bool:
-        """Answer a request; never waits. False when nobody waits for it any more."""
+        """Respond to a request without waiting. Return False if the requester is no longer waiting."""
         future = envelope.answer_to
         if future is None:
             raise ValueError(f"{type(envelope.body).__name__} from {envelope.source} is not a request")
         try:
-            del self._questions.waiting[future]  # KeyError: it is over and was forgotten
+            del self._requests.waiting[future]  # KeyError: the request has timed out or was cancelled
             future.set_result(answer)
         except (KeyError, asyncio.InvalidStateError):
             return False
@@ -180,10 +180,10 @@ class Endpoint:
             self._watch.tracer.answered(envelope, answer)
         return True
 
-    # ---- hearing -----------------------------------------------------------------------------------------------
+    # ---- receiving --------------------------------------------------------------------------------------------------
 
     def may_hear(self, event: type[Event]) -> bool:
-        """False where the module that publishes it was left out of this process: who waits for it waits for ever."""
+        """Return whether a module in this process publishes the event. If none does, waiting for it never ends."""
         return self._bus.publishes(event)
 
     @overload
@@ -191,14 +191,15 @@ class Endpoint:
     @overload
     def messages(self, until: Callable[[], float | None]) -> AsyncIterator[Envelope | None]: ...
     async def messages(self, until: Callable[[], float | None] | None = None) -> AsyncIterator[Envelope | None]:
-        """Every message in order, one at a time; ends when the inbox is closed and empty.
+        """Yield each message in order, until the inbox is closed and empty.
 
-        `until` gives the wall-clock time (of `World.now`) of the next alarm, or None; when it has come, None is
-        yielded. It is read again after each message, and at least once a minute in case the clock was set.
+        `until` returns the wall-clock time (`Environment.now`) of the module's next timer, or None. When that time is
+        reached, None is yielded. It is called again after each message, and at least once a minute in case the clock
+        was changed.
         """
         inbox, queue = self.inbox, self.inbox.queue
         while True:
-            for _ in inbox.begin_batch():  # as in `Inbox.take`
+            for _ in inbox.begin_batch():  # the same loop as in `Inbox.take`
                 envelope = queue.popleft()
                 answer_to = envelope.answer_to
                 if answer_to is not None and answer_to.done():
@@ -215,12 +216,12 @@ class Endpoint:
             inbox.let_go()
             if inbox.closed and not queue:
                 return
-            await inbox.sleep(self._pause(until) if until else None)
+            await inbox.sleep(self._sleep_time(until) if until else None)
             if until and not queue and not inbox.closed and self._is_due(until):
                 yield None
 
     async def batches(self) -> AsyncIterator[Iterator[Envelope]]:
-        """Per wake-up an iterator over what is there; for hubs, which do one thing for many messages."""
+        """Yield one iterator over the queued messages per wake-up, for modules that process messages in bulk."""
         inbox = self.inbox
         while True:
             yield inbox.take()
@@ -232,21 +233,21 @@ class Endpoint:
         at = until()
         return at is not None and at <= self._world.now()
 
-    def _pause(self, until: Callable[[], float | None]) -> float | None:
+    def _sleep_time(self, until: Callable[[], float | None]) -> float | None:
         at = until()
         return None if at is None else min(60.0, max(0.0, at - self._world.now()))
 
-    # ---- inside ------------------------------------------------------------------------------------------------
+    # ---- internals --------------------------------------------------------------------------------------------------
 
     def _undeliverable(self, message: type[Message]) -> Undeliverable:
         declared = self._bus.declarations[self.name]
         if message in (*declared.sends, *declared.asks):
-            return Undeliverable(f"the module that would take {message.__name__} was left out of this process")
-        return Undeliverable(f"{self.name} does not declare that it says {message.__name__}")
+            return Undeliverable(f"the module that accepts {message.__name__} was left out of this process")
+        return Undeliverable(f"{self.name} does not declare that it sends {message.__name__}")
 
-    def _seen(self, said: Envelope) -> Envelope:
-        """The same with its id and its cause."""
-        return Envelope(said.source, said.body, said.answer_to, self._watch.next_id(), self._watch.cause())
+    def _traced(self, envelope: Envelope) -> Envelope:
+        """Return a copy of the envelope with an ID and a cause, for the tracer."""
+        return Envelope(envelope.source, envelope.body, envelope.answer_to, self._watch.next_id(), self._watch.cause())
 
     def _done(self) -> "asyncio.Future[None]":
         if self._sent is None:

@@ -1,7 +1,7 @@
-"""Every error that crosses a border of the house, on two axes: whose fault it is, and whether it can pass.
+"""The expected errors that cross module boundaries, and the process's exit codes.
 
-Adapters translate their library's errors into these at the port and nowhere else (architecture.md 9). Whatever else is
-raised is a bug: it fails the module, and the supervisor decides.
+Adapters translate their library's exceptions into these. Any other exception is a bug: it fails the module, and the
+supervisor decides whether to restart it.
 """
 
 from collections.abc import Sequence
@@ -16,28 +16,28 @@ EXIT_CONFIG = 78
 
 
 class BeehiveError(Exception):
-    """Base of all errors that are meant; its text is a sentence that a person may read."""
+    """Base class of all expected errors. The message is written for the user."""
 
 
 class Problem(NamedTuple):
-    """One thing that is wrong in the configuration."""
+    """One error in the configuration."""
 
     where: str
-    """File and line, the environment variable or the flag."""
+    """Where the value came from: a line of the file, an environment variable or a flag."""
     path: str
-    """Dotted path of the field, such as `cloudhub.websocket.port`; empty for the whole file."""
+    """The dotted path of the setting, such as `cloudhub.websocket.port`; empty for the whole file."""
     text: str
     """What is wrong and what to write instead."""
 
 
 def _line(problem: Problem) -> int:
-    """In the order of the file; what is not in the file comes first."""
+    """Return the problem's line number for sorting, or 0 if it does not come from the file."""
     number = problem.where.removeprefix("line ")
     return int(number) if number.isdigit() else 0
 
 
 class ConfigError(BeehiveError):
-    """The configuration cannot be used; holds *all* problems found, so that one round mends them (exit 78)."""
+    """The configuration is invalid (exit code 78). It lists all problems, so that they can be fixed in one pass."""
 
     def __init__(self, source: str, problems: Sequence[Problem]) -> None:
         self.source = source
@@ -47,16 +47,16 @@ class ConfigError(BeehiveError):
         super().__init__("\n".join((f"{source} has {count}:", *lines)))
 
 
-class Refused(BeehiveError):  # noqa: N818 - the field's word: permanent, do not try again
-    """The other side, or a rule of ours, says no, and will say no again."""
+class Refused(BeehiveError):  # noqa: N818
+    """A permanent error: a peer or a local rule rejected the operation, and a retry would not help."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
         self.reason = reason
 
 
-class Unavailable(BeehiveError):  # noqa: N818 - may pass
-    """It did not work now and may work later; `retry_after` is in seconds when the other side named it."""
+class Unavailable(BeehiveError):  # noqa: N818
+    """A transient error: a retry may succeed. `retry_after` holds the delay in seconds if the peer named one."""
 
     def __init__(self, reason: str, retry_after: float | None = None) -> None:
         super().__init__(reason)
@@ -65,20 +65,20 @@ class Unavailable(BeehiveError):  # noqa: N818 - may pass
 
 
 class RuntimeFailed(BeehiveError):  # noqa: N818
-    """The process cannot go on (a taken port, a module that keeps failing): it ends with exit code 70."""
+    """The process cannot continue, for example because a port is taken or a module keeps failing (exit code 70)."""
 
 
 class Undeliverable(BeehiveError):  # noqa: N818
-    """The message has no receiver: its type was not declared by the sender, or its owner has stopped."""
+    """The message has no receiver: the sender did not declare its type, or its owner has stopped."""
 
 
 class InboxFull(BeehiveError):  # noqa: N818
-    """The owner's inbox stayed full for as long as the sender had patience; the message was withdrawn."""
+    """The owner's inbox stayed full until the sender's timeout, so the message was not delivered."""
 
 
 class NoAnswer(BeehiveError):  # noqa: N818
-    """The owner did not answer within the asker's timeout. Whether it acted is unknown."""
+    """The owner did not respond within the timeout. It may or may not have acted on the request."""
 
 
 class PeerFailed(BeehiveError):  # noqa: N818
-    """The owner failed while it had the question in hand, or stopped before it took it; the text says how."""
+    """The owner failed while handling the request, or stopped before receiving it."""

@@ -1,18 +1,17 @@
-"""A module's own numbers: declared once, counted where they arise, read at each scrape.
+"""The metrics of one module: declared once, updated where things happen, and read at each scrape.
 
-A number that is only true at the moment (how many are connected, seconds until a certificate ends) is `derived`: a
-function that the scrape calls, in a thread of its own, so it may read what the loop writes and must change nothing.
+Counters, gauges and histograms are prometheus-client's. That library is imported when the first one is used, so an edge
+agent, whose gauges are all computed at scrape time, starts without it.
 """
 
-from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping
-from typing import Literal, TypeAlias
+from typing import Any, Literal, NamedTuple, TypeAlias
 
 from msgspec import Struct
 
 Labels: TypeAlias = tuple[str, ...]
 Values: TypeAlias = Mapping[Labels, float]
-"""Values of the labels, in the order in which the metric names them -> the number."""
+"""The value of each series, keyed by its label values in the order in which the metric declares them."""
 
 GAUGE: Literal["gauge"] = "gauge"
 COUNTER: Literal["counter"] = "counter"
@@ -20,94 +19,99 @@ HISTOGRAM: Literal["histogram"] = "histogram"
 
 
 class Metric(Struct, frozen=True):
-    """A family as an operator reads of it (docs/metrics.md is made of these)."""
+    """The declaration of a metric family. docs/metrics.md is generated from these."""
 
     name: str
-    """As it is scraped, but for the suffix of a counter (`_total`) or of a histogram's series."""
+    """The name without the suffix of a counter (`_total`) or of a histogram's series."""
     kind: Literal["gauge", "counter", "histogram"]
     text: str
-    """What it says, as a phrase; with its unit."""
+    """The help text, including the unit, without a full stop."""
     labels: Labels = ()
     bounds: tuple[float, ...] = ()
-    """Of a histogram: the upper bounds of its buckets, but for +Inf."""
+    """For a histogram, the upper bounds of its buckets, without +Inf."""
 
 
-class Spread:
-    """One series of a histogram."""
+class HistogramSeries(NamedTuple):
+    """The state of one series of a histogram."""
 
-    def __init__(self, bounds: tuple[float, ...]) -> None:
-        self.bounds = bounds
-        self.counts = [0] * (len(bounds) + 1)
-        self.sum = 0.0
-
-    def add(self, value: float) -> None:
-        """Count one observation."""
-        self.counts[bisect_left(self.bounds, value)] += 1
-        self.sum += value
-
-    def buckets(self) -> Iterator[tuple[str, int]]:
-        """(upper bound, observations up to it)."""
-        total = 0
-        for bound, count in zip((*map(str, self.bounds), "+Inf"), tuple(self.counts), strict=True):
-            total += count
-            yield bound, total
+    buckets: list[tuple[str, float]]
+    """Each bucket's `le` label and its cumulative count."""
+    sum: float
 
 
 class Figures:
-    """The numbers of one module, from its start to its next."""
+    """The metrics of one module instance. They start from zero when the module restarts."""
 
     def __init__(self, *metrics: Metric) -> None:
         self.metrics = metrics
-        self._numbers: dict[str, dict[Labels, float]] = {one.name: {} for one in metrics}
-        self._spreads: dict[str, dict[Labels, Spread]] = {one.name: {} for one in metrics}
+        self._families: dict[str, Any] = {}
         self._derived: dict[str, Callable[[], Values | float]] = {}
 
     def set(self, metric: Metric, value: float, *labels: str) -> None:
-        """A gauge as it is from now on."""
-        self._numbers[metric.name][labels] = value
+        """Set a gauge."""
+        self._series(metric, labels).set(value)
 
     def add(self, metric: Metric, *labels: str, by: float = 1) -> None:
-        """Count."""
-        numbers = self._numbers[metric.name]
-        numbers[labels] = numbers.get(labels, 0) + by
+        """Increment a counter or a gauge."""
+        self._series(metric, labels).inc(by)
 
     def observe(self, metric: Metric, value: float, *labels: str) -> None:
-        """One observation of a histogram."""
-        spreads = self._spreads[metric.name]
-        spread = spreads.get(labels)
-        if spread is None:
-            spread = spreads[labels] = Spread(metric.bounds)
-        spread.add(value)
+        """Add one observation to a histogram."""
+        self._series(metric, labels).observe(value)
 
     def begin(self, metric: Metric, *labels: str) -> None:
-        """Show a counter or a histogram from the start: the first event of a series that is new counts for no rate."""
-        if metric.kind == HISTOGRAM:
-            self._spreads[metric.name].setdefault(labels, Spread(metric.bounds))
-        else:
-            self._numbers[metric.name].setdefault(labels, 0)
+        """Export a series as zero before its first event, which `rate()` would otherwise miss."""
+        self._series(metric, labels)
 
     def derived(self, metric: Metric, read: Callable[[], Values | float]) -> None:
-        """A number that is found out when somebody asks."""
-        self._numbers[metric.name] = {}
+        """Compute a metric at each scrape. `read` runs in another thread, so it must not change anything."""
         self._derived[metric.name] = read
 
     def numbers(self, metric: Metric) -> Values:
-        """What a gauge or a counter says now."""
+        """Return the current values of a gauge or a counter."""
         read = self._derived.get(metric.name)
         if read is None:
-            return dict(self._numbers[metric.name])
+            return dict(self._samples(metric, "_total" if metric.kind == COUNTER else ""))
         found = read()
         return found if isinstance(found, Mapping) else {(): found}
 
-    def spreads(self, metric: Metric) -> Mapping[Labels, Spread]:
-        """What a histogram says now."""
-        return dict(self._spreads[metric.name])
+    def histograms(self, metric: Metric) -> Mapping[Labels, HistogramSeries]:
+        """Return the current state of each series of a histogram."""
+        counts: dict[Labels, list[float]] = {}
+        for labels, count in self._samples(metric, "_bucket"):
+            counts.setdefault(labels, []).append(count)
+        bounds, sums = (*map(str, metric.bounds), "+Inf"), dict(self._samples(metric, "_sum"))
+        return {
+            labels: HistogramSeries(list(zip(bounds, cumulative, strict=True)), sums.get(labels, 0.0))
+            for labels, cumulative in counts.items()
+        }
+
+    def _series(self, metric: Metric, labels: Labels) -> Any:
+        family = self._families.get(metric.name)
+        if family is None:
+            family = self._families[metric.name] = _create(metric)
+        return family.labels(*labels) if labels else family
+
+    def _samples(self, metric: Metric, suffix: str) -> Iterator[tuple[Labels, float]]:
+        family = self._families.get(metric.name)
+        for collected in family.collect() if family else ():
+            for sample in collected.samples:
+                if sample.name == metric.name + suffix:
+                    yield tuple(sample.labels[name] for name in metric.labels), sample.value
+
+
+def _create(metric: Metric) -> Any:
+    from prometheus_client import Counter, Gauge, Histogram  # noqa: PLC0415 - see the module's docstring
+
+    if metric.kind == HISTOGRAM:
+        return Histogram(metric.name, metric.text, metric.labels, registry=None, buckets=metric.bounds)
+    return (Counter if metric.kind == COUNTER else Gauge)(metric.name, metric.text, metric.labels, registry=None)
 
 
 CERTIFICATE_ENDS = Metric(
     "beehive_certificate_expiry_seconds", GAUGE,
-    "Seconds until a certificate ends; below 0 it has. `hub_ca` and `hub` (cloudhub), `webhook` and "
-    "`webhook_ca` (admission), `node` (the edge's own)",
+    "Seconds until a certificate expires; negative once it has. The certificates are `hub_ca` and `hub` (cloudhub), "
+    "`webhook` and `webhook_ca` (admission), and `node` (the agent's own)",
     ("certificate",),
 )  # fmt: skip
-"""Of whoever holds one."""
+"""Shared by all modules that hold a certificate."""

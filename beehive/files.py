@@ -1,7 +1,7 @@
-"""The one small port through which whatever must survive a power cut touches the disk.
+"""The file operations for all data that must survive a power cut.
 
-Each method is one step that a cut may come before or after; a test may record or stop them. What must be whole is
-composed of them: written beside, synced, renamed, the folder synced.
+Each basic method is one step that a power cut can precede or follow, so tests can record or interrupt them. An atomic
+write combines them: write a temporary file, sync it, rename it, and sync the directory.
 """
 
 import contextlib
@@ -13,12 +13,12 @@ from beehive.errors import BeehiveError
 
 
 class Files:
-    """The disk of this host."""
+    """Durable file operations on this host's disk."""
 
-    # ---- steps ----------------------------------------------------------------------------------------------------
+    # ---- basic steps ------------------------------------------------------------------------------------------------
 
     def write(self, path: Path, data: bytes, mode: int) -> None:
-        """Write a whole file and sync its content; its name is not durable yet."""
+        """Write a file and sync its content. Its directory entry is not durable yet."""
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, mode)
         with named(path), os.fdopen(descriptor, "wb") as file:
             os.fchmod(file.fileno(), mode)
@@ -27,11 +27,11 @@ class Files:
             os.fsync(file.fileno())
 
     def rename(self, source: Path, target: Path) -> None:
-        """Give it another name, replacing what has it; durable after `sync`."""
+        """Rename a file, replacing the target. The rename is durable after `sync`."""
         source.replace(target)
 
     def sync(self, directory: Path) -> None:
-        """Make the names in a directory durable."""
+        """Make the entries of a directory durable."""
         descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             os.fsync(descriptor)
@@ -39,25 +39,25 @@ class Files:
             os.close(descriptor)
 
     def remove(self, path: Path) -> None:
-        """Remove a file; nothing happens where there is none."""
+        """Remove a file, if it exists."""
         with contextlib.suppress(FileNotFoundError):
             path.unlink()
 
     def make_directory(self, path: Path) -> None:
-        """Make one directory (0700); nothing happens where it is. FileExistsError: it is something else."""
+        """Create one directory (mode 0700) unless it exists. Raises FileExistsError if the path is something else."""
         path.mkdir(mode=0o700, exist_ok=True)
 
-    # ---- composed -------------------------------------------------------------------------------------------------
+    # ---- combined operations ----------------------------------------------------------------------------------------
 
     def directory(self, path: Path) -> None:
-        """Make a directory and those above it, durably."""
+        """Create a directory and its missing parents durably."""
         missing = [one for one in (path, *path.parents) if not one.is_dir()]
         for one in reversed(missing):
             self.make_directory(one)
             self.sync(one.parent)
 
     def replace(self, path: Path, data: bytes, mode: int = 0o600) -> None:
-        """Put a whole file in the place of another, durably; after an error the old one stands."""
+        """Replace a file's content atomically and durably. After an error the old content is unchanged."""
         self.beside(path, lambda new: self.write(new, data, mode))
 
     def discard(self, path: Path) -> None:
@@ -66,7 +66,7 @@ class Files:
         self.sync(path.parent)
 
     def beside(self, path: Path, write: Callable[[Path], None]) -> None:
-        """Let `write` make the file beside its place, then put it there, durably; after an error the old one stands."""
+        """Call `write` with a temporary path and rename that to `path` durably. An error leaves `path` unchanged."""
         new = path.with_name(f".{path.name}.new")
         self.remove(new)
         try:
@@ -81,7 +81,7 @@ class Files:
 
 @contextlib.contextmanager
 def named(path: Path) -> Iterator[None]:
-    """Give an error its place: one of writing or syncing knows none (`No space left on device`)."""
+    """Add the file name to an OSError that has none, such as `No space left on device` from a write."""
     try:
         yield
     except OSError as error:

@@ -1,8 +1,9 @@
-"""The bounded queue of one module.
+"""The bounded message queue of one module.
 
-Everything hangs on one gate. `room` is the capacity while a message may simply be appended, and 0 whenever something
-else must happen first: the owner sleeps and must be woken, a tracer looks on, or the inbox is closed. So the short way
-of a sender is one comparison, and there is no second code path for the observed case.
+One number, `room`, selects between the fast and the slow path. It equals the capacity while a sender may simply append
+to the queue. It is 0 whenever something else must happen first: the owner is asleep and must be woken, other senders
+are waiting, a tracer is attached, or the inbox is closed. So the fast path costs one comparison, and tracing needs no
+code path of its own.
 """
 
 import asyncio
@@ -20,27 +21,41 @@ from beehive.trace import Watch
 
 
 class Statistics(Struct, frozen=True):
-    """What metrics pull; all but `depth` and `waiting` only grow."""
+    """A snapshot of an inbox for metrics. All fields except `depth` and `waiting` are counters."""
 
     depth: int
     taken: int
     missed: int
-    """Events that did not fit; told by `Lagged`."""
+    """Events that were dropped because the inbox was full."""
     waiting: int
-    """Senders in line."""
+    """Senders that are waiting for space."""
     stale: int
-    """Questions that nobody waited for any more when their turn came."""
+    """Requests that were skipped because the requester had stopped waiting."""
 
 
 class Inbox:
-    """Bounded, first in first out, with waiting senders in the order of their coming.
+    """A bounded first-in, first-out queue that admits waiting senders in their order of arrival.
 
-    Who waits is let in before anybody else can speak, so there is a line only while the queue is full.
+    Freed space goes to a waiting sender before any new one, so senders wait only while the queue is full.
     """
 
     __slots__ = (
-        "_batch", "_counted", "_lagging", "_line", "_loop", "_missing", "_sleeper", "_watch", "capacity", "closed",
-        "in_hand", "missed", "owner", "queue", "room", "stale",
+        "_batch",
+        "_counted",
+        "_lagging",
+        "_loop",
+        "_missing",
+        "_sleeper",
+        "_waiters",
+        "_watch",
+        "capacity",
+        "closed",
+        "in_hand",
+        "missed",
+        "owner",
+        "queue",
+        "room",
+        "stale",
     )  # fmt: skip
 
     def __init__(self, owner: str, capacity: int, watch: Watch | None = None) -> None:
@@ -57,35 +72,35 @@ class Inbox:
         self.stale = 0
         self.closed = False
         self._watch = watch or Watch()
-        self._line: OrderedDict[asyncio.Future[Any], Envelope] = OrderedDict()
-        """Messages by what their senders wait for; whoever leaves costs the same wherever it stands."""
+        self._waiters: OrderedDict[asyncio.Future[Any], Envelope] = OrderedDict()
+        """The messages of waiting senders, keyed by the future that each awaits, so that any one is removed in O(1)."""
         self._sleeper: asyncio.Future[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        """Where its owner runs; to ask for it each time costs a system call."""
+        """The owner's event loop, cached because looking it up costs a system call."""
         self._lagging = False
         self._missing = 0
 
     @property
     def taken(self) -> int:
-        """Messages taken so far. A batch is counted when it begins, less what is still to come of it."""
+        """The number of messages received so far. A batch is counted in advance, minus its unread remainder."""
         return self._counted - length_hint(self._batch)
 
     @property
     def gone(self) -> int:
-        """Messages that are in the queue no more: taken, or stale."""
+        """The number of messages that have left the queue, whether received or skipped as stale."""
         return self.taken + self.stale
 
-    # ---- senders -----------------------------------------------------------------------------------------------
+    # ---- for senders ------------------------------------------------------------------------------------------------
 
     def accept(self, envelope: Envelope) -> bool:
-        """Take the message in if there is a place; the way behind the shut gate."""
+        """Enqueue the message on the slow path. Return False if the inbox is full."""
         if self.closed:
             raise self._stopped(envelope)
         queue, tracer = self.queue, self._watch.tracer
         if len(queue) - self._lagging >= self.capacity:
             return False
         if tracer:
-            if not envelope.id:  # the kernel's own, or said before the tracer came
+            if not envelope.id:  # sent by the core itself, or before the tracer was attached
                 envelope = Envelope(envelope.source, envelope.body, envelope.answer_to, self._watch.next_id())
             tracer.posted(self.owner, envelope)
         queue.append(envelope)
@@ -97,36 +112,36 @@ class Inbox:
         return Undeliverable(f"{self.owner} has stopped; {kind(envelope.body)} from {envelope.source} was not taken")
 
     def line_up(self, envelope: Envelope, waits_for: "asyncio.Future[Any]") -> None:
-        """Stand in line, behind those who came before, until `waits_for` is over; to cancel it withdraws the message.
+        """Queue the message behind earlier waiting senders until `waits_for` is done. Cancelling that withdraws it.
 
-        For a question that is its answer. No coroutine stands here: one that is cancelled before its first step never
-        learns of it, and its message would be delivered after all.
+        For a request, `waits_for` is the response's future. This is deliberately not a coroutine: one that is cancelled
+        before its first step never sees the cancellation, and its message would still be delivered.
         """
-        self._line[waits_for] = envelope
+        self._waiters[waits_for] = envelope
         self.room = 0
-        waits_for.add_done_callback(lambda place: self._line.pop(place, None))
+        waits_for.add_done_callback(lambda place: self._waiters.pop(place, None))
 
     def wait(self, envelope: Envelope, patience: float) -> "asyncio.Future[None]":
-        """Stand in line until there is a place.
+        """Return a future that is done when the message has been enqueued.
 
-        Raises InboxFull after `patience` seconds, Undeliverable when the inbox closes.
+        The future raises InboxFullError after `patience` seconds, and UndeliverableError if the inbox is closed.
         """
         loop = asyncio.get_running_loop()
         place: asyncio.Future[None] = loop.create_future()
         self.line_up(envelope, place)
-        timer = loop.call_later(patience, self._give_up, place, envelope, patience)
+        timer = loop.call_later(patience, self._time_out, place, envelope, patience)
         place.add_done_callback(lambda _: timer.cancel())
         return place
 
-    def _give_up(self, place: "asyncio.Future[None]", envelope: Envelope, patience: float) -> None:
-        if not place.done():  # else it was let in, or cancelled, in this very turn
+    def _time_out(self, place: "asyncio.Future[None]", envelope: Envelope, patience: float) -> None:
+        if not place.done():  # otherwise it was admitted or cancelled in this iteration of the loop
             full = f"the inbox of {self.owner} ({self.capacity} messages) stayed full for {patience:g} s"
             place.set_exception(InboxFull(f"{full}; {kind(envelope.body)} from {envelope.source} was withdrawn"))
 
-    def _let_in(self) -> None:
-        """Give freed places to those who wait, first come first served."""
-        while self._line and len(self.queue) - self._lagging < self.capacity:
-            waits_for, envelope = self._line.popitem(last=False)
+    def _admit_waiters(self) -> None:
+        """Give freed space to waiting senders, in their order of arrival."""
+        while self._waiters and len(self.queue) - self._lagging < self.capacity:
+            waits_for, envelope = self._waiters.popitem(last=False)
             if not waits_for.done():
                 self.accept(envelope)
                 if envelope.answer_to is None:
@@ -134,7 +149,7 @@ class Inbox:
         self.open_gate()
 
     def post(self, envelope: Envelope) -> None:
-        """Put an event in, or count it as missed: a publisher never waits."""
+        """Enqueue an event, or count it as missed if the inbox is full. A publisher never waits."""
         if self.closed or self.accept(envelope):
             return
         self.missed += 1
@@ -144,13 +159,12 @@ class Inbox:
             self.queue.append(MISSING)
             self.wake()
 
-    # ---- the owner ---------------------------------------------------------------------------------------------
+    # ---- for the owner ----------------------------------------------------------------------------------------------
 
     def take(self) -> Iterator[Envelope]:
-        """What is there now, one at a time; `in_hand` names the one being handled, so a failure costs exactly that.
+        """Yield the queued messages. `current` holds the one being handled, so that a failure drops only that one.
 
-        While the gate is open nobody waits and nobody looks on. `Endpoint.messages` has the same loop in itself, for a
-        generator within another costs a tenth of a message.
+        `Endpoint.messages` repeats this loop, because nesting two generators adds a tenth to the cost of a message.
         """
         queue = self.queue
         for _ in self.begin_batch():
@@ -167,44 +181,44 @@ class Inbox:
         self.let_go()
 
     def begin_batch(self) -> Iterator[None]:
-        """As many turns as there are messages; they count as taken when their turn comes."""
+        """Return an iterator with one step for each queued message. A message counts as received at its step."""
         self._end_batch()
         self._counted += len(self.queue)
         self._batch = repeat(None, len(self.queue))
         return self._batch
 
     def _end_batch(self) -> None:
-        """Nothing more comes of it, also where somebody still goes through it."""
+        """Exhaust the current batch, even if a caller is still iterating over it."""
         self._counted -= length_hint(self._batch)
         for _ in self._batch:
             pass
 
     def is_stale(self, envelope: Envelope) -> bool:
-        """Of what is over: a question that nobody asks any more is stale; what else there is becomes a `lagged`."""
+        """Count an envelope whose future is done as a stale request, unless it is the marker for missed events."""
         if envelope is MISSING:
             return False
         self.stale += 1
         self._counted -= 1
-        self._let_in()
+        self._admit_waiters()
         return True
 
     def look(self, envelope: Envelope) -> None:
-        """The gate is shut: somebody waits for the place of what was taken, or a tracer looks on."""
-        if self._line:
-            self._let_in()
+        """Do the slow path's work for a received message: admit waiting senders and notify the tracer."""
+        if self._waiters:
+            self._admit_waiters()
         tracer = self._watch.tracer
         if tracer:
             self._watch.takes(envelope.id)
             tracer.delivered(self.owner, envelope)
 
     def let_go(self) -> None:
-        """Nothing is in hand any more: a failure costs no message, and none caused what is said now."""
+        """Record that no message is being handled, so that a failure drops none and new messages have no cause."""
         self.in_hand = None
         if self._watch.tracer:
             self._watch.takes(0)
 
     def lagged(self) -> Envelope:
-        """The `Lagged` that stands for all events that were missed."""
+        """Return the `Lagged` event that replaces all events missed so far."""
         envelope = Envelope("kernel", Lagged(missed=self._missing), None, self._watch.next_id())
         self._lagging, self._missing = False, 0
         if self._watch.tracer:
@@ -212,9 +226,9 @@ class Inbox:
         return envelope
 
     def sleep(self, seconds: float | None) -> Awaitable[None]:
-        """Until a message comes, the inbox closes, or `seconds` have passed; one turn of the loop when one is there.
+        """Wait until a message arrives, the inbox closes or `seconds` pass. Yield to the loop once if one is queued.
 
-        A sleeper that is cancelled is found by the next sender: the gate stays shut until then.
+        If the owner is cancelled while asleep, the fast path stays closed until the next sender reopens it.
         """
         if self.queue or self.closed:
             return asyncio.sleep(0)
@@ -235,21 +249,21 @@ class Inbox:
             timer.cancel()
 
     def wake(self) -> None:
-        """End the owner's sleep; from now on senders append by themselves."""
+        """Wake the owner and reopen the fast path."""
         sleeper, self._sleeper = self._sleeper, None
         if sleeper and not sleeper.done():
             sleeper.set_result(None)
         self.open_gate()
 
     def open_gate(self) -> None:
-        """Let senders append by themselves, unless somebody must look at each message."""
+        """Open the fast path unless each message needs extra work."""
         awake = self._sleeper is None and not self.closed
-        self.room = self.capacity if awake and not self._line and not self._watch.tracer else 0
+        self.room = self.capacity if awake and not self._waiters and not self._watch.tracer else 0
 
-    # ---- the keeper --------------------------------------------------------------------------------------------
+    # ---- for the module runner --------------------------------------------------------------------------------------
 
     def drop_in_hand(self, why: str) -> Envelope | None:
-        """After a failure: the message in hand is dropped, and who asked is told."""
+        """Drop the message that was being handled when the module failed, and fail its requester if it has one."""
         envelope = self.in_hand
         self.let_go()
         if envelope is not None:
@@ -257,11 +271,11 @@ class Inbox:
         return envelope
 
     def close(self) -> None:
-        """Take nothing in any more; what is there can still be taken. Those who wait in line are refused."""
+        """Reject new messages and all waiting senders. Messages that are already queued can still be received."""
         self.closed = True
         self.room = 0
-        while self._line:
-            waits_for, envelope = self._line.popitem(last=False)
+        while self._waiters:
+            waits_for, envelope = self._waiters.popitem(last=False)
             if envelope.answer_to is not None:
                 fail(envelope, f"{self.owner} has stopped")
             elif not waits_for.done():
@@ -269,7 +283,7 @@ class Inbox:
         self.wake()
 
     def empty(self, why: str) -> None:
-        """Drop everything that nobody will take any more; every asker is told."""
+        """Drop all queued messages and fail their requesters."""
         self._end_batch()
         while self.queue:
             envelope = self.queue.popleft()
@@ -278,12 +292,12 @@ class Inbox:
         self._lagging, self._missing = False, 0
 
     def statistics(self) -> Statistics:
-        """A snapshot for metrics."""
-        return Statistics(len(self.queue), self.taken, self.missed, len(self._line), self.stale)
+        """Return a snapshot for metrics."""
+        return Statistics(len(self.queue), self.taken, self.missed, len(self._waiters), self.stale)
 
 
 def fail(envelope: Envelope, why: str) -> None:
-    """Answer a request with PeerFailed; other messages have nobody to tell."""
+    """Fail a request with PeerFailedError. Do nothing for a command or an event."""
     future: asyncio.Future[Any] | None = envelope.answer_to
     if future is not None and not future.done():
         future.set_exception(PeerFailed(why))

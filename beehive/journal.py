@@ -1,7 +1,7 @@
-"""A crash-safe store of small records, one file each: what a module must still know after a power cut.
+"""A crash-safe store of small JSON records, one file each, for state that must survive a power cut.
 
-A record is either the old one or the new one, whole, whatever is unplugged when: written beside, fsynced, renamed,
-and the directory fsynced. Readable by people and by other programs; no handle stays open.
+A record is written to a temporary file, synced and renamed, and then the directory is synced. After a crash it is
+therefore either the complete old or the complete new record. No file stays open, and other programs can read them.
 """
 
 import errno
@@ -19,38 +19,36 @@ T = TypeVar("T")
 
 _KEY = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,200}")
 _SHORTAGES = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)
-"""Errors that tell of this process or host, not of the file: it may be as good as ever."""
+"""Errors caused by a lack of resources. They do not mean that the file is damaged."""
 
 
 class Journal:
-    """The records of one module, in one directory (0700, files 0600)."""
+    """The records of one module, in one directory (mode 0700, files 0600)."""
 
     def __init__(self, directory: Path, files: Files | None = None) -> None:
         self.directory = directory
         self.faults: list[str] = []
-        """What was found that could not be used, oldest first, in sentences."""
+        """A message for each record that could not be used, oldest first."""
         self._files = files or Files()
 
     def save(self, key: str, record: object) -> None:
-        """Store it durably before returning. Raises OSError (disk full, read-only): then the old record stands."""
+        """Store a record durably. Raises OSError, for example on a full disk, and then the old record is unchanged."""
         self._files.directory(self.directory)
         self._files.replace(self._path(key), msgspec.json.format(msgspec.json.encode(record), indent=1) + b"\n")
 
     def load(self, key: str, kind: type[T]) -> T | None:
-        """The record, or None where there is none that can be read; then `faults` says why, and the file is set aside
-        as `key.bad`: whoever starts must not fail for what lies on a disk.
+        """Return a record, or None if it is missing or unreadable.
 
-        Raises OSError when there are no open files or no memory left to read it with; then it stays where it is, and
-        whoever fails for that finds it when it starts anew."""
+        An unreadable record is renamed to `KEY.bad` and noted in `faults`, so that a damaged file cannot prevent a
+        start. Raises OSError if the process is out of descriptors or memory; the file is then left for the next try.
+        """
         record, problem = self.peek(key, kind)
         if problem:
             self.set_aside(key, problem)
         return record
 
     def peek(self, key: str, kind: type[T]) -> tuple[T | None, str]:
-        """The record, or what is wrong with it; changes nothing, so that others than its owner may look.
-
-        Raises OSError as `load` does."""
+        """Return a record or why it is unreadable, without changing anything. Raises OSError as `load` does."""
         path = self._path(key)
         try:
             return msgspec.json.decode(_read(path), type=kind), ""
@@ -61,10 +59,10 @@ class Journal:
                 raise
             return None, f"{path} cannot be read: {error.strerror}"
         except msgspec.MsgspecError:
-            return None, f"{path} is no record that can be read"
+            return None, f"{path} is not a valid record"
 
     def set_aside(self, key: str, problem: str) -> None:
-        """Keep a record that is of no use under another name, for people, and note why. Never raises."""
+        """Rename an unusable record to `KEY.bad` for inspection and note the problem in `faults`. Never raises."""
         path = self._path(key)
         aside = path.with_suffix(".bad")
         try:
@@ -73,19 +71,19 @@ class Journal:
             self._files.rename(path, aside)
             self._files.sync(self.directory)
         except OSError as error:
-            problem = f"{problem}; it cannot be set aside: {error.strerror}"
+            problem = f"{problem}; it cannot be renamed: {error.strerror}"
         else:
             problem = f"{problem}; it is kept as {aside.name}"
         self.faults.append(problem)
 
     def forget(self, key: str) -> None:
-        """Remove it durably; nothing happens where there is none."""
+        """Remove a record durably, if it exists."""
         path = self._path(key)
         if path.exists():
             self._files.discard(path)
 
     def keys(self) -> list[str]:
-        """All keys, sorted."""
+        """Return all keys, sorted."""
         return sorted(path.stem for path in self.directory.glob("*.json"))
 
     def _path(self, key: str) -> Path:
@@ -95,7 +93,7 @@ class Journal:
 
 
 def _read(path: Path) -> bytes:
-    """Only what is a file of ours, or root's. Raises OSError."""
+    """Read a regular file that belongs to this user or to root. Raises OSError for anything else."""
     descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
     with os.fdopen(descriptor, "rb") as file:
         found = os.fstat(descriptor)
@@ -107,5 +105,5 @@ def _read(path: Path) -> bytes:
 
 
 def write_durably(path: Path, data: bytes, mode: int) -> None:
-    """Replace the file at `path` atomically and durably; nothing is left beside it when that fails."""
+    """Replace the file at `path` atomically and durably. A failure leaves no temporary file."""
     Files().replace(path, data, mode)

@@ -1,4 +1,4 @@
-"""UNIX sockets of this host: one line asked, one line answered, and who asks is what the kernel says of its process."""
+"""A one-line request and response over a UNIX socket, with the peer identified by the kernel."""
 
 import contextlib
 import os
@@ -13,14 +13,14 @@ from msgspec import Struct
 from beehive.errors import RuntimeFailed, Unavailable
 
 LONGEST = 256 * 1024
-"""Bytes of an answer."""
+"""The maximum size of a response, in bytes."""
 _SO_PEERGROUPS = 59
 _CREDENTIALS = struct.Struct("3i")
 _BACKLOG = 16
 
 
 class Peer(Struct, frozen=True):
-    """Who is at the other end (unix(7), SO_PEERCRED and SO_PEERGROUPS): as it was when it connected."""
+    """The credentials that the other process had when it connected (SO_PEERCRED and SO_PEERGROUPS, see unix(7))."""
 
     pid: int
     uid: int
@@ -28,28 +28,28 @@ class Peer(Struct, frozen=True):
 
 
 def peer_of(connection: socket.socket) -> Peer:
-    """Raises OSError."""
+    """Return the credentials of the process at the other end. Raises OSError."""
     found = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
     pid, uid, gid = _CREDENTIALS.unpack(found)
     more = b""
-    with contextlib.suppress(OSError):  # an old kernel, or somebody in more than 256 groups: then the first one counts
+    with contextlib.suppress(OSError):  # on an old kernel, or with more than 256 groups, only the primary group counts
         more = connection.getsockopt(socket.SOL_SOCKET, _SO_PEERGROUPS, 1024)
     return Peer(pid, uid, frozenset((gid, *(number for (number,) in struct.iter_unpack("i", more)))))
 
 
 def listen(path: Path, *, group: int | None = None) -> socket.socket:
-    """Take the place: for its owner alone (0600), or also for a group (0660). One that nobody serves is replaced.
+    """Listen at `path` with mode 0600, or 0660 if a group is given. A stale socket file is replaced.
 
-    Raises RuntimeFailed where somebody serves it, OSError where it cannot be made.
+    Raises RuntimeFailedError if another process listens there, and OSError if the socket cannot be created.
     """
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     if is_served(path):
-        raise RuntimeFailed(f"Another process serves {path}; two agents on one host need two places: control.socket")
+        raise RuntimeFailed(f"Another process serves {path}; give each agent on this host its own control.socket")
     with contextlib.suppress(FileNotFoundError):
         path.unlink()
     made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
     try:
-        before = os.umask(0o177)  # from its first moment on it is nobody else's
+        before = os.umask(0o177)  # so that the socket is never accessible to others
         try:
             with _short(path) as place:
                 made.bind(place)
@@ -66,7 +66,7 @@ def listen(path: Path, *, group: int | None = None) -> socket.socket:
 
 
 def is_served(path: Path) -> bool:
-    """Does a process listen there?"""
+    """Return whether a process listens at `path`."""
     try:
         _connected(path, 1.0).close()
     except Unavailable:
@@ -75,19 +75,20 @@ def is_served(path: Path) -> bool:
 
 
 def ask(path: Path, line: bytes, timeout: float) -> tuple[bytes, Peer]:
-    """One line there, one line back, and whose it is; both without their end. Raises Unavailable."""
+    """Send one line, and return the response line without its newline and the peer. Raises UnavailableError."""
     deadline = time.monotonic() + timeout
     try:
         with _connected(path, timeout) as connection:
             peer = peer_of(connection)
-            with contextlib.suppress(ConnectionError):  # it may have answered already: it did not want to hear more
+            # the peer may have responded and closed without reading everything
+            with contextlib.suppress(ConnectionError):
                 connection.sendall(line + b"\n")
             answer = b""
             while not answer.endswith(b"\n"):
                 connection.settimeout(max(0.01, deadline - time.monotonic()))
                 piece = connection.recv(65536)
                 if not piece or len(answer) > LONGEST:
-                    raise Unavailable(f"{path} gave no whole answer")
+                    raise Unavailable(f"{path} sent an incomplete response")
                 answer += piece
     except OSError as error:
         raise Unavailable(f"{path} gave no answer: {error.strerror or error}") from None
@@ -108,7 +109,7 @@ def _connected(path: Path, timeout: float) -> socket.socket:
 
 @contextlib.contextmanager
 def _short(path: Path) -> Iterator[str]:
-    """The kernel takes no more than 107 bytes: the folder is named by a descriptor."""
+    """Yield a path to the socket through a descriptor of its directory, because the kernel allows only 107 bytes."""
     folder = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{folder}/{path.name}"

@@ -1,6 +1,7 @@
-"""Structured logs on stderr, as text for people or JSON for programs; one line for each thing worth acting on.
+"""Structured logging to stderr, as text or as JSON, with one line per record.
 
-Modules use the standard `logging` with `extra={"job": …, "node": …}`; what is extra becomes `key=value`, or a key.
+Modules use the standard `logging` package with `extra={"job": …, "node": …}`. Each extra field becomes `key=value` in
+text and a key in JSON.
 """
 
 import logging
@@ -15,10 +16,10 @@ _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", 
 
 
 def set_up(style: str, level: str) -> None:
-    """Send every log line of this process to stderr in this style, `text` or `json`."""
+    """Send all logging of this process to stderr. `style` is `text` or `json`."""
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(JsonFormatter() if style == "json" else TextFormatter())
-    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False  # no line shows them
+    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False  # neither format prints them
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level.upper())
@@ -31,13 +32,13 @@ def _extra(record: logging.LogRecord) -> dict[str, Any]:
 
 
 def _module(record: logging.LogRecord) -> str:
-    """`beehive.taskmanager` and `modules.taskmanager.cloud` are both taskmanager."""
+    """Return the module name of a record: `taskmanager` for `beehive.taskmanager` and `modules.taskmanager.cloud`."""
     parts = record.name.split(".")
     return parts[1] if parts[0] in ("beehive", "modules") and len(parts) > 1 else parts[0]
 
 
 class TextFormatter(logging.Formatter):
-    """`2026-11-29T20:31:07Z  INFO  taskmanager  node dispatched      job=north node=edge-8`."""
+    """Formats a record as `2026-11-29T20:31:07Z  INFO  taskmanager  node dispatched   job=north node=edge-8`."""
 
     def format(self, record: logging.LogRecord) -> str:
         level = "WARN" if record.levelno == logging.WARNING else record.levelname
@@ -48,7 +49,7 @@ class TextFormatter(logging.Formatter):
 
 
 class JsonFormatter(logging.Formatter):
-    """One JSON object a line."""
+    """Formats a record as one line of JSON."""
 
     def format(self, record: logging.LogRecord) -> str:
         line = {
@@ -65,7 +66,7 @@ class JsonFormatter(logging.Formatter):
 
 
 def _one_line(text: str) -> str:
-    """No line breaks and no control characters: who names a node must not be able to write our log."""
+    """Escape line breaks and control characters, so that untrusted text such as a node name cannot forge log lines."""
     if text.isprintable():
         return text
     return "".join(letter if letter.isprintable() else letter.encode("unicode_escape").decode() for letter in text)

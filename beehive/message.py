@@ -1,7 +1,7 @@
-"""What travels on the bus: commands, events, requests, and the envelope around them.
+"""The types that travel on the bus: commands, events, requests, and the envelope that carries them.
 
-Bodies are frozen Structs of plain values, tuples, enums and other frozen Structs. They are acyclic, so the garbage
-collector need not look at them (`gc=False`), and they travel uncopied.
+A message is a frozen Struct of plain values, tuples, enums and other frozen Structs. It is passed by reference and
+cannot form a reference cycle, so the garbage collector does not track it (`gc=False`).
 """
 
 import asyncio
@@ -13,69 +13,69 @@ R = TypeVar("R")
 
 
 class Message(Struct, frozen=True, kw_only=True, gc=False):
-    """Base of everything that modules say to each other."""
+    """Base class of everything that modules send to each other."""
 
 
 class Command(Message, frozen=True, kw_only=True, gc=False):
-    """Something is wanted from exactly one owner; the sender waits while the owner's inbox is full."""
+    """An instruction for exactly one module, its owner. The sender waits while the owner's inbox is full."""
 
 
 class Event(Message, frozen=True, kw_only=True, gc=False):
-    """Something has happened; every subscriber hears it, or is told by `Lagged` that it missed some."""
+    """A notification for all subscribers. A subscriber whose inbox is full receives `Lagged` instead."""
 
 
 class Request(Message, Generic[R], frozen=True, kw_only=True, gc=False):
-    """A question to exactly one owner; `R` is the type of its answer."""
+    """A request to exactly one module, its owner. `R` is the type of the response."""
 
 
 class Lagged(Event, frozen=True, kw_only=True, gc=False, tag="runtime.lagged"):
-    """The kernel says it to one subscriber whose inbox was full: `missed` events were not delivered.
+    """Tells one subscriber that `missed` events were dropped because its inbox was full.
 
-    What to do: ask for the current sum, exactly as after a start. If it is lost, the subscriber is no worse off than
-    before, because a new one follows with the next missed event.
+    The subscriber should request a full snapshot, as it does at start-up. Every further dropped event causes another
+    `Lagged`, so losing this one does no additional harm.
     """
 
     missed: int
 
 
 class ModuleFailed(Event, frozen=True, kw_only=True, gc=False, tag="runtime.module-failed"):
-    """The supervisor, when a module raised or ended by itself. If lost: it is in the log and in the metrics."""
+    """Published by the supervisor when a module raised or returned early. The log and the metrics record it too."""
 
     module: str
     reason: str
 
 
 class Draining(Event, frozen=True, kw_only=True, gc=False, tag="runtime.draining"):
-    """The supervisor, when the process begins to stop: take on nothing new. If lost: the end of messages follows."""
+    """Published by the supervisor when shutdown begins: accept no new work. The inboxes are closed next."""
 
 
 class Envelope(Struct, frozen=True, eq=False, gc=False):
-    """A message under way. `id` and `cause` are 0 unless a tracer is attached."""
+    """A message in transit. `id` and `cause` are 0 unless a tracer is attached."""
 
     source: str
-    """Name of the module that said it."""
+    """The name of the sending module."""
     body: Any
     answer_to: "asyncio.Future[Any] | None" = None
-    """Where the answer to a `Request` goes."""
+    """The future that receives the response to a `Request`."""
     id: int = 0
     cause: int = 0
-    """Id of the message that the sender had in hand when it said this one, or began the task that said it."""
+    """The ID of the message that the sender was handling when it sent this one, or when it started the sending task."""
 
 
 def kind(body: object) -> str:
-    """The name by which people know a message: its class name."""
+    """Return the name under which a message appears in logs and errors: its class name."""
     return type(body).__name__
 
 
-class _Over:
-    """Looks like the future of a question that is over."""
+class _Finished:
+    """A stand-in for the future of a request that has finished."""
 
     def done(self) -> bool:
         return True
 
 
-MISSING = Envelope("kernel", None, cast("asyncio.Future[Any]", _Over()))
-"""Stands in the queue where events are missing; replaced by a `Lagged` with the count when it is taken.
+MISSING = Envelope("kernel", None, cast("asyncio.Future[Any]", _Finished()))
+"""Marks the position in a queue where events were dropped. The receiver gets a `Lagged` with the count instead.
 
-It looks like a question that nobody asks any more, so that taking anything else needs no second comparison.
+It looks like an abandoned request, so that receiving an ordinary message needs no extra comparison.
 """

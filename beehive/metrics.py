@@ -1,7 +1,7 @@
-"""Metrics in Prometheus' form, pulled from the inboxes and the modules when somebody asks.
+"""Renders `/metrics`: the core's own metrics, read from the inboxes at scrape time, and those of each module.
 
-prometheus-client is imported at the first scrape, not at the start of an edge agent. A module's own numbers are its
-attribute `figures` (`beehive.figures`); what it merely counts, `counters: dict[str, int]`, is shown by name.
+A module offers its metrics in the attribute `metrics` (a `ModuleMetrics`), and simple named counts in `counters`.
+prometheus-client is imported at the first scrape, so that an edge agent starts without it.
 """
 
 import platform
@@ -10,60 +10,60 @@ from collections.abc import Callable, Iterable, Iterator
 from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
-from beehive.figures import COUNTER, GAUGE, HISTOGRAM, Figures, Labels, Metric, Spread, Values
+from beehive.figures import COUNTER, GAUGE, HISTOGRAM, Figures, HistogramSeries, Labels, Metric, Values
 from beehive.supervisor import Keeper, Supervisor
 from beehive.watchdog import Watchdog
 
 _MODULE = ("module",)
 _OF_MODULE: dict[Metric, Callable[[Keeper], float]] = {
-    Metric("beehive_inbox_depth", GAUGE, "Messages that wait in a module's inbox", _MODULE): (
+    Metric("beehive_inbox_depth", GAUGE, "Messages waiting in a module's inbox", _MODULE): (
         lambda one: len(one.endpoint.inbox.queue)
     ),
-    Metric("beehive_inbox_waiting", GAUGE, "Senders that wait for a place in it", _MODULE): (
+    Metric("beehive_inbox_waiting", GAUGE, "Senders waiting for space in a module's inbox", _MODULE): (
         lambda one: one.endpoint.inbox.statistics().waiting
     ),
-    Metric("beehive_module_ready", GAUGE, "1 while the module can do its work; `/readyz?verbose` says why not",
+    Metric("beehive_module_ready", GAUGE, "1 while the module is ready; `/readyz?verbose` says why it is not",
            _MODULE): lambda one: 0 if one.endpoint.waits_for else 1,
-    Metric("beehive_messages_taken", COUNTER, "Messages that a module took in hand", _MODULE): (
+    Metric("beehive_messages_taken", COUNTER, "Messages that a module received", _MODULE): (
         lambda one: one.endpoint.inbox.taken
     ),
-    Metric("beehive_messages_stale", COUNTER, "Questions whose asker had gone before they were taken", _MODULE): (
+    Metric("beehive_messages_stale", COUNTER, "Requests skipped because the requester had stopped waiting", _MODULE): (
         lambda one: one.endpoint.inbox.stale
     ),
-    Metric("beehive_events_missed", COUNTER, "Events that a full inbox missed; the module asks for what it missed",
+    Metric("beehive_events_missed", COUNTER, "Events dropped because an inbox was full; the module then resyncs",
            _MODULE): lambda one: one.endpoint.inbox.missed,
-    Metric("beehive_module_failures", COUNTER, "How often the module failed", _MODULE): lambda one: one.failed,
-    Metric("beehive_module_restarts", COUNTER, "How often it was started again", _MODULE): lambda one: one.restarts,
+    Metric("beehive_module_failures", COUNTER, "Failures of a module", _MODULE): lambda one: one.failed,
+    Metric("beehive_module_restarts", COUNTER, "Restarts of a module", _MODULE): lambda one: one.restarts,
 }  # fmt: skip
 _OLDEST = Metric(
     "beehive_inbox_oldest_seconds",
     GAUGE,
-    "Age of the oldest message that waits, short by up to a second in the cloud and by up to a minute at the edge",
+    "Age of the oldest queued message; low by up to a second in the cloud and up to a minute at the edge",
     _MODULE,
 )
 _OF_LOOP: dict[Metric, Callable[[Watchdog], float]] = {
-    Metric("beehive_loop_delay_seconds", GAUGE, "How late the event loop's last timer came"): lambda one: one.delay,
-    Metric("beehive_loop_stalls", COUNTER, "How often the event loop stood still"): lambda one: one.stalls,
-    Metric("beehive_loop_stalled_seconds", COUNTER, "For how long it stood still"): lambda one: one.stalled,
+    Metric("beehive_loop_delay_seconds", GAUGE, "How late the event loop's last timer fired"): lambda one: one.delay,
+    Metric("beehive_loop_stalls", COUNTER, "Stalls of the event loop"): lambda one: one.stalls,
+    Metric("beehive_loop_stalled_seconds", COUNTER, "Total duration of those stalls"): lambda one: one.stalled,
 }
-_BUILD = Metric("beehive_build_info", GAUGE, "Always 1; the labels say what runs", ("version", "python"))
+_BUILD = Metric("beehive_build_info", GAUGE, "Always 1; the labels give the versions", ("version", "python"))
 _COUNTED = Metric(
-    "beehive_counted", COUNTER, "What a module counted, by its own name for it; appears with its first event",
+    "beehive_counted", COUNTER, "A module's internal counters; each series appears with its first event",
     ("module", "what"),
 )  # fmt: skip
 
 KERNEL: tuple[Metric, ...] = (_BUILD, *_OF_MODULE, _OLDEST, *_OF_LOOP, _COUNTED)
-"""What every process shows, whatever modules it has."""
+"""The metrics that every process exports, whatever its modules."""
 
 
 class Collector:
-    """Reads the state of a supervisor."""
+    """A prometheus-client collector that reads the state of a supervisor and its modules."""
 
     def __init__(self, supervisor: Supervisor, watchdog: Watchdog | None = None) -> None:
         self._supervisor, self._watchdog = supervisor, watchdog
 
     def collect(self) -> Iterator[Any]:
-        """What prometheus-client calls at each scrape."""
+        """Yield all metric families. prometheus-client calls this at each scrape."""
         yield _family(_BUILD, {(_version(), platform.python_version()): 1})
         keepers = tuple(self._supervisor.keepers)
         for metric, read in _OF_MODULE.items():
@@ -74,8 +74,14 @@ class Collector:
             for metric, seen in _OF_LOOP.items():
                 yield _family(metric, {(): seen(self._watchdog)})
         yield _family(_COUNTED, dict(_counted(keepers)))
-        found = (getattr(keeper.module, "figures", None) for keeper in keepers)
-        yield from _own([figures for figures in found if figures is not None])
+        found = (_metrics_of(keeper.module) for keeper in keepers)
+        yield from _own([own for own in found if own is not None])
+
+
+def _metrics_of(module: object) -> Figures | None:
+    """Return a module's metrics. `figures` is the released name of the attribute."""
+    found = (getattr(module, name, None) for name in ("metrics", "figures"))
+    return next((one for one in found if isinstance(one, Figures)), None)
 
 
 def _counted(keepers: Iterable[Keeper]) -> Iterator[tuple[Labels, float]]:
@@ -85,17 +91,17 @@ def _counted(keepers: Iterable[Keeper]) -> Iterator[tuple[Labels, float]]:
 
 
 def _own(modules: Iterable[Figures]) -> Iterator[Any]:
-    """The modules' figures; a family that several have, such as the ends of certificates, is one family."""
+    """Yield the modules' metrics. A family that several modules export, such as certificate expiry, is merged."""
     numbers: dict[Metric, dict[Labels, float]] = {}
-    spreads: dict[Metric, dict[Labels, Spread]] = {}
-    for figures in modules:
-        for metric in figures.metrics:
+    histograms: dict[Metric, dict[Labels, HistogramSeries]] = {}
+    for own in modules:
+        for metric in own.metrics:
             if metric.kind == HISTOGRAM:
-                spreads.setdefault(metric, {}).update(figures.spreads(metric))
+                histograms.setdefault(metric, {}).update(own.histograms(metric))
             else:
-                numbers.setdefault(metric, {}).update(figures.numbers(metric))
+                numbers.setdefault(metric, {}).update(own.numbers(metric))
     yield from (_family(metric, found) for metric, found in numbers.items())
-    yield from (_histogram(metric, series) for metric, series in spreads.items())
+    yield from (_histogram(metric, series) for metric, series in histograms.items())
 
 
 def _family(metric: Metric, values: Values) -> Any:
@@ -108,12 +114,12 @@ def _family(metric: Metric, values: Values) -> Any:
     return family
 
 
-def _histogram(metric: Metric, series: dict[Labels, Spread]) -> Any:
+def _histogram(metric: Metric, series: dict[Labels, HistogramSeries]) -> Any:
     from prometheus_client.core import HistogramMetricFamily  # noqa: PLC0415
 
     family = HistogramMetricFamily(metric.name, f"{metric.text}.", labels=metric.labels)
-    for labels, spread in series.items():
-        family.add_metric(labels, list(spread.buckets()), spread.sum)
+    for labels, one in series.items():
+        family.add_metric(labels, one.buckets, one.sum)
     return family
 
 
@@ -125,7 +131,7 @@ def _version() -> str:
 
 
 def exposition(supervisor: Supervisor, watchdog: Watchdog | None = None) -> tuple[str, bytes]:
-    """Content type and body of `/metrics`."""
+    """Return the content type and the body of `/metrics`."""
     from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, generate_latest  # noqa: PLC0415
 
     registry = CollectorRegistry()

@@ -1,4 +1,4 @@
-"""What a module is, and the line of the registry that describes it."""
+"""The interface that a module implements, and the registry entry that describes a module."""
 
 from typing import Any, Protocol, runtime_checkable
 
@@ -13,68 +13,68 @@ __all__ = ["Claiming", "Endpoint", "Make", "Module", "ModuleSpec", "Sender"]
 
 
 class Module(Protocol):
-    """A piece of the house. It declares its conversation and runs one loop.
+    """An independent component that declares which messages it exchanges and runs one receive loop.
 
-    `run` must call `endpoint.ready()` once it can do its work, before its first ask, and returns when the endpoint's
-    messages end. It is made anew for every restart, so the constructor holds no history.
+    `run` must call `endpoint.ready()` as soon as the module can work and before its first request. It returns when the
+    endpoint stops yielding messages. Each restart creates a new instance.
 
-    What operators see of it, each where it has one: `figures` (`beehive.figures`), `counters: dict[str, int]`, and
-    `warning`, a sentence for `/readyz?verbose` about something that is wrong although it can work.
+    Three optional attributes are shown to operators: `metrics` (a `ModuleMetrics`), `counters` (a `dict[str, int]`),
+    and `warning`, a message for `/readyz?verbose` about a problem that does not stop the module from working.
     """
 
     @property
     def accepts(self) -> Kinds:
-        """Commands and requests that it owns, events that it wants."""
+        """The commands and requests that the module owns, and the events that it subscribes to."""
 
     @property
     def sends(self) -> Kinds:
-        """Commands that it sends and events that it publishes."""
+        """The commands that the module sends and the events that it publishes."""
 
     @property
     def asks(self) -> Kinds:
-        """Requests that it asks."""
+        """The requests that the module makes."""
 
     async def run(self, endpoint: Endpoint) -> None:
-        """Work until the messages end."""
+        """Handle messages until the endpoint is closed."""
 
 
 @runtime_checkable
 class Claiming(Module, Protocol):
-    """A module that needs what only one process can have: a port.
+    """A module that needs an exclusive resource, such as a TCP port.
 
-    All modules claim before the first one runs, so that a port that is another's is named at once, whatever the modules
-    before it wait for. After a restart, `run` claims by itself.
+    All modules claim their resources before the first one runs, so a port conflict is reported at once even if an
+    earlier module is still waiting for something. After a restart, `run` must claim the resource again.
     """
 
     def claim(self) -> None:
-        """Take it; nothing happens where that was done. Raises RuntimeFailed, and then holds nothing."""
+        """Acquire the resource unless it is already held. Raises RuntimeFailedError, and then holds nothing."""
 
     def release(self) -> None:
-        """Give it back; `run` does it when it ends."""
+        """Release the resource. `run` calls this when it ends."""
 
 
 class Make(Protocol):
-    """Makes a module from its configuration section; the whole dependency injection."""
+    """A factory that creates a module from its configuration section and its injected dependencies."""
 
     def __call__(self, config: Any, world: World, journal: Journal) -> Module:
-        """Make it anew: at the first start and at each restart."""
+        """Create a new instance, at the first start and at each restart."""
 
 
 class ModuleSpec(Struct, frozen=True):
-    """One line of the registry (`modules/registry.py`)."""
+    """Describes one module to the runtime. Beehive's own are listed in `modules/registry.py`."""
 
     name: str
     config: type[Struct]
-    """Its section of the configuration, under its name."""
+    """The type of the module's configuration section, whose key is the module's name."""
     cloud: Make | None = None
     edge: Make | None = None
     inbox: int = 256
-    """Capacity of its inbox, in messages."""
+    """The capacity of the inbox, in messages."""
     optional: bool = False
-    """The others may run without it."""
+    """Whether the other modules can run without this one."""
     start_timeout: float = 30.0
-    """Seconds from its start, or from when it last said what it waits for, until it must be ready."""
+    """Seconds within which the module must be ready, counted from its start or its last `waiting_for` call."""
     stop_timeout: float = 10.0
-    """Seconds that it has to end when its messages end; then it is cancelled."""
+    """Seconds that the module gets to return after its inbox is closed. Then it is cancelled."""
     early: bool = False
-    """It starts together with the first module, because a module before it may need it to become ready."""
+    """Whether it starts together with the first module, because an earlier module may need it to become ready."""

@@ -1,6 +1,6 @@
-"""What a service manager is told by a process of `Type=notify` (man sd_notify): that it is ready, alive, stopping.
+"""Sends readiness, keep-alive and stopping notifications to systemd (`Type=notify`, see sd_notify(3)).
 
-Nothing happens where nobody asked for it. A word that cannot be said is not said: no process ends because of that.
+Without a notification socket it does nothing. A notification that cannot be sent is dropped silently.
 """
 
 import contextlib
@@ -12,15 +12,15 @@ _MICRO = 1_000_000
 
 
 class ServiceManager:
-    """Whoever started this process, if it wants to hear from it."""
+    """The service manager that started this process, if it asked for notifications."""
 
     def __init__(self, address: str = "", watchdog: float = 0.0) -> None:
         self._address = f"\0{address[1:]}" if address.startswith("@") else address
         self.every = watchdog / 2
-        """Seconds between two signs of life, half of what the unit allows; 0: none is asked for."""
+        """Seconds between keep-alives, which is half of the unit's `WatchdogSec`; 0 if it asked for none."""
 
     def say(self, *words: str) -> None:
-        """Such as `READY=1`. Never waits, never raises."""
+        """Send assignments such as `READY=1`. This never blocks and never raises."""
         if not self._address:
             return
         with (
@@ -31,7 +31,7 @@ class ServiceManager:
 
 
 def service_manager(environment: MutableMapping[str, str], pid: int = 0) -> ServiceManager:
-    """From what it put into the environment, which is taken out there: children must not speak in our name."""
+    """Read systemd's variables and remove them from the environment, so that child processes do not notify for us."""
     address, watchdog = environment.get("NOTIFY_SOCKET", ""), _watchdog(environment, pid or os.getpid())
     for name in ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"):
         environment.pop(name, None)
@@ -39,7 +39,7 @@ def service_manager(environment: MutableMapping[str, str], pid: int = 0) -> Serv
 
 
 def _watchdog(environment: Mapping[str, str], pid: int) -> float:
-    """Seconds after which a silent process is ended; 0: never, or another process is meant."""
+    """Return the watchdog timeout in seconds, or 0 if there is none for this process."""
     allowed, meant = environment.get("WATCHDOG_USEC", ""), environment.get("WATCHDOG_PID", "")
     if not allowed.isdigit() or meant not in ("", str(pid)):
         return 0.0

@@ -1,5 +1,7 @@
-"""An observer hears of what is rare. Every message is for a tracer (`beehive.record`), figures are pulled from the
-inboxes when somebody asks (`beehive.metrics`): to push them would cost more than the message itself.
+"""Receives the supervisor's rare events, such as failures and restarts, and logs them.
+
+Per-message information does not pass through here, because a callback would cost more than the message: tracers see
+messages (`beehive.tracing`), and metrics are read from the inboxes at scrape time (`beehive.metrics`).
 """
 
 import logging
@@ -12,36 +14,36 @@ _log = logging.getLogger("beehive.kernel")
 
 
 class Observer(Protocol):
-    """Hears of the rare things; called synchronously, must not raise."""
+    """Is notified of supervision events. Its methods are called synchronously and must not raise."""
 
     def failed(self, module: str, error: BaseException, dropped: Envelope | None) -> None:
-        """A module raised; the message that it had in hand, if any, was dropped."""
+        """Report that a module raised. `dropped` is the message that it was handling, if any."""
 
     def restarting(self, module: str, after: float) -> None:
-        """It starts again in so many seconds."""
+        """Report that a module restarts in `after` seconds."""
 
     def stuck(self, module: str, seconds: float) -> None:
-        """It did not end within its time and was cancelled."""
+        """Report that a module did not stop within its timeout and was cancelled."""
 
     def left_behind(self, module: str) -> None:
-        """It did not even end when it was cancelled; the process ends without it."""
+        """Report that a module ignored its cancellation, so the process exits without waiting for it."""
 
     def blocked(self, module: str, seconds: float, where: str) -> None:
-        """It has kept the event loop for so long; `where` names module, line and function. Said by another thread."""
+        """Report that a module blocks the event loop at the source location `where`. Another thread may call this."""
 
 
 class LogObserver:
-    """Says it in the log. The traceback is for developers: it is logged at debug level only."""
+    """Writes supervision events to the log. Tracebacks are logged only at debug level."""
 
     def failed(self, module: str, error: BaseException, dropped: Envelope | None) -> None:
         extra: dict[str, Any] = {"of": module, "reason": describe(error)}
         if dropped is not None:
             extra["dropped"] = kind(dropped.body)
         _log.error("module failed", extra=extra)
-        _log.debug("where it failed", exc_info=error)
+        _log.debug("traceback of the failure", exc_info=error)
 
     def restarting(self, module: str, after: float) -> None:
-        _log.warning("module starts again", extra={"of": module, "after": f"{after:g}s"})
+        _log.warning("restarting module", extra={"of": module, "after": f"{after:g}s"})
 
     def stuck(self, module: str, seconds: float) -> None:
         _log.error("module did not end in time and was cancelled", extra={"of": module, "limit": f"{seconds:g}s"})
@@ -54,7 +56,7 @@ class LogObserver:
 
 
 def describe(error: BaseException) -> str:
-    """The error as a phrase for people: its own text if it is meant for them, else its type and text."""
+    """Describe an error for the user: the message of an expected error, or the type and message of any other."""
     leaf = error
     while isinstance(leaf, BaseExceptionGroup):
         leaf = leaf.exceptions[0]

@@ -1,7 +1,7 @@
-"""The record of what was said while tracing was on, and the story of one message in it.
+"""Records messages while tracing is on, and shows the causes and effects of one message.
 
-Bounded in every direction: so many entries, so much text each, so many lines of a story. What must stay secret is
-struck out when it is written down: bytes, and what stands under a name such as `token`.
+The number of entries, the text of each and the length of the output are all bounded. Bytes, and strings in fields with
+a name such as `token`, are redacted before they are stored.
 """
 
 import re
@@ -15,31 +15,31 @@ import msgspec
 from beehive.bus import Bus
 from beehive.message import Envelope, kind
 
-_LONGEST_TEXT = 1000
-_LONGEST_LIST = 20
-_MOST_LINES = 500
-_MOST_ANCESTORS = 20
-_DEEPEST_INDENT = 30
+_MAX_TEXT = 1000
+_MAX_LIST = 20
+_MAX_LINES = 500
+_MAX_ANCESTORS = 20
+_MAX_INDENT = 30
 _SECRET = re.compile(r"token|password|secret|authorization|private", re.IGNORECASE)
 
 
 class Entry(NamedTuple):
-    """One line of a record."""
+    """One step in the life of a traced message."""
 
     what: str
-    """`posted`, `delivered` or `answered`."""
+    """One of `posted`, `delivered` and `answered`."""
     at: float
-    """Seconds, on the record's clock."""
+    """The time in seconds, on the buffer's clock."""
     id: int
     cause: int
     source: str
     receiver: str
     text: str
-    """`JobChanged {…}`: the message, or the answer."""
+    """The type and content of the message or response, such as `JobChanged {…}`."""
 
 
 class Record:
-    """A tracer that keeps the last `most` entries."""
+    """A tracer that keeps the latest `most` entries."""
 
     def __init__(self, most: int = 10_000, clock: Callable[[], float] = time.monotonic) -> None:
         self.entries: deque[Entry] = deque(maxlen=most)
@@ -56,38 +56,38 @@ class Record:
 
     def _add(self, what: str, receiver: str, envelope: Envelope, text: str) -> None:
         self.entries.append(
-            Entry(what, self._clock(), envelope.id, envelope.cause, envelope.source, receiver, text[:_LONGEST_TEXT])
+            Entry(what, self._clock(), envelope.id, envelope.cause, envelope.source, receiver, text[:_MAX_TEXT])
         )
 
     def story(self, message_id: int) -> list[str]:
-        """See the function `story`."""
+        """Return the causes and effects of one buffered message, as lines of text."""
         return story(list(self.entries), message_id)
 
 
 class Tracing:
-    """The switch. Must be used on the loop's own thread."""
+    """Turns tracing on and off. Use it only on the event loop's thread."""
 
     def __init__(self, bus: Bus, most: int = 10_000) -> None:
         self.record: Record | None = None
-        """Of the last time that tracing was on."""
+        """The buffer of the current or most recent trace."""
         self.is_on = False
         self._bus, self._most = bus, most
 
     def on(self) -> Record:
-        """Begin a new record; one that is being kept goes on."""
+        """Start a new trace, or continue the one that is running, and return its buffer."""
         if self.record is None or not self.is_on:
             self.record, self.is_on = Record(self._most), True
             self._bus.trace(self.record)
         return self.record
 
     def off(self) -> None:
-        """End it; what was recorded can still be read."""
+        """Stop tracing. The buffer can still be read."""
         self.is_on = False
         self._bus.trace(None)
 
 
-class _Book:
-    """The entries by message."""
+class _Index:
+    """An index of trace entries by message ID."""
 
     def __init__(self, entries: Sequence[Entry]) -> None:
         self.posted = {entry.id: entry for entry in entries if entry.what == "posted"}
@@ -98,9 +98,9 @@ class _Book:
             self.caused.setdefault(entry.cause, []).append(entry.id)
 
     def ancestors(self, message_id: int) -> list[int]:
-        """What led to it, the first first; the last one may be no longer in the record."""
+        """Return the IDs of the messages that led to this one, oldest first. The oldest may have left the buffer."""
         chain: list[int] = []
-        while message_id in self.posted and len(chain) < _MOST_ANCESTORS:
+        while message_id in self.posted and len(chain) < _MAX_ANCESTORS:
             message_id = self.posted[message_id].cause
             if not message_id:
                 break
@@ -108,41 +108,41 @@ class _Book:
         return chain
 
     def lines(self, message_id: int, depth: int, begun: float) -> list[str]:
-        indent = "  " * min(depth, _DEEPEST_INDENT)
+        indent = "  " * min(depth, _MAX_INDENT)
         entry = self.posted.get(message_id)
         if entry is None:
-            return [f"{indent}#{message_id} (no longer in the record)"]
+            return [f"{indent}#{message_id} (no longer in the buffer)"]
         after = "" if message_id in self.taken else "  (not taken)"
         whom = f"{entry.source} -> {entry.receiver}"
-        said = [f"{indent}#{message_id} +{entry.at - begun:.3f}s {whom}  {entry.text}{after}"]
+        rendered = [f"{indent}#{message_id} +{entry.at - begun:.3f}s {whom}  {entry.text}{after}"]
         answer = self.answers.get(message_id)
         if answer:
-            said.append(f"{indent}  = +{answer.at - begun:.3f}s {answer.text}")
-        return said
+            rendered.append(f"{indent}  = +{answer.at - begun:.3f}s {answer.text}")
+        return rendered
 
 
 def story(entries: Sequence[Entry], message_id: int) -> list[str]:
-    """How one message came about, itself, and all that it caused, as lines; times count from the first of them."""
-    book = _Book(entries)
-    chain = book.ancestors(message_id)
-    first = next((book.posted[one] for one in (*chain, message_id) if one in book.posted), None)
+    """Render a message with its causes and all its effects as an indented tree, with times relative to the root."""
+    index = _Index(entries)
+    chain = index.ancestors(message_id)
+    first = next((index.posted[one] for one in (*chain, message_id) if one in index.posted), None)
     begun = first.at if first else 0.0
     lines: list[str] = []
     for depth, one in enumerate(chain):
-        lines += book.lines(one, depth, begun)
-    to_tell = [(message_id, len(chain))]
-    while to_tell:
-        if len(lines) >= _MOST_LINES:
-            lines.append(f"… and at least {len(to_tell)} more")
+        lines += index.lines(one, depth, begun)
+    stack = [(message_id, len(chain))]
+    while stack:
+        if len(lines) >= _MAX_LINES:
+            lines.append(f"… and at least {len(stack)} more")
             break
-        one, depth = to_tell.pop()
-        lines += book.lines(one, depth, begun)
-        to_tell += [(other, depth + 1) for other in reversed(book.caused.get(one, ()))]
+        one, depth = stack.pop()
+        lines += index.lines(one, depth, begun)
+        stack += [(other, depth + 1) for other in reversed(index.caused.get(one, ()))]
     return lines
 
 
 def heard(entries: Sequence[Entry], most: int = 100) -> list[str]:
-    """The last messages of a record, one a line."""
+    """Return the latest messages of a trace, one per line."""
     posted = [entry for entry in entries if entry.what == "posted"][-most:]
     return [f"#{entry.id} {entry.source} -> {entry.receiver}  {entry.text}" for entry in posted]
 
@@ -152,7 +152,7 @@ def _named(body: object) -> str:
 
 
 def told(body: object) -> str:
-    """A message's or an answer's content as compact JSON, without what is default, secret or too long."""
+    """Render a message or response as compact JSON, without default values and secrets, and with long lists cut."""
     return msgspec.json.encode(_slim(msgspec.to_builtins(body, builtin_types=(bytes,)))).decode()
 
 
@@ -160,12 +160,12 @@ def _slim(value: Any, name: str = "") -> Any:
     if isinstance(value, dict):
         return {key: _slim(below, str(key)) for key, below in value.items() if below not in _DEFAULTS}
     if isinstance(value, list | tuple):
-        more = [f"… {len(value) - _LONGEST_LIST} more"] if len(value) > _LONGEST_LIST else []
-        return [_slim(below, name) for below in value[:_LONGEST_LIST]] + more
+        more = [f"… {len(value) - _MAX_LIST} more"] if len(value) > _MAX_LIST else []
+        return [_slim(below, name) for below in value[:_MAX_LIST]] + more
     if isinstance(value, bytes):
         return f"({len(value)} bytes)"
     if isinstance(value, str) and _SECRET.search(name):
-        return "(struck out)"
+        return "(redacted)"
     return value
 
 

@@ -1,4 +1,4 @@
-"""Restart or give up? Pure: a policy, when the failures were, now -> a decision."""
+"""Decides whether a failed module is restarted, and after what backoff. It does no I/O."""
 
 from collections.abc import Sequence
 
@@ -6,32 +6,32 @@ from msgspec import Struct
 
 
 class Policy(Struct, frozen=True):
-    """How a failing module is treated; all times in seconds."""
+    """The restart policy of a module. All times are in seconds."""
 
     most: int = 5
-    """This many failures within `period` are borne; one more ends the process."""
+    """The number of failures that is tolerated within `period`. One more ends the process."""
     period: float = 60.0
     first_pause: float = 0.5
     longest_pause: float = 30.0
 
 
 class Again(Struct, frozen=True):
-    """Start the module again after this many seconds."""
+    """The decision to restart the module after this many seconds."""
 
     after: float
 
 
 class GiveUp(Struct, frozen=True):
-    """End the process; the reason is a sentence."""
+    """The decision to end the process, with the reason."""
 
     reason: str
 
 
 def decide(policy: Policy, failures: Sequence[float], now: float) -> Again | GiveUp:
-    """`failures` are the times of all failures up to and with the one just seen, on the clock of `now`.
+    """Decide what follows a failure. `failures` holds the times of all failures, including this one.
 
-    Gives up iff more than `policy.most` of them lie within the last `policy.period` seconds. The pause doubles with
-    each failure of that period and never passes `policy.longest_pause`.
+    The result is `GiveUp` if more than `policy.most` of them fall within the last `policy.period` seconds. Otherwise
+    the backoff doubles with each failure in that period, up to `policy.longest_pause`.
     """
     recent = sum(1 for when in failures if now - when < policy.period)
     if recent > policy.most:

@@ -1,6 +1,6 @@
-"""Who gets a message of this type? Pure: declarations in, a table or a list of complaints out.
+"""Builds and validates the routing table from the modules' declarations. It does no I/O.
 
-A runtime refuses to start on a complaint, so that a conversation that cannot work is found before the first message.
+The runtime refuses to start with an invalid table, so a wiring mistake is found before the first message is sent.
 """
 
 from collections.abc import Iterable, Mapping
@@ -12,30 +12,30 @@ Kinds = tuple[type[Message], ...]
 
 
 KERNELS_OWN = frozenset({Lagged, ModuleFailed, Draining})
-"""Events that only the kernel publishes."""
+"""The events that only the core publishes."""
 
 
 class Declaration(NamedTuple):
-    """What one module says about its conversation."""
+    """The message types that one module exchanges."""
 
     name: str
     accepts: Kinds = ()
     sends: Kinds = ()
-    """Commands that it sends and events that it publishes."""
+    """The commands that the module sends and the events that it publishes."""
     asks: Kinds = ()
     optional: bool = False
-    """Others may send to it although it is not there (it was left out of this process)."""
+    """Whether other modules may send to this one although it was left out of the process."""
 
 
 class Routes(NamedTuple):
-    """The table: one owner for each command and request, the subscribers of each event."""
+    """The routing table: one owner for each command and request type, and the subscribers of each event type."""
 
     owners: Mapping[type[Message], str]
     subscribers: Mapping[type[Message], tuple[str, ...]]
 
 
 def routes(declarations: Iterable[Declaration]) -> Routes:
-    """Build the table; events without subscribers are in it with none."""
+    """Build the routing table. An event that nobody subscribes to has an empty entry."""
     owners: dict[type[Message], str] = {}
     subscribers: dict[type[Message], tuple[str, ...]] = {}
     for declaration in declarations:
@@ -51,31 +51,31 @@ def routes(declarations: Iterable[Declaration]) -> Routes:
 
 
 def complaints(declarations: Iterable[Declaration], absent: Kinds = ()) -> list[str]:
-    """Everything that makes this set of modules impossible, as sentences that name the modules.
+    """Return an error message for each reason why these modules cannot run together.
 
-    `absent` are the kinds that modules left out of this process on purpose would own.
+    `absent` lists the message types of modules that were deliberately left out of this process.
     """
     known = tuple(declarations)
-    return [*_misused(known), *_twice_owned(known), *_unowned(known, absent), *_cycles(known)]
+    return [*_misused(known), *_duplicate_owners(known), *_unowned(known, absent), *_cycles(known)]
 
 
 def _misused(known: tuple[Declaration, ...]) -> list[str]:
-    said = []
+    errors = []
     for one in known:
-        said += [
+        errors += [
             f"{one.name} declares that it sends {kind.__name__}, which is a request: it must be asked."
             for kind in one.sends
             if issubclass(kind, Request)
         ]
-        said += [
+        errors += [
             f"{one.name} declares that it asks {kind.__name__}, which is not a request: it must be sent."
             for kind in one.asks
             if not issubclass(kind, Request)
         ]
-    return said
+    return errors
 
 
-def _twice_owned(known: tuple[Declaration, ...]) -> list[str]:
+def _duplicate_owners(known: tuple[Declaration, ...]) -> list[str]:
     owners: dict[type[Message], list[str]] = {}
     for one in known:
         for kind in one.accepts:
@@ -90,24 +90,24 @@ def _twice_owned(known: tuple[Declaration, ...]) -> list[str]:
 
 def _unowned(known: tuple[Declaration, ...], absent: Kinds) -> list[str]:
     owned = {kind for one in known for kind in one.accepts} | set(absent)
-    said = []
+    errors = []
     for one in known:
         for kind in (*one.sends, *one.asks):
             if kind not in owned and issubclass(kind, Command | Request):
                 verb = "asks" if issubclass(kind, Request) else "sends"
-                said.append(f"{one.name} {verb} {kind.__name__}, but no module in this mode accepts it.")
+                errors.append(f"{one.name} {verb} {kind.__name__}, but no module in this mode accepts it.")
     published = {kind for one in known for kind in one.sends} | KERNELS_OWN | set(absent)
-    said += [
+    errors += [
         f"{one.name} waits for {kind.__name__}, but no module in this mode publishes it."
         for one in known
         for kind in one.accepts
         if issubclass(kind, Event) and kind not in published
     ]
-    return said
+    return errors
 
 
 def _cycles(known: tuple[Declaration, ...]) -> list[str]:
-    """Asks must form no cycle: two modules that wait for each other's answer never get one."""
+    """Find a cycle of requests. Modules that wait for each other's response would deadlock."""
     owner = {kind: one.name for one in known for kind in one.accepts}
     asked = {one.name: sorted({owner[kind] for kind in one.asks if kind in owner}) for one in known}
     for start in sorted(asked):
@@ -118,14 +118,14 @@ def _cycles(known: tuple[Declaration, ...]) -> list[str]:
 
 
 def _path_back(start: str, asked: Mapping[str, list[str]]) -> list[str]:
-    ways = [[start]]
+    paths = [[start]]
     seen = set()
-    while ways:
-        way = ways.pop()
-        for following in asked.get(way[-1], ()):
+    while paths:
+        path = paths.pop()
+        for following in asked.get(path[-1], ()):
             if following == start:
-                return [*way, start]
+                return [*path, start]
             if following not in seen:
                 seen.add(following)
-                ways.append([*way, following])
+                paths.append([*path, following])
     return []

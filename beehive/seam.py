@@ -1,8 +1,8 @@
-"""The places where one bad thing must spoil only itself: one request, one message of a peer, one job's plan.
+"""Error boundaries, which keep a bug triggered by one item from affecting the others.
 
-There, and in the supervisor and the upgrade tool, and nowhere else, everything is caught: the item is set aside,
-counted, and logged under an id that is in the answer too, so that who was answered and who reads the log speak of the
-same thing.
+An item is one request, one message from a peer, or one job's reconciliation. Its exception is counted and logged with
+an incident ID. The caller puts the same ID into its response, so that a user's report can be matched to the log. Apart
+from these boundaries, only the supervisor and keadm catch every exception.
 """
 
 import logging
@@ -12,41 +12,43 @@ from beehive.world import World
 
 
 class Seam:
-    """One such place.
+    """Catches, counts and logs the exceptions of one kind of item.
 
-    with self._seam.guarding(node=peer.node) as guard:
-        self._handle(peer, data)
+    with self._boundary.guarding(node=connection.node) as guard:
+        self._handle(connection, data)
     if guard.incident:
-        self._answer(peer, f"internal error {guard.incident}")
+        self._respond(connection, f"internal error {guard.incident}")
     """
 
     def __init__(self, item: str, world: World, log: logging.Logger) -> None:
         self.set_aside = 0
-        """How many items were."""
+        """The number of items that raised."""
         self._item, self._world, self._log = item, world, log
 
     def guarding(self, **about: object) -> "Guard":
-        """For one item; `about` goes into the log line, should there be one."""
+        """Return a context manager for one item. `about` is added to the log line if the item raises."""
         return Guard(self, about)
 
     def sets_aside(self, error: Exception, **about: object) -> str:
-        """For who has caught it by itself; the id that is in the log."""
+        """Count and log an exception that the caller has caught, and return its incident ID."""
         incident = self._world.new_id()
         self.set_aside += 1
-        self._log.error("%s was set aside (%s)", self._item, incident, exc_info=error, extra=about)
+        self._log.error(
+            "internal error while handling %s (incident %s)", self._item, incident, exc_info=error, extra=about
+        )
         return incident
 
 
 class Guard:
-    """Whatever its block raises ends here; being cancelled, or the end of the process, does not."""
+    """A context manager that swallows any Exception. Cancellation and SystemExit pass through."""
 
-    __slots__ = ("_about", "_seam", "error", "incident")
+    __slots__ = ("_about", "_boundary", "error", "incident")
 
     def __init__(self, seam: Seam, about: dict[str, object]) -> None:
         self.incident = ""
-        """The id that is in the log; empty when nothing went wrong."""
+        """The incident ID in the log; empty if the block did not raise."""
         self.error: Exception | None = None
-        self._seam, self._about = seam, about
+        self._boundary, self._about = seam, about
 
     def __enter__(self) -> "Guard":
         return self
@@ -54,5 +56,5 @@ class Guard:
     def __exit__(self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None) -> bool:
         if not isinstance(error, Exception):
             return False
-        self.error, self.incident = error, self._seam.sets_aside(error, **self._about)
+        self.error, self.incident = error, self._boundary.sets_aside(error, **self._about)
         return True

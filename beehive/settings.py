@@ -1,4 +1,4 @@
-"""One setting at a time: its type, its spelling in YAML, and what is wrong with it and where."""
+"""The types of settings, and a YAML reader that validates each value and reports errors with their line."""
 
 import difflib
 import re
@@ -12,17 +12,17 @@ from msgspec import Meta, Struct
 from beehive.errors import Problem
 
 Port = Annotated[int, Meta(ge=0, le=65535, title="a port; give 1 to 65535")]
-"""A TCP port; 0 asks the kernel for a free one."""
+"""A TCP port. 0 lets the kernel choose a free one."""
 
 _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)(ms|s|m|h|d)")
 
 
 class Duration(float):
-    """Seconds; written with a unit: `250ms`, `30s`, `5m`, `1h`, `7d`."""
+    """A number of seconds that is written with a unit: `250ms`, `30s`, `5m`, `1h` or `7d`."""
 
     def spoken(self) -> str:
-        """As it is written in a file, in the largest unit of which it is a whole number."""
+        """Format the duration in the largest unit that gives a whole number."""
         for unit in ("d", "h", "m", "s"):
             if self >= _UNITS[unit] and self % _UNITS[unit] == 0:
                 return f"{int(self / _UNITS[unit])}{unit}"
@@ -30,7 +30,7 @@ class Duration(float):
 
     @classmethod
     def parse(cls, value: object) -> "Duration":
-        """Raises ValueError with what to write instead."""
+        """Parse a duration. Raises ValueError with advice on what to write instead."""
         found = _DURATION.fullmatch(str(value)) if isinstance(value, str) else None
         if found:
             return cls(float(found[1]) * _UNITS[found[2]])
@@ -40,23 +40,23 @@ class Duration(float):
 
 
 _UNREADABLE = (yaml.YAMLError, ValueError, TypeError, RecursionError, OverflowError)
-"""What PyYAML raises on text that it can make no value of: a date that is none, a mapping as key, thousands of `[`."""
+"""What PyYAML raises for input such as an impossible date, a mapping used as a key, or very deep nesting."""
 
 
 class Reader:
-    """Walks PyYAML's node tree, which still knows the lines, and collects problems."""
+    """Reads values from PyYAML's node tree, which keeps line numbers, and collects all problems."""
 
     def __init__(self) -> None:
         self.problems: list[Problem] = []
         self.lines: dict[str, str] = {}
-        """Dotted path -> where it was set."""
+        """Where each setting was set, keyed by dotted path."""
 
     def complain(self, where: str, path: str, text: str) -> None:
-        """One more problem."""
+        """Record a problem."""
         self.problems.append(Problem(where, path, text))
 
     def parse(self, text: str) -> yaml.Node | None:
-        """The tree of a whole file."""
+        """Parse a file into a node tree. Return None if it is empty or invalid."""
         try:
             return yaml.compose(text, Loader=yaml.SafeLoader)
         except yaml.MarkedYAMLError as error:
@@ -71,7 +71,7 @@ class Reader:
         return None
 
     def mapping(self, node: yaml.Node, path: str) -> dict[str, tuple[str, yaml.Node]]:
-        """Name -> where it stands and its node; names that stand twice or are none are complained of."""
+        """Return each key's location and value node. Duplicate and non-scalar keys are recorded as problems."""
         if not isinstance(node, yaml.MappingNode):
             if not (isinstance(node, yaml.ScalarNode) and node.tag.endswith(":null")):
                 self.complain(_line(node), path, "expected settings below it, one `name: value` a line")
@@ -83,13 +83,13 @@ class Reader:
                 continue
             if key.value in found:
                 self.complain(
-                    _line(key), join(path, key.value), f"stands twice, first in {found[key.value][0]}; take one away"
+                    _line(key), join(path, key.value), f"is set twice, first in {found[key.value][0]}; remove one"
                 )
             found[str(key.value)] = (_line(key), value)
         return found
 
     def struct(self, node: yaml.Node, kind: type[Struct], path: str) -> dict[str, Any]:
-        """The values that the file has for a section, by their names in the file; each fits its field."""
+        """Return the validated values that the file gives for a section, by key."""
         fields = {field.encode_name: field for field in msgspec.structs.fields(kind)}
         values: dict[str, Any] = {}
         for name, (where, below) in self.mapping(node, path).items():
@@ -104,7 +104,7 @@ class Reader:
         return values
 
     def text(self, text: str, kind: Any, where: str, path: str) -> Any:
-        """A value from the environment or a flag, written as in YAML."""
+        """Parse and validate the value of an environment variable or a flag, which is written as YAML."""
         self.lines[path] = where
         try:
             value = yaml.safe_load(text)
@@ -130,18 +130,18 @@ class Reader:
 
 
 def is_struct(kind: Any) -> bool:
-    """A group of settings."""
+    """Return whether the type is a group of settings."""
     return isinstance(kind, type) and issubclass(kind, Struct)
 
 
 def did_you_mean(word: str, known: Mapping[str, Any] | Iterable[str], cutoff: float = 0.6) -> str:
-    """`; did you mean cloudhub?`, or nothing; `cutoff` is how alike they must be, at most 1."""
+    """Return a suffix such as `; did you mean cloudhub?`, or "". `cutoff` is the similarity needed, up to 1."""
     near = difflib.get_close_matches(word, list(known), n=1, cutoff=cutoff)
     return f"; did you mean {near[0]}?" if near else ""
 
 
 def join(path: str, name: str) -> str:
-    """A dotted path."""
+    """Append a name to a dotted path."""
     return f"{path}.{name}" if path else name
 
 

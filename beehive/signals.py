@@ -1,4 +1,4 @@
-"""Being told to stop, and ending even if something does not want to."""
+"""Handles termination signals, and forces the process to exit when a task or thread does not stop."""
 
 import asyncio
 import contextlib
@@ -19,15 +19,15 @@ _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 
 class StopOnSignal:
-    """While it is entered, SIGTERM and SIGINT set `stop`; a second one ends the process at once, with exit code 70.
+    """A context in which SIGTERM and SIGINT set `stop`. A second signal exits at once with code 70.
 
-    The handlers are Python's own and not the loop's, so that the second signal is also heard while a module blocks the
-    loop.
+    It uses Python's signal handlers rather than the event loop's, so that the second signal also works while a module
+    blocks the loop.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, stop: asyncio.Event) -> None:
         self._loop, self._stop = loop, stop
-        self._told = False
+        self._signalled = False
         self._before: dict[int, Any] = {}
 
     def __enter__(self) -> Self:
@@ -39,36 +39,36 @@ class StopOnSignal:
             signal.signal(number, handler)
 
     def _on_signal(self, _number: int, _frame: FrameType | None) -> None:
-        if self._told:
-            with contextlib.suppress(OSError):  # no logging: the interrupted line may be in the middle of it
-                os.write(2, b"Told to stop a second time: ending at once.\n")
+        if self._signalled:
+            with contextlib.suppress(OSError):  # not logging: the signal may have interrupted a logging call
+                os.write(2, b"Received a second stop signal: exiting at once.\n")
             os._exit(EXIT_RUNTIME)
-        self._told = True
+        self._signalled = True
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(self._stop.set)
 
 
 class LastResort:
-    """Ends the process with exit code 70 when all is over but a task or a thread that does not end."""
+    """Exits with code 70 if a task or thread is still running some time after the modules have stopped."""
 
     def __init__(self, patience: float = 5.0) -> None:
-        self._patience = patience
+        self._timeout = patience
         self._timer: threading.Timer | None = None
 
     def begin(self, error: BaseException | None, left_behind: Sequence[str]) -> None:
-        """The modules have ended, with this error; `left_behind` are those that have not."""
-        self._timer = threading.Timer(self._patience, self._end, (error, left_behind))
+        """Start the timer. `error` is what ended the modules, and `left_behind` names those that did not stop."""
+        self._timer = threading.Timer(self._timeout, self._end, (error, left_behind))
         self._timer.daemon = True
         self._timer.start()
 
     def called_off(self) -> None:
-        """Everything has ended."""
+        """Cancel the timer, because everything has stopped."""
         if self._timer:
             self._timer.cancel()
 
     def _end(self, error: BaseException | None, left_behind: Sequence[str]) -> None:
-        extra = {"waited": f"{self._patience:g}s", "left": ",".join(left_behind) or "a thread"}
+        extra = {"waited": f"{self._timeout:g}s", "left": ",".join(left_behind) or "a thread"}
         if error is not None:
             extra["reason"] = describe(error)
-        _log.error("something does not end; ending without it", extra=extra)
+        _log.error("a task or thread did not stop; exiting without it", extra=extra)
         os._exit(EXIT_RUNTIME)

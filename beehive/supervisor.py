@@ -1,9 +1,9 @@
-"""Start the modules in order, keep them, stop them in reverse, and end the process when that is the better way.
+"""Starts the modules in order, restarts those that fail, and stops them in reverse order.
 
-Each module runs in a keeper task. It must be ready before the next one starts, except that a module marked `early`
-starts together with the first. A failure drops the message that it had in hand, so that a poison message fails once,
-tells its asker `PeerFailed`, keeps the inbox, and starts the module anew after a growing pause. Too many failures end
-the process: systemd or the kubelet begins with a clean slate.
+Each module runs in its own task and must be ready before the next one starts; a module marked `early` starts together
+with the first. When a module fails, the message that it was handling is dropped, so a poison message fails only once,
+and its requester gets `PeerFailedError`. The rest of the inbox is kept, and a new instance starts after a backoff. Too
+many failures end the process, so that systemd or the kubelet restarts it with clean state.
 """
 
 import asyncio
@@ -20,11 +20,11 @@ from beehive.restart import GiveUp, Policy, decide
 from beehive.world import World
 
 _CANCEL_GRACE = 5.0
-"""Seconds, at most, that a cancelled module has before it is left behind."""
+"""The maximum time, in seconds, that a cancelled module gets to finish before it is abandoned."""
 
 
 class Keeper:
-    """One module's life: its instances, one after the other, on the same endpoint."""
+    """Runs one module and restarts it after a failure. All its instances share one endpoint."""
 
     def __init__(self, endpoint: Endpoint, make: Callable[[], Module], supervisor: "Supervisor") -> None:
         self.endpoint = endpoint
@@ -35,66 +35,66 @@ class Keeper:
         self.early = False
         self.module: Module | None = None
         self.failures: list[float] = []
-        """When it failed, as far back as the policy looks."""
+        """The times of the failures within the restart policy's period."""
         self.failed = 0
         self.restarts = 0
         self.task: asyncio.Task[None] | None = None
         self._supervisor = supervisor
-        self._ending = asyncio.Event()
+        self._stopping = asyncio.Event()
         self._first: Module | None = None
-        """The instance that claimed, until it runs."""
+        """The instance that has claimed its resources but not yet run."""
 
     def claim(self) -> None:
-        """Make the first instance and let it take what only one process can have. Raises RuntimeFailed, ConfigError."""
+        """Create the first instance and let it claim exclusive resources. Raises RuntimeFailedError or ConfigError."""
         try:
             self._first = self.make()
             if isinstance(self._first, Claiming):
                 self._first.claim()
         except Exception as error:
-            raise _leaf(error) or self._never_ready(describe(error)) from error
+            raise _fatal_error(error) or self._never_ready(describe(error)) from error
 
     def release(self) -> None:
-        """Give back what an instance claimed that never ran."""
+        """Release the resources of an instance that never ran."""
         if isinstance(self._first, Claiming):
             self._first.release()
         self._first = None
 
     def start(self) -> "asyncio.Task[None]":
-        """Begin to keep it; what is returned is over when it is kept no longer."""
+        """Start the module, and return a task that ends when the module will not be restarted again."""
         self.endpoint.waiting_for("its start")
-        self.task = asyncio.get_running_loop().create_task(self._keep(), name=self.name)
-        self.task.add_done_callback(lambda _: self._refuse())
+        self.task = asyncio.get_running_loop().create_task(self._run_with_restarts(), name=self.name)
+        self.task.add_done_callback(lambda _: self._reject_all())
         return self.task
 
-    def _refuse(self) -> None:
-        """It takes nothing any more: whoever asked, or asks from now on, is told at once instead of waiting."""
+    def _reject_all(self) -> None:
+        """Close the inbox and fail all its requests, so that no requester waits for a stopped module."""
         self.endpoint.inbox.close()
         self.endpoint.inbox.drop_in_hand("it was stopped")
         self.endpoint.inbox.empty("has stopped")
 
-    async def _keep(self) -> None:
+    async def _run_with_restarts(self) -> None:
         while True:
-            failure = await self._live()
+            failure = await self._run_once()
             if failure is None:
                 return
-            pause = self._after(failure)
-            if pause is None:
+            backoff = self._record_failure(failure)
+            if backoff is None:
                 return
-            self.endpoint.waiting_for(f"its restart in {pause:g} s, after: {describe(failure)}")
-            del failure  # its frames hold the instance that failed, and all that this one held
-            self._supervisor.observer.restarting(self.name, pause)
-            if await self._told_to_stop_within(pause):
+            self.endpoint.waiting_for(f"its restart in {backoff:g} s, after: {describe(failure)}")
+            del failure  # its traceback keeps the failed instance and all its data alive
+            self._supervisor.observer.restarting(self.name, backoff)
+            if await self._told_to_stop_within(backoff):
                 return
             self.restarts += 1
 
-    async def _live(self) -> BaseException | None:
-        """One life; how it ended, or None when it was told to end."""
-        life = asyncio.timeout(None)
+    async def _run_once(self) -> BaseException | None:
+        """Run one instance. Return the exception that ended it, or None after an orderly stop."""
+        deadline = asyncio.timeout(None)
         try:
             self.module, self._first = self._first or self.make(), None
-            async with life:
+            async with deadline:
                 if self.restarts:
-                    self._end_if_hung(life, self.endpoint.readied, asyncio.get_running_loop().time())
+                    self._end_if_hung(deadline, self.endpoint.readied, asyncio.get_running_loop().time())
                 await self.module.run(self.endpoint)
         except asyncio.CancelledError as cancelled:
             task = asyncio.current_task()
@@ -102,39 +102,39 @@ class Keeper:
                 raise
             return cancelled
         except Exception as error:
-            return self._not_ready() if isinstance(error, TimeoutError) and life.expired() else error
+            return self._not_ready() if isinstance(error, TimeoutError) and deadline.expired() else error
         if self.endpoint.inbox.closed:
             return None
         return RuntimeError("it ended without being told to")
 
-    def _end_if_hung(self, life: asyncio.Timeout, readied: int, begun: float) -> None:
-        """A restart, like the first start, must be ready in time; looks again whenever that time could be over."""
-        if self.endpoint.readied > readied or self._ending.is_set():
+    def _end_if_hung(self, deadline: asyncio.Timeout, readied: int, begun: float) -> None:
+        """Time out a restarted instance that is not ready in time. The check is repeated while it reports progress."""
+        if self.endpoint.readied > readied or self._stopping.is_set():
             return
         loop = asyncio.get_running_loop()
         limit = max(begun, self.endpoint.last_sign) + self.start_timeout
         if limit > loop.time():
-            loop.call_at(limit, self._end_if_hung, life, readied, begun)
+            loop.call_at(limit, self._end_if_hung, deadline, readied, begun)
         else:
-            with contextlib.suppress(RuntimeError):  # it has ended meanwhile
-                life.reschedule(loop.time())
+            with contextlib.suppress(RuntimeError):  # the instance has already ended
+                deadline.reschedule(loop.time())
 
     def _not_ready(self) -> Unavailable:
         return Unavailable(f"it was not ready after {self.start_timeout:g} s; it waits for {self.endpoint.waits_for}")
 
-    def _after(self, failure: BaseException) -> float | None:
-        """Account for the failure; how long to pause, or None to end. Raises RuntimeFailed when the process should."""
+    def _record_failure(self, failure: BaseException) -> float | None:
+        """Record a failure and return the backoff, or None during shutdown. Raises RuntimeFailedError to give up."""
         now = asyncio.get_running_loop().time()
         self.failures = [when for when in self.failures if now - when < self._supervisor.policy.period] + [now]
         self.failed += 1
         text = describe(failure)
         dropped = self.endpoint.inbox.drop_in_hand(text)
-        fatal = _leaf(failure)
-        if fatal is not None and not self._ending.is_set():
+        fatal = _fatal_error(failure)
+        if fatal is not None and not self._stopping.is_set():
             raise fatal
         self._supervisor.observer.failed(self.name, failure, dropped)
         self._supervisor.bus.broadcast(ModuleFailed(module=self.name, reason=text))
-        if self._ending.is_set():
+        if self._stopping.is_set():
             return None
         if not self._supervisor.was_ready:
             raise self._never_ready(text)
@@ -147,16 +147,16 @@ class Keeper:
         return RuntimeFailed(f"{self.name} failed before the process was ready: {why}")
 
     async def _told_to_stop_within(self, seconds: float) -> bool:
-        """Pause, but no longer than until it is told to stop."""
+        """Sleep for `seconds`, and return True early if the module is told to stop."""
         try:
             async with asyncio.timeout(seconds):
-                await self._ending.wait()
+                await self._stopping.wait()
         except TimeoutError:
             return False
         return True
 
     async def started(self) -> None:
-        """Returns when the module is ready. Raises RuntimeFailed when it takes too long."""
+        """Wait until the module is ready. Raises RuntimeFailedError after its start timeout."""
         loop = asyncio.get_running_loop()
         begun = loop.time()
         while not self.endpoint.is_ready.is_set():
@@ -169,12 +169,12 @@ class Keeper:
                     await self.endpoint.is_ready.wait()
 
     async def stop(self) -> None:
-        """Let it end: its messages end, then it has `stop_timeout`, then it is cancelled."""
-        self._ending.set()
+        """Close the module's inbox, wait up to `stop_timeout` for it to return, and then cancel it."""
+        self._stopping.set()
         self.endpoint.inbox.close()
         if self.task is None:
             self.release()
-            self._refuse()
+            self._reject_all()
             return
         await asyncio.wait((self.task,), timeout=self.stop_timeout)
         if not self.task.done():
@@ -184,11 +184,11 @@ class Keeper:
         if not self.task.done():
             self._supervisor.observer.left_behind(self.name)
             self._supervisor.left_behind.append(self.name)
-            self._refuse()
+            self._reject_all()
 
 
 class Supervisor:
-    """Keeps all modules of a process; `run` is its whole life."""
+    """Runs all modules of one process."""
 
     def __init__(self, bus: Bus, world: World, policy: Policy | None = None, observer: Observer | None = None) -> None:
         self.bus = bus
@@ -197,11 +197,11 @@ class Supervisor:
         self.observer = observer or LogObserver()
         self.keepers: list[Keeper] = []
         self.left_behind: list[str] = []
-        """Modules whose tasks did not end."""
+        """The modules whose tasks did not end, even when cancelled."""
         self.was_ready = False
-        """Every module has been ready at least once."""
+        """Whether every module has been ready at least once."""
         self.when_ready: Callable[[], None] = lambda: None
-        """Called then."""
+        """Called once when all modules have become ready."""
 
     def add(
         self,
@@ -212,17 +212,17 @@ class Supervisor:
         *,
         early: bool = False,
     ) -> None:
-        """The next module in the order of starting."""
+        """Append a module to the start order."""
         keeper = Keeper(Endpoint(name, self.bus, self.world), make, self)
         keeper.start_timeout, keeper.stop_timeout, keeper.early = start_timeout, stop_timeout, early
         self.keepers.append(keeper)
 
     def waits(self) -> dict[str, str]:
-        """What each module waits for; empty text for one that is ready."""
+        """Return what each module is waiting for; the text is empty for a module that is ready."""
         return {keeper.name: keeper.endpoint.waits_for for keeper in self.keepers}
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Until `stop` is set, or a module can't be kept: then RuntimeFailed is raised after all were stopped."""
+        """Run until `stop` is set. If a module fails permanently, stop all others and raise RuntimeFailedError."""
         stopping = asyncio.get_running_loop().create_task(stop.wait())
         try:
             for keeper in self.keepers:
@@ -239,7 +239,7 @@ class Supervisor:
         self._raise_what_failed()
 
     async def _start(self, stopping: "asyncio.Task[bool]") -> None:
-        """Each in its turn; ends early when told to stop, or when any module that was started can't be kept."""
+        """Start the modules one by one. Return early on shutdown, or if a started module fails permanently."""
         ends: list[asyncio.Task[Any]] = [stopping]
         ends += [keeper.start() for keeper in self.keepers if keeper is self.keepers[0] or keeper.early]
         for keeper in self.keepers:
@@ -258,16 +258,16 @@ class Supervisor:
             await keeper.stop()
 
     def _raise_what_failed(self) -> None:
-        """The first one; another may have failed while this one ended the process."""
+        """Raise the first module's error. Others may have failed too while the process was stopping."""
         ended = [keeper.task for keeper in self.keepers if keeper.task and keeper.task.done()]
         for error in [task.exception() for task in ended if not task.cancelled()]:
             if error:
                 raise error
 
 
-def _leaf(error: BaseException) -> RuntimeFailed | ConfigError | None:
-    """The first error, in a tree of exception groups, after which starting again is no use."""
+def _fatal_error(error: BaseException) -> RuntimeFailed | ConfigError | None:
+    """Return the first error that makes a restart pointless, searching exception groups recursively."""
     if isinstance(error, RuntimeFailed | ConfigError):
         return error
     inside: Sequence[BaseException] = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
-    return next((found for one in inside if (found := _leaf(one))), None)
+    return next((found for one in inside if (found := _fatal_error(one))), None)

@@ -1,7 +1,7 @@
-"""Seeing every message: what a tracer is, and the watch that an inbox keeps for it.
+"""The hook through which a tracer sees every message on the bus.
 
-With a tracer attached all gates are shut, so that each message takes the way on which it can be seen, and messages have
-ids and causes. Without one nothing of this is paid for.
+While a tracer is attached, all inboxes use their slow path, and messages carry an ID and a cause. Without a tracer none
+of this costs anything.
 """
 
 from collections.abc import Callable
@@ -13,20 +13,20 @@ from beehive.message import Envelope
 
 
 class Tracer(Protocol):
-    """Sees every message. While one is attached messages have ids and causes, and all gates are shut."""
+    """Is called for every message on the bus while it is attached."""
 
     def posted(self, receiver: str, envelope: Envelope) -> None:
-        """A message was put into the receiver's inbox."""
+        """Record that a message was put into the receiver's inbox."""
 
     def delivered(self, receiver: str, envelope: Envelope) -> None:
-        """The receiver took the message in hand."""
+        """Record that the receiver began to handle a message."""
 
     def answered(self, envelope: Envelope, answer: object) -> None:
-        """The request in `envelope` got its answer."""
+        """Record the response to the request in `envelope`."""
 
 
 class Watch:
-    """The tracer of a bus, shared by its inboxes, and the numbering that only a tracer needs."""
+    """The tracer that is attached to a bus, if any, and the message numbering. All inboxes share one instance."""
 
     __slots__ = ("_ids", "cause", "next_id", "takes", "tracer")
 
@@ -35,16 +35,17 @@ class Watch:
         self.attach(None)
 
     def attach(self, tracer: Tracer | None) -> None:
-        """From now on. Each trace has a variable of its own: what was in hand before it began is in no record.
+        """Replace the tracer. Each trace gets a new context variable, so that no cause from an earlier one leaks in.
 
-        What is called for each message is no function of ours, for a frame costs as much as all that it would do.
+        The per-message hooks are bound to built-in functions, because a Python call would double their cost.
         """
-        in_hand: ContextVar[int] = ContextVar("in_hand", default=0)
+        current: ContextVar[int] = ContextVar("current_message", default=0)
         self.tracer = tracer
-        self.takes = in_hand.set
-        """To be called with the id of the message that this task takes in hand, 0 for none: the cause of all that it
-        says from now on, and of what is said by tasks that it begins meanwhile."""
-        self.cause: Callable[[], int] = in_hand.get if tracer else int
-        """The id of what caused that which this task says now; 0 for none."""
+        self.takes = current.set
+        """Sets the ID of the message that this task is handling, or 0 for none. That message becomes the cause of
+        whatever this task, or a task that it starts, sends next.
+        """
+        self.cause: Callable[[], int] = current.get if tracer else int
+        """Returns the ID of the message that this task is handling, or 0."""
         self.next_id: Callable[[], int] = self._ids.__next__ if tracer else int
-        """For what is said now; 0 while nobody looks on."""
+        """Returns a new message ID, or 0 while no tracer is attached."""

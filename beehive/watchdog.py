@@ -1,9 +1,9 @@
-"""Is the event loop turning, and how long do messages wait? Found out by a timer and a thread, at no cost to a message.
+"""Detects stalls of the event loop and measures how long messages wait, without any per-message cost.
 
-A timer of the loop that comes late is a stall. The thread looks while it lasts: the task that is running and the stack
-of the loop's thread tell who holds the loop, and where. Or nobody holds it, and the machine has no CPU for it: the
-kernel counts how long a thread was ready to run and did not. While the interpreter's lock is held (a look for garbage,
-a decoder) the thread cannot look; such a stall is told when it is over.
+A timer that fires late indicates a stall. While the stall lasts, a thread inspects the running task and the loop's
+stack to name the responsible module and line. It also reads the kernel's run-queue time, to tell when the machine is
+overloaded instead. The thread cannot run while the GIL is held, as in a garbage collection or a decoder; the timer
+reports such a stall when it is over.
 """
 
 import asyncio
@@ -18,52 +18,52 @@ from beehive.inbox import Inbox
 from beehive.notify import ServiceManager
 from beehive.supervisor import Supervisor
 
-_LOOKS = 10
-"""Looks within the limit: a stall may begin just after one, and seems shorter by the time between two."""
-_ALL_STOOD = "the whole process stood still"
+_CHECKS = 10
+"""Checks per stall limit. A stall can start just after a check, so it is measured short by up to one interval."""
+_PROCESS_PAUSED = "the whole process was paused"
 
 
 class Ages:
-    """How old the oldest message of each inbox is, without a time in any message.
+    """Estimates the age of the oldest message in each inbox without timestamping messages.
 
-    A mark says how many messages had ever been put into an inbox at a moment. If one of them is still there, then the
-    oldest is at least as old as that mark; so a figure is short by at most the time between two marks.
+    Each sample records how many messages had been enqueued by that time. If one of those is still queued, the oldest
+    message is at least as old as the sample. The estimate is short by at most the sampling interval.
     """
 
     def __init__(self, inboxes: Mapping[str, Inbox]) -> None:
         self._inboxes = inboxes
-        self._marks: dict[str, list[tuple[float, int]]] = {name: [] for name in inboxes}
+        self._samples: dict[str, list[tuple[float, int]]] = {name: [] for name in inboxes}
 
     def mark(self, now: float) -> None:
-        """Remember how much has come; at most one mark for each message that waits is kept."""
+        """Take a sample of each inbox. At most one sample is kept per queued message."""
         for name, inbox in self._inboxes.items():
-            marks = [(when, come) for when, come in self._marks[name] if come > inbox.gone]
-            come = inbox.gone + len(inbox.queue)
-            if inbox.queue and (not marks or come > marks[-1][1]):
-                marks.append((now, come))
-            self._marks[name] = marks
+            samples = [(when, enqueued) for when, enqueued in self._samples[name] if enqueued > inbox.gone]
+            enqueued = inbox.gone + len(inbox.queue)
+            if inbox.queue and (not samples or enqueued > samples[-1][1]):
+                samples.append((now, enqueued))
+            self._samples[name] = samples
 
     def oldest(self, now: float) -> dict[str, float]:
-        """Seconds, 0 for an inbox where nothing waits."""
+        """Return the age in seconds for each inbox, or 0 for an empty one."""
         return {
-            name: next((now - when for when, come in marks if come > self._inboxes[name].gone), 0.0)
-            for name, marks in self._marks.items()
+            name: next((now - when for when, enqueued in samples if enqueued > self._inboxes[name].gone), 0.0)
+            for name, samples in self._samples.items()
         }
 
 
 class Starved:
-    """How long a thread was ready to run and had no CPU, by the kernel's own count (`schedstat`)."""
+    """Measures how long a thread was runnable but got no CPU, from the kernel's `schedstat`."""
 
     def __init__(self, thread: int) -> None:
         self._path = f"/proc/self/task/{thread}/schedstat"
         self._before = 0
 
     def begin(self) -> None:
-        """Count from now on."""
+        """Start measuring."""
         self._before = self._count()
 
     def seconds(self) -> float:
-        """Since then; 0 where the kernel does not count it."""
+        """Return the seconds since `begin`, or 0 if the kernel does not count them."""
         return (self._count() - self._before) / 1e9
 
     def _count(self) -> int:
@@ -75,9 +75,9 @@ class Starved:
 
 
 class Watchdog:
-    """Watches one loop until it is closed. Must be made on the loop's own thread.
+    """Watches one event loop until it is closed. Create it on that loop's thread.
 
-    As long as the loop turns it tells `manager` so, which ends a process that is silent for too long.
+    While the loop runs, it sends keep-alives to the service manager, which kills a process that stops sending them.
     """
 
     def __init__(
@@ -90,16 +90,16 @@ class Watchdog:
     ) -> None:
         self.ages = Ages(supervisor.bus.inboxes)
         self.stalls = 0
-        """How often the loop did not turn for `limit` seconds."""
+        """How many times the loop stalled for longer than `limit` seconds."""
         self.delay = 0.0
-        """Seconds by which the last timer came late."""
+        """How late the last timer fired, in seconds."""
         self._supervisor, self._loop = supervisor, loop
         self._manager = manager or ServiceManager()
-        every = every or min(1.0, limit / _LOOKS)
+        every = every or min(1.0, limit / _CHECKS)
         self._limit, self._every = limit, min(every, self._manager.every or every)
-        self._said = self._told = 0.0
-        """When the service manager heard of us; when the timer of the last stall that was told was due."""
-        self._telling = threading.Lock()
+        self._last_keepalive = self._last_reported = 0.0
+        """When the last keep-alive was sent, and the due time of the timer whose stall was reported last."""
+        self._report_lock = threading.Lock()
         self._loops_thread = threading.get_ident()
         self._starved = Starved(threading.get_native_id())
         self._end = threading.Event()
@@ -108,67 +108,68 @@ class Watchdog:
 
     @property
     def stalled(self) -> float:
-        """Seconds of those stalls in all, with one that still lasts."""
+        """The total duration of all stalls in seconds, including one in progress."""
         due, before = self._state
         late = time.monotonic() - due
         return before + late if late > self._limit and not self._end.is_set() else before
 
     def close(self) -> None:
-        """Stop watching; on the loop's own thread."""
+        """Stop watching. Call it on the event loop's thread."""
         self._end.set()
         self._timer.cancel()
 
     def _set_timer(self, now: float, stalled: float) -> None:
         self._state = now + self._every, stalled
-        """When the timer is due, and the seconds of the stalls before: other threads read both at once."""
-        self._timer = self._loop.call_later(self._every, self._turn)
+        """The timer's due time and the total of past stalls, in one tuple so that other threads read both atomically.
+        """
+        self._timer = self._loop.call_later(self._every, self._on_timer)
 
-    def _turn(self) -> None:
+    def _on_timer(self) -> None:
         (due, stalled), now = self._state, time.monotonic()
         self.delay = max(0.0, now - due)
         is_stall = self.delay > self._limit
         self._set_timer(now, stalled + is_stall * self.delay)
         if is_stall:
-            self._tell(due, "?", f"?: {_ALL_STOOD}")
+            self._report(due, "?", f"?: {_PROCESS_PAUSED}")
         self.ages.mark(now)
-        self._say_that_it_turns()
+        self._send_keepalive()
 
-    def _say_that_it_turns(self) -> None:
+    def _send_keepalive(self) -> None:
         now = time.monotonic()
-        if self._manager.every and now - self._said >= self._manager.every - self._every:
-            self._said = now
+        if self._manager.every and now - self._last_keepalive >= self._manager.every - self._every:
+            self._last_keepalive = now
             self._manager.say("WATCHDOG=1")
 
     def _watch(self) -> None:
-        """Wakes a little after each timer is due, and once more at the limit if that has not come."""
-        grace = self._limit / _LOOKS
+        """Run in the thread: wake shortly after each timer is due, and again at the limit if it has not fired."""
+        grace = self._limit / _CHECKS
         while not self._end.wait(max(grace, self._state[0] + grace - time.monotonic())):
             now, due = time.monotonic(), self._state[0]
-            if now < due or due == self._told:
+            if now < due or due == self._last_reported:
                 continue
             self._starved.begin()
             left = due + self._limit - now
             if not self._end.wait(max(0.0, left)) and self._state[0] == due:
-                self._blame(due, seen_late=left < 0)
+                self._attribute(due, seen_late=left < 0)
 
-    def _blame(self, due: float, seen_late: bool) -> None:
-        module, where = self._who()
+    def _attribute(self, due: float, seen_late: bool) -> None:
+        module, where = self._find_blocker()
         if (starved := self._starved.seconds()) > (time.monotonic() - due) / 2:
             where += f", without a CPU for {starved:.1f}s of it: the machine is overloaded"
         elif seen_late:
-            where += f", or just before: {_ALL_STOOD}"
-        self._tell(due, module, where)
+            where += f", or just before: {_PROCESS_PAUSED}"
+        self._report(due, module, where)
 
-    def _tell(self, due: float, module: str, where: str) -> None:
-        """Once for each stall, by whoever comes first: the thread or the timer."""
-        with self._telling:
-            if due <= self._told:
+    def _report(self, due: float, module: str, where: str) -> None:
+        """Report a stall once, whether the thread or the timer notices it first."""
+        with self._report_lock:
+            if due <= self._last_reported:
                 return
-            self._told, self.stalls = due, self.stalls + 1
+            self._last_reported, self.stalls = due, self.stalls + 1
         self._supervisor.observer.blocked(module, time.monotonic() - due, where)
 
-    def _who(self) -> tuple[str, str]:
-        """The module, and where it stands: its own innermost line, and the innermost of all if that is another."""
+    def _find_blocker(self) -> tuple[str, str]:
+        """Return the blocking module and its innermost source line, plus the innermost line overall if that differs."""
         frames = list(_stack(sys._current_frames().get(self._loops_thread)))
         if not frames:
             return "?", "?"
@@ -179,19 +180,19 @@ class Watchdog:
             found = (one for frame in frames for one, package in packages.items() if _is_in(frame, package))
             name = next(found, name or "?")
         own = next((frame for frame in frames if _is_in(frame, packages.get(name, "?"))), frames[0])
-        inside = "" if own is frames[0] else f" (in {_place(frames[0])})"
-        return name, _place(own) + inside
+        inside = "" if own is frames[0] else f" (in {_location(frames[0])})"
+        return name, _location(own) + inside
 
 
 def _stack(frame: FrameType | None) -> Iterator[FrameType]:
-    """Innermost first."""
+    """Yield the frames of a stack, innermost first."""
     while frame:
         yield frame
         frame = frame.f_back
 
 
 def _package(module: object) -> str:
-    """`modules.taskmanager` for whatever lies below it."""
+    """Return the package of a module instance, such as `modules.taskmanager`."""
     return ".".join(type(module).__module__.split(".")[:2])
 
 
@@ -200,5 +201,5 @@ def _is_in(frame: FrameType, package: str) -> bool:
     return name == package or name.startswith(f"{package}.")
 
 
-def _place(frame: FrameType) -> str:
+def _location(frame: FrameType) -> str:
     return f"{frame.f_globals.get('__name__', frame.f_code.co_filename)}:{frame.f_lineno} in {frame.f_code.co_name}"

@@ -1,4 +1,4 @@
-"""The only impurities that rules may be given: the wall clock, new ids, and chance."""
+"""The sources of non-determinism that are injected into modules (time, IDs, randomness), and timestamp formats."""
 
 import random
 import time
@@ -11,29 +11,32 @@ from msgspec import Struct
 
 
 class World(Struct, frozen=True):
-    """Built once for a process; tests build their own. Waiting uses the event loop's clock, never this one."""
+    """The wall clock, ID generator and random source of a process. Tests inject deterministic ones.
+
+    Sleeps and timeouts use the event loop's clock, never this one.
+    """
 
     now: Callable[[], float] = time.time
-    """Seconds since the epoch, by the wall clock: it may jump."""
+    """Returns wall-clock seconds since the epoch. The value can jump."""
     new_id: Callable[[], str] = lambda: str(uuid.uuid4())
-    """A new UUID as text."""
+    """Returns a new UUID as a string."""
     random: Callable[[], float] = random.random
-    """Evenly from [0, 1): jitter, nothing secret."""
+    """Returns a uniform value in [0, 1), for jitter. It is not suitable for secrets."""
 
 
 def rfc3339(seconds: float) -> str:
-    """Kubernetes' spelling of a time: UTC, whole seconds, `Z` (spec/kubeedge.md 11.4)."""
-    return _spelled(int(seconds))
+    """Format a time as Kubernetes does: UTC, whole seconds, with the suffix `Z`."""
+    return _formatted(int(seconds))
 
 
 @lru_cache(maxsize=256)
-def _spelled(seconds: int) -> str:
-    """The same second is spelled for thousands of nodes."""
+def _formatted(seconds: int) -> str:
+    """Format one whole second. The result is cached, because thousands of nodes share a timestamp."""
     return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
 
 
 def from_rfc3339(text: str) -> float:
-    """The inverse, tolerant of fractions and offsets; raises ValueError for anything else."""
+    """Parse an RFC 3339 time, with or without a fraction or an offset. Raises ValueError for anything else."""
     moment = datetime.fromisoformat(text)
     if moment.tzinfo is None:
         raise ValueError(f"{text!r} has no time zone")

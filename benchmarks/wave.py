@@ -239,7 +239,7 @@ def peak_of(cloud: Cloud) -> int:
 
 
 def stalls(cloud: Cloud) -> list[str]:
-    """What stood on its loop's stack whenever that did not turn for more than 90 ms, by its own log."""
+    """What stood on its loop's stack whenever that did not respond for more than 90 ms, by its own log."""
     lines = cloud.log.read_text().splitlines()
     return [line[line.index(_BLOCKED) + len(_BLOCKED) :].strip() for line in lines if _BLOCKED in line]
 

@@ -75,7 +75,7 @@ async def test_livez_fails_while_the_loop_hangs(
     monkeypatch.setattr(admin_module, "_PATIENCE", 0.1)
     with ThreadPoolExecutor() as pool:  # whose result is waited for by the loop's own thread: the loop hangs
         asked = pool.submit(fetch, house[1].port, "/livez")
-        assert asked.result() == (503, "the event loop did not turn for 0.1 s\n")
+        assert asked.result() == (503, "the event loop did not respond for 0.1 s\n")
 
 
 async def test_other_paths_are_told_what_there_is(house: tuple[Supervisor, Admin]) -> None:

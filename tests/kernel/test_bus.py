@@ -217,9 +217,9 @@ async def test_what_was_not_taken_when_the_owner_stopped_fails_for_who_asked() -
 
 async def test_an_undeclared_message_is_refused_with_the_senders_name() -> None:
     caller, owner, _ = pair()
-    with pytest.raises(Undeliverable, match="caller does not declare that it says Unsaid"):
+    with pytest.raises(Undeliverable, match="caller does not declare that it sends Unsaid"):
         await caller.send(Unsaid())
-    with pytest.raises(Undeliverable, match="owner does not declare that it says Done"):
+    with pytest.raises(Undeliverable, match="owner does not declare that it sends Done"):
         owner.publish(Done(n=1))
 
 

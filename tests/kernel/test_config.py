@@ -71,7 +71,7 @@ hubb:
         ("line 4", "hub.websocket.idleAfter", '"soon" is not a duration; write one like 30s, 5m or 1h'),
         ("line 5", "hub.names", "['a', 1] does not fit: expected `str`, got `int` - at `$[1]`"),
         ("line 8", "tasks.flusch", "no such setting; did you mean flush?"),
-        ("line 9", "tasks.flush", "stands twice, first in line 7; take one away"),
+        ("line 9", "tasks.flush", "is set twice, first in line 7; remove one"),
         ("line 10", "hubb", "no such section; did you mean hub?"),
     ]
 

@@ -44,7 +44,7 @@ def test_a_file_that_is_no_record_is_set_aside_and_kept(tmp_path: Path, content:
     (tmp_path / "task.json").write_bytes(content)
     assert journal.load("task", Record) is None
     assert (tmp_path / "task.bad").read_bytes() == content
-    assert journal.faults == [f"{tmp_path / 'task.json'} is no record that can be read; it is kept as task.bad"]
+    assert journal.faults == [f"{tmp_path / 'task.json'} is not a valid record; it is kept as task.bad"]
     journal.save("task", Record("new"))
     assert journal.load("task", Record) == Record("new")
 
@@ -112,7 +112,7 @@ def test_a_bad_record_on_a_read_only_disk_ends_nobody(tmp_path: Path) -> None:
     journal = Journal(tmp_path, ReadOnlyFiles())
     assert journal.load("task", Record) is None
     assert journal.faults == [
-        f"{tmp_path / 'task.json'} is no record that can be read; it cannot be set aside: Read-only file system"
+        f"{tmp_path / 'task.json'} is not a valid record; it cannot be renamed: Read-only file system"
     ]
     with pytest.raises(OSError, match="Read-only"):
         journal.save("task", Record("new"))

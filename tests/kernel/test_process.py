@@ -84,7 +84,7 @@ async def test_a_second_signal_ends_at_once_with_70(mode: str, tmp_path: Path) -
         one.tell()
         assert await one.ends() == 70
         assert time.monotonic() - begun < 10  # its own time to stop is 60 s
-        assert await one.log() == "Told to stop a second time: ending at once.\n"
+        assert await one.log() == "Received a second stop signal: exiting at once.\n"
 
 
 @pytest.mark.long
@@ -108,7 +108,7 @@ async def test_a_module_that_ignores_its_cancelling_is_left_behind(tmp_path: Pat
         assert await one.ends() == 70
         log = await one.log()
         assert "module did not end when cancelled; ending without it of=worker" in log
-        assert "something does not end; ending without it" in log
+        assert "a task or thread did not stop; exiting without it" in log
 
 
 async def test_a_thread_that_does_not_end_is_left_behind(tmp_path: Path) -> None:

@@ -55,7 +55,7 @@ def test_a_record_is_bounded() -> None:
     for n in range(10):
         record.posted("b", Envelope("a", Do(n=n), None, n + 1, n))
     assert len(record.entries) == 3
-    assert record.story(10)[0] == "#7 (no longer in the record)"
+    assert record.story(10)[0] == "#7 (no longer in the buffer)"
 
 
 def test_told_leaves_out_what_is_default() -> None:
@@ -86,7 +86,7 @@ class Keep(Command, frozen=True, kw_only=True, gc=False, tag="record.keep"):
 def test_bytes_and_what_stands_under_a_secret_name_are_struck_out() -> None:
     kept = Keep(data={"ca.key": b"-----BEGIN"}, registry=Credentials(token="hunter2", host="registry"))
     assert told(kept) == (
-        '{"type":"record.keep","data":{"ca.key":"(10 bytes)"},"registry":{"token":"(struck out)","host":"registry"}}'
+        '{"type":"record.keep","data":{"ca.key":"(10 bytes)"},"registry":{"token":"(redacted)","host":"registry"}}'
     )
 
 
@@ -128,7 +128,7 @@ def test_a_story_tells_of_the_message_and_not_of_its_siblings() -> None:
 
 
 def test_a_message_of_which_nothing_is_known() -> None:
-    assert Record().story(7) == ["#7 (no longer in the record)"]
+    assert Record().story(7) == ["#7 (no longer in the buffer)"]
 
 
 async def test_lagged_has_its_number_like_every_other_message() -> None:

@@ -35,7 +35,7 @@ def test_a_bug_is_set_aside_and_the_next_item_is_handled(seam: Seam, caplog: pyt
     assert isinstance(outcomes[0].error, ZeroDivisionError)
     assert seam.set_aside == 2
     first = caplog.records[0]
-    assert first.getMessage() == "a message of a node was set aside (incident-1)"
+    assert first.getMessage() == "internal error while handling a message of a node (incident incident-1)"
     assert vars(first)["node"] == "edge-7"
     assert first.exc_info is not None
 

@@ -46,9 +46,9 @@ async def test_a_sender_waits_in_line_and_is_impatient_like_send() -> None:
 
 async def test_a_sender_of_what_is_not_declared_is_refused_at_once() -> None:
     caller, owner, _ = pair()
-    with pytest.raises(Undeliverable, match="caller does not declare that it says Unsaid"):
+    with pytest.raises(Undeliverable, match="caller does not declare that it sends Unsaid"):
         caller.sender(Unsaid)
-    with pytest.raises(Undeliverable, match="owner does not declare that it says Do"):
+    with pytest.raises(Undeliverable, match="owner does not declare that it sends Do"):
         owner.sender(Do)
 
 
@@ -56,7 +56,7 @@ async def test_who_was_left_out_of_the_process_is_told_from_who_was_never_declar
     bus = Bus((Declaration("caller", sends=(Do,), asks=(Double,)),), {"caller": 4})
     caller = Endpoint("caller", bus)
     for say in (lambda: caller.sender(Do), lambda: caller.send(Do(n=1)), lambda: caller.ask(Double(n=1))):
-        with pytest.raises(Undeliverable, match=r"the module that would take .* was left out of this process"):
+        with pytest.raises(Undeliverable, match=r"the module that accepts .* was left out of this process"):
             say()
 
 

@@ -49,7 +49,7 @@ async def house() -> AsyncIterator[House]:
 async def test_tracing_begins_and_ends_while_running_and_its_record_stays(house: House) -> None:
     assert await house.request("GET", "/trace") == (
         200,
-        "tracing is off, and nothing was recorded; POST /trace?on begins\n",
+        "tracing is off, and nothing was recorded; POST /trace?on starts it\n",
     )
     await house.say(1)
     assert await house.request("POST", "/trace?on") == (200, "tracing is on\n")
@@ -102,7 +102,7 @@ async def test_what_is_not_meant_changes_nothing(house: House, method: str, path
 async def test_only_a_number_is_a_number(house: House, number: str) -> None:
     await house.request("POST", "/trace?on")
     assert (await house.request("GET", f"/story?id={number}"))[0] == 400
-    assert await house.request("GET", "/story?id=99999") == (200, "#99999 (no longer in the record)\n")
+    assert await house.request("GET", "/story?id=99999") == (200, "#99999 (no longer in the buffer)\n")
 
 
 @pytest.mark.parametrize(
@@ -144,4 +144,4 @@ async def test_a_loop_that_hangs_is_told_and_the_switch_does_not_hang(
     monkeypatch.setattr(admin_module, "_PATIENCE", 0.1)
     with ThreadPoolExecutor() as pool:  # whose results are waited for by the loop's own thread: the loop hangs
         asking = [pool.submit(house.fetch, *asked, {}) for asked in (("GET", "/trace"), ("GET", "/story?id=1"))]
-        assert [one.result() for one in asking] == [(503, "the event loop did not turn for 0.1 s\n")] * 2
+        assert [one.result() for one in asking] == [(503, "the event loop did not respond for 0.1 s\n")] * 2

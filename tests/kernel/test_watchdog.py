@@ -236,10 +236,10 @@ async def test_an_inbox_that_nobody_empties_needs_one_mark_for_each_message_and_
     put(inbox, 1)
     for now in range(1000, 2000):
         ages.mark(now)
-    assert ages._marks["one"] == [(0, 3), (1000, 4)]
+    assert ages._samples["one"] == [(0, 3), (1000, 4)]
     take(inbox, 4)
     ages.mark(2000)
-    assert ages._marks["one"] == []
+    assert ages._samples["one"] == []
 
 
 @settings(max_examples=60)
@@ -267,4 +267,4 @@ def test_an_age_is_never_too_high_and_short_by_no_more_than_the_time_between_mar
         seen = ages.oldest(now)["one"]
         assert seen <= truth
         assert truth - seen <= max(longest_gap, now - marked)
-        assert len(ages._marks["one"]) <= inbox.capacity + 1
+        assert len(ages._samples["one"]) <= inbox.capacity + 1

@@ -56,11 +56,11 @@ def test_an_upgrade_under_way_and_one_that_waits_for_leave() -> None:
 
 def test_troubles_are_said_where_they_are() -> None:
     lost = Link(False, NOW - 60, "", 2, "the cloud cannot be reached: refused", "edge-7", NOW + 3600)
-    text = shown(link=lost, attempts=Attempts(fault="attempt.json is no record"))
+    text = shown(link=lost, attempts=Attempts(fault="attempt.json is not a valid record"))
     assert "cloud       not connected   the cloud cannot be reached: refused (for 1m)\n" in text
     assert "node        edge-7          certificate ends in 1h\n" in text
     assert "reports     2 waiting\n" in text
-    assert text.endswith("journal     attempt.json is no record")
+    assert text.endswith("journal     attempt.json is not a valid record")
     expired = msgspec.structs.replace(LINK, certificate_ends=NOW - 7200)
     assert "certificate expired 2h ago; join again with a token: beehive edge join" in shown(link=expired)
     unwritten = msgspec.structs.replace(LINK, joined=0.0, latency=0.0)

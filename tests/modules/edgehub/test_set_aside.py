@@ -38,7 +38,7 @@ async def test_a_bug_in_taking_a_message_costs_that_message_alone(
             assert (await host.heard(StartTask)).uid == TASK.uid
             assert (await host.ask(LinkState())).connected
             assert fleet.peer("edge-a") is peer, "over the same link"
-    assert any("a message of the cloud was set aside" in one.message for one in caplog.records)
+    assert any("internal error while handling a message of the cloud" in one.message for one in caplog.records)
 
 
 async def test_an_unencodable_message_costs_neither_hub_its_link(tmp_path: Path) -> None:

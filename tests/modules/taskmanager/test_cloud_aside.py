@@ -175,7 +175,7 @@ async def test_job_that_trips_what_follows_from_its_marks_spoils_no_other(
         await cluster.rest(120)
         told = [cluster.entry("a").reason, *(one.message for one in cluster.status().conditions or ())]
         assert any("log mark" in one for one in told), "the job says so"
-        assert 0 < sum("was set aside" in one for one in caplog.messages) < 15
+        assert 0 < sum("internal error while handling" in one for one in caplog.messages) < 15
 
 
 @pytest.mark.parametrize("rule", ["_hold", "_want", "_note_starts"])

@@ -78,8 +78,8 @@ def test_its_own_word_with_the_nonce_is_believed(speaking: Callable[..., Path]) 
         (lambda _: b'{"version": "0.2.0", "nonce": "of yesterday"}\n', "does not answer what it is asked"),
         (lambda _: b"garbage\n", "does not answer what it is asked"),
         (lambda question: json.dumps({"nonce": question["nonce"]}).encode() + b"\n", "names no version"),
-        (lambda _: b"", "gave no whole answer"),
-        (lambda _: b"x" * 300_000, "gave no whole answer"),
+        (lambda _: b"", "sent an incomplete response"),
+        (lambda _: b"x" * 300_000, "sent an incomplete response"),
     ],
 )
 def test_what_is_no_answer_is_refused(speaking: Callable[..., Path], how: Answerer, why: str) -> None:
@@ -138,7 +138,7 @@ def test_a_new_version_is_good_when_it_says_so_at_the_beginning_and_at_the_end(
 
 def test_one_that_hangs_in_the_soak_is_not_good(tmp_path: Path, speaking: Callable[..., Path]) -> None:
     speaking(answers=1)
-    with pytest.raises(Refused, match="gave no whole answer"):
+    with pytest.raises(Refused, match="sent an incomplete response"):
         verify(host(tmp_path), "v0.2.0")
 
 

@@ -1,0 +1,116 @@
+"""The import paths and names of earlier releases, which keep working as aliases.
+
+Everything under `beehive.*` is public, so whatever is renamed there gets a line in one of the tables below. Beehive's
+own code uses only the current names. `beehive/__init__.py` calls `install`, which applies the tables as each module is
+imported, so that no module is loaded just for its aliases.
+"""
+
+import importlib
+import sys
+from bisect import bisect_left
+from collections.abc import Callable, Iterator, Sequence
+from importlib.machinery import ModuleSpec
+from itertools import accumulate, pairwise
+from types import ModuleType
+from typing import Any
+
+MODULES: dict[str, str] = {
+    #MODULES
+}
+"""Old module -> current module."""
+
+NAMES: dict[str, dict[str, str]] = {
+    #NAMES
+}
+"""Current module -> old name -> current name. A dotted name is a member of a class; `module:name` has moved."""
+
+
+def install() -> None:
+    """Make the old paths and names importable."""
+    sys.meta_path.insert(0, _Finder())
+
+
+class _Finder:
+    """Resolves old module paths, and wraps the loading of modules that have old names."""
+
+    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        if name in MODULES:
+            return ModuleSpec(name, _Redirect())  # type: ignore[arg-type]
+        if name not in NAMES:
+            return None
+        others = (finder for finder in sys.meta_path if not isinstance(finder, _Finder))
+        spec = next(filter(None, (finder.find_spec(name, path, target) for finder in others)), None)
+        if spec:
+            spec.loader = _WithAliases(spec.loader)  # type: ignore[assignment]
+        return spec
+
+
+class _Redirect:
+    """Loads an old path by putting the current module in its place."""
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        sys.modules[module.__name__] = importlib.import_module(MODULES[module.__name__])
+
+
+class _WithAliases:
+    """Loads a module with its real loader and then adds the old names."""
+
+    def __init__(self, loader: Any) -> None:
+        self._loader = loader
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._loader, name)
+
+    def exec_module(self, module: ModuleType) -> None:
+        self._loader.exec_module(module)
+        names = NAMES[module.__name__]
+        for old, new in names.items():
+            owner, _, member = old.rpartition(".")
+            if owner:
+                setattr(getattr(module, owner), member, _member(new))
+        vars(module)["__getattr__"] = _lookup(module, names)
+
+
+def _lookup(module: ModuleType, names: dict[str, str]) -> Callable[[str], Any]:
+    def lookup(name: str) -> Any:
+        if name not in names:
+            raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+        home, _, current = names[name].rpartition(":")
+        return getattr(importlib.import_module(home) if home else module, current)
+
+    return lookup
+
+
+def _member(current: str) -> Any:
+    if ":" in current:  # a method that exists only for compatibility
+        return globals()[current.rpartition(":")[2]]
+    return property(lambda self: getattr(self, current), lambda self, value: setattr(self, current, value))
+
+
+class Spread:
+    """One series of a histogram, as `Figures.spreads` returned it. `ModuleMetrics.histograms` replaces it."""
+
+    def __init__(self, bounds: tuple[float, ...]) -> None:
+        self.bounds, self.counts, self.sum = bounds, [0] * (len(bounds) + 1), 0.0
+
+    def add(self, value: float) -> None:
+        """Count one observation."""
+        self.counts[bisect_left(self.bounds, value)] += 1
+        self.sum += value
+
+    def buckets(self) -> Iterator[tuple[str, int]]:
+        """Yield each bucket's upper bound and its cumulative count."""
+        return zip((*map(str, self.bounds), "+Inf"), accumulate(self.counts), strict=True)
+
+
+def spreads(self: Any, metric: Any) -> dict[tuple[str, ...], Spread]:
+    """Return the series of a histogram in their released form."""
+    found = {}
+    for labels, series in self.histograms(metric).items():
+        spread = found[labels] = Spread(metric.bounds)
+        cumulative = (0, *(int(count) for _, count in series.buckets))
+        spread.counts, spread.sum = [upper - lower for lower, upper in pairwise(cumulative)], series.sum
+    return found
