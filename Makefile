@@ -81,7 +81,7 @@ bench: .venv/.dev
 	@OPENSSL_CONF=/dev/null $(BIN)/python -m benchmarks.$(NAME)
 
 docs: .venv/.dev
-	@$(BIN)/python -m modules.console.papers docs
+	@$(BIN)/python -m modules.console.docgen docs
 
 mutants: .venv/.dev
 	@$(BIN)/python -m tests.house.mutants $(K)

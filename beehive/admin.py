@@ -16,10 +16,10 @@ from socketserver import ThreadingMixIn
 from typing import Any, NamedTuple, TypeVar
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
-from beehive.errors import RuntimeFailed
+from beehive.errors import RuntimeFailedError
 from beehive.metrics import exposition
-from beehive.record import Tracing, heard, story
 from beehive.supervisor import Supervisor
+from beehive.tracing import Tracing, heard, story
 from beehive.watchdog import Watchdog
 
 _POLL_INTERVAL = 600.0
@@ -38,7 +38,7 @@ _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9.-]+)(?::[0-9]+)?")
 T = TypeVar("T")
 
 
-class Asked(NamedTuple):
+class AdminRequest(NamedTuple):
     """The parts of an HTTP request that the admin port uses."""
 
     method: str
@@ -48,7 +48,7 @@ class Asked(NamedTuple):
     """Whether it came from this machine, under a loopback name, and not from a web page."""
 
     @classmethod
-    def from_wsgi(cls, environ: dict[str, Any]) -> "Asked":
+    def from_wsgi(cls, environ: dict[str, Any]) -> "AdminRequest":
         named = _HOST.fullmatch(environ.get("HTTP_HOST", ""))
         host = named[1].strip("[]") if named else ""
         is_local = (
@@ -96,7 +96,7 @@ class Admin:
         try:
             self._server = make_server(address, port, self._answer, _Server6 if is_6 else _Server, _Quiet)
         except OSError as error:
-            raise RuntimeFailed(
+            raise RuntimeFailedError(
                 f"Port {port} on {address} is taken or not allowed ({error.strerror}). "
                 "Free it, or set runtime.admin.port."
             ) from None
@@ -117,11 +117,11 @@ class Admin:
         self._thread.join(timeout=2)
 
     def _answer(self, environ: dict[str, Any], start: Callable[..., Any]) -> Iterable[bytes]:
-        status, kind, body = self._page(Asked.from_wsgi(environ))
+        status, kind, body = self._page(AdminRequest.from_wsgi(environ))
         start(status, [("Content-Type", kind), ("Content-Length", str(len(body)))])
         return [body]
 
-    def _page(self, request: Asked) -> Page:
+    def _page(self, request: AdminRequest) -> Page:
         pages = {
             ("GET", "/livez"): self._livez, ("GET", "/readyz"): self._readyz, ("GET", "/metrics"): self._metrics,
             ("GET", "/trace"): self._trace, ("POST", "/trace"): self._switch, ("GET", "/story"): self._story,
@@ -133,7 +133,7 @@ class Admin:
             return _text("403 Forbidden", "this page is served only to local clients at 127.0.0.1\n")
         return page(request)
 
-    def _livez(self, _: Asked) -> Page:
+    def _livez(self, _: AdminRequest) -> Page:
         turned = threading.Event()
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(turned.set)
@@ -141,7 +141,7 @@ class Admin:
             return _text("200 OK", "ok\n")
         return _hangs()
 
-    def _readyz(self, request: Asked) -> Page:
+    def _readyz(self, request: AdminRequest) -> Page:
         waits = self._supervisor.waits()
         missing = {name: what for name, what in waits.items() if what}
         lines = [
@@ -153,13 +153,13 @@ class Admin:
         body = "\n".join((*lines, result) if "verbose" in request.query or missing else (result,)) + "\n"
         return _text("503 Service Unavailable" if missing else "200 OK", body)
 
-    def _metrics(self, _: Asked) -> Page:
+    def _metrics(self, _: AdminRequest) -> Page:
         kind, body = exposition(self._supervisor, self._watchdog)
         return "200 OK", kind, body
 
     # ---- tracing ----------------------------------------------------------------------------------------------------
 
-    def _trace(self, _: Asked) -> Page:
+    def _trace(self, _: AdminRequest) -> Page:
         record = self._tracing.record
         if record is None:
             return _text("200 OK", "tracing is off, and nothing was recorded; POST /trace?on starts it\n")
@@ -169,7 +169,7 @@ class Admin:
         state = "on" if self._tracing.is_on else "off"
         return _text("200 OK", "\n".join((f"tracing is {state}; the last messages:", *heard(entries), "")))
 
-    def _switch(self, request: Asked) -> Page:
+    def _switch(self, request: AdminRequest) -> Page:
         wanted = {"on": self._tracing.on, "off": self._tracing.off}.get(request.query)
         if wanted is None:
             return _text("400 Bad Request", "POST /trace?on or /trace?off\n")
@@ -177,7 +177,7 @@ class Admin:
             return _hangs()
         return _text("200 OK", f"tracing is {request.query}\n")
 
-    def _story(self, request: Asked) -> Page:
+    def _story(self, request: AdminRequest) -> Page:
         record, number = self._tracing.record, request.query.removeprefix("id=")
         if record is None:
             return _text("404 Not Found", "nothing was recorded; POST /trace?on starts it\n")

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from beehive.errors import NoAnswer
+from beehive.errors import RequestTimeoutError
 from beehive.inbox import Inbox
 from beehive.message import Envelope, Message, kind
 from beehive.router import Declaration, Routes, routes
@@ -24,7 +24,7 @@ class Bus:
         self.routes: Routes = routes(self.declarations.values())
         self.watch = Watch()
         self.inboxes = {name: Inbox(name, capacities[name], self.watch) for name in self.declarations}
-        self.questions = Questions()
+        self.questions = PendingRequests()
 
     def owner_of(self, message: type[Message]) -> Inbox | None:
         """Return the inbox of the owner of a command or request type, or None if that module is not in this process."""
@@ -51,7 +51,7 @@ class Bus:
             inbox.post(Envelope(source, event))
 
 
-class Questions:
+class PendingRequests:
     """All requests that await a response, with one timer for all their timeouts.
 
     Deadlines are not kept sorted. When the timer fires, one scan fails the expired requests and removes the cancelled
@@ -98,7 +98,7 @@ class Questions:
             elif deadline <= now:
                 del self.waiting[future]
                 future.set_exception(
-                    NoAnswer(f"{owner} did not answer {kind(envelope.body)} from {envelope.source} in time")
+                    RequestTimeoutError(f"{owner} did not answer {kind(envelope.body)} from {envelope.source} in time")
                 )
                 future.exception()
         if self.waiting:

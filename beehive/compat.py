@@ -15,12 +15,46 @@ from types import ModuleType
 from typing import Any
 
 MODULES: dict[str, str] = {
-    #MODULES
+    "beehive.figures": "beehive.module_metrics",
+    "beehive.seam": "beehive.error_boundary",
+    "beehive.world": "beehive.environment",
+    "beehive.cycles": "beehive.gc_scheduler",
+    "beehive.record": "beehive.tracing",
+    "beehive.local": "beehive.unix_socket",
+    "beehive.notify": "beehive.sd_notify",
+    "beehive.api.changes": "beehive.api.immutability",
+    "beehive.api.structural": "beehive.api.openapi",
+    "beehive.messages.objects": "beehive.messages.kubernetes",
+    "beehive.messages.wire.reading": "beehive.messages.wire.decode",
+    "beehive.messages.wire.writing": "beehive.messages.wire.encode",
+    "beehive.messages.wire.posts": "beehive.messages.wire.http_reports",
 }
 """Old module -> current module."""
 
 NAMES: dict[str, dict[str, str]] = {
-    #NAMES
+    "beehive.admin": {"Asked": "AdminRequest"},
+    "beehive.bus": {"Questions": "PendingRequests"},
+    "beehive.config": {"Judged": "SelfValidating"},
+    "beehive.environment": {"World": "Environment"},
+    "beehive.error_boundary": {"Seam": "ErrorBoundary"},
+    "beehive.errors": {
+        "Refused": "RejectedError",
+        "Unavailable": "UnavailableError",
+        "RuntimeFailed": "RuntimeFailedError",
+        "Undeliverable": "UndeliverableError",
+        "InboxFull": "InboxFullError",
+        "NoAnswer": "RequestTimeoutError",
+        "PeerFailed": "PeerFailedError",
+    },
+    "beehive.gc_scheduler": {"Cycles": "GcScheduler"},
+    "beehive.module_metrics": {
+        "Figures": "ModuleMetrics",
+        "CERTIFICATE_ENDS": "CERTIFICATE_EXPIRY",
+        "Spread": "beehive.compat:Spread",
+        "ModuleMetrics.spreads": "beehive.compat:spreads",
+    },
+    "beehive.supervisor": {"Keeper": "ModuleRunner"},
+    "beehive.tracing": {"Record": "TraceBuffer"},
 }
 """Current module -> old name -> current name. A dotted name is a member of a class; `module:name` has moved."""
 

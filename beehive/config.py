@@ -15,7 +15,7 @@ from msgspec import Struct
 from beehive.errors import ConfigError, Problem
 from beehive.settings import Duration, Port, Reader, did_you_mean, is_struct
 
-__all__ = ["Duration", "Judged", "Port", "Source", "build", "checked", "environment_names", "load", "where"]
+__all__ = ["Duration", "Port", "SelfValidating", "Source", "build", "checked", "environment_names", "load", "where"]
 
 S = TypeVar("S", bound=Struct)
 
@@ -23,7 +23,7 @@ _SERVICE = re.compile(r"[A-Z0-9_]+_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT
 
 
 @runtime_checkable
-class Judged(Protocol):
+class SelfValidating(Protocol):
     """A section, or a group within one, that validates its settings against each other."""
 
     def problems(self) -> Iterable[tuple[str, str]]:
@@ -88,7 +88,7 @@ def checked(section: S, name: str) -> S:
 
 def _inconsistencies(section: Any, path: str, reader: Reader) -> Iterator[Problem]:
     """Yield the `problems()` of a section and its groups, except for settings that already have an error."""
-    if isinstance(section, Judged):
+    if isinstance(section, SelfValidating):
         for name, text in section.problems():
             full = f"{path}.{name}"
             if all(problem.path != full for problem in reader.problems):

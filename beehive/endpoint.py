@@ -5,10 +5,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any, Protocol, TypeVar, overload
 
 from beehive.bus import Bus
-from beehive.errors import Undeliverable
+from beehive.environment import Environment
+from beehive.errors import UndeliverableError
 from beehive.inbox import Inbox, fail
 from beehive.message import Command, Envelope, Event, Message, Request
-from beehive.world import World
 
 C = TypeVar("C", bound=Command)
 C_contra = TypeVar("C_contra", bound=Command, contravariant=True)
@@ -30,11 +30,11 @@ class Endpoint:
         "inbox", "last_sign", "name", "readied", "waits_for",
     )  # fmt: skip
 
-    def __init__(self, name: str, bus: Bus, world: World | None = None) -> None:
+    def __init__(self, name: str, bus: Bus, world: Environment | None = None) -> None:
         self.name = name
         self.inbox: Inbox = bus.inboxes[name]
         self._bus, self._requests, self._watch = bus, bus.questions, bus.watch
-        self._world = world or World()
+        self._world = world or Environment()
         declared = bus.declarations[name]
         self._owners = {
             one: owner
@@ -163,7 +163,7 @@ class Endpoint:
         try:
             if not inbox.accept(envelope):
                 inbox.line_up(envelope, answer)
-        except Undeliverable:
+        except UndeliverableError:
             fail(envelope, f"{inbox.owner} has stopped")
 
     def reply(self, envelope: Envelope, answer: object) -> bool:
@@ -239,11 +239,11 @@ class Endpoint:
 
     # ---- internals --------------------------------------------------------------------------------------------------
 
-    def _undeliverable(self, message: type[Message]) -> Undeliverable:
+    def _undeliverable(self, message: type[Message]) -> UndeliverableError:
         declared = self._bus.declarations[self.name]
         if message in (*declared.sends, *declared.asks):
-            return Undeliverable(f"the module that accepts {message.__name__} was left out of this process")
-        return Undeliverable(f"{self.name} does not declare that it sends {message.__name__}")
+            return UndeliverableError(f"the module that accepts {message.__name__} was left out of this process")
+        return UndeliverableError(f"{self.name} does not declare that it sends {message.__name__}")
 
     def _traced(self, envelope: Envelope) -> Envelope:
         """Return a copy of the envelope with an ID and a cause, for the tracer."""

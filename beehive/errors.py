@@ -47,7 +47,7 @@ class ConfigError(BeehiveError):
         super().__init__("\n".join((f"{source} has {count}:", *lines)))
 
 
-class Refused(BeehiveError):  # noqa: N818
+class RejectedError(BeehiveError):
     """A permanent error: a peer or a local rule rejected the operation, and a retry would not help."""
 
     def __init__(self, reason: str) -> None:
@@ -55,7 +55,7 @@ class Refused(BeehiveError):  # noqa: N818
         self.reason = reason
 
 
-class Unavailable(BeehiveError):  # noqa: N818
+class UnavailableError(BeehiveError):
     """A transient error: a retry may succeed. `retry_after` holds the delay in seconds if the peer named one."""
 
     def __init__(self, reason: str, retry_after: float | None = None) -> None:
@@ -64,21 +64,21 @@ class Unavailable(BeehiveError):  # noqa: N818
         self.retry_after = retry_after
 
 
-class RuntimeFailed(BeehiveError):  # noqa: N818
+class RuntimeFailedError(BeehiveError):
     """The process cannot continue, for example because a port is taken or a module keeps failing (exit code 70)."""
 
 
-class Undeliverable(BeehiveError):  # noqa: N818
+class UndeliverableError(BeehiveError):
     """The message has no receiver: the sender did not declare its type, or its owner has stopped."""
 
 
-class InboxFull(BeehiveError):  # noqa: N818
+class InboxFullError(BeehiveError):
     """The owner's inbox stayed full until the sender's timeout, so the message was not delivered."""
 
 
-class NoAnswer(BeehiveError):  # noqa: N818
+class RequestTimeoutError(BeehiveError):
     """The owner did not respond within the timeout. It may or may not have acted on the request."""
 
 
-class PeerFailed(BeehiveError):  # noqa: N818
+class PeerFailedError(BeehiveError):
     """The owner failed while handling the request, or stopped before receiving it."""

@@ -15,7 +15,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.errors import InboxFull, PeerFailed, Undeliverable
+from beehive.errors import InboxFullError, PeerFailedError, UndeliverableError
 from beehive.message import MISSING, Envelope, Lagged, kind
 from beehive.trace import Watch
 
@@ -108,8 +108,10 @@ class Inbox:
             self.wake()
         return True
 
-    def _stopped(self, envelope: Envelope) -> Undeliverable:
-        return Undeliverable(f"{self.owner} has stopped; {kind(envelope.body)} from {envelope.source} was not taken")
+    def _stopped(self, envelope: Envelope) -> UndeliverableError:
+        return UndeliverableError(
+            f"{self.owner} has stopped; {kind(envelope.body)} from {envelope.source} was not taken"
+        )
 
     def line_up(self, envelope: Envelope, waits_for: "asyncio.Future[Any]") -> None:
         """Queue the message behind earlier waiting senders until `waits_for` is done. Cancelling that withdraws it.
@@ -136,7 +138,7 @@ class Inbox:
     def _time_out(self, place: "asyncio.Future[None]", envelope: Envelope, patience: float) -> None:
         if not place.done():  # otherwise it was admitted or cancelled in this iteration of the loop
             full = f"the inbox of {self.owner} ({self.capacity} messages) stayed full for {patience:g} s"
-            place.set_exception(InboxFull(f"{full}; {kind(envelope.body)} from {envelope.source} was withdrawn"))
+            place.set_exception(InboxFullError(f"{full}; {kind(envelope.body)} from {envelope.source} was withdrawn"))
 
     def _admit_waiters(self) -> None:
         """Give freed space to waiting senders, in their order of arrival."""
@@ -300,5 +302,5 @@ def fail(envelope: Envelope, why: str) -> None:
     """Fail a request with PeerFailedError. Do nothing for a command or an event."""
     future: asyncio.Future[Any] | None = envelope.answer_to
     if future is not None and not future.done():
-        future.set_exception(PeerFailed(why))
+        future.set_exception(PeerFailedError(why))
         future.exception()

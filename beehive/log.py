@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from beehive.world import rfc3339
+from beehive.environment import rfc3339
 
 _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName", "color_message"}
 

@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterable, Iterator
 from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
-from beehive.figures import COUNTER, GAUGE, HISTOGRAM, Figures, HistogramSeries, Labels, Metric, Values
-from beehive.supervisor import Keeper, Supervisor
+from beehive.module_metrics import COUNTER, GAUGE, HISTOGRAM, HistogramSeries, Labels, Metric, ModuleMetrics, Values
+from beehive.supervisor import ModuleRunner, Supervisor
 from beehive.watchdog import Watchdog
 
 _MODULE = ("module",)
-_OF_MODULE: dict[Metric, Callable[[Keeper], float]] = {
+_OF_MODULE: dict[Metric, Callable[[ModuleRunner], float]] = {
     Metric("beehive_inbox_depth", GAUGE, "Messages waiting in a module's inbox", _MODULE): (
         lambda one: len(one.endpoint.inbox.queue)
     ),
@@ -78,19 +78,19 @@ class Collector:
         yield from _own([own for own in found if own is not None])
 
 
-def _metrics_of(module: object) -> Figures | None:
+def _metrics_of(module: object) -> ModuleMetrics | None:
     """Return a module's metrics. `figures` is the released name of the attribute."""
     found = (getattr(module, name, None) for name in ("metrics", "figures"))
-    return next((one for one in found if isinstance(one, Figures)), None)
+    return next((one for one in found if isinstance(one, ModuleMetrics)), None)
 
 
-def _counted(keepers: Iterable[Keeper]) -> Iterator[tuple[Labels, float]]:
+def _counted(keepers: Iterable[ModuleRunner]) -> Iterator[tuple[Labels, float]]:
     for keeper in keepers:
         for what, number in dict(getattr(keeper.module, "counters", {})).items():
             yield (keeper.name, str(what)), number
 
 
-def _own(modules: Iterable[Figures]) -> Iterator[Any]:
+def _own(modules: Iterable[ModuleMetrics]) -> Iterator[Any]:
     """Yield the modules' metrics. A family that several modules export, such as certificate expiry, is merged."""
     numbers: dict[Metric, dict[Labels, float]] = {}
     histograms: dict[Metric, dict[Labels, HistogramSeries]] = {}

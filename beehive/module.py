@@ -5,9 +5,9 @@ from typing import Any, Protocol, runtime_checkable
 from msgspec import Struct
 
 from beehive.endpoint import Endpoint, Sender
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.router import Kinds
-from beehive.world import World
 
 __all__ = ["Claiming", "Endpoint", "Make", "Module", "ModuleSpec", "Sender"]
 
@@ -56,7 +56,7 @@ class Claiming(Module, Protocol):
 class Make(Protocol):
     """A factory that creates a module from its configuration section and its injected dependencies."""
 
-    def __call__(self, config: Any, world: World, journal: Journal) -> Module:
+    def __call__(self, config: Any, world: Environment, journal: Journal) -> Module:
         """Create a new instance, at the first start and at each restart."""
 
 

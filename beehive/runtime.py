@@ -17,19 +17,19 @@ from beehive import config as configuration
 from beehive.admin import Admin
 from beehive.bus import Bus
 from beehive.config import Duration, Port
-from beehive.cycles import Cycles
-from beehive.errors import ConfigError, Problem, RuntimeFailed
+from beehive.environment import Environment
+from beehive.errors import ConfigError, Problem, RuntimeFailedError
 from beehive.files import Files
+from beehive.gc_scheduler import GcScheduler
 from beehive.journal import Journal, write_durably
 from beehive.log import set_up
 from beehive.module import Module, ModuleSpec
-from beehive.notify import service_manager
-from beehive.record import Tracing
 from beehive.router import Declaration, Kinds, complaints
+from beehive.sd_notify import service_manager
 from beehive.signals import LastResort, StopOnSignal
 from beehive.supervisor import Supervisor
+from beehive.tracing import Tracing
 from beehive.watchdog import Watchdog
-from beehive.world import World
 
 _EDGE_LOOKS_EVERY = 30.0
 """Times `blockedAfter`: a small host sleeps, and its loop holds one link; a stall is noticed later there."""
@@ -84,7 +84,7 @@ class Process:
     """One process of one mode. Made from checked configuration; `run` is its life."""
 
     def __init__(
-        self, specs: Sequence[ModuleSpec], mode: str, settings: dict[str, Any], world: World, absent: Kinds = ()
+        self, specs: Sequence[ModuleSpec], mode: str, settings: dict[str, Any], world: Environment, absent: Kinds = ()
     ) -> None:
         self.settings: Config = settings["runtime"]
         self.mode = mode
@@ -99,7 +99,7 @@ class Process:
         declared = declarations(specs, {name: make() for name, make in makers.items()})
         wrong = complaints(declared, absent)
         if wrong:
-            raise RuntimeFailed("\n".join(wrong))
+            raise RuntimeFailedError("\n".join(wrong))
         self.bus = Bus(declared, {spec.name: spec.inbox for spec in specs})
         self.supervisor = Supervisor(self.bus, world)
         self.tracing = Tracing(self.bus)
@@ -107,7 +107,7 @@ class Process:
             self.supervisor.add(spec.name, makers[spec.name], spec.start_timeout, spec.stop_timeout, early=spec.early)
 
     async def run(self) -> None:
-        """Until SIGTERM or SIGINT; a second one ends at once. Raises RuntimeFailed."""
+        """Until SIGTERM or SIGINT; a second one ends at once. Raises RuntimeFailedError."""
         loop = asyncio.get_running_loop()
         stop = asyncio.Event()
         Files().directory(self.data)
@@ -119,7 +119,7 @@ class Process:
             )
             closing.callback(watchdog.close)
             if self.mode == "cloud":
-                closing.callback(Cycles(self.bus, loop).close)
+                closing.callback(GcScheduler(self.bus, loop).close)
             if self.settings.admin.enable:
                 closing.callback(self._open_admin(loop, watchdog).close)
             await self.supervisor.run(stop)
@@ -140,7 +140,7 @@ def run(
     trace: bool = False,
     patience: float = 5.0,
 ) -> None:
-    """The whole life of `beehive --mode …`. Raises ConfigError, or RuntimeFailed when it can't go on.
+    """The whole life of `beehive --mode …`. Raises ConfigError, or RuntimeFailedError when it can't go on.
 
     What has not ended `patience` seconds after the modules have is left behind, with exit code 70.
     """
@@ -150,7 +150,7 @@ def run(
     specs = chosen(registry, mode, only)
 
     async def live() -> None:
-        process = Process(specs, mode, settings, World(), _kinds_of(registry, specs, mode, settings))
+        process = Process(specs, mode, settings, Environment(), _kinds_of(registry, specs, mode, settings))
         if trace:
             process.tracing.on()
         try:
@@ -184,7 +184,7 @@ def _kinds_of(
 ) -> Kinds:
     """All that optional modules left out would accept or publish: the others may still mention it."""
     left_out = [spec for spec in chosen(registry, mode) if spec.optional and spec not in specs]
-    made = [getattr(spec, mode)(settings[spec.name], World(), Journal(Path())) for spec in left_out]
+    made = [getattr(spec, mode)(settings[spec.name], Environment(), Journal(Path())) for spec in left_out]
     return tuple(kind for module in made for kind in (*module.accepts, *module.sends))
 
 

@@ -12,18 +12,18 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from beehive.bus import Bus
-from beehive.errors import ConfigError, RuntimeFailed, Unavailable
+from beehive.environment import Environment
+from beehive.errors import ConfigError, RuntimeFailedError, UnavailableError
 from beehive.message import Draining, ModuleFailed
 from beehive.module import Claiming, Endpoint, Module
 from beehive.observe import LogObserver, Observer, describe
 from beehive.restart import GiveUp, Policy, decide
-from beehive.world import World
 
 _CANCEL_GRACE = 5.0
 """The maximum time, in seconds, that a cancelled module gets to finish before it is abandoned."""
 
 
-class Keeper:
+class ModuleRunner:
     """Runs one module and restarts it after a failure. All its instances share one endpoint."""
 
     def __init__(self, endpoint: Endpoint, make: Callable[[], Module], supervisor: "Supervisor") -> None:
@@ -119,8 +119,10 @@ class Keeper:
             with contextlib.suppress(RuntimeError):  # the instance has already ended
                 deadline.reschedule(loop.time())
 
-    def _not_ready(self) -> Unavailable:
-        return Unavailable(f"it was not ready after {self.start_timeout:g} s; it waits for {self.endpoint.waits_for}")
+    def _not_ready(self) -> UnavailableError:
+        return UnavailableError(
+            f"it was not ready after {self.start_timeout:g} s; it waits for {self.endpoint.waits_for}"
+        )
 
     def _record_failure(self, failure: BaseException) -> float | None:
         """Record a failure and return the backoff, or None during shutdown. Raises RuntimeFailedError to give up."""
@@ -140,11 +142,11 @@ class Keeper:
             raise self._never_ready(text)
         decision = decide(self._supervisor.policy, self.failures, now)
         if isinstance(decision, GiveUp):
-            raise RuntimeFailed(f"{self.name} was given up: {decision.reason}; the last time: {text}")
+            raise RuntimeFailedError(f"{self.name} was given up: {decision.reason}; the last time: {text}")
         return decision.after
 
-    def _never_ready(self, why: str) -> RuntimeFailed:
-        return RuntimeFailed(f"{self.name} failed before the process was ready: {why}")
+    def _never_ready(self, why: str) -> RuntimeFailedError:
+        return RuntimeFailedError(f"{self.name} failed before the process was ready: {why}")
 
     async def _told_to_stop_within(self, seconds: float) -> bool:
         """Sleep for `seconds`, and return True early if the module is told to stop."""
@@ -163,7 +165,7 @@ class Keeper:
             limit = max(begun, self.endpoint.last_sign) + self.start_timeout
             if limit <= loop.time():
                 limited, missing = f"{self.start_timeout:g} s", self.endpoint.waits_for
-                raise RuntimeFailed(f"{self.name} was not ready after {limited}; it waits for {missing}")
+                raise RuntimeFailedError(f"{self.name} was not ready after {limited}; it waits for {missing}")
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(limit):
                     await self.endpoint.is_ready.wait()
@@ -190,12 +192,14 @@ class Keeper:
 class Supervisor:
     """Runs all modules of one process."""
 
-    def __init__(self, bus: Bus, world: World, policy: Policy | None = None, observer: Observer | None = None) -> None:
+    def __init__(
+        self, bus: Bus, world: Environment, policy: Policy | None = None, observer: Observer | None = None
+    ) -> None:
         self.bus = bus
         self.world = world
         self.policy = policy or Policy()
         self.observer = observer or LogObserver()
-        self.keepers: list[Keeper] = []
+        self.keepers: list[ModuleRunner] = []
         self.left_behind: list[str] = []
         """The modules whose tasks did not end, even when cancelled."""
         self.was_ready = False
@@ -213,7 +217,7 @@ class Supervisor:
         early: bool = False,
     ) -> None:
         """Append a module to the start order."""
-        keeper = Keeper(Endpoint(name, self.bus, self.world), make, self)
+        keeper = ModuleRunner(Endpoint(name, self.bus, self.world), make, self)
         keeper.start_timeout, keeper.stop_timeout, keeper.early = start_timeout, stop_timeout, early
         self.keepers.append(keeper)
 
@@ -265,9 +269,9 @@ class Supervisor:
                 raise error
 
 
-def _fatal_error(error: BaseException) -> RuntimeFailed | ConfigError | None:
+def _fatal_error(error: BaseException) -> RuntimeFailedError | ConfigError | None:
     """Return the first error that makes a restart pointless, searching exception groups recursively."""
-    if isinstance(error, RuntimeFailed | ConfigError):
+    if isinstance(error, RuntimeFailedError | ConfigError):
         return error
     inside: Sequence[BaseException] = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
     return next((found for one in inside if (found := _fatal_error(one))), None)

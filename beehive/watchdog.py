@@ -15,7 +15,7 @@ from io import FileIO
 from types import FrameType
 
 from beehive.inbox import Inbox
-from beehive.notify import ServiceManager
+from beehive.sd_notify import ServiceManager
 from beehive.supervisor import Supervisor
 
 _CHECKS = 10

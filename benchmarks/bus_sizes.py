@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable
 
 from beehive.bus import Bus
-from beehive.errors import NoAnswer, PeerFailed
+from beehive.errors import PeerFailedError, RequestTimeoutError
 from beehive.inbox import fail
 from beehive.module import Endpoint
 from beehive.router import Declaration
@@ -83,9 +83,9 @@ async def outcomes(times: int) -> Counter[str]:
     async def one(n: int) -> str:
         try:
             return "answer" if await caller.ask(Double(n=n), timeout=0.01) == n else "WRONG ANSWER"
-        except NoAnswer:
+        except RequestTimeoutError:
             return "NoAnswer"
-        except PeerFailed:
+        except PeerFailedError:
             return "PeerFailed"
 
     async def call() -> None:

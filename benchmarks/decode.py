@@ -19,8 +19,8 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from benchmarks.measure import Case, interleaved, spread, table, write
 from modules.admission.conversion import one_converted
-from modules.admission.envelope import opened
 from modules.admission.review import judge
+from modules.admission.review_types import opened
 from modules.informer.kinds import NODES, page_of
 
 ROUNDS = 5

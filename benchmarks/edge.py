@@ -20,7 +20,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from beehive.errors import Unavailable
+from beehive.errors import UnavailableError
 from benchmarks.measure import table, write
 from modules.control.client import asked
 from modules.control.requests import Hello, Status
@@ -74,7 +74,7 @@ async def until_it_answers(place: Path) -> None:
     while True:
         try:
             await asyncio.to_thread(asked, place, Hello(nonce=""))
-        except Unavailable:
+        except UnavailableError:
             if time.monotonic() > deadline:
                 raise
             await asyncio.sleep(0.005)

@@ -19,12 +19,13 @@ from picows import WSFrame, WSListener, WSMsgType, WSTransport, ws_create_server
 
 from beehive.bus import Bus
 from beehive.config import Duration
-from beehive.cycles import Cycles
+from beehive.environment import Environment
+from beehive.gc_scheduler import GcScheduler
 from beehive.journal import Journal
 from beehive.message import Lagged
 from beehive.messages import wire
 from beehive.messages.fleet import Answer, Heard, ListOnline, NodeOffline, NodeOnline, Tell
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     GetSecret,
     LeadershipChanged,
     ListNodes,
@@ -36,7 +37,6 @@ from beehive.messages.objects import (
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.router import Declaration
-from beehive.world import World
 from benchmarks.hub_plain import Aiohttp, Websockets
 from benchmarks.hub_words import TASK
 from modules.cloudhub import tls
@@ -81,7 +81,7 @@ class Ours:
         here = {"address": "127.0.0.1", "port": 0}
         still = Duration(3600)  # the nodes of a measurement say nothing of their own
         config = Config(websocket=Websocket(**here), https=Https(**here), keepalive=still)  # type: ignore[arg-type]
-        self.hub = CloudHub(config, World(), Journal(directory / "journal"))
+        self.hub = CloudHub(config, Environment(), Journal(directory / "journal"))
         said = (Heard, NodeOnline, NodeOffline, GetSecret, PutSecret, ListNodes, Lagged)
         sends = (Tell, Answer, LeadershipChanged, SecretChanged, Draining)
         declared = (
@@ -93,7 +93,7 @@ class Ours:
         self._online: set[str] = set()
 
     async def run(self, group: asyncio.TaskGroup) -> None:
-        Cycles(self._bus, asyncio.get_running_loop())  # as in every cloud
+        GcScheduler(self._bus, asyncio.get_running_loop())  # as in every cloud
         group.create_task(self._listen())
         group.create_task(self.hub.run(self._end))
         await self._end.is_ready.wait()

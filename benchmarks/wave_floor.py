@@ -10,8 +10,8 @@ import aiohttp
 
 from beehive.api.limits import MOST_NODES
 from beehive.api.nodeupgradejob import API_VERSION, FINALIZER, INIT, KIND, JobStatus, NodeUpgradeJobSpec
-from beehive.world import rfc3339
-from modules.taskmanager.job.marks import head_start
+from beehive.environment import rfc3339
+from modules.taskmanager.cloud.plan.scheduler import head_start
 from tests.fakes.jobs import NEW, OLD
 from tests.real.running.apiserver import ApiServer
 from tests.real.waving import JOBS

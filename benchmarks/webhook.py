@@ -11,13 +11,13 @@ import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from beehive.messages.objects import Jobs, Nodes
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.messages.kubernetes import Jobs, Nodes
 from benchmarks.measure import write
+from modules.admission.cert_source import context
 from modules.admission.certificates import make_ca, make_server
+from modules.admission.cluster_poller import ClusterPoller
 from modules.admission.connections import bound
-from modules.admission.keys import context
-from modules.admission.looker import Looker
 from modules.admission.server import Webhook
 
 AT_ONCE, TURNS = 200, 5
@@ -65,7 +65,7 @@ async def serve() -> None:
     ca = make_ca(time.time())
     server = context(make_server(ca, ("127.0.0.1",), time.time(), 3600))
     answer: Callable[[object, float], Awaitable[object]] = nobody
-    listening, webhook = bound("127.0.0.1", 0), Webhook(World(), server, Looker(answer))
+    listening, webhook = bound("127.0.0.1", 0), Webhook(Environment(), server, ClusterPoller(answer))
     serving = asyncio.create_task(webhook.serve(listening))
     await webhook.until_started(serving)
     stalls = asyncio.create_task(_stalls())

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
-from beehive.world import World
+from beehive.environment import Environment
 from tests.fakes.virtual_time import VirtualLoop, virtual_world
 from tests.real.running.spilled import spilled
 
@@ -50,7 +50,7 @@ def anyio_backend(request: pytest.FixtureRequest) -> tuple[str, dict[str, object
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> Environment:
     """The virtual world (for tests marked `virtual_time`)."""
     return virtual_world()
 

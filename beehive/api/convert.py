@@ -13,7 +13,7 @@ from beehive.api import v1alpha1
 from beehive.api.convert_entry import Job
 from beehive.api.convert_status import to_v1alpha1, to_v1alpha2
 from beehive.api.nodeupgradejob import API_VERSION, GROUP, KIND, ImageDigests
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 Json = dict[str, Any]
 
@@ -51,18 +51,20 @@ _ANNOTATION = msgspec.json.Decoder(_OnlyV1alpha2)
 def converted(item: Json, wanted: str) -> Json:
     """The object in the API version `wanted`; the very same where it is in it already.
 
-    Raises Refused, with a sentence, for another kind or version and for a broken annotation of ours.
+    Raises RejectedError, with a sentence, for another kind or version and for a broken annotation of ours.
     """
     found = item.get("apiVersion")
     if item.get("kind") != KIND:
-        raise Refused(f"only {KIND} can be converted, not {str(item.get('kind'))[:80]}")
+        raise RejectedError(f"only {KIND} can be converted, not {str(item.get('kind'))[:80]}")
     if found == wanted:
         return item
     if (found, wanted) == (V1ALPHA2, V1ALPHA1):
         return _to_v1alpha1(item)
     if (found, wanted) == (V1ALPHA1, V1ALPHA2):
         return _to_v1alpha2(item)
-    raise Refused(f"{KIND} cannot be converted from {str(found)[:80]} to {wanted[:80]}; it has v1alpha1 and v1alpha2")
+    raise RejectedError(
+        f"{KIND} cannot be converted from {str(found)[:80]} to {wanted[:80]}; it has v1alpha1 and v1alpha2"
+    )
 
 
 def _to_v1alpha1(item: Json) -> Json:
@@ -105,7 +107,7 @@ def _to_v1alpha2(item: Json) -> Json:
     if isinstance(spec, dict):
         new["spec"], keep = _spec_taken(spec, _only_v1alpha2(annotations.get(ONLY_V1ALPHA2), spare))
     if not _annotate(new, annotations, ONLY_V1ALPHA1, keep):
-        raise Refused("the annotations leave no room for spec.imageDigestGatter as v1alpha1 has it; shorten them")
+        raise RejectedError("the annotations leave no room for spec.imageDigestGatter as v1alpha1 has it; shorten them")
     return new
 
 
@@ -195,7 +197,7 @@ def _only_v1alpha2(text: Any, spare: Any) -> Json:
             text = msgspec.json.encode(spare)
         _ANNOTATION.decode(text)
     except (msgspec.MsgspecError, RecursionError, TypeError) as error:
-        raise Refused(f"{where} is not what was read: {error}; leave it alone") from None
+        raise RejectedError(f"{where} is not what was read: {error}; leave it alone") from None
     return _read(text if isinstance(text, str) else text.decode())
 
 

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from beehive.api import schema_rules, schema_rules_v1alpha1, v1alpha1
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL, VERSION, JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.structural import Converter, Schema, docstrings
+from beehive.api.openapi import Converter, Schema, docstrings
 
 NAME = f"{PLURAL}.{GROUP}"
 CONVERT_PATH = "/convert"

@@ -11,7 +11,7 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.api import limits
-from beehive.api.changes import MUTABLE
+from beehive.api.immutability import MUTABLE
 from beehive.api.meta import Condition
 from beehive.api.nodeupgradejob import (
     ActionResult,

@@ -7,7 +7,7 @@ from msgspec import Struct
 from beehive.api import limits, v1alpha1
 from beehive.api import schema_rules as v1alpha2
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, RegistryAPI, SelectorRequirement
-from beehive.api.structural import Schema
+from beehive.api.openapi import Schema
 
 _SENTENCE = {"maxLength": 32768}
 _WORD = {"maxLength": 64}

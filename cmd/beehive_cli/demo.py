@@ -4,7 +4,7 @@ import sys
 
 import click
 
-from modules.demo.scenes import SCENES
+from modules.demo.scenarios import SCENES
 
 
 @click.command()

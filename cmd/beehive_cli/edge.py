@@ -8,10 +8,10 @@ from socket import gethostname
 import click
 
 from beehive.config import load
-from beehive.errors import Refused
+from beehive.environment import rfc3339
+from beehive.errors import RejectedError
 from beehive.runtime import sections
-from beehive.world import rfc3339
-from beehive_cli import on_host
+from beehive_cli import edge_local
 from beehive_cli.job_options import lines, now, show
 from beehive_cli.serve import read
 from beehive_cli.token import at_the_desk, on_cluster
@@ -75,40 +75,40 @@ def revoked(file: str | None, output: str | None) -> None:
 
 
 @edge.command()
-@on_host.on_this_host
-@on_host.by_socket
+@edge_local.on_this_host
+@edge_local.by_socket
 @click.option("-o", "--output", type=click.Choice(["json"]), help="For programs.")
 def status(file: str | None, socket: Path | None, output: str | None) -> None:
     """See what this host runs, whether the cloud is reached, and what is under way; also while the agent is down."""
-    on_host.status(file, socket, output)
+    edge_local.status(file, socket, output)
 
 
 @edge.command()
-@on_host.on_this_host
-@on_host.by_socket
+@edge_local.on_this_host
+@edge_local.by_socket
 @click.argument("job", default="")
 def confirm(file: str | None, socket: Path | None, job: str) -> None:
     """Say yes to the upgrade that waits for this host's owner; with JOB, to that one only."""
-    on_host.decide(file, socket, confirmed=True, job=job, reason="")
+    edge_local.decide(file, socket, confirmed=True, job=job, reason="")
 
 
 @edge.command()
-@on_host.on_this_host
-@on_host.by_socket
+@edge_local.on_this_host
+@edge_local.by_socket
 @click.argument("job", default="")
 @click.option("--reason", default="", metavar="TEXT", help="Is told to who made the job.")
 def reject(file: str | None, socket: Path | None, job: str, reason: str) -> None:
     """Say no to the upgrade that waits for this host's owner; that is final."""
-    on_host.decide(file, socket, confirmed=False, job=job, reason=reason)
+    edge_local.decide(file, socket, confirmed=False, job=job, reason=reason)
 
 
 @edge.command()
-@on_host.on_this_host
-@on_host.by_socket
+@edge_local.on_this_host
+@edge_local.by_socket
 @click.option("--lines", "count", default=100, show_default=True, type=click.IntRange(1, 1000), help="Of each program.")
 def logs(file: str | None, socket: Path | None, count: int) -> None:
     """See what the last upgrade's tool and the program of this host wrote last."""
-    on_host.logs(file, socket, count)
+    edge_local.logs(file, socket, count)
 
 
 def _token(file: Path | None) -> str:
@@ -117,7 +117,9 @@ def _token(file: Path | None) -> str:
         try:
             return file.read_text(encoding="utf-8").strip()
         except UnicodeDecodeError:
-            raise Refused(f"{file} holds no join token: it is not text. Make one: beehive token create") from None
+            raise RejectedError(f"{file} holds no join token: it is not text. Make one: beehive token create") from None
     if "BEEHIVE_JOIN_TOKEN" in os.environ:
         return os.environ["BEEHIVE_JOIN_TOKEN"].strip()
-    raise Refused("A join token is needed: --token-file FILE, or $BEEHIVE_JOIN_TOKEN. Make one: beehive token create")
+    raise RejectedError(
+        "A join token is needed: --token-file FILE, or $BEEHIVE_JOIN_TOKEN. Make one: beehive token create"
+    )

@@ -6,9 +6,9 @@ import click
 import msgspec
 
 from beehive.config import load
+from beehive.environment import Environment
 from beehive.errors import EXIT_FAILED, EXIT_OK
 from beehive.runtime import sections
-from beehive.world import World
 from beehive_cli.job_options import show
 from beehive_cli.serve import read
 from modules.console.etcd import fetch, healthy, lines, stale
@@ -28,7 +28,7 @@ def status(file: str | None, output: str | None) -> int:
     """Print the members as the cloud last saw them; exit code 1 when not all is well."""
     settings = load(sections(MODULES), read(file, {}))
     report = asyncio.run(fetch(settings["informer"], settings["etcdmanager"].report))
-    now = World().now()
+    now = Environment().now()
     if output:
         show({**msgspec.to_builtins(report), "stale": stale(report, now)}, output)
     else:

@@ -5,11 +5,13 @@ from typing import Any
 import click
 
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
+from beehive_cli.job_flags import duration, made_of, manifest_of
 from beehive_cli.job_options import Where, agreed, dry_run, lines, listed, name, now, output, show, told, where, yes
 from beehive_cli.job_validate import validate
-from beehive_cli.job_words import duration, made_of, manifest_of
-from modules.console import jobs_act, jobs_logs, jobs_made, jobs_plan, jobs_view
-from modules.console.jobs import Found, Jobs
+from modules.console.job import actions, build, render
+from modules.console.job import logs as jobs_logs
+from modules.console.job import plan as jobs_plan
+from modules.console.job.client import Found, Jobs
 from modules.console.screen import columns
 from modules.console.table import folded
 
@@ -36,7 +38,7 @@ def list_(output: str | None, where: Where) -> None:
     elif found:
         listed(found, output)
     else:
-        click.echo(jobs_view.EMPTY, err=True)
+        click.echo(render.EMPTY, err=True)
 
 
 @job.command()
@@ -68,7 +70,7 @@ def describe(name: str, output: str | None, everything: bool, where: Where) -> N
         show(found.raw, output)
     else:
         wide = everything or output == "wide"
-        lines(jobs_view.described(found.job, now(), everything=wide, screen=columns()))
+        lines(render.described(found.job, now(), everything=wide, screen=columns()))
         lines([*folded(jobs_logs.contested(found.job, happened, now()), columns())])
 
 
@@ -92,7 +94,7 @@ def logs(name: str, node: str, follow: bool, output: str | None, where: Where) -
 @click.option("--timeout", default="", callback=duration, metavar="T", help="Give up looking on after this.")
 def watch(name: str, timeout: float | None, where: Where) -> int:
     """Look on until the job has ended: exit code 0 when it is Completed, 1 when it is not."""
-    return EXIT_OK if where.do(lambda jobs: jobs_act.watch(jobs, name, timeout)) else EXIT_FAILED
+    return EXIT_OK if where.do(lambda jobs: actions.watch(jobs, name, timeout)) else EXIT_FAILED
 
 
 @job.command()
@@ -102,7 +104,7 @@ def watch(name: str, timeout: float | None, where: Where) -> int:
 def plan(output: str | None, where: Where, **words: Any) -> None:
     """Say what a job would do; change nothing."""
     manifest = manifest_of("", words)
-    seen = where.do(lambda jobs: jobs_act.preview(jobs, manifest, now()))
+    seen = where.do(lambda jobs: actions.preview(jobs, manifest, now()))
     if output in ("json", "yaml"):
         show(jobs_plan.plain(seen), output)
     else:
@@ -123,11 +125,11 @@ def create(name: str, yes: bool, dry: bool, output: str | None, where: Where, **
     """Make a job, after saying which nodes it will upgrade."""
     manifest = manifest_of(name, words)
     if not yes and not dry:
-        seen = where.do(lambda jobs: jobs_act.preview(jobs, manifest, now()))
+        seen = where.do(lambda jobs: actions.preview(jobs, manifest, now()))
         lines(jobs_plan.lines(seen, screen=columns()), err=True)
         if not agreed("Create it?"):
             return EXIT_USAGE
-    jobs_made.job_of(manifest)
+    build.job_of(manifest)
     found = where.do(lambda jobs: jobs.create(manifest, dry=dry))
     made = found.job.metadata.name
     told(found, output, dry, f"Job {made} is made. Look on: beehive job watch {made}")
@@ -143,10 +145,10 @@ def create(name: str, yes: bool, dry: bool, output: str | None, where: Where, **
 def abort(name: str, yes: bool, dry: bool, output: str | None, where: Where) -> int:
     """Stop a job for good: no further node starts, nodes that have not begun to swap stop."""
     if not yes and not dry:
-        lines(jobs_act.would_abort(where.do(lambda jobs: jobs.get(name)).job), err=True)
+        lines(actions.would_abort(where.do(lambda jobs: jobs.get(name)).job), err=True)
         if not agreed("Abort it?"):
             return EXIT_USAGE
-    found = where.do(lambda jobs: jobs.change(name, jobs_act.abort, dry=dry))
+    found = where.do(lambda jobs: jobs.change(name, actions.abort, dry=dry))
     told(found, output, dry, f"Job {name} is aborted. Look on: beehive job watch {name}")
     return EXIT_OK
 
@@ -158,7 +160,7 @@ def abort(name: str, yes: bool, dry: bool, output: str | None, where: Where) -> 
 @output
 def suspend(name: str, dry: bool, output: str | None, where: Where) -> None:
     """Start no further node; nodes in flight finish."""
-    found = where.do(lambda jobs: jobs.change(name, jobs_act.suspend, dry=dry))
+    found = where.do(lambda jobs: jobs.change(name, actions.suspend, dry=dry))
     told(found, output, dry, f"Job {name} is suspended. Go on: beehive job resume {name}")
 
 
@@ -169,7 +171,7 @@ def suspend(name: str, dry: bool, output: str | None, where: Where) -> None:
 @output
 def resume(name: str, dry: bool, output: str | None, where: Where) -> None:
     """Go on with a suspended job."""
-    found = where.do(lambda jobs: jobs.change(name, jobs_act.resume, dry=dry))
+    found = where.do(lambda jobs: jobs.change(name, actions.resume, dry=dry))
     told(found, output, dry, f"Job {name} goes on. Look on: beehive job watch {name}")
 
 
@@ -182,9 +184,9 @@ def resume(name: str, dry: bool, output: str | None, where: Where) -> None:
 def retry(name: str, yes: bool, dry: bool, output: str | None, where: Where) -> int:
     """Try again the nodes that failed, were silent, were away, or were left out when the budget was spent."""
     if not yes and not dry:
-        lines(jobs_act.would_retry(where.do(lambda jobs: jobs.get(name)).job), err=True)
+        lines(actions.would_retry(where.do(lambda jobs: jobs.get(name)).job), err=True)
         if not agreed("Try them again?"):
             return EXIT_USAGE
-    found = where.do(lambda jobs: jobs.change(name, jobs_act.retry, dry=dry))
+    found = where.do(lambda jobs: jobs.change(name, actions.retry, dry=dry))
     told(found, output, dry, f"Job {name} tries again. Look on: beehive job watch {name}")
     return EXIT_OK

@@ -11,12 +11,12 @@ import msgspec
 import yaml
 
 from beehive.config import load
+from beehive.environment import Environment
 from beehive.errors import BeehiveError
 from beehive.runtime import sections
-from beehive.world import World
 from beehive_cli.serve import read
-from modules.console import jobs_view
-from modules.console.jobs import Found, Jobs, open_jobs
+from modules.console.job import render
+from modules.console.job.client import Found, Jobs, open_jobs
 from modules.console.screen import columns
 from modules.registry import MODULES
 
@@ -87,7 +87,7 @@ name: Decorator = click.argument("name", shell_complete=_complete)
 
 def now() -> float:
     """Seconds since the epoch."""
-    return World().now()
+    return Environment().now()
 
 
 def show(made: object, output: str) -> None:
@@ -106,7 +106,7 @@ def lines(told: Sequence[str], *, err: bool = False) -> None:
 
 def listed(found: Sequence[Found], output: str | None) -> None:
     """As a table, or what `-o` asks for."""
-    lines(jobs_view.listing([one.job for one in found], now(), wide=output == "wide", screen=columns()))
+    lines(render.listing([one.job for one in found], now(), wide=output == "wide", screen=columns()))
 
 
 def told(found: Found, output: str | None, dry: bool, text: str) -> None:

@@ -57,7 +57,7 @@ def _to_the_agent(words: Sequence[str]) -> int:
     except ModuleNotFoundError:  # left out of the tool as one file (shipping/beehive.spec)
         sys.stderr.write(f"This keadm is the tool alone. Where Beehive's agent runs: beehive edge {words[0]}\n")
         return EXIT_FAILED
-    from beehive_cli.ending import carried_out  # noqa: PLC0415
+    from beehive_cli.errors import carried_out  # noqa: PLC0415
 
     return carried_out(edge, words, "beehive edge")
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 from beehive.config import load
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from beehive.runtime import sections
 from beehive_cli.serve import read
 from modules.registry import MODULES
@@ -27,10 +27,10 @@ def ready(file: str | None, live: bool) -> None:
         answer = connection.getresponse()
         said = answer.read(65536).decode("utf-8", "replace")
     except (OSError, http.client.HTTPException) as error:
-        raise Refused(f"Nobody answers on port {port} of {host}: {error}. Is the process running?") from None
+        raise RejectedError(f"Nobody answers on port {port} of {host}: {error}. Is the process running?") from None
     click.echo(said, nl=False, err=answer.status != 200)
     if answer.status != 200:
-        raise Refused(f"It is not {'alive' if live else 'ready'}.")
+        raise RejectedError(f"It is not {'alive' if live else 'ready'}.")
 
 
 def _assigned_port(file: Path) -> int:
@@ -38,4 +38,4 @@ def _assigned_port(file: Path) -> int:
     try:
         return int(file.read_text(encoding="utf-8").rpartition(":")[2])
     except (OSError, ValueError):
-        raise Refused(f"The admin port is 0 and {file} names no port. Is the process running?") from None
+        raise RejectedError(f"The admin port is 0 and {file} names no port. Is the process running?") from None

@@ -8,7 +8,7 @@ from typing import Any, NoReturn
 
 import click
 
-from beehive_cli.ending import carried_out
+from beehive_cli.errors import carried_out
 
 COMMANDS = {
     "demo": ("demo", "Upgrade five hosts on this machine: no cluster, no root."),

@@ -7,24 +7,24 @@ from typing import Any, TypeVar
 import click
 
 from beehive.config import Duration, load
+from beehive.environment import Environment, rfc3339
 from beehive.runtime import sections
-from beehive.world import World, rfc3339
 from beehive_cli.job_options import lines, now, show
 from beehive_cli.serve import read
 from modules.console.table import table
 from modules.console.times import until
-from modules.console.tokens import Desk, open_desk
+from modules.console.tokens import PkiAdmin, open_desk
 from modules.registry import MODULES
 
 T = TypeVar("T")
 
 
-def at_the_desk(file: str | None, do: Callable[[Desk], Awaitable[T]]) -> T:
+def at_the_desk(file: str | None, do: Callable[[PkiAdmin], Awaitable[T]]) -> T:
     """Do it in the cluster that the cloud's configuration names."""
     settings = load(sections(MODULES), read(file, {}))
 
     async def go() -> T:
-        async with open_desk(settings["informer"], settings["cloudhub"], World()) as desk:
+        async with open_desk(settings["informer"], settings["cloudhub"], Environment()) as desk:
             return await do(desk)
 
     return asyncio.run(go())

@@ -7,15 +7,15 @@ speaks the stored version: nothing depends on this module being up but the clien
 list of jobs while one is still stored as v1alpha1.
 """
 
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.module import Module
-from beehive.world import World
 from modules.admission.config import Config
 
 __all__ = ["Config", "make"]
 
 
-def make(config: Config, world: World, journal: Journal) -> Module:
+def make(config: Config, world: Environment, journal: Journal) -> Module:
     """The webhook of this process; every replica serves it, leading or not. Its journal stays empty."""
     from modules.admission.module import Admission  # noqa: PLC0415 - brings uvicorn and cryptography
 

@@ -8,7 +8,7 @@ from typing import Any
 import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
-from beehive.errors import RuntimeFailed
+from beehive.errors import RuntimeFailedError
 
 _CONNECTION_LIFETIME = 60.0
 
@@ -39,7 +39,7 @@ class Server(uvicorn.Server):
 def bound(address: str, port: int) -> socket.socket:
     """The port, taken but not yet listening: until there is a certificate, calls fail at once.
 
-    Raises RuntimeFailed when it is another's.
+    Raises RuntimeFailedError when it is another's.
     """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     made = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # asyncio sets TCP_NODELAY on these alone
@@ -49,5 +49,5 @@ def bound(address: str, port: int) -> socket.socket:
     except OSError as error:
         made.close()
         text = error.strerror or error
-        raise RuntimeFailed(f"Port {port} on {address} cannot be used: {text}. Set admission.port.") from None
+        raise RuntimeFailedError(f"Port {port} on {address} cannot be used: {text}. Set admission.port.") from None
     return made

@@ -10,8 +10,8 @@ import msgspec
 from msgspec import Raw, Struct
 
 from beehive.api.convert import converted
-from beehive.errors import Refused
-from modules.admission.envelope import Reply, read
+from beehive.errors import RejectedError
+from modules.admission.review_types import Reply, read
 
 MOST_BYTES = 64 * 1024 * 1024
 """Size limit of a review: some sixty of the largest jobs; `kubectl get` asks for pages."""
@@ -62,19 +62,19 @@ def opened(content_type: str, body: bytes) -> Request | Reply:
 
 
 def one_converted(item: Raw, wanted: str) -> Raw:
-    """The object in the version `wanted`, as JSON. Raises Refused with a sentence."""
+    """The object in the version `wanted`, as JSON. Raises RejectedError with a sentence."""
     try:
         plain = msgspec.json.decode(item)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        raise Refused("an object cannot be read: it is nested too deeply or not UTF-8") from None
+        raise RejectedError("an object cannot be read: it is nested too deeply or not UTF-8") from None
     if not isinstance(plain, dict):
-        raise Refused(f"an object is expected, not {str(plain)[:80]}")
+        raise RejectedError(f"an object is expected, not {str(plain)[:80]}")
     try:
         return Raw(msgspec.json.encode(converted(plain, wanted)))
-    except Refused as problem:
+    except RejectedError as problem:
         meta = plain.get("metadata")
         name = meta.get("name") if isinstance(meta, dict) else None
-        raise Refused(f"{str(name or 'an object without a name')[:253]}: {problem.reason}") from None
+        raise RejectedError(f"{str(name or 'an object without a name')[:253]}: {problem.reason}") from None
 
 
 def closed(request: Request, objects: Sequence[Raw]) -> Reply:

@@ -11,18 +11,18 @@ import os
 import socket
 
 from beehive.backoff import doubling
-from beehive.errors import Refused, Unavailable
-from beehive.figures import CERTIFICATE_ENDS, Figures, Labels
-from beehive.messages.objects import Away, Denied, GetSecret, ListJobs, ListNodes, Missing, PatchObject, PutSecret
+from beehive.environment import Environment
+from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.kubernetes import Away, Denied, GetSecret, ListJobs, ListNodes, Missing, PatchObject, PutSecret
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
-from beehive.world import World
-from modules.admission import figures as shown
+from beehive.module_metrics import CERTIFICATE_EXPIRY, Labels, ModuleMetrics
+from modules.admission import metrics as shown
+from modules.admission.cert_source import Keys, asked, context, keys
 from modules.admission.certificates import ends
+from modules.admission.cluster_poller import ClusterPoller
 from modules.admission.config import Config
 from modules.admission.connections import bound
-from modules.admission.keys import Keys, asked, context, keys
-from modules.admission.looker import Looker
 from modules.admission.registration import patches, unreachable
 from modules.admission.server import Webhook
 
@@ -36,7 +36,7 @@ class Admission:
     sends = ()
     asks = (GetSecret, PutSecret, PatchObject, ListNodes, ListJobs)
 
-    def __init__(self, config: Config, world: World) -> None:
+    def __init__(self, config: Config, world: Environment) -> None:
         self._config = config
         self._world = world
         self.port = 0
@@ -45,8 +45,8 @@ class Admission:
         """PEM of the CA that the API server is to trust, once it serves."""
         self.webhook: Webhook | None = None
         """The server, once it serves."""
-        self.figures = Figures(*shown.ALL)
-        self.figures.derived(CERTIFICATE_ENDS, self._certificate_ends)
+        self.figures = ModuleMetrics(*shown.ALL)
+        self.figures.derived(CERTIFICATE_EXPIRY, self._certificate_ends)
         self._unreachable = unreachable(config.register, in_pod="KUBERNETES_SERVICE_HOST" in os.environ)
         self.warning = self._unreachable
         """What is wrong although it serves, for `/readyz?verbose`."""
@@ -98,7 +98,7 @@ class Admission:
     async def _work(self, endpoint: Endpoint, lent: socket.socket, group: asyncio.TaskGroup) -> None:
         found = await self._keys(endpoint)
         self._shows(found)
-        self.webhook = Webhook(self._world, context(found.server), Looker(endpoint.ask))
+        self.webhook = Webhook(self._world, context(found.server), ClusterPoller(endpoint.ask))
         serving = group.create_task(self.webhook.serve(lent))
         await self.webhook.until_started(serving)
         endpoint.ready()
@@ -138,14 +138,14 @@ class Admission:
             try:
                 found = await keys(self._config, endpoint.ask, self._world.now())
                 context(found.server)
-            except (Unavailable, Refused) as problem:
+            except (UnavailableError, RejectedError) as problem:
                 self._cannot(endpoint, problem)
                 await asyncio.sleep(pause)
             else:
                 return found
         raise AssertionError("the pauses never end")
 
-    def _cannot(self, endpoint: Endpoint, problem: Unavailable | Refused) -> None:
+    def _cannot(self, endpoint: Endpoint, problem: UnavailableError | RejectedError) -> None:
         """Who serves goes on, and ready: what it has still holds, and the hub of this process is not concerned."""
         if self.webhook is None:
             endpoint.waiting_for(f"its certificate: {problem}")
@@ -166,7 +166,7 @@ class Admission:
         for pause in doubling(self._config.retry_first, self._config.retry_cap):
             try:
                 answer = await asked(endpoint.ask, request)
-            except Unavailable as problem:
+            except UnavailableError as problem:
                 answer = Away(problem.reason)
             if not isinstance(answer, Away):
                 self._tell(request.path, answer)

@@ -14,8 +14,8 @@ import msgspec
 
 from beehive.api import v1alpha1
 from beehive.api.nodeupgradejob import GROUP, PLURAL, VERSION, NodeUpgradeJobSpec
-from beehive.api.structural import defaults
-from modules.admission.envelope import Request, Response
+from beehive.api.openapi import defaults
+from modules.admission.review_types import Request, Response
 
 _DEFAULTS: Mapping[str, Mapping[str, object]] = {
     VERSION: defaults(NodeUpgradeJobSpec),

@@ -14,7 +14,7 @@ import msgspec
 from beehive.api.crd import CONVERT_PATH, SERVICE
 from beehive.api.crd import NAME as CRD
 from beehive.api.nodeupgradejob import GROUP, PLURAL, VERSION
-from beehive.messages.objects import PatchObject
+from beehive.messages.kubernetes import PatchObject
 from modules.admission.config import Register
 
 VALIDATE_PATH, MUTATE_PATH = "/validate", "/mutate"

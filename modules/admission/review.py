@@ -11,15 +11,15 @@ import msgspec
 from msgspec import Raw, Struct
 
 from beehive.api import limits, v1alpha1
-from beehive.api.changes import change_problems, creation_problems
 from beehive.api.convert import ONLY_V1ALPHA2, V1ALPHA2, converted
+from beehive.api.immutability import change_problems, creation_problems
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL, NodeUpgradeJobSpec
 from beehive.api.validate import size_problems
-from beehive.errors import Refused
-from modules.admission.advice import advice
-from modules.admission.envelope import Request, Response, Status
-from modules.admission.known import NOTHING, Known
+from beehive.errors import RejectedError
+from modules.admission.cluster_view import NOTHING, Known
+from modules.admission.review_types import Request, Response, Status
+from modules.admission.warnings import advice
 
 
 class _Object(Struct, frozen=True):
@@ -42,7 +42,7 @@ def judge(request: Request, known: Known = NOTHING) -> Response:
         return _denied(request, [f"unsupported webhook operation {request.operation}"])
     try:
         return _created(request, known) if request.operation == "CREATE" else _updated(request)
-    except Refused as error:
+    except RejectedError as error:
         problem = error.reason
     except msgspec.MsgspecError as error:
         problem = f"validation failed with error: {_readable(error)}"

@@ -18,15 +18,15 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
 from beehive.api.crd import CONVERT_PATH
-from beehive.errors import Refused
-from beehive.seam import Seam
-from beehive.world import World
-from modules.admission import conversion, envelope, mutation, review
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
+from beehive.errors import RejectedError
+from modules.admission import conversion, mutation, review, review_types
+from modules.admission.cluster_poller import ClusterPoller
+from modules.admission.cluster_view import NOTHING
 from modules.admission.connections import Protocol, Server
-from modules.admission.envelope import Reply
-from modules.admission.known import NOTHING
-from modules.admission.looker import Looker
 from modules.admission.registration import MUTATE_PATH, VALIDATE_PATH
+from modules.admission.review_types import Reply
 
 log = logging.getLogger(__name__)
 
@@ -44,12 +44,12 @@ _BACKLOG = 256
 class Webhook:
     """The server, from `serve` until `stop`. The certificate can be changed at any moment."""
 
-    def __init__(self, world: World, context: ssl.SSLContext, looker: Looker) -> None:
+    def __init__(self, world: Environment, context: ssl.SSLContext, looker: ClusterPoller) -> None:
         self.context = context
         """What new connections are shown."""
         self.answered: dict[int, int] = {}
         """Answers so far, by HTTP status."""
-        self._seam = Seam("a review", world, log)
+        self._seam = ErrorBoundary("a review", world, log)
         self._looker = looker
         self._lane = asyncio.Semaphore(_AT_ONCE)
         outer = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -93,7 +93,7 @@ class Webhook:
 
     def app(self) -> Starlette:
         """The routes."""
-        reviews, conversions = envelope.MOST_BYTES, conversion.MOST_BYTES
+        reviews, conversions = review_types.MOST_BYTES, conversion.MOST_BYTES
         routes = (
             (VALIDATE_PATH, reviews, self._judged),
             (KUBEEDGE_VALIDATE, reviews, self._judged),
@@ -124,11 +124,11 @@ class Webhook:
         return Response(reply.body, reply.status, media_type=kind)
 
     async def _judged(self, content_type: str, body: bytes) -> Reply:
-        request = envelope.opened(content_type, body)
+        request = review_types.opened(content_type, body)
         if isinstance(request, Reply):
             return request
         known = await self._looker.known() if request.operation == "CREATE" else NOTHING
-        return envelope.closed(review.judge(request, known))
+        return review_types.closed(review.judge(request, known))
 
     def _counted(self, response: Response) -> Response:
         self.answered[response.status_code] = self.answered.get(response.status_code, 0) + 1
@@ -136,8 +136,8 @@ class Webhook:
 
 
 async def _mutated(content_type: str, body: bytes) -> Reply:
-    request = envelope.opened(content_type, body)
-    return request if isinstance(request, Reply) else envelope.closed(mutation.mutated(request))
+    request = review_types.opened(content_type, body)
+    return request if isinstance(request, Reply) else review_types.closed(mutation.mutated(request))
 
 
 async def _converted(content_type: str, body: bytes) -> Reply:
@@ -150,7 +150,7 @@ async def _converted(content_type: str, body: bytes) -> Reply:
         for item in request.objects or ():
             done.append(conversion.one_converted(item, request.desired_api_version))
             await asyncio.sleep(0)
-    except Refused as problem:
+    except RejectedError as problem:
         log.warning("a NodeUpgradeJob was not converted: %s", problem.reason)
         return conversion.failed(request, problem.reason)
     return conversion.closed(request, done)

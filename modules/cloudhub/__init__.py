@@ -5,15 +5,15 @@ What does not: what the messages mean (taskmanager), how they are spelt (`beehiv
 informer, through GetSecret and PutSecret).
 """
 
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.module import Module
-from beehive.world import World
 from modules.cloudhub.config import Config
 
 __all__ = ["Config", "make"]
 
 
-def make(config: Config, world: World, journal: Journal) -> Module:
+def make(config: Config, world: Environment, journal: Journal) -> Module:
     """The hub of this cloud process; its journal keeps only how far the epochs have come."""
     from modules.cloudhub.module import CloudHub  # noqa: PLC0415 - brings picows, uvicorn and cryptography
 

@@ -9,11 +9,11 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.errors import Refused, Unavailable
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.errors import RejectedError, UnavailableError
 from modules.cloudhub import identity, pki, tokens
-from modules.cloudhub.keyring import Keyring
-from modules.cloudhub.vault import Vault
+from modules.cloudhub.cert_store import CertStore
+from modules.cloudhub.secret_store import SecretStore
 
 log = logging.getLogger(__name__)
 
@@ -49,7 +49,13 @@ class Enrolment:
     """Signs what the caller may be, and nothing else."""
 
     def __init__(
-        self, vault: Vault, keyring: Keyring, world: World, lifetime: float, counters: Counter[str], say: Say
+        self,
+        vault: SecretStore,
+        keyring: CertStore,
+        world: Environment,
+        lifetime: float,
+        counters: Counter[str],
+        say: Say,
     ) -> None:
         self._keyring = keyring
         self._world = world
@@ -59,7 +65,7 @@ class Enrolment:
         self._say = say
         self._one_at_a_time = asyncio.Lock()
         """Token uses are counted by compare and swap: we need not race against ourselves."""
-        self._book: tokens.Book | None = None
+        self._book: tokens.TokenList | None = None
         self._book_until = 0.0
 
     def tokens_changed(self) -> None:
@@ -72,7 +78,7 @@ class Enrolment:
             return None
         try:
             tokens.bearer(who.authorization)
-        except Refused as refusal:
+        except RejectedError as refusal:
             return self._refuse(401, who, refusal.reason)
         return None
 
@@ -82,16 +88,16 @@ class Enrolment:
         try:
             identity.common_name(node)
             use = tokens.Use(node, pki.fingerprint(csr))
-        except Refused as refusal:
+        except RejectedError as refusal:
             return self._refuse(400, who, f"failed to sign certs for edgenode {node[:60]}, err: {refusal}")
         try:
             if who.certificate and not who.authorization:
                 self._same_node(who.certificate, node)
             else:
                 await self._redeem(tokens.bearer(who.authorization), use)
-        except Refused as refusal:
+        except RejectedError as refusal:
             return self._refuse(401, who, refusal.reason)
-        except Unavailable as trouble:
+        except UnavailableError as trouble:
             return self._refuse(503, who, f"the token cannot be looked at now: {trouble}")
         self._counters["certificates"] += 1
         log.info("node %s has a new certificate", node)
@@ -103,12 +109,14 @@ class Enrolment:
     def _same_node(self, certificate: Mapping[str, Any], node: str) -> None:
         try:
             identity.check_claim(self._keyring.holder(certificate).node, node)
-        except Refused as refusal:
-            raise Refused(f"failed to verify the certificate for edgenode: {node}, err: {refusal}") from None
+        except RejectedError as refusal:
+            raise RejectedError(f"failed to verify the certificate for edgenode: {node}, err: {refusal}") from None
 
     async def _redeem(self, text: str, use: tokens.Use) -> None:
-        """Raises Refused for a token that is not good, Unavailable when nobody can say, whatever the reason."""
-        no: list[Refused] = []
+        """Raises RejectedError for a token that is not good, UnavailableError when nobody can say, whatever the
+        reason.
+        """
+        no: list[RejectedError] = []
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             no.clear()
@@ -116,7 +124,7 @@ class Enrolment:
             self._book, self._book_until = book, asyncio.get_running_loop().time() + _REMEMBERED
             try:
                 noted = tokens.redeem(book, text, use, now, self._keyring.revocations.not_before(use.node))
-            except Refused as refusal:
+            except RejectedError as refusal:
                 no.append(refusal)
                 return None
             return None if noted is book else tokens.write(noted, now)
@@ -126,15 +134,15 @@ class Enrolment:
             self._screen(text, use)  # by what was read while it waited
             try:
                 await self._vault.update(self._vault.names.tokens, change)
-            except Refused as trouble:
-                raise Unavailable(trouble.reason) from None
+            except RejectedError as trouble:
+                raise UnavailableError(trouble.reason) from None
         if no:
             raise no[0]
 
     def _screen(self, text: str, use: tokens.Use) -> None:
-        """Raises Refused where the API server need not be asked: anybody can send tokens. It lets nobody in."""
+        """Raises RejectedError where the API server need not be asked: anybody can send tokens. It lets nobody in."""
         if asyncio.get_running_loop().time() < self._book_until:
-            with contextlib.suppress(tokens.Unlisted):
+            with contextlib.suppress(tokens.UnlistedTokenError):
                 tokens.redeem(self._book, text, use, self._world.now(), self._keyring.revocations.not_before(use.node))
 
     def _refuse(self, status: int, who: Applicant, text: str) -> Issued:

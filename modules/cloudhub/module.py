@@ -6,30 +6,30 @@ import logging
 
 from msgspec import Struct
 
-from beehive.errors import NoAnswer, PeerFailed, RuntimeFailed
-from beehive.figures import CERTIFICATE_ENDS, Figures
+from beehive.environment import Environment
+from beehive.errors import PeerFailedError, RequestTimeoutError, RuntimeFailedError
 from beehive.journal import Journal
 from beehive.message import Envelope, Lagged
 from beehive.messages.fleet import Answer, Heard, ListOnline, NodeOffline, NodeOnline, Online, Tell
-from beehive.messages.objects import GetSecret, LeadershipChanged, ListNodes, PutSecret, SecretChanged
+from beehive.messages.kubernetes import GetSecret, LeadershipChanged, ListNodes, PutSecret, SecretChanged
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
-from beehive.world import World
-from modules.cloudhub import figures as shown
-from modules.cloudhub.brake import Brake
+from beehive.module_metrics import CERTIFICATE_EXPIRY, ModuleMetrics
+from modules.cloudhub import metrics as shown
+from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
 from modules.cloudhub.enrolment import Enrolment
-from modules.cloudhub.fleet import TURN, Fleet, Pace
-from modules.cloudhub.follower import Follower
-from modules.cloudhub.gate import Gate
-from modules.cloudhub.keyring import Keyring
-from modules.cloudhub.line import Room
-from modules.cloudhub.reception import Reception
+from modules.cloudhub.fair_queue import Room
+from modules.cloudhub.handshake import Reception
+from modules.cloudhub.https_server import ROOM, Web
+from modules.cloudhub.listener import Listener
+from modules.cloudhub.node_registry import TURN, NodeRegistry, Pace
+from modules.cloudhub.pending_posts import PendingPosts
+from modules.cloudhub.rate_limit import HandshakeLimiter
 from modules.cloudhub.routes import Services, application
+from modules.cloudhub.secret_store import SecretStore
+from modules.cloudhub.secret_watcher import SecretWatcher
 from modules.cloudhub.sessions import BLOCK, Sessions, first_epoch
-from modules.cloudhub.tickets import Tickets
-from modules.cloudhub.vault import Vault
-from modules.cloudhub.web import ROOM, Web
 
 log = logging.getLogger(__name__)
 
@@ -49,17 +49,17 @@ class CloudHub:
     sends = (Heard, NodeOnline, NodeOffline)
     asks = (GetSecret, PutSecret, ListNodes)
 
-    def __init__(self, config: Config, world: World, journal: Journal) -> None:
+    def __init__(self, config: Config, world: Environment, journal: Journal) -> None:
         self._config = config
         self._world = world
         self._journal = journal
-        self.fleet: Fleet | None = None
+        self.fleet: NodeRegistry | None = None
         """Who is connected, while it runs."""
         self.websocket_port = 0
         self.https_port = 0
         """The real ports, once they are claimed."""
-        self._gates: list[Gate] = []
-        self.figures = Figures(*shown.ALL)
+        self._gates: list[Listener] = []
+        self.figures = ModuleMetrics(*shown.ALL)
 
     @property
     def counters(self) -> dict[str, int]:
@@ -73,14 +73,16 @@ class CloudHub:
         return self.fleet.warning if self.fleet else ""
 
     def claim(self) -> None:
-        """Both ports, shut: who comes is sent away until this process leads. Raises RuntimeFailed when one is taken."""
+        """Both ports, shut: who comes is sent away until this process leads. Raises RuntimeFailedError when one is
+        taken.
+        """
         if self._gates:
             return
         config = self._config
         try:
             for which, where in (("websocket", config.websocket), ("https", config.https)):
-                self._gates.append(Gate(which, where.address, where.port))
-        except RuntimeFailed:
+                self._gates.append(Listener(which, where.address, where.port))
+        except RuntimeFailedError:
             self.release()
             raise
         for gate in self._gates:
@@ -94,7 +96,7 @@ class CloudHub:
             self._gates.pop().close()
 
     async def run(self, endpoint: Endpoint) -> None:
-        """Until its messages end. Raises RuntimeFailed when a port is taken."""
+        """Until its messages end. Raises RuntimeFailedError when a port is taken."""
         self.claim()
         try:
             async with asyncio.TaskGroup() as group:
@@ -106,19 +108,19 @@ class CloudHub:
 class _Running:
     """One run of the hub: what must not outlive a restart."""
 
-    def __init__(self, hub: CloudHub, endpoint: Endpoint, gates: list[Gate], group: asyncio.TaskGroup) -> None:
+    def __init__(self, hub: CloudHub, endpoint: Endpoint, gates: list[Listener], group: asyncio.TaskGroup) -> None:
         self._config, self._world, self._journal = hub._config, hub._world, hub._journal
         self._endpoint = endpoint
         self._group = group
         self._gates = gates
         self._clock = asyncio.get_running_loop().time
-        self._vault = Vault(endpoint.ask, self._config.secrets)
-        self._keyring = Keyring(self._vault, self._config, self._world)
+        self._vault = SecretStore(endpoint.ask, self._config.secrets)
+        self._keyring = CertStore(self._vault, self._config, self._world)
         noted = self._journal.load(_EPOCHS, Epochs)
         first = first_epoch(self._world.now(), noted.reserved if noted else 0)
         pace = Pace(self._config.messages_per_second, float(self._config.message_burst))
-        self._fleet = hub.fleet = Fleet(endpoint, self._world, Sessions(first), group.create_task, pace)
-        self._tickets = Tickets(endpoint, self._fleet.counters, self._fleet.leads)
+        self._fleet = hub.fleet = NodeRegistry(endpoint, self._world, Sessions(first), group.create_task, pace)
+        self._tickets = PendingPosts(endpoint, self._fleet.counters, self._fleet.leads)
         lifetime, fleet = self._config.certificate_lifetime, self._fleet
         self._enrolment = Enrolment(self._vault, self._keyring, self._world, lifetime, fleet.counters, fleet.say)
         self._show(hub.figures)
@@ -130,10 +132,10 @@ class _Running:
         self._opening: asyncio.Task[None] | None = None
         self._other_time = asyncio.Event()
         """The leadership ends at another time than before."""
-        self._followers = [Follower(one, self._cannot_load) for one in (self._load_revocations, self._load_pki)]
+        self._followers = [SecretWatcher(one, self._cannot_load) for one in (self._load_revocations, self._load_pki)]
         self._web: Web | None = None
 
-    def _show(self, figures: Figures) -> None:
+    def _show(self, figures: ModuleMetrics) -> None:
         """What a scrape finds out by itself."""
         fleet, keyring, now = self._fleet, self._keyring, self._world.now
         figures.derived(shown.CONNECTED, lambda: shown.connected(fleet.sessions.all()))
@@ -142,7 +144,7 @@ class _Running:
             lambda: shown.refused(dict(fleet.counters), sum(gate.turned_away for gate in self._gates)),
         )
         figures.derived(shown.FRAMES, lambda: {("in",): fleet.frames_in, ("out",): fleet.frames_out})
-        figures.derived(CERTIFICATE_ENDS, lambda: {(name,): end - now() for name, end in keyring.ends.items()})
+        figures.derived(CERTIFICATE_EXPIRY, lambda: {(name,): end - now() for name, end in keyring.ends.items()})
 
     async def loop(self) -> None:
         self._shut()
@@ -249,15 +251,15 @@ class _Running:
         websocket, https = self._gates
         pace = Pace(config.anonymous_per_second, config.anonymous_burst)
         room = Room(config.handshakes, config.handshakes_per_address)
-        websocket.open(room, Brake(reception.receive, pace, fleet.handshake_failed).receive)
-        https.open(ROOM, Brake(web.receive, pace, fleet.handshake_failed).receive)
+        websocket.open(room, HandshakeLimiter(reception.receive, pace, fleet.handshake_failed).receive)
+        https.open(ROOM, HandshakeLimiter(web.receive, pace, fleet.handshake_failed).receive)
         self._open_since = self._world.now()
         log.info("open for edges")
 
     async def _knows(self, node: str) -> bool | None:
         try:
             nodes = await self._endpoint.ask(ListNodes(), 5.0)
-        except (NoAnswer, PeerFailed):
+        except (RequestTimeoutError, PeerFailedError):
             return None
         return any(one.metadata.name == node for one in nodes.items)
 

@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from msgspec import Struct
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from beehive.text import shortened
 from modules.cloudhub.identity import ORGANISATION, common_name
 
@@ -101,7 +101,7 @@ def make_server(ca: Pair, names: Sequence[str], now: float) -> Pair:
 
 
 def sign_node(ca: Pair, csr: bytes, node: str, now: float, lifetime: float, not_before: float = 0.0) -> bytes:
-    """A node's certificate: CN and O set by us, no SANs, clientAuth only. Raises Refused.
+    """A node's certificate: CN and O set by us, no SANs, clientAuth only. Raises RejectedError.
 
     It begins a little before `now`, but never before `not_before`.
     """
@@ -117,30 +117,32 @@ def sign_node(ca: Pair, csr: bytes, node: str, now: float, lifetime: float, not_
 
 
 def csr_key(csr: bytes) -> ec.EllipticCurvePublicKey:
-    """The key of a CSR in DER, whose owner has proved that it has the private one. Raises Refused."""
+    """The key of a CSR in DER, whose owner has proved that it has the private one. Raises RejectedError."""
     try:
         request = x509.load_der_x509_csr(csr)
         key = request.public_key()
         good = request.is_signature_valid
     except _UNREADABLE as error:
-        raise Refused(f"the body is not a certificate signing request in DER: {shortened(str(error), 120)}") from None
+        raise RejectedError(
+            f"the body is not a certificate signing request in DER: {shortened(str(error), 120)}"
+        ) from None
     if not good:
-        raise Refused("the signing request is not signed by its own key")
+        raise RejectedError("the signing request is not signed by its own key")
     if not isinstance(key, ec.EllipticCurvePublicKey) or key.curve.name not in ("secp256r1", "secp384r1"):
-        raise Refused("the signing request has no ECDSA key on P-256 or P-384")
+        raise RejectedError("the signing request has no ECDSA key on P-256 or P-384")
     return key
 
 
 def fingerprint(csr: bytes) -> str:
-    """Of the key in a CSR: 32 hex digits. Raises Refused."""
+    """Of the key in a CSR: 32 hex digits. Raises RejectedError."""
     return hashlib.sha256(_spki(csr_key(csr))).hexdigest()[:32]
 
 
 def check_ca(ca: Pair) -> None:
-    """Raises Refused when these bytes are no CA."""
+    """Raises RejectedError when these bytes are no CA."""
     certificate, key = _opened(ca)
     if certificate.public_key() != key.public_key():
-        raise Refused("the CA's certificate and its key do not belong together")
+        raise RejectedError("the CA's certificate and its key do not belong together")
 
 
 def is_good_server(ca: Pair, server: Pair, names: Sequence[str], now: float) -> bool:
@@ -149,7 +151,7 @@ def is_good_server(ca: Pair, server: Pair, names: Sequence[str], now: float) -> 
         certificate, key = _opened(server)
         certificate.verify_directly_issued_by(_opened(ca)[0])
         covered = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (Refused, *_UNREADABLE, x509.ExtensionNotFound):
+    except (RejectedError, *_UNREADABLE, x509.ExtensionNotFound):
         return False
     begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
     lasting = now < end - min(end - begin, SERVER_LIFETIME) / 3
@@ -162,11 +164,11 @@ def end_of(der: bytes) -> float:
 
 
 def split(concatenated: bytes) -> tuple[bytes, ...]:
-    """Certificates in DER, one after the other, taken apart. Raises Refused."""
+    """Certificates in DER, one after the other, taken apart. Raises RejectedError."""
     found: list[bytes] = []
     while concatenated:
         if concatenated[:2] != b"\x30\x82" or len(concatenated) < 4:
-            raise Refused("a list of certificates in DER cannot be read")
+            raise RejectedError("a list of certificates in DER cannot be read")
         length = 4 + int.from_bytes(concatenated[2:4], "big")
         found.append(concatenated[:length])
         concatenated = concatenated[length:]
@@ -174,7 +176,7 @@ def split(concatenated: bytes) -> tuple[bytes, ...]:
         for one in found:
             x509.load_der_x509_certificate(one)
     except _UNREADABLE as error:
-        raise Refused(f"a list of certificates in DER cannot be read: {error}") from None
+        raise RejectedError(f"a list of certificates in DER cannot be read: {error}") from None
     return tuple(found)
 
 
@@ -195,9 +197,9 @@ def _opened(pair: Pair) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
         key = load_der_private_key(pair.key, None)
         _ = certificate.public_key(), certificate.subject
     except _UNREADABLE as error:
-        raise Refused(f"a certificate or its key cannot be read: {shortened(str(error), 120)}") from None
+        raise RejectedError(f"a certificate or its key cannot be read: {shortened(str(error), 120)}") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise Refused("a private key is not an ECDSA key")
+        raise RejectedError("a private key is not an ECDSA key")
     return certificate, key
 
 
@@ -230,7 +232,7 @@ def _by(builder: x509.CertificateBuilder, issuer: x509.Certificate) -> x509.Cert
 def _ec(certificate: x509.Certificate) -> ec.EllipticCurvePublicKey:
     key = certificate.public_key()
     if not isinstance(key, ec.EllipticCurvePublicKey):
-        raise Refused("the CA has no ECDSA key")
+        raise RejectedError("the CA has no ECDSA key")
     return key
 
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 import msgspec
 from msgspec import Struct
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 REVOKED = "revoked"
 _MOST_REASON = 200
@@ -43,10 +43,10 @@ class Revocations:
         return tuple(self._by_node[node] for node in sorted(self._by_node))
 
     def check(self, node: str, begins: float) -> None:
-        """Raises Refused when this node's certificate, good from `begins` on, counts no more."""
+        """Raises RejectedError when this node's certificate, good from `begins` on, counts no more."""
         found = self._by_node.get(node)
         if found is not None and begins < found.before:
-            raise Refused(f"its certificate was revoked{': ' * bool(found.reason)}{found.reason}")
+            raise RejectedError(f"its certificate was revoked{': ' * bool(found.reason)}{found.reason}")
 
     def not_before(self, node: str) -> float:
         """A new certificate of this node must not begin earlier, or it would be refused like the old one."""
@@ -59,11 +59,11 @@ class Revocations:
 
 
 def read(data: Mapping[str, bytes]) -> Revocations:
-    """The Secret's list. Raises Refused when it cannot be read: then nobody knows who is to be refused."""
+    """The Secret's list. Raises RejectedError when it cannot be read: then nobody knows who is to be refused."""
     try:
         return Revocations(_ENTRIES.decode(data.get(REVOKED, b"[]")))
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise Refused(f"the list of revoked certificates cannot be read: {error}") from None
+        raise RejectedError(f"the list of revoked certificates cannot be read: {error}") from None
 
 
 def write(revocations: Revocations) -> dict[str, bytes]:

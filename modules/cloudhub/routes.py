@@ -15,14 +15,14 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from beehive.errors import Refused
+from beehive.environment import Environment
+from beehive.errors import RejectedError
 from beehive.messages import wire
-from beehive.world import World
 from modules.cloudhub import identity
+from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.enrolment import Applicant, Enrolment
-from modules.cloudhub.keyring import Keyring
-from modules.cloudhub.line import origin
-from modules.cloudhub.tickets import NOT_YET, Tickets
+from modules.cloudhub.fair_queue import origin
+from modules.cloudhub.pending_posts import NOT_YET, PendingPosts
 
 log = logging.getLogger(__name__)
 
@@ -41,11 +41,11 @@ class Services(Struct, frozen=True):
     """What stands behind the routes."""
 
     enrolment: Enrolment
-    keyring: Keyring
-    tickets: Tickets
+    keyring: CertStore
+    tickets: PendingPosts
     knows: Callable[[str], Awaitable[bool | None]]
     """Is there a Node of this name? None: the API server is away."""
-    world: World
+    world: Environment
     refused: Callable[[str, str, str], None]
     """Told the counter, whom it is about, and why somebody may not speak."""
 
@@ -166,7 +166,7 @@ class _Routes:
             )
         try:
             return self._services.keyring.holder(certificate).node
-        except Refused as refusal:
+        except RejectedError as refusal:
             whom = identity.subject_of(certificate)
             raise self._refuse(403, identity.counter_of(refusal), whom, refusal.reason) from None
 
@@ -177,7 +177,7 @@ class _Routes:
     async def _take(self, caller: str, read: Callable[[float], wire.Post]) -> Response:
         try:
             post = read(self._services.world.now())
-        except Refused as refusal:
+        except RejectedError as refusal:
             raise _Answer(400, refusal.reason) from None
         if post.node != caller:
             raise self._refuse(403, "refused_identity", caller, f"{caller} may not report for {post.node[:60]!r}")

@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.cloudhub.identity import MOST_NAME
 
 KEY, TOKENS = "key", "tokens"
@@ -27,7 +27,7 @@ _FAILURE = "token validation failure, "
 """How KubeEdge's own refusals begin (spec/kubeedge.md 5.8)."""
 
 
-class Unlisted(Refused):
+class UnlistedTokenError(RejectedError):
     """Signed by this book's key, and not in it: revoked, or newer than the book."""
 
 
@@ -55,42 +55,48 @@ class Token(Struct, frozen=True, omit_defaults=True):
     """Seconds since the epoch; 0.0: not written down."""
 
 
-class Book(Struct, frozen=True):
+class TokenList(Struct, frozen=True):
     """The Secret's content."""
 
     key: bytes
     tokens: tuple[Token, ...] = ()
 
 
-def read(data: Mapping[str, bytes]) -> Book | None:
-    """The book; None where there is none yet. Raises Refused for one that cannot be used."""
+def read(data: Mapping[str, bytes]) -> TokenList | None:
+    """The book; None where there is none yet. Raises RejectedError for one that cannot be used."""
     if not data.get(KEY):
         return None
     if len(data[KEY]) < KEY_BYTES:
-        raise Refused(f"the key of the join tokens has fewer than {KEY_BYTES} bytes; delete the Secret to begin anew")
+        raise RejectedError(
+            f"the key of the join tokens has fewer than {KEY_BYTES} bytes; delete the Secret to begin anew"
+        )
     try:
-        return Book(data[KEY], _TOKENS.decode(data.get(TOKENS, b"[]")))
+        return TokenList(data[KEY], _TOKENS.decode(data.get(TOKENS, b"[]")))
     except msgspec.MsgspecError as error:
-        raise Refused(f"the list of join tokens cannot be read ({error}); delete the Secret to begin anew") from None
+        raise RejectedError(
+            f"the list of join tokens cannot be read ({error}); delete the Secret to begin anew"
+        ) from None
 
 
-def write(book: Book, now: float) -> dict[str, bytes]:
+def write(book: TokenList, now: float) -> dict[str, bytes]:
     """The Secret's data; tokens that ended a day ago are forgotten."""
     kept = tuple(token for token in book.tokens if token.expires > now - 86400)
     return {KEY: book.key, TOKENS: msgspec.json.encode(kept)}
 
 
-def create(book: Book, token: Token, ca: bytes) -> tuple[Book, str]:
+def create(book: TokenList, token: Token, ca: bytes) -> tuple[TokenList, str]:
     """Note a new token; the text goes to who may join, and is kept nowhere. `ca` is the CA's certificate in DER.
 
-    Raises Refused for more uses than can be counted, or than the Secret holds once all that are open are made: full, it
-    would let nobody join.
+    Raises RejectedError for more uses than can be counted, or than the Secret holds once all that are open are made:
+    full, it would let nobody join.
     """
     if token.uses > MOST_USES:
-        raise Refused(f"a token can count {MOST_USES:,} uses, not {token.uses:,}; make one for any number (--uses 0)")
+        raise RejectedError(
+            f"a token can count {MOST_USES:,} uses, not {token.uses:,}; make one for any number (--uses 0)"
+        )
     book = replace(book, tokens=(*book.tokens, token))
     if token.uses and _once_used(book, token.made) > _MOST_BYTES:
-        raise Refused(
+        raise RejectedError(
             "no more uses of join tokens can be counted than those that are still open; make one token for many nodes "
             "instead of one for each (--uses 0: any number), or take out what nobody needs: beehive token list"
         )
@@ -101,7 +107,7 @@ def create(book: Book, token: Token, ca: bytes) -> tuple[Book, str]:
     return book, text
 
 
-def _once_used(book: Book, now: float) -> int:
+def _once_used(book: TokenList, now: float) -> int:
     """Bytes of the Secret when every use that is open at `now` has been made, by nodes with the longest names."""
     size = sum(map(len, write(book, now).values()))
     for token in book.tokens:
@@ -111,57 +117,57 @@ def _once_used(book: Book, now: float) -> int:
     return size
 
 
-def revoke(book: Book, token_id: str) -> Book:
-    """Take a token out. Raises Refused when there is none of this id."""
+def revoke(book: TokenList, token_id: str) -> TokenList:
+    """Take a token out. Raises RejectedError when there is none of this id."""
     kept = tuple(token for token in book.tokens if token.id != token_id)
     if len(kept) == len(book.tokens):
-        raise Refused(f"there is no join token {token_id!r}; `beehive token list` names those that are good")
+        raise RejectedError(f"there is no join token {token_id!r}; `beehive token list` names those that are good")
     return replace(book, tokens=kept)
 
 
 def bearer(authorization: str) -> str:
-    """The token in an Authorization header. Raises Refused with KubeEdge's texts."""
+    """The token in an Authorization header. Raises RejectedError with KubeEdge's texts."""
     if not authorization:
-        raise Refused(f"{_FAILURE}token is empty")
+        raise RejectedError(f"{_FAILURE}token is empty")
     parts = authorization.split(" ")
     if len(parts) != 2:
-        raise Refused(f"{_FAILURE}token cannot be split")
+        raise RejectedError(f"{_FAILURE}token cannot be split")
     return parts[1]
 
 
-def redeem(book: Book | None, text: str, use: Use, now: float, revoked: float = 0.0) -> Book:
+def redeem(book: TokenList | None, text: str, use: Use, now: float, revoked: float = 0.0) -> TokenList:
     """`use.node` wants to join with the JWT `text`: the book with that use noted, the same one when it was free.
 
     `revoked` is when the node was revoked, rounded up to the second: older tokens let it in no more.
-    Raises Refused (401) for a token that is wrong, expired, revoked, for another node, or used up.
+    Raises RejectedError (401) for a token that is wrong, expired, revoked, for another node, or used up.
     """
     if book is None:
-        raise Refused(f"{_FAILURE}err: no token was ever made")
+        raise RejectedError(f"{_FAILURE}err: no token was ever made")
     token = _known(book, text)
     if token.expires <= now:
-        raise Refused(f"{_FAILURE}err: the token has expired")
+        raise RejectedError(f"{_FAILURE}err: the token has expired")
     if token.node and token.node != use.node:
-        raise Refused(f"{_FAILURE}err: the token is for another node")
+        raise RejectedError(f"{_FAILURE}err: the token is for another node")
     if token.made + 1 < revoked:
-        raise Refused(f"{_FAILURE}err: the token is older than the revocation of {use.node}; it needs a new one")
+        raise RejectedError(f"{_FAILURE}err: the token is older than the revocation of {use.node}; it needs a new one")
     if not token.uses or use in token.used:
         return book
     if len(token.used) >= token.uses:
-        raise Refused(f"{_FAILURE}err: the token is used up")
+        raise RejectedError(f"{_FAILURE}err: the token is used up")
     noted = replace(token, used=(*token.used, use))
     return replace(book, tokens=tuple(noted if one.id == token.id else one for one in book.tokens))
 
 
-def _known(book: Book, text: str) -> Token:
+def _known(book: TokenList, text: str) -> Token:
     options: jwt.types.Options = {"require": ["exp", "jti"], "verify_exp": False}  # by our own clock, in `redeem`
     try:
         claims = jwt.decode(text, book.key, algorithms=["HS256"], options=options)
     except (jwt.PyJWTError, ValueError, RecursionError):
-        raise Refused(f"{_FAILURE}err: the token was not made by this cloud") from None
+        raise RejectedError(f"{_FAILURE}err: the token was not made by this cloud") from None
     for token in book.tokens:
         if token.id == claims["jti"]:
             return token
-    raise Unlisted(f"{_FAILURE}err: the token was revoked")
+    raise UnlistedTokenError(f"{_FAILURE}err: the token was revoked")
 
 
 _LIST = len('"used":[]')

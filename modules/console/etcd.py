@@ -5,13 +5,13 @@ import re
 import msgspec
 from msgspec import Struct
 
-from beehive.errors import Refused, Unavailable
-from beehive.world import from_rfc3339
-from modules.console.reaching import reached
+from beehive.environment import from_rfc3339
+from beehive.errors import RejectedError, UnavailableError
+from modules.console.kube_client import reached
 from modules.console.table import folded, table
 from modules.etcdmanager.report import KEY, MemberLine, Report
-from modules.informer.answers import sentence, succeeded
 from modules.informer.config import Config as ApiConfig
+from modules.informer.responses import sentence, succeeded
 
 HEADER = ("NODE", "MEMBER", "ROLE", "VOTER", "LAG", "DB", "WHY")
 _PROBE = re.compile(r"failed to check etcd member status: https?://\S+ ")
@@ -22,30 +22,30 @@ class _ConfigMap(Struct, frozen=True):
 
 
 async def fetch(api: ApiConfig, where: str) -> Report:
-    """The report in the ConfigMap NAMESPACE/NAME. Raises Refused and Unavailable with a sentence."""
+    """The report in the ConfigMap NAMESPACE/NAME. Raises RejectedError and UnavailableError with a sentence."""
     if not where:
-        raise Refused("etcdmanager.report is empty, so no verdict is kept; give it a ConfigMap's NAMESPACE/NAME")
+        raise RejectedError("etcdmanager.report is empty, so no verdict is kept; give it a ConfigMap's NAMESPACE/NAME")
     namespace, _, name = where.partition("/")
     async with reached(api) as client:
         reply = await client.get(f"/api/v1/namespaces/{namespace}/configmaps/{name}")
     if reply.status == 404:
-        raise Refused(f"there is no ConfigMap {where}; kubectl apply -f configs/rbac.yaml makes it")
+        raise RejectedError(f"there is no ConfigMap {where}; kubectl apply -f configs/rbac.yaml makes it")
     if not succeeded(reply):
-        raise Unavailable(f"ConfigMap {where}: {sentence(reply)}")
+        raise UnavailableError(f"ConfigMap {where}: {sentence(reply)}")
     return read(reply.body, where)
 
 
 def read(body: bytes, where: str) -> Report:
-    """The report in a ConfigMap's JSON. Raises Refused."""
+    """The report in a ConfigMap's JSON. Raises RejectedError."""
     try:
         text = (msgspec.json.decode(body, type=_ConfigMap).data or {}).get(KEY)
         if text is None:
-            raise Refused(
+            raise RejectedError(
                 f"nobody has written to ConfigMap {where} yet; run the cloud with etcdmanager.endpoints set"
             )  # fmt: skip
         return msgspec.json.decode(text, type=Report)
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise Refused(f"ConfigMap {where} holds no verdict on etcd: {error}") from None
+        raise RejectedError(f"ConfigMap {where} holds no verdict on etcd: {error}") from None
 
 
 def age(report: Report, now: float) -> float:

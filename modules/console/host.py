@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
+from beehive.environment import rfc3339
 from beehive.messages.attempts import Attempts, InHand
 from beehive.messages.host import Ended, HostState
 from beehive.messages.uplink import Link
-from beehive.world import rfc3339
 from modules.console.times import spoken
 
 NAME, _STATE = 12, 16

@@ -12,11 +12,11 @@ from msgspec import Struct
 from msgspec import inspect as shapes
 
 from beehive.api import limits, v1alpha1
-from beehive.api.changes import creation_problems
 from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
+from beehive.api.immutability import creation_problems
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
 from beehive.api.validate import is_text, shown
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 Node = yaml.Node
 _SPECS: Mapping[str, type[Struct]] = {V1ALPHA2: NodeUpgradeJobSpec, V1ALPHA1: v1alpha1.JobSpec}
@@ -213,7 +213,7 @@ def _meaning(node: Node, version: str, without: frozenset[str]) -> Iterator[Prob
     plain["spec"] = {name: value for name, value in plain["spec"].items() if name not in without}
     try:
         whole = converted(plain, V1ALPHA2)
-    except Refused as problem:
+    except RejectedError as problem:
         yield Problem(_line(node), "metadata.annotations", problem.reason)
         return
     spec = {name: value for name, value in whole["spec"].items() if value is not None}

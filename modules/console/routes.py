@@ -3,18 +3,20 @@
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Command, Event, Message, Request
 from beehive.module import ModuleSpec
 from beehive.router import KERNELS_OWN, Declaration, routes
 from beehive.runtime import chosen, declarations
-from beehive.world import World
 
 
 def declared(registry: Sequence[ModuleSpec], mode: str) -> list[Declaration]:
     """What the modules of a mode declare."""
     specs = chosen(registry, mode)
-    made = {spec.name: getattr(spec, mode)(spec.config(), World(), Journal(Path("/nonexistent"))) for spec in specs}
+    made = {
+        spec.name: getattr(spec, mode)(spec.config(), Environment(), Journal(Path("/nonexistent"))) for spec in specs
+    }
     return declarations(specs, made)
 
 

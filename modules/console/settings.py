@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from beehive.api.structural import explained
+from beehive.api.openapi import explained
 from beehive.config import Duration, environment_names
 from beehive.settings import is_struct
 

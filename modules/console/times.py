@@ -2,7 +2,7 @@
 
 import re
 
-from beehive.world import from_rfc3339
+from beehive.environment import from_rfc3339
 
 _SINCE = re.compile(r"\bsince (\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)")
 _UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))

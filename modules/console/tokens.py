@@ -5,39 +5,39 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
 
-from beehive.errors import Refused
+from beehive.environment import Environment
+from beehive.errors import RejectedError
 from beehive.message import Request
-from beehive.messages.objects import GetSecret, PutSecret
-from beehive.world import World
+from beehive.messages.kubernetes import GetSecret, PutSecret
 from modules.cloudhub import identity, pki, revocations, tokens
 from modules.cloudhub.config import Config as HubConfig
 from modules.cloudhub.pki import Authority
 from modules.cloudhub.revocations import Revocation
+from modules.cloudhub.secret_store import SecretStore
 from modules.cloudhub.tokens import Token
-from modules.cloudhub.vault import Vault
-from modules.console.reaching import reached
+from modules.console.kube_client import reached
 from modules.informer.config import Config as ApiConfig
-from modules.informer.others import Others
+from modules.informer.uncached import Others
 
 
-class Desk:
+class PkiAdmin:
     """Tokens are handed out here, certificates called back, the CA replaced.
 
-    All of it raises Unavailable or Refused with a sentence.
+    All of it raises Unavailable or RejectedError with a sentence.
     """
 
-    def __init__(self, vault: Vault, world: World) -> None:
+    def __init__(self, vault: SecretStore, world: Environment) -> None:
         self._vault, self._world = vault, world
 
     async def create(self, node: str, uses: int, lifetime: float) -> str:
         """A new token for `uses` nodes (0: any number), or for one `node` only, good for `lifetime` seconds.
 
-        Raises Refused for one that would let nobody in.
+        Raises RejectedError for one that would let nobody in.
         """
         if node:
             identity.common_name(node)
         if lifetime < 1:
-            raise Refused("a token must be good for a second at least, for instance for 24h")
+            raise RejectedError("a token must be good for a second at least, for instance for 24h")
         ca = (await self._vault.authority(self._world.now())).ca
         now = self._world.now()
         token = Token(id=self._world.new_id(), expires=now + lifetime, node=node, uses=uses, made=now)
@@ -63,12 +63,12 @@ class Desk:
         return tuple(found)
 
     async def revoke(self, token_id: str) -> None:
-        """From now on nobody joins with it. Raises Refused when there is none of this id."""
+        """From now on nobody joins with it. Raises RejectedError when there is none of this id."""
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
             book = tokens.read(data)
             if book is None:
-                raise Refused("no join token was ever made: beehive token create")
+                raise RejectedError("no join token was ever made: beehive token create")
             return tokens.write(tokens.revoke(book, token_id), self._world.now())
 
         await self._vault.update(self._vault.names.tokens, change)
@@ -98,22 +98,22 @@ class Desk:
         return await self._vault.change_authority(lambda one: pki.rotate(one, self._world.now()))
 
     async def retire(self) -> Authority:
-        """Believe the earlier CAs no more. Raises Refused when there is none."""
+        """Believe the earlier CAs no more. Raises RejectedError when there is none."""
 
         def change(one: Authority) -> Authority:
             if not one.trusted:
-                raise Refused("there is no earlier CA to retire: beehive ca rotate makes a new one")
+                raise RejectedError("there is no earlier CA to retire: beehive ca rotate makes a new one")
             return pki.retire(one)
 
         return await self._vault.change_authority(change)
 
     @staticmethod
-    def _book(data: Mapping[str, bytes]) -> tokens.Book:
-        return tokens.read(data) or tokens.Book(secrets.token_bytes(tokens.KEY_BYTES))
+    def _book(data: Mapping[str, bytes]) -> tokens.TokenList:
+        return tokens.read(data) or tokens.TokenList(secrets.token_bytes(tokens.KEY_BYTES))
 
 
 @asynccontextmanager
-async def open_desk(api: ApiConfig, hub: HubConfig, world: World) -> AsyncIterator[Desk]:
+async def open_desk(api: ApiConfig, hub: HubConfig, world: Environment) -> AsyncIterator[PkiAdmin]:
     """The desk of the cluster that the configuration names."""
     async with reached(api) as client:
         others = Others(client, api.namespace)
@@ -125,4 +125,4 @@ async def open_desk(api: ApiConfig, hub: HubConfig, world: World) -> AsyncIterat
                 return await others.put_secret(request)
             raise TypeError(f"the desk does not ask {type(request).__name__}")
 
-        yield Desk(Vault(ask, hub.secrets), world)
+        yield PkiAdmin(SecretStore(ask, hub.secrets), world)

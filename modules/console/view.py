@@ -6,7 +6,7 @@ from typing import NamedTuple
 from beehive.api import nodeupgradejob as api
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from modules.console.table import beside, cut
-from modules.taskmanager.job.summary import step_of
+from modules.taskmanager.cloud.plan.summary import step_of
 
 COLOURS = {
     api.SUCCESSFUL: "green", api.FAILURE: "red", api.UNKNOWN: "red", api.SKIPPED: "yellow", api.IN_PROGRESS: "yellow",

@@ -6,15 +6,15 @@ what is true of the host (upgrader), of the attempt (taskmanager), of the link (
 
 from pathlib import Path
 
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.module import Module
-from beehive.world import World
 from modules.control.config import Config, place_of
 
 __all__ = ["Config", "make", "place_of"]
 
 
-def make(config: Config, world: World, journal: Journal) -> Module:
+def make(config: Config, world: Environment, journal: Journal) -> Module:
     """It remembers nothing; its socket lies beside the journals, unless the configuration says where."""
     from modules.control.module import Control  # noqa: PLC0415 - not in the cloud process
 

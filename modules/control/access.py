@@ -3,7 +3,7 @@
 import grp
 
 from beehive.errors import ConfigError, Problem
-from beehive.local import Peer
+from beehive.unix_socket import Peer
 
 
 def may_ask(peer: Peer, own: int, group: int | None) -> bool:

@@ -4,17 +4,17 @@ from pathlib import Path
 
 import msgspec
 
-from beehive.errors import Unavailable
-from beehive.local import ask
+from beehive.errors import UnavailableError
+from beehive.unix_socket import ask
 from modules.control.requests import Answer, Question, decode
 
 _TIMEOUT = 30.0
 
 
 def asked(place: Path, question: Question) -> Answer:
-    """Raises Unavailable where no agent answers, or none that can be understood."""
+    """Raises UnavailableError where no agent answers, or none that can be understood."""
     line, _ = ask(place, msgspec.json.encode(question), _TIMEOUT)
     try:
         return decode(line)
     except ValueError as error:
-        raise Unavailable(f"{place}: {error}") from None
+        raise UnavailableError(f"{place}: {error}") from None

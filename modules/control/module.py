@@ -10,13 +10,13 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import TypeVar
 
-from beehive.errors import BeehiveError, RuntimeFailed
-from beehive.local import listen, peer_of
+from beehive.errors import BeehiveError, RuntimeFailedError
 from beehive.message import Request
 from beehive.messages.attempts import ListAttempts
 from beehive.messages.host import Decided, LookAtHost, OwnerDecides, ReadLogs
 from beehive.messages.uplink import LinkState
 from beehive.module import Endpoint
+from beehive.unix_socket import listen, peer_of
 from modules.control.access import may_ask, number_of
 from modules.control.config import Config
 from modules.control.requests import (
@@ -88,7 +88,7 @@ class Control:
     def _try_to_listen(self, endpoint: Endpoint) -> socket.socket | None:
         try:
             return listen(self._place, group=self._group)
-        except (OSError, RuntimeFailed) as error:
+        except (OSError, RuntimeFailedError) as error:
             trouble = f"its socket {self._place}: {getattr(error, 'strerror', None) or error}"
             _log.warning("nobody can ask this agent on its host: %s", trouble)
             endpoint.waiting_for(trouble)

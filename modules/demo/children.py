@@ -11,7 +11,7 @@ from typing import TypeVar
 
 import httpx
 
-from beehive.errors import RuntimeFailed
+from beehive.errors import RuntimeFailedError
 
 T = TypeVar("T")
 
@@ -39,9 +39,9 @@ class Child:
         return self._process.poll() is None
 
     def must_run(self) -> None:
-        """Raises RuntimeFailed, with the last lines of its log, when it has ended."""
+        """Raises RuntimeFailedError, with the last lines of its log, when it has ended."""
         if not self.runs():
-            raise RuntimeFailed(f"{self.name} ended with code {self._process.returncode}:\n{tail(self.log)}")
+            raise RuntimeFailedError(f"{self.name} ended with code {self._process.returncode}:\n{tail(self.log)}")
 
     def kill(self) -> None:
         """SIGKILL, as a power cut would."""
@@ -60,18 +60,18 @@ class Child:
 
 
 def command(*arguments: str, environment: Mapping[str, str] | None = None) -> str:
-    """Run one of beehive's own commands to its end: what it printed. Raises RuntimeFailed with its complaint."""
+    """Run one of beehive's own commands to its end: what it printed. Raises RuntimeFailedError with its complaint."""
     done = subprocess.run(
         (*COMMAND, *arguments), check=False, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL,
         env={**os.environ, **(environment or {})},
     )  # fmt: skip
     if done.returncode:
-        raise RuntimeFailed(f"beehive {' '.join(arguments)} failed: {(done.stderr or done.stdout).strip()}")
+        raise RuntimeFailedError(f"beehive {' '.join(arguments)} failed: {(done.stderr or done.stdout).strip()}")
     return done.stdout
 
 
 def wait_until(look: Callable[[], T], seconds: float, what: str, *children: Child) -> T:
-    """Look again and again until the answer is true. Raises RuntimeFailed that says what did not happen."""
+    """Look again and again until the answer is true. Raises RuntimeFailedError that says what did not happen."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         for child in children:
@@ -82,7 +82,7 @@ def wait_until(look: Callable[[], T], seconds: float, what: str, *children: Chil
                 return found
         time.sleep(0.05)
     logs = "\n".join(f"  {child.name}:\n{tail(child.log)}" for child in children)
-    raise RuntimeFailed(f"{what} did not happen within {seconds:g} s.\n{logs}")
+    raise RuntimeFailedError(f"{what} did not happen within {seconds:g} s.\n{logs}")
 
 
 def tail(log: Path, lines: int = 12) -> str:

@@ -14,7 +14,7 @@ import msgspec
 
 from beehive.api.crd import crd
 from beehive.api.nodeupgradejob import API_VERSION, KIND, NodeUpgradeJob
-from beehive.errors import RuntimeFailed
+from beehive.errors import RuntimeFailedError
 from modules.demo.certificate import write_certificate
 from modules.demo.children import Child, wait_until
 from modules.demo.cloud import Cloud
@@ -89,7 +89,7 @@ class Cluster:
         content = None if body is None else json.dumps(body)
         answer = self._client.request(method, self.url + path, content=content, headers={"Content-Type": kind})
         if answer.status_code >= 400:
-            raise RuntimeFailed(f"The API server refuses {method} {path}: {answer.text}")
+            raise RuntimeFailedError(f"The API server refuses {method} {path}: {answer.text}")
         return answer.content
 
     def _address(self) -> str:

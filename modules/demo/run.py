@@ -16,9 +16,9 @@ from modules.console.screen import columns
 from modules.console.table import beside, folded
 from modules.console.view import summary
 from modules.demo.cluster import running
-from modules.demo.scene import JOB, Played, Stage
-from modules.demo.scenes import NEW, OLD, SCENES, Scene
-from modules.demo.show import Lines, LiveTable, Show, ended, rows, wants_terminal
+from modules.demo.display import Lines, LiveTable, Show, ended, rows, wants_terminal
+from modules.demo.runner import JOB, Played, Stage
+from modules.demo.scenarios import NEW, OLD, SCENES, Scene
 
 _UNCUT = 1000
 """Where no terminal looks on, no sentence is folded."""

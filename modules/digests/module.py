@@ -2,16 +2,16 @@
 
 import asyncio
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from beehive.inbox import fail
 from beehive.message import Envelope
 from beehive.messages.images import DigestsAnswer, LookUpDigests, NoDigests
 from beehive.module import Endpoint
 from beehive.router import Kinds
-from modules.digests.answer import judged
 from modules.digests.config import Config, checked
-from modules.digests.question import address, path
 from modules.digests.registry import ask
+from modules.digests.request import address, path
+from modules.digests.response import judged
 
 _AT_ONCE = 8
 
@@ -53,7 +53,7 @@ class DigestsModule:
         where = path(asked.image, asked.version)
         try:
             answer = await ask(host, where, asked.token, config.ca_file, config.timeout)
-        except (Refused, Unavailable) as error:
-            return NoDigests(str(error), may_pass=isinstance(error, Unavailable))
+        except (RejectedError, UnavailableError) as error:
+            return NoDigests(str(error), may_pass=isinstance(error, UnavailableError))
         image = where.removeprefix("/v2/").replace("/manifests/", ":")
         return judged(answer, host, image)

@@ -3,16 +3,18 @@
 import asyncio
 import ssl
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from beehive.text import shortened
-from modules.digests.answer import ACCEPT, MOST_BYTES, Answer
+from modules.digests.response import ACCEPT, MOST_BYTES, Answer
 
 _TO_CONNECT = 0.45
 """Share of the time for TCP, and the same for TLS: what is cancelled in its TLS handshake, httpx never closes."""
 
 
 async def ask(host: str, path: str, token: str, ca_file: str, timeout: float) -> Answer:
-    """What the registry answers. Raises Unavailable (may pass) or Refused (will not), both with a sentence."""
+    """What the registry answers. Raises UnavailableError (may pass) or RejectedError (will not), both with a
+    sentence.
+    """
     import httpx  # noqa: PLC0415 - most jobs bring their digests
 
     headers = {"Accept": ACCEPT, "Accept-Encoding": "identity", "User-Agent": "beehive"}
@@ -41,7 +43,9 @@ async def _bounded(response: "httpx.Response", host: str) -> bytes:  # type: ign
     async for piece in response.aiter_raw():
         size += len(piece)
         if size > MOST_BYTES:
-            raise Refused(f"registry {host} answers with more than the {MOST_BYTES:,} bytes that a manifest may have")
+            raise RejectedError(
+                f"registry {host} answers with more than the {MOST_BYTES:,} bytes that a manifest may have"
+            )
         pieces.append(piece)
     return b"".join(pieces)
 
@@ -50,21 +54,21 @@ def _tls(ca_file: str) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cafile=ca_file or None)
     except (OSError, ssl.SSLError) as error:
-        raise Refused(f"digests.caFile {ca_file} cannot be read as certificates: {error}") from None
+        raise RejectedError(f"digests.caFile {ca_file} cannot be read as certificates: {error}") from None
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     return context
 
 
-def _explained(error: BaseException, host: str, timeout: float) -> Refused | Unavailable:
+def _explained(error: BaseException, host: str, timeout: float) -> RejectedError | UnavailableError:
     cause: BaseException | None = error
     while cause is not None:
         if isinstance(cause, ssl.SSLCertVerificationError):
-            return Refused(f"the certificate of registry {host} is not trusted: {cause.verify_message}")
+            return RejectedError(f"the certificate of registry {host} is not trusted: {cause.verify_message}")
         if isinstance(cause, UnicodeError):
-            return Refused("spec.imageDigestGatter.registryAPI: the token holds what no header can")
+            return RejectedError("spec.imageDigestGatter.registryAPI: the token holds what no header can")
         if isinstance(cause, TimeoutError):
-            return Unavailable(f"registry {host} did not answer within {timeout:g} s")
+            return UnavailableError(f"registry {host} did not answer within {timeout:g} s")
         cause = cause.__cause__ or cause.__context__
-    return Unavailable(
+    return UnavailableError(
         f"registry {host} cannot be reached: {shortened(' '.join(str(error).split()), 150) or type(error).__name__}"
     )

@@ -6,16 +6,16 @@ What does not: what the messages mean (taskmanager), how they are spelt (`beehiv
 
 from pathlib import Path
 
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.messages.uplink import Link
 from beehive.module import Module
-from beehive.world import World
 from modules.edgehub.config import Config
 
 __all__ = ["Config", "link_in", "make"]
 
 
-def make(config: Config, world: World, journal: Journal) -> Module:
+def make(config: Config, world: Environment, journal: Journal) -> Module:
     """The uplink of this host; its journal keeps the reports that the cloud has not acknowledged."""
     from modules.edgehub.module import EdgeHub  # noqa: PLC0415 - brings websockets
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from beehive.errors import Unavailable
+from beehive.errors import UnavailableError
 from beehive.files import Files
 from beehive.journal import write_durably
 
@@ -36,25 +36,25 @@ class About(Struct, frozen=True, omit_defaults=True):
 
 
 def read(directory: Path) -> About:
-    """Who this host is. Raises Unavailable."""
+    """Who this host is. Raises UnavailableError."""
     try:
         return msgspec.json.decode((directory / ABOUT).read_bytes(), type=About)
     except FileNotFoundError:
-        raise Unavailable(f"there is no {directory / ABOUT}: run `beehive edge join` on this host") from None
+        raise UnavailableError(f"there is no {directory / ABOUT}: run `beehive edge join` on this host") from None
     except (OSError, msgspec.MsgspecError, ValueError) as error:
-        raise Unavailable(f"the identity in {directory} cannot be used: {error}") from None
+        raise UnavailableError(f"the identity in {directory} cannot be used: {error}") from None
 
 
 def read_or_none(directory: Path) -> About:
     """The same, and nobody where it cannot be read."""
     try:
         return read(directory)
-    except Unavailable:
+    except UnavailableError:
         return About("")
 
 
 def load(directory: Path, now: float | None = None, ca_file: str = "") -> tuple[str, ssl.SSLContext]:
-    """The node's name, and a context that shows its certificate and trusts our CA alone. Raises Unavailable.
+    """The node's name, and a context that shows its certificate and trusts our CA alone. Raises UnavailableError.
 
     A clock that stands before the node's own certificate began (1970 at boot) is wrong, and cannot say what has
     expired: then only the cloud's CA and name are looked at. `ca_file` holds more CAs to trust.
@@ -66,9 +66,11 @@ def load(directory: Path, now: float | None = None, ca_file: str = "") -> tuple[
         context.load_verify_locations(directory / CA)
         context.load_cert_chain(directory / PAIR)
     except FileNotFoundError as error:
-        raise Unavailable(f"there is no {error.filename or directory}: run `beehive edge join` on this host") from None
+        raise UnavailableError(
+            f"there is no {error.filename or directory}: run `beehive edge join` on this host"
+        ) from None
     except (OSError, ssl.SSLError) as error:
-        raise Unavailable(f"the identity in {directory} cannot be used: {error}") from None
+        raise UnavailableError(f"the identity in {directory} cannot be used: {error}") from None
     trust_more(context, ca_file)
     if now is not None and now < about.begins:
         do_not_look_at_the_clock(context)
@@ -76,13 +78,13 @@ def load(directory: Path, now: float | None = None, ca_file: str = "") -> tuple[
 
 
 def trust_more(context: ssl.SSLContext, ca_file: str) -> None:
-    """Trust the CAs in this file too, if there is one to look at. Raises Unavailable."""
+    """Trust the CAs in this file too, if there is one to look at. Raises UnavailableError."""
     try:
         if ca_file:
             context.load_verify_locations(ca_file)
     except (OSError, ssl.SSLError) as error:
         why = error.strerror if isinstance(error, FileNotFoundError) else f"it holds no certificates in PEM ({error})"
-        raise Unavailable(f"edgehub.caFile: {ca_file} cannot be used: {why}") from None
+        raise UnavailableError(f"edgehub.caFile: {ca_file} cannot be used: {why}") from None
 
 
 def do_not_look_at_the_clock(context: ssl.SSLContext) -> None:

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 from msgspec import Struct
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from beehive.files import Files
 from beehive.journal import write_durably
 from beehive.messages import wire
@@ -60,8 +60,8 @@ async def join(
 
     Files are 0600, written durably; a former identity stays until the new one is here. The key is kept from the first
     try on, so that a lost answer costs no use of the token. `proxy` and `ca_file` as in the agent's configuration.
-    Raises Refused (wrong token, wrong CA, name not allowed: trying again is no use) or Unavailable (may pass); both say
-    what to do.
+    Raises RejectedError (wrong token, wrong CA, name not allowed: trying again is no use) or UnavailableError (may
+    pass); both say what to do.
     """
     url = _checked(cloud_url, node_name)
     wanted, bearer = _split(token)
@@ -72,7 +72,9 @@ async def join(
     ca = await _get(f"{url}/ca.crt", Through(context, timeout, proxy))
     found = hashlib.sha256(ca).hexdigest()
     if not hmac.compare_digest(wanted, found):
-        raise Refused(f"failed to validate CA certificate. tokenCAhash: {wanted}, CAhash: {found}; is {url} the cloud?")
+        raise RejectedError(
+            f"failed to validate CA certificate. tokenCAhash: {wanted}, CAhash: {found}; is {url} the cloud?"
+        )
     through = Through(_trusting(ca, ca_file), timeout, proxy)
     await _certify(url, through, key, node_name, directory, ca, {"Authorization": f"Bearer {bearer}"})
 
@@ -80,7 +82,8 @@ async def join(
 async def renew(directory: Path, cloud_url: str, through: Through) -> None:
     """Get the next certificate, with a new key, by showing the present one; and the CA that signs now.
 
-    `through` shows the present identity and trusts its CA. Raises Refused or Unavailable; the present identity stays.
+    `through` shows the present identity and trusts its CA. Raises RejectedError or UnavailableError; the present
+    identity stays.
     """
     about = identity.read(directory)
     url = _checked(cloud_url or about.cloud, about.node)
@@ -109,7 +112,7 @@ async def _certify(
         identity.store(directory, about, _pem(ca), made.public_bytes(Encoding.PEM), private)
         Files().discard(directory / _PENDING_KEY)
     except OSError as error:
-        raise Unavailable(f"the identity cannot be written to {directory}: {error.strerror or error}") from None
+        raise UnavailableError(f"the identity cannot be written to {directory}: {error.strerror or error}") from None
 
 
 def _trusting(ca: bytes, ca_file: str) -> ssl.SSLContext:
@@ -125,16 +128,20 @@ def _trusting(ca: bytes, ca_file: str) -> ssl.SSLContext:
 def _checked(cloud_url: str, node_name: str) -> str:
     parts = urlsplit(cloud_url)
     if parts.scheme != "https" or not parts.hostname:
-        raise Refused(f"{cloud_url!r} is not the address of a cloud; write one like https://cloud.example.org:10002")
+        raise RejectedError(
+            f"{cloud_url!r} is not the address of a cloud; write one like https://cloud.example.org:10002"
+        )
     if not wire.is_name(node_name):
-        raise Refused(f"{node_name[:60]!r} cannot be the name of a node: write lower-case letters, digits, '-' and '.'")
+        raise RejectedError(
+            f"{node_name[:60]!r} cannot be the name of a node: write lower-case letters, digits, '-' and '.'"
+        )
     return cloud_url.rstrip("/")
 
 
 def _split(token: str) -> tuple[str, str]:
     parts = token.strip().split(".")
     if len(parts) != 4 or len(parts[0]) != 64 or not token.isascii():
-        raise Refused("the token is in the wrong format: it has four parts; `beehive token create` makes one")
+        raise RejectedError("the token is in the wrong format: it has four parts; `beehive token create` makes one")
     return parts[0].lower(), ".".join(parts[1:])
 
 
@@ -148,14 +155,14 @@ def _key(directory: Path) -> Key:
     except (FileNotFoundError, NotADirectoryError, *_UNREADABLE):
         pass
     except OSError as error:
-        raise Unavailable(f"{pending} cannot be read: {error.strerror or error}") from None
+        raise UnavailableError(f"{pending} cannot be read: {error.strerror or error}") from None
     made = ec.generate_private_key(ec.SECP256R1())
     try:
         Files().directory(directory)
         data = made.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
         write_durably(pending, data, 0o600)
     except OSError as error:
-        raise Unavailable(f"the identity cannot be written to {directory}: {error.strerror or error}") from None
+        raise UnavailableError(f"the identity cannot be written to {directory}: {error.strerror or error}") from None
     return made
 
 
@@ -183,16 +190,16 @@ async def _get(url: str, through: Through, headers: dict[str, str] | None = None
         ):
             content = await _beginning(answer)
     except ImportError:
-        raise Unavailable(f"{url} cannot be reached: {NO_SOCKS}") from None
+        raise UnavailableError(f"{url} cannot be reached: {NO_SOCKS}") from None
     except (httpx.HTTPError, httpx.InvalidURL, ValueError, TimeoutError) as error:
-        raise Unavailable(f"{url} does not answer: {str(error) or type(error).__name__}") from None
+        raise UnavailableError(f"{url} does not answer: {str(error) or type(error).__name__}") from None
     text = shortened(content.decode(errors="replace").strip(), 300) if answer.status_code != 200 else ""
     if answer.status_code in (400, 401, 403, 404, 413):
-        raise Refused(f"the cloud refuses: {text or answer.status_code}")
+        raise RejectedError(f"the cloud refuses: {text or answer.status_code}")
     if answer.status_code != 200:
-        raise Unavailable(f"{url} answers {answer.status_code}: {text}")
+        raise UnavailableError(f"{url} answers {answer.status_code}: {text}")
     if len(content) > _MOST_BYTES:
-        raise Refused(f"{url} answers with more than {_MOST_BYTES} bytes, which is no certificate")
+        raise RejectedError(f"{url} answers with more than {_MOST_BYTES} bytes, which is no certificate")
     return content
 
 
@@ -211,7 +218,7 @@ def _parsed(der: bytes) -> x509.Certificate:
         certificate = x509.load_der_x509_certificate(der)
         _ = certificate.public_key(), certificate.subject
     except _UNREADABLE:
-        raise Refused("the cloud's answer is not a certificate in DER") from None
+        raise RejectedError("the cloud's answer is not a certificate in DER") from None
     return certificate
 
 
@@ -223,8 +230,8 @@ def _check(made: x509.Certificate, ca: x509.Certificate, key: Key, node: str) ->
     """Never store an identity that is another's, or that the cloud itself would not believe."""
     names = [attribute.value for attribute in made.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     if made.public_key() != key.public_key() or names != [f"system:node:{node}"]:
-        raise Refused(f"the cloud's certificate is for {names}, or for another key, not for {node}")
+        raise RejectedError(f"the cloud's certificate is for {names}, or for another key, not for {node}")
     try:
         made.verify_directly_issued_by(ca)
     except _UNREADABLE:
-        raise Unavailable("the cloud's CA changed in the middle; try again") from None
+        raise UnavailableError("the cloud's CA changed in the middle; try again") from None

@@ -7,24 +7,24 @@ import logging
 from collections import Counter
 from pathlib import Path
 
-from beehive.errors import Unavailable
-from beehive.figures import CERTIFICATE_ENDS, Figures, Labels
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
+from beehive.errors import UnavailableError
 from beehive.journal import Journal
 from beehive.messages import wire
 from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, Say
 from beehive.module import Endpoint
-from beehive.seam import Seam
-from beehive.world import World
-from modules.edgehub import figures as shown
-from modules.edgehub import identity, link
+from beehive.module_metrics import CERTIFICATE_EXPIRY, Labels, ModuleMetrics
+from modules.edgehub import identity, reconnect
+from modules.edgehub import metrics as shown
+from modules.edgehub.cert_renewer import CertificateRenewer
+from modules.edgehub.client import Connection, Dial, dial
 from modules.edgehub.config import Config
-from modules.edgehub.keeper import Keeper
-from modules.edgehub.notes import Notes
+from modules.edgehub.netlink import Routes
 from modules.edgehub.outbox import Outbox
-from modules.edgehub.routes import Routes
+from modules.edgehub.outbox_store import Notes
 from modules.edgehub.session import Session
-from modules.edgehub.uplink import Connection, Dial, dial
 
 log = logging.getLogger(__name__)
 
@@ -42,14 +42,16 @@ class EdgeHub:
     sends = (StartTask, CancelTask, SendSnapshot, ReportSeen, CloudReached, CloudLost)
     asks = ()
 
-    def __init__(self, config: Config, world: World, journal: Journal, dialling: "type[Network] | None" = None) -> None:
+    def __init__(
+        self, config: Config, world: Environment, journal: Journal, dialling: "type[Network] | None" = None
+    ) -> None:
         self._config = config
         self._world = world
         self._network = (dialling or Network)(config, world)
         self.counters: Counter[str] = Counter()
         self._notes = Notes(journal, self.counters)
         self._outbox = Outbox()
-        self._seam = Seam("a message for the cloud", world, log)
+        self._seam = ErrorBoundary("a message for the cloud", world, log)
         self._session: Session | None = None
         self._since = world.now()
         self._url = ""
@@ -57,11 +59,11 @@ class EdgeHub:
         self.warning = ""
         """For `/readyz?verbose`: the server last connected to is a CloudCore. It stays between connections."""
         self._nudge = asyncio.Event()
-        self._keeper = Keeper(config, world, self.counters, self._renewed)
-        self.figures = Figures(*shown.ALL)
+        self._keeper = CertificateRenewer(config, world, self.counters, self._renewed)
+        self.figures = ModuleMetrics(*shown.ALL)
         self.figures.derived(shown.CONNECTED, lambda: float(self._session is not None))
         self.figures.derived(shown.PENDING, lambda: float(len(self._outbox)))
-        self.figures.derived(CERTIFICATE_ENDS, self._certificate_ends)
+        self.figures.derived(CERTIFICATE_EXPIRY, self._certificate_ends)
 
     async def run(self, endpoint: Endpoint) -> None:
         """Until its messages end; then it says goodbye to the cloud."""
@@ -113,7 +115,7 @@ class EdgeHub:
     def _certificate_ends(self) -> dict[Labels, float]:
         try:
             ends = identity.read(Path(self._config.identity)).ends
-        except Unavailable:
+        except UnavailableError:
             return {}
         return {("node",): ends - self._world.now()} if ends else {}
 
@@ -135,29 +137,29 @@ class EdgeHub:
     async def _keep_link(self, endpoint: Endpoint) -> None:
         """Executes what `link.step` says, one dial at a time."""
         config = self._config
-        delays = link.Delays(self._world.random, config.first_delay, config.longest_delay, config.quiet_after)
+        delays = reconnect.Delays(self._world.random, config.first_delay, config.longest_delay, config.quiet_after)
         clock = asyncio.get_running_loop().time
-        state: link.State = link.begin(clock())
+        state: reconnect.State = reconnect.begin(clock())
         while True:
             news = await self._wait(state, clock())
-            state, dials = link.step(state, news, clock(), delays)
+            state, dials = reconnect.step(state, news, clock(), delays)
             if not dials:
                 continue
             connection = await self._dial(endpoint)
-            state, _ = link.step(state, link.Opened() if connection else link.Failed(), clock(), delays)
+            state, _ = reconnect.step(state, reconnect.Opened() if connection else reconnect.Failed(), clock(), delays)
             if connection is not None:
                 spread = await self._hold(endpoint, connection)
-                state, _ = link.step(state, link.Lost(spread), clock(), delays)
+                state, _ = reconnect.step(state, reconnect.Lost(spread), clock(), delays)
 
-    async def _wait(self, state: link.State, now: float) -> link.Input:
-        due = state.until - now if isinstance(state, link.Waiting) else 0.0
+    async def _wait(self, state: reconnect.State, now: float) -> reconnect.Input:
+        due = state.until - now if isinstance(state, reconnect.Waiting) else 0.0
         try:
             async with asyncio.timeout(max(0.0, due)):
                 await self._nudge.wait()
         except TimeoutError:
-            return link.Alarm()
+            return reconnect.Alarm()
         self._nudge.clear()
-        return link.Nudge()
+        return reconnect.Nudge()
 
     async def _dial(self, endpoint: Endpoint) -> Connection | None:
         """Every address once, in order; None when none works."""
@@ -166,7 +168,7 @@ class EdgeHub:
         for server in self._config.servers:
             try:
                 connection = await self._network.dial(server)
-            except Unavailable as trouble:
+            except UnavailableError as trouble:
                 self.counters["dial_failures"] += 1
                 troubles.append(str(trouble))
                 about = f"; {self._keeper.trouble}" if self._keeper.trouble else ""
@@ -220,7 +222,7 @@ class EdgeHub:
 class Network:
     """The real one: the identity of this host, and websockets."""
 
-    def __init__(self, config: Config, world: World) -> None:
+    def __init__(self, config: Config, world: Environment) -> None:
         self._config, self._world = config, world
         self.node = ""
 
@@ -233,7 +235,7 @@ class Network:
                 self.node, self._context = identity.load(
                     Path(self._config.identity), self._world.now(), self._config.ca_file
                 )
-            except Unavailable as trouble:
+            except UnavailableError as trouble:
                 endpoint.waiting_for(f"its identity: {trouble}")
                 if str(trouble) != told:
                     told = str(trouble)
@@ -243,7 +245,7 @@ class Network:
                 return
 
     async def dial(self, server: str) -> Connection:
-        """Raises Unavailable."""
+        """Raises UnavailableError."""
         config = self._config
         to = Dial(server, self.node, config.project, config.connect_timeout, config.proxy)
         return await dial(to, self._context)

@@ -12,17 +12,17 @@ import logging
 from collections import Counter
 from collections.abc import Callable
 
-from beehive.errors import InboxFull, Refused, Unavailable, Undeliverable
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
+from beehive.errors import InboxFullError, RejectedError, UnavailableError, UndeliverableError
 from beehive.messages import wire
 from beehive.messages.tasks import Downstream, ReportSeen, Upstream
 from beehive.module import Endpoint
-from beehive.seam import Seam
-from beehive.world import World
-from modules.edgehub import foreign, outbox
+from modules.edgehub import outbox, unsupported_tasks
+from modules.edgehub.client import Connection
 from modules.edgehub.config import Config
-from modules.edgehub.notes import Notes
 from modules.edgehub.outbox import Outbox
-from modules.edgehub.uplink import Connection
+from modules.edgehub.outbox_store import Notes
 
 log = logging.getLogger(__name__)
 
@@ -37,7 +37,7 @@ class Session:
     """Made anew for each connection; `cloud_has` is told which CA the cloud has, whenever it says so."""
 
     def __init__(
-        self, node: str, connection: Connection, box: Outbox, notes: Notes, world: World, counters: Counter[str],
+        self, node: str, connection: Connection, box: Outbox, notes: Notes, world: Environment, counters: Counter[str],
         cloud_has: Callable[[str], None],
     ) -> None:  # fmt: skip
         self._node = node
@@ -47,7 +47,7 @@ class Session:
         self._world = world
         self._counters = counters
         self._cloud_has = cloud_has
-        self._seam = Seam("a message of the cloud", world, log)
+        self._seam = ErrorBoundary("a message of the cloud", world, log)
         self._more = asyncio.Event()
         self._handing_on = 0
         self._leaving = asyncio.Event()
@@ -102,7 +102,7 @@ class Session:
     async def _send(self, data: bytes) -> bool:
         try:
             await self._connection.send(data)
-        except Unavailable:
+        except UnavailableError:
             return False
         self._counters["frames_out"] += 1
         return True
@@ -182,7 +182,7 @@ class Session:
     async def _frame(self, endpoint: Endpoint, data: bytes) -> None:
         try:
             read = wire.from_cloud(data)
-        except Refused as refusal:
+        except RejectedError as refusal:
             await self._set_aside("refused_frames", refusal.reason, wire.Read("", "", "", _NOTHING))
             return
         if isinstance(read.body, wire.Other):
@@ -212,9 +212,9 @@ class Session:
     async def _taken(self, endpoint: Endpoint, body: Downstream) -> bool:
         try:
             await endpoint.send(body, patience=10.0)
-        except InboxFull:
+        except InboxFullError:
             return False
-        except Undeliverable:
+        except UndeliverableError:
             self._counters["undeliverable"] += 1
         return True
 
@@ -226,7 +226,7 @@ class Session:
         if other.operation == wire.CA_CHANGED:
             self._cloud_has(wire.ca_in(other))
             return
-        failed = foreign.answer(other, self._node, message_id, now)
+        failed = unsupported_tasks.answer(other, self._node, message_id, now)
         if failed is not None:
             self._counters["foreign_tasks"] += 1
             await self._send(failed)

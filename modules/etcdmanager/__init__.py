@@ -4,16 +4,16 @@ What belongs here: members, probes, standings, quorum (spec/k3s-etcd.md 14). Wha
 condition, and any upgrade; who asks whether a node may go hears `MembershipJudged`.
 """
 
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.module import Module
-from beehive.world import World
 from modules.etcdmanager.config import Config, checked
-from modules.etcdmanager.resting import Resting
+from modules.etcdmanager.disabled import Resting
 
 __all__ = ["Config", "make"]
 
 
-def make(config: Config, world: World, journal: Journal) -> Module:
+def make(config: Config, world: Environment, journal: Journal) -> Module:
     """The observer; it keeps no record, for the conditions are on the Nodes. Without endpoints it rests."""
     if not checked(config).endpoints:
         return Resting()

@@ -11,14 +11,14 @@ from typing import Any
 from aetcd import rpc
 from msgspec import Struct
 
-from modules.etcdmanager.answers import AGAIN, GONE, NEXT, UNKNOWN, WAIT
+from modules.etcdmanager.actions import Evict, MoveLeader, Order, Promote, Remove
 from modules.etcdmanager.channels import Channels, EtcdError
+from modules.etcdmanager.client import Listing
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.etcd import Listing
+from modules.etcdmanager.errors import AGAIN, GONE, NEXT, UNKNOWN, WAIT
 from modules.etcdmanager.learners import Clock
-from modules.etcdmanager.orders import Evict, MoveLeader, Order, Promote, Remove
-from modules.etcdmanager.records import key, write_k3s, write_own
-from modules.etcdmanager.sight import Member
+from modules.etcdmanager.progress import key, write_k3s, write_own
+from modules.etcdmanager.snapshot import Member
 
 DEADLINE = 5.0
 """Seconds for one change."""

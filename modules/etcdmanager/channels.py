@@ -16,10 +16,10 @@ os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 import grpc
 import grpc.aio
 
-from beehive.errors import Refused
-from modules.etcdmanager.answers import NEXT, UNKNOWN, in_words, meaning
+from beehive.errors import RejectedError
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.tls import address, context, stamp
+from modules.etcdmanager.errors import NEXT, UNKNOWN, in_words, meaning
+from modules.etcdmanager.tls_diagnosis import address, context, stamp
 
 T = TypeVar("T")
 
@@ -79,7 +79,7 @@ class Channels:
         """Call a method of a stub at this address, with a deadline. Raises EtcdError."""
         try:
             return await _within(getattr(stub(self._channel(url)), method)(request, timeout=seconds))
-        except Refused as error:
+        except RejectedError as error:
             raise EtcdError(url, NEXT, error.reason, ours=True) from None
         except grpc.aio.AioRpcError as error:
             code, details = error.code().name, error.details() or ""
@@ -111,10 +111,10 @@ def _usable(config: Config) -> None:
         context(config)
     except ssl.SSLError as error:
         files = ", ".join(name for name in (config.ca_file, config.cert_file, config.key_file) if name)
-        raise Refused(f"{files} are not certificates and key that belong together: {error.reason}") from None
+        raise RejectedError(f"{files} are not certificates and key that belong together: {error.reason}") from None
     except OSError as error:
         name = next((one for one in (config.ca_file, config.cert_file, config.key_file) if _missing(one)), "")
-        raise Refused(f"{name}: {error.strerror}; etcdmanager cannot talk TLS without it") from None
+        raise RejectedError(f"{name}: {error.strerror}; etcdmanager cannot talk TLS without it") from None
 
 
 def _missing(name: str) -> bool:

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct
 
 from beehive.api.node import Node, NodeCondition
-from beehive.world import from_rfc3339, rfc3339
-from modules.etcdmanager.members import Standing
+from beehive.environment import from_rfc3339, rfc3339
+from modules.etcdmanager.members import MemberState
 
 CONDITION = "EtcdIsVoter"
 MARK = "beehive/etcd-observer"
@@ -46,7 +46,7 @@ def found(node: Node) -> Found:
     return Found(mine, bool((node.metadata.annotations or {}).get(MARK)))
 
 
-def due(standing: Standing, old: NodeCondition | None, now: float, heartbeat: float) -> NodeCondition | None:
+def due(standing: MemberState, old: NodeCondition | None, now: float, heartbeat: float) -> NodeCondition | None:
     """The condition to write, or None: only on a change or when the last writing is `heartbeat` seconds old.
 
     The transition time moves only when the status flips (spec/k3s-etcd.md 14).
@@ -84,10 +84,10 @@ def is_stale(conditions: Iterable[Found], now: float, heartbeat: float, period: 
     return 0.0 < latest < now - heartbeat - PERIODS_UNTIL_STALE * period
 
 
-def standings(nodes: Mapping[str, Found]) -> dict[str, Standing]:
+def standings(nodes: Mapping[str, Found]) -> dict[str, MemberState]:
     """What the Nodes say now."""
     return {name: _standing(one.condition) for name, one in nodes.items() if one.condition}
 
 
-def _standing(condition: NodeCondition) -> Standing:
-    return Standing(condition.status, condition.reason, condition.message)
+def _standing(condition: NodeCondition) -> MemberState:
+    return MemberState(condition.status, condition.reason, condition.message)

@@ -7,10 +7,10 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import Struct
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.sight import Member, Progress
-from modules.etcdmanager.tls import address, context
+from modules.etcdmanager.snapshot import Member, Progress
+from modules.etcdmanager.tls_diagnosis import address, context
 
 _MOST = 4 * 1024 * 1024
 
@@ -59,7 +59,7 @@ async def progress(leader: Member, config: Config) -> tuple[Progress | None, str
         try:
             async with asyncio.timeout(float(config.probe_timeout)):
                 found = read(await _get(url, config))
-        except Refused as refused:
+        except RejectedError as refused:
             why = refused.reason
         except TimeoutError:
             why = f"{url} did not answer in {float(config.probe_timeout):g} s"

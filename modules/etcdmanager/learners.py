@@ -10,7 +10,17 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from modules.etcdmanager.sight import ANSWERED, BUSY, STARTING, Facts, Member, Seen, alarms, majority, state_of
+from modules.etcdmanager.snapshot import (
+    ANSWERED,
+    BUSY,
+    STARTING,
+    ClusterSnapshot,
+    Facts,
+    Member,
+    alarms,
+    majority,
+    state_of,
+)
 
 LONGEST_SNAPSHOT = 3600.0
 """Seconds for which a snapshot on its way counts as moving; a receiver that hangs holds one for ever."""
@@ -37,12 +47,12 @@ class Clock(Struct, frozen=True):
     """Since when a snapshot is on its way; 0.0: none is."""
 
 
-def clocks(seen: Seen, before: Mapping[int, Clock], now: float) -> dict[int, Clock]:
+def clocks(seen: ClusterSnapshot, before: Mapping[int, Clock], now: float) -> dict[int, Clock]:
     """One for each learner of the list; those of members that are gone or vote are forgotten."""
     return {one.id: _clock(one, seen, before.get(one.id), now) for one in seen.members if one.is_learner}
 
 
-def _clock(member: Member, seen: Seen, old: Clock | None, now: float) -> Clock:
+def _clock(member: Member, seen: ClusterSnapshot, old: Clock | None, now: float) -> Clock:
     probe, progress = seen.probes.get(member.id), seen.progress
     applied = probe.applied if probe and state_of(member, seen) == ANSWERED else 0
     match = progress.match.get(member.id, 0) if progress else 0
@@ -55,7 +65,7 @@ def _clock(member: Member, seen: Seen, old: Clock | None, now: float) -> Clock:
     return Clock(member.name, max(match, old.match), max(applied, old.applied), since, snapshot)
 
 
-def lag(member: Member, seen: Seen, known: Facts) -> int | None:
+def lag(member: Member, seen: ClusterSnapshot, known: Facts) -> int | None:
     """Entries that it lacks; None: nobody can say."""
     if seen.progress and member.id in seen.progress.match and known.leader in seen.progress.match:
         return max(0, seen.progress.match[known.leader] - seen.progress.match[member.id])
@@ -64,7 +74,7 @@ def lag(member: Member, seen: Seen, known: Facts) -> int | None:
     return None
 
 
-def why_not_promoted(member: Member, seen: Seen, known: Facts, patience: Patience) -> str:
+def why_not_promoted(member: Member, seen: ClusterSnapshot, known: Facts, patience: Patience) -> str:
     """Empty: it may be promoted now."""
     if not known.has_quorum:
         return "the cluster has no live majority"
@@ -83,7 +93,7 @@ def why_not_promoted(member: Member, seen: Seen, known: Facts, patience: Patienc
 
 
 def why_not_evicted(
-    member: Member, seen: Seen, known: Facts, clock: Clock, now: float, patience: Patience
+    member: Member, seen: ClusterSnapshot, known: Facts, clock: Clock, now: float, patience: Patience
 ) -> str:  # fmt: skip
     """Empty: it has not moved for longer than the patience, and it may be removed now."""
     idle = now - clock.since

@@ -11,16 +11,16 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
+from modules.etcdmanager.actions import Order, Requested, order
 from modules.etcdmanager.learners import Clock, Patience, clocks
-from modules.etcdmanager.orders import Order, Wishes, order
 from modules.etcdmanager.quorum import Quorum, nodes_of, quorum
-from modules.etcdmanager.sight import (
+from modules.etcdmanager.snapshot import (
     ANSWERED,
     BUSY,
     STARTING,
+    ClusterSnapshot,
     Facts,
     Member,
-    Seen,
     facts,
     own_errors,
     state_of,
@@ -28,7 +28,7 @@ from modules.etcdmanager.sight import (
 )
 
 
-class Standing(Struct, frozen=True):
+class MemberState(Struct, frozen=True):
     """The condition of one Node."""
 
     status: str
@@ -51,7 +51,7 @@ class Memory(Struct, frozen=True):
     silent: Mapping[int, Silence] = {}
     last_seen: Mapping[int, float] = {}
     clocks: Mapping[int, Clock] = {}
-    standings: Mapping[str, Standing] = {}
+    standings: Mapping[str, MemberState] = {}
     leaving: frozenset[int] = frozenset()
     """Members whose removal was ordered and whose end is not known: a `Status` could make them panic, so none is
     sent, and nothing else is ordered (spec/k3s-etcd.md 12b.3)."""
@@ -59,30 +59,30 @@ class Memory(Struct, frozen=True):
     """The highest at which a leader was known; a fall means that the cluster was rebuilt."""
 
 
-class Verdict(Struct, frozen=True):
+class Evaluation(Struct, frozen=True):
     """What follows from a pass."""
 
-    standings: Mapping[str, Standing]
+    standings: Mapping[str, MemberState]
     """One for each Node of the pass."""
     order: Order | None
     """What may be done now, by whom may act."""
     memory: Memory
     quorum: Quorum
     facts: Facts
-    wishes: Wishes
+    wishes: Requested
     rebuilt: bool = False
     """The term fell: another cluster answers under the old names."""
 
 
-VOTER = Standing("True", "MemberNotLearner", "Node is a voting member of the etcd cluster")
-LEARNER = Standing("False", "MemberIsLearner", "Node has not been promoted to voting member of the etcd cluster")
-NOT_A_MEMBER = Standing("False", "NotAMember", "Node is not a member of the etcd cluster")
-UNSTARTED = Standing("False", "Unhealthy", "etcd member ClientURLs list is empty")
-LEADER_MISSING = Standing("Unknown", "LeaderMissing", "no majority of the etcd voters names one leader")
-OBSERVER_STALE = Standing("Unknown", "ObserverStale", "nobody has seen the etcd cluster for three periods")
+VOTER = MemberState("True", "MemberNotLearner", "Node is a voting member of the etcd cluster")
+LEARNER = MemberState("False", "MemberIsLearner", "Node has not been promoted to voting member of the etcd cluster")
+NOT_A_MEMBER = MemberState("False", "NotAMember", "Node is not a member of the etcd cluster")
+UNSTARTED = MemberState("False", "Unhealthy", "etcd member ClientURLs list is empty")
+LEADER_MISSING = MemberState("Unknown", "LeaderMissing", "no majority of the etcd voters names one leader")
+OBSERVER_STALE = MemberState("Unknown", "ObserverStale", "nobody has seen the etcd cluster for three periods")
 
 
-def judge(seen: Seen, memory: Memory, now: float, patience: Patience) -> Verdict:
+def judge(seen: ClusterSnapshot, memory: Memory, now: float, patience: Patience) -> Evaluation:
     """`now` by the wall clock."""
     known = facts(seen)
     rebuilt = 0 < known.term < memory.term and bool(known.leader)
@@ -97,7 +97,7 @@ def judge(seen: Seen, memory: Memory, now: float, patience: Patience) -> Verdict
         term=known.term if known.leader else before.term,
     )  # fmt: skip
     verdict = quorum(seen, known, frozenset(before.silent))
-    return Verdict(after.standings, ordered, after, verdict, known, wished, rebuilt)
+    return Evaluation(after.standings, ordered, after, verdict, known, wished, rebuilt)
 
 
 def _silence(member: Member, before: Memory) -> Silence:
@@ -105,7 +105,7 @@ def _silence(member: Member, before: Memory) -> Silence:
     return Silence(old.passes + 1, before.last_seen.get(member.id, 0.0))
 
 
-def _last_seen(seen: Seen, before: Memory, now: float) -> dict[int, float]:
+def _last_seen(seen: ClusterSnapshot, before: Memory, now: float) -> dict[int, float]:
     return {
         one.id: now if state_of(one, seen) == ANSWERED else before.last_seen[one.id]
         for one in seen.members
@@ -113,7 +113,7 @@ def _last_seen(seen: Seen, before: Memory, now: float) -> dict[int, float]:
     }
 
 
-def _standings(seen: Seen, known: Facts, before: Memory) -> dict[str, Standing]:
+def _standings(seen: ClusterSnapshot, known: Facts, before: Memory) -> dict[str, MemberState]:
     claims = nodes_of(seen)
     found = {}
     for node, name in seen.nodes.items():
@@ -131,29 +131,29 @@ def _standings(seen: Seen, known: Facts, before: Memory) -> dict[str, Standing]:
     return found
 
 
-def _standing(member: Member, seen: Seen, before: Memory, last: Standing | None) -> Standing:
+def _standing(member: Member, seen: ClusterSnapshot, before: Memory, last: MemberState | None) -> MemberState:
     if not member.client_urls:
         return UNSTARTED
     state, trouble = state_of(member, seen), trouble_of(member, seen)
     role = LEARNER if member.is_learner else VOTER
     if state == BUSY or (state == STARTING and member.is_learner):
-        return Standing(role.status, role.reason, f"{role.message}; {trouble}")
+        return MemberState(role.status, role.reason, f"{role.message}; {trouble}")
     if trouble:
         kept = last if last and last.status != "Unknown" else None
-        return kept if kept and member.id not in before.silent else Standing("False", "Unhealthy", trouble)
+        return kept if kept and member.id not in before.silent else MemberState("False", "Unhealthy", trouble)
     probe = seen.probes[member.id]
     if probe.is_learner != member.is_learner:
         is_, says = ("learner", "voter") if member.is_learner else ("voter", "learner")
         return _mismatch(f"the list says {is_}, the member itself says {says}")
     errors = own_errors(member.id, probe.errors)
-    return Standing("False", "Unhealthy", f"etcd member has status errors: {','.join(errors)}") if errors else role
+    return MemberState("False", "Unhealthy", f"etcd member has status errors: {','.join(errors)}") if errors else role
 
 
-def _mismatch(message: str) -> Standing:
-    return Standing("Unknown", "MembershipMismatch", message)
+def _mismatch(message: str) -> MemberState:
+    return MemberState("Unknown", "MembershipMismatch", message)
 
 
-def recall(memory: Memory, standings: Mapping[str, Standing]) -> Memory:
+def recall(memory: Memory, standings: Mapping[str, MemberState]) -> Memory:
     """The memory of a new process, with the standings that its predecessor wrote."""
     return Memory(
         memory.silent, memory.last_seen, memory.clocks, {**standings, **memory.standings}, memory.leaving, memory.term

@@ -6,24 +6,24 @@ import logging
 from collections.abc import Mapping
 
 from beehive.api.node import ETCD_LABEL, Node
-from beehive.errors import NoAnswer, PeerFailed, Unavailable
-from beehive.figures import Figures, Values
+from beehive.environment import Environment
+from beehive.errors import PeerFailedError, RequestTimeoutError, UnavailableError
 from beehive.messages.etcd import MembershipJudged
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     LeadershipChanged,
     ListNodes,
 )
 from beehive.module import Endpoint
-from beehive.world import World
-from modules.etcdmanager.acting import Actor, Result
+from beehive.module_metrics import ModuleMetrics, Values
+from modules.etcdmanager.client import Etcd
 from modules.etcdmanager.conditions import MARK, PERIODS_UNTIL_STALE, Found, foreigner, found, is_stale, standings
 from modules.etcdmanager.config import OWN_NAME, Config, checked
-from modules.etcdmanager.etcd import Etcd
-from modules.etcdmanager.figures import METRICS, figures
-from modules.etcdmanager.members import LEADER_MISSING, OBSERVER_STALE, Standing, Verdict, recall
+from modules.etcdmanager.disabled import ACCEPTS, ASKS, SENDS
+from modules.etcdmanager.executor import Executor, Result
+from modules.etcdmanager.members import LEADER_MISSING, OBSERVER_STALE, Evaluation, MemberState, recall
+from modules.etcdmanager.metrics import METRICS, figures
+from modules.etcdmanager.node_writer import Writer
 from modules.etcdmanager.report import Remarks, report
-from modules.etcdmanager.resting import ACCEPTS, ASKS, SENDS
-from modules.etcdmanager.writing import Writer
 
 _log = logging.getLogger("beehive.etcdmanager")
 
@@ -35,18 +35,18 @@ class EtcdManager:
     sends = SENDS
     asks = ASKS
 
-    def __init__(self, config: Config, world: World) -> None:
+    def __init__(self, config: Config, world: Environment) -> None:
         self.config = checked(config)
         self.counters: dict[str, int] = dict.fromkeys(("passes", "passes_failed", "conditions_written",
                                                        "reports_written"), 0)  # fmt: skip
         self.gauges: dict[str, float] = {}
         """What the last pass came to, by the names of `figures`; empty while this process does not look."""
-        self.figures = Figures(*METRICS.values())
+        self.figures = ModuleMetrics(*METRICS.values())
         for name, metric in METRICS.items():
             self.figures.derived(metric, functools.partial(self._gauge, name))
         self._world = world
         self._etcd = Etcd(config)
-        self._actor = Actor(config, world, self._etcd)
+        self._actor = Executor(config, world, self._etcd)
         self._writer = Writer(config, world, self.counters)
         self._next = world.now()
         self._leads_until = 0.0
@@ -94,12 +94,12 @@ class EtcdManager:
             nodes = {one.metadata.name: one for one in (await endpoint.ask(ListNodes())).items if _has_role(one)}
             try:
                 result = await self._look(endpoint, nodes)
-            except Unavailable as error:
+            except UnavailableError as error:
                 await self._blind(endpoint, nodes, error)
                 return
             self._seen_at = now
             await self._tell(endpoint, nodes, result)
-        except (NoAnswer, PeerFailed) as error:
+        except (RequestTimeoutError, PeerFailedError) as error:
             self._failed(endpoint, f"the API server's side: {error}")
 
     def _failed(self, endpoint: Endpoint, why: str) -> None:
@@ -107,7 +107,7 @@ class EtcdManager:
         endpoint.waiting_for(f"etcd: {why}")
         self._say((f"pass failed: {why}",))
 
-    async def _blind(self, endpoint: Endpoint, nodes: Mapping[str, Node], error: Unavailable) -> None:
+    async def _blind(self, endpoint: Endpoint, nodes: Mapping[str, Node], error: UnavailableError) -> None:
         """No endpoint answers. That may be us; after three periods nobody should believe the old conditions."""
         self._failed(endpoint, str(error))
         assert self._seen_at is not None
@@ -144,17 +144,22 @@ class EtcdManager:
             await self._write(endpoint, nodes, on_nodes, result.verdict, acts)
         return result
 
-    async def _acts(self, verdict: Verdict) -> bool:
+    async def _acts(self, verdict: Evaluation) -> bool:
         """In the cluster the holder of the Lease; one per server the one whose own member leads."""
         if not self.config.local_endpoint:
             return True
         return bool(verdict.facts.leader) and await self._etcd.local_member() == verdict.facts.leader
 
     async def _write(
-        self, endpoint: Endpoint, nodes: Mapping[str, Node], on_nodes: Mapping[str, Found], verdict: Verdict, acts: bool
-    ) -> None:  # fmt: skip
+        self,
+        endpoint: Endpoint,
+        nodes: Mapping[str, Node],
+        on_nodes: Mapping[str, Found],
+        verdict: Evaluation,
+        acts: bool,
+    ) -> None:
         self._leaderless = 0 if verdict.facts.leader else self._leaderless + 1
-        standing: dict[str, Standing] | None = dict(verdict.standings) if acts else None
+        standing: dict[str, MemberState] | None = dict(verdict.standings) if acts else None
         if not acts:
             # Beside another server's member: speak only where nobody else does.
             self._writer.forget()

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from modules.etcdmanager.sight import Facts, Member, Seen, alarms, label, majority
+from modules.etcdmanager.snapshot import ClusterSnapshot, Facts, Member, alarms, label, majority
 
 _TWO = "neither can be removed safely, for the order would hang and come true later; bring it back first"
 
@@ -27,7 +27,7 @@ class Quorum(Struct, frozen=True):
     """Empty: a member may be added now."""
 
 
-def quorum(seen: Seen, known: Facts, silent_before: frozenset[int]) -> Quorum:
+def quorum(seen: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> Quorum:
     """`silent_before`: members that did not answer in the last pass."""
     nodes = nodes_of(seen)
     spare = known.has_quorum and known.living_voters - 1 >= known.needed
@@ -50,7 +50,7 @@ def _sentence(known: Facts, spare: bool) -> str:
     return f"{state}{with_silent}" + ("" if spare else ": losing another one would lose the quorum")
 
 
-def why_not_add(seen: Seen, known: Facts, silent_before: frozenset[int]) -> str:
+def why_not_add(seen: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> str:
     """Stricter than etcd 3.6, which takes a learner beside a dead voter of five. Empty: it may be added."""
     if not known.has_quorum:
         return "the cluster has no live majority"
@@ -65,7 +65,7 @@ def why_not_add(seen: Seen, known: Facts, silent_before: frozenset[int]) -> str:
     return ""
 
 
-def why_not_remove(member: Member, seen: Seen, known: Facts) -> str:
+def why_not_remove(member: Member, seen: ClusterSnapshot, known: Facts) -> str:
     """Empty: it may be removed for good. A living ghost counts as unhealthy here: nobody keeps it alive."""
     if not known.has_quorum:
         two = len(known.voters) == 2 and known.living_voters == 1
@@ -82,7 +82,7 @@ def why_not_remove(member: Member, seen: Seen, known: Facts) -> str:
     return ""
 
 
-def nodes_of(seen: Seen) -> Mapping[str, tuple[str, ...]]:
+def nodes_of(seen: ClusterSnapshot) -> Mapping[str, tuple[str, ...]]:
     """Member name -> the Nodes that claim it."""
     found: dict[str, tuple[str, ...]] = {}
     for node, name in sorted(seen.nodes.items()):
@@ -91,7 +91,7 @@ def nodes_of(seen: Seen) -> Mapping[str, tuple[str, ...]]:
     return found
 
 
-def ghosts(seen: Seen) -> tuple[Member, ...]:
+def ghosts(seen: ClusterSnapshot) -> tuple[Member, ...]:
     """Members that no Node claims."""
     named = nodes_of(seen)
     return tuple(one for one in seen.members if one.name and one.name not in named)

@@ -5,11 +5,11 @@ from collections.abc import Mapping
 import msgspec
 from msgspec import Struct
 
-from beehive.world import rfc3339
+from beehive.environment import rfc3339
 from modules.etcdmanager.learners import Patience, lag, why_not_evicted, why_not_promoted
-from modules.etcdmanager.members import Verdict
+from modules.etcdmanager.members import Evaluation
 from modules.etcdmanager.quorum import ghosts, nodes_of, why_not_remove
-from modules.etcdmanager.sight import ANSWERED, Member, Seen, alarms, label, state_of, trouble_of
+from modules.etcdmanager.snapshot import ANSWERED, ClusterSnapshot, Member, alarms, label, state_of, trouble_of
 
 KEY = "report.json"
 """In the ConfigMap's data."""
@@ -78,7 +78,7 @@ class Remarks(Struct, frozen=True):
     patience: Patience = Patience()
 
 
-def report(seen: Seen, verdict: Verdict, remarks: Remarks) -> Report:
+def report(seen: ClusterSnapshot, verdict: Evaluation, remarks: Remarks) -> Report:
     """Of one pass that saw something."""
     lines = [_line(one, seen, verdict, remarks) for one in seen.members]
     known = {one.name for one in seen.members}
@@ -98,26 +98,26 @@ def report(seen: Seen, verdict: Verdict, remarks: Remarks) -> Report:
     )  # fmt: skip
 
 
-def may_go_down(verdict: Verdict) -> str:
+def may_go_down(verdict: Evaluation) -> str:
     """Whether a node may go down now, as a sentence."""
     if not verdict.facts.has_quorum or verdict.quorum.living - 1 < verdict.quorum.needed:
         return f"No: {verdict.quorum.reason}."
     return f"Yes, one of them: {verdict.quorum.reason}."
 
 
-def _healthy(verdict: Verdict, raised: tuple[str, ...], seen: Seen) -> bool:
+def _healthy(verdict: Evaluation, raised: tuple[str, ...], seen: ClusterSnapshot) -> bool:
     sound = all(one.status == "True" or one.reason == "MemberIsLearner" for one in verdict.standings.values())
     return verdict.facts.has_quorum and sound and not raised and not ghosts(seen) and all(
         state_of(one, seen) == ANSWERED or (one.is_learner and not one.client_urls) for one in seen.members
     )  # fmt: skip
 
 
-def _standing(verdict: Verdict, node: str) -> tuple[str, str, str]:
+def _standing(verdict: Evaluation, node: str) -> tuple[str, str, str]:
     one = verdict.standings[node]
     return one.status, one.reason, verdict.wishes.refused.get(node, one.message)
 
 
-def _line(member: Member, seen: Seen, verdict: Verdict, remarks: Remarks) -> MemberLine:
+def _line(member: Member, seen: ClusterSnapshot, verdict: Evaluation, remarks: Remarks) -> MemberLine:
     node = next(iter(nodes_of(seen).get(member.name, ())), "-") if member.name else "-"
     role = "leader" if member.id == verdict.facts.leader else "learner" if member.is_learner else "voter"
     status, reason = ("-", "") if node == "-" else _standing(verdict, node)[:2]
@@ -134,7 +134,7 @@ def _line(member: Member, seen: Seen, verdict: Verdict, remarks: Remarks) -> Mem
     )  # fmt: skip
 
 
-def _why(member: Member, node: str, seen: Seen, verdict: Verdict, remarks: Remarks) -> str:
+def _why(member: Member, node: str, seen: ClusterSnapshot, verdict: Evaluation, remarks: Remarks) -> str:
     if refused := verdict.wishes.refused.get(node):
         return f"not removed: {refused}"
     silent = verdict.memory.silent.get(member.id)
@@ -152,7 +152,7 @@ def _why(member: Member, node: str, seen: Seen, verdict: Verdict, remarks: Remar
     return "" if one.status == "True" and one.reason == "MemberNotLearner" else one.message
 
 
-def _alarm(kind: str, member_id: int, seen: Seen) -> str:
+def _alarm(kind: str, member_id: int, seen: ClusterSnapshot) -> str:
     if not member_id:
         return f"{kind}: etcd does not say of which member"
     owner = next((label(one) for one in seen.members if one.id == member_id), None)

@@ -14,11 +14,11 @@ import aiohttp
 import msgspec
 import yarl
 
-from beehive.errors import Unavailable
-from modules.informer.answers import Reply, retry_after
+from beehive.errors import UnavailableError
 from modules.informer.connection import Connection, explain, untrusted
+from modules.informer.deadline import Check, Grant, Limit
 from modules.informer.direct import CONNECTING, METHODS, Direct
-from modules.informer.limit import Check, Grant, Limit
+from modules.informer.responses import Reply, retry_after
 
 JSON = "application/json"
 JSON_PATCH = "application/json-patch+json"
@@ -40,7 +40,7 @@ class Stream:
         self._where = where
 
     async def lines(self) -> AsyncIterator[list[bytes]]:
-        """Whole lines as they come, those of one read together. Raises Unavailable when the connection breaks."""
+        """Whole lines as they come, those of one read together. Raises UnavailableError when the connection breaks."""
         parts: list[bytes] = []
         size = 0
         try:
@@ -48,18 +48,18 @@ class Stream:
                 head, newline, tail = chunk.rpartition(b"\n")
                 size = size + len(chunk) if not newline else len(tail)
                 if size > _LONGEST_LINE:
-                    raise Unavailable(f"{self._where}: a line of the watch is longer than 16 MiB")
+                    raise UnavailableError(f"{self._where}: a line of the watch is longer than 16 MiB")
                 if not newline:
                     parts.append(chunk)
                     continue
                 yield [line for line in b"".join((*parts, head)).split(b"\n") if line]
                 parts = [tail] if tail else []
         except _ERRORS as error:
-            raise Unavailable(f"{self._where}: {explain(error)}") from None
+            raise UnavailableError(f"{self._where}: {explain(error)}") from None
 
 
 class Client:
-    """One API server. Every call answers with a Reply, or raises Unavailable when nothing was answered."""
+    """One API server. Every call answers with a Reply, or raises UnavailableError when nothing was answered."""
 
     def __init__(self, connection: Connection, timeout: float, now: Callable[[], datetime] | None = None) -> None:
         self._connection = connection
@@ -180,7 +180,7 @@ class Client:
         try:
             await self._connection.session()
         except _ERRORS as error:
-            raise Unavailable(f"{self.where}: {explain(error)}") from None
+            raise UnavailableError(f"{self.where}: {explain(error)}") from None
         return clock() - began
 
     async def _written(
@@ -229,17 +229,17 @@ class Client:
     def _headers(self, body: bytes, kind: str) -> dict[str, str]:
         return {**_HEADERS, **self._connection.headers(), **({"Content-Type": kind} if body else {})}
 
-    def _unanswered(self, verb: str, error: Exception) -> Unavailable:
+    def _unanswered(self, verb: str, error: Exception) -> UnavailableError:
         self.calls[verb, "none"] += 1
         if untrusted(error):
             self._connection.renew(self._connection.generation)
-        return Unavailable(f"{self.where}: {explain(error)}")
+        return UnavailableError(f"{self.where}: {explain(error)}")
 
     async def _reply(self, response: aiohttp.ClientResponse) -> Reply:
         try:
             body = await response.read()
         except _ERRORS as error:
-            raise Unavailable(f"{self.where}: {explain(error)}") from None
+            raise UnavailableError(f"{self.where}: {explain(error)}") from None
         return self._read(response.status, response.headers, body)
 
     def _read(self, status: int, headers: Mapping[str, str], body: bytes) -> Reply:

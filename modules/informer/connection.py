@@ -22,7 +22,7 @@ from kubernetes_asyncio.client.api_client import ApiClient
 from kubernetes_asyncio.client.configuration import Configuration
 from kubernetes_asyncio.config import ConfigException, load_kube_config
 
-from beehive.errors import ConfigError, Problem, Unavailable
+from beehive.errors import ConfigError, Problem, UnavailableError
 from beehive.text import shortened
 from modules.informer.config import Config
 from modules.informer.direct import Direct
@@ -71,7 +71,9 @@ class Connection:
         return known or self._config.server or self._config.kubeconfig
 
     async def session(self) -> aiohttp.ClientSession:
-        """Raises Unavailable while a file that it needs is not there, ConfigError when a kubeconfig makes no sense."""
+        """Raises UnavailableError while a file that it needs is not there, ConfigError when a kubeconfig makes no
+        sense.
+        """
         if self._client is None or self._outdated:
             self._client = await self._renewed()
         session: aiohttp.ClientSession = self._client.rest_client.pool_manager
@@ -146,7 +148,7 @@ class Connection:
 def _present(kubeconfig: str) -> str:
     path = Path(kubeconfig).expanduser()
     if not path.is_file():
-        raise Unavailable(f"the kubeconfig {path}: no such file")
+        raise UnavailableError(f"the kubeconfig {path}: no such file")
     return str(path)
 
 
@@ -169,7 +171,7 @@ class _TokenFile:
                 self._token = self._path.read_text(encoding="ascii").strip()
                 self._read_at = (state.st_mtime_ns, state.st_ino)
         except (OSError, UnicodeError) as error:
-            raise Unavailable(f"the token file {self._path}: {_words(error)}") from None
+            raise UnavailableError(f"the token file {self._path}: {_words(error)}") from None
         self._fresh_until = now + _TOKEN_FRESH
         return self._token
 
@@ -220,7 +222,7 @@ def _client(settings: Configuration) -> ApiClient:
     try:
         return _without_environment(ApiClient(settings))
     except (OSError, ssl.SSLError) as error:
-        raise Unavailable(f"the CA file or the client certificate: {_words(error)}") from None
+        raise UnavailableError(f"the CA file or the client certificate: {_words(error)}") from None
 
 
 def _without_environment(client: ApiClient) -> ApiClient:

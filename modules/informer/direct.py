@@ -14,7 +14,7 @@ import yarl
 from aiohttp.client_proto import ResponseHandler
 from aiohttp.http import HttpProcessingError
 
-from modules.informer.limit import Check
+from modules.informer.deadline import Check
 
 METHODS = ("PATCH", "POST")
 CONNECTING = aiohttp.ClientTimeout(total=None, sock_connect=10.0)

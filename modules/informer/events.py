@@ -10,9 +10,9 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.api.nodeupgradejob import API_VERSION
-from beehive.messages.objects import RecordEvent
+from beehive.environment import rfc3339
+from beehive.messages.kubernetes import RecordEvent
 from beehive.text import shortened, utf8_size
-from beehive.world import rfc3339
 
 NAMESPACE = "default"
 """Events about objects without a namespace belong here."""
@@ -39,7 +39,7 @@ class Line(Struct, frozen=True):
     """Its own within one ledger: the Event is named by it, so a write may be repeated."""
 
 
-class Ledger:
+class EventAggregator:
     """What was said lately."""
 
     def __init__(self, component: str, host: str) -> None:

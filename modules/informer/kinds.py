@@ -11,7 +11,7 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeCondition
 from beehive.api.nodeupgradejob import API_VERSION, PLURAL, NodeUpgradeJob
 from modules.informer.cache import Kept
-from modules.informer.sharing import shared
+from modules.informer.compaction import shared
 
 T = TypeVar("T", bound=Kept)
 

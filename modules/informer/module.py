@@ -8,11 +8,11 @@ from msgspec.structs import replace
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.errors import Unavailable
-from beehive.figures import Figures
+from beehive.environment import Environment
+from beehive.errors import UnavailableError
 from beehive.inbox import fail
 from beehive.message import Envelope, Event
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     GetSecret,
     JobChanged,
     JobGone,
@@ -35,21 +35,21 @@ from beehive.messages.objects import (
 )
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
-from beehive.world import World
-from modules.informer import figures as shown
+from beehive.module_metrics import ModuleMetrics
+from modules.informer import metrics as shown
 from modules.informer.cache import Change, Gone
 from modules.informer.client import Client
 from modules.informer.config import Config, checked
 from modules.informer.connection import Connection
-from modules.informer.contest import Contest, warning
-from modules.informer.exhibit import Exhibit
+from modules.informer.foreign_writers import ForeignWriters, warning
+from modules.informer.health import Exhibit
 from modules.informer.kinds import JOBS, NODES, SecretMark, secrets_in
-from modules.informer.leadership import Leadership
-from modules.informer.others import Others
+from modules.informer.leader_election import Leadership
+from modules.informer.leader_label import Role
+from modules.informer.patcher import Writer
 from modules.informer.recorder import Recorder
 from modules.informer.reflector import Reflector
-from modules.informer.role import Role
-from modules.informer.writes import Writer
+from modules.informer.uncached import Others
 
 _LAST_WRITES = 5.0
 _LAST_EVENTS = 1.0
@@ -57,7 +57,7 @@ _SIGN_OF_LIFE = 5.0
 
 
 class Informer:
-    """See `beehive.messages.objects` for what it says and answers."""
+    """See `beehive.messages.kubernetes` for what it says and answers."""
 
     accepts = (
         ListJobs,
@@ -75,13 +75,15 @@ class Informer:
     sends = (JobChanged, JobGone, NodeChanged, NodeGone, StoreSetBack, SecretChanged, LeadershipChanged)
     asks = ()
 
-    def __init__(self, config: Config, world: World, client: Callable[[Connection, float], Client] = Client) -> None:
+    def __init__(
+        self, config: Config, world: Environment, client: Callable[[Connection, float], Client] = Client
+    ) -> None:
         self._config = checked(config)
         self._world = world
         self._make_client = client
-        self.figures = Figures(*shown.ALL)
+        self.figures = ModuleMetrics(*shown.ALL)
         self.figures.set(shown.LEASE, 0)
-        self._contest = Contest()
+        self._contest = ForeignWriters()
 
     @property
     def warning(self) -> str:
@@ -113,7 +115,13 @@ class _Work:
     """One run of the informer."""
 
     def __init__(
-        self, endpoint: Endpoint, client: Client, config: Config, world: World, figures: Figures, contest: Contest
+        self,
+        endpoint: Endpoint,
+        client: Client,
+        config: Config,
+        world: Environment,
+        figures: ModuleMetrics,
+        contest: ForeignWriters,
     ) -> None:
         self._endpoint = endpoint
         self._figures = figures
@@ -207,7 +215,7 @@ class _Work:
         try:
             answer = await self._answers[type(envelope.body)](envelope.body, lambda: not waiting.done())
             self._endpoint.reply(envelope, answer)
-        except Unavailable as error:
+        except UnavailableError as error:
             fail(envelope, f"{self._endpoint.name} has no answer: {error.reason}")
         finally:
             fail(envelope, f"{self._endpoint.name} stopped before it had an answer")

@@ -9,13 +9,13 @@ from itertools import islice
 
 import msgspec
 
-from beehive.errors import Unavailable
-from beehive.messages.objects import RecordEvent
-from beehive.world import World
-from modules.informer.answers import Reply, sentence, succeeded
+from beehive.environment import Environment
+from beehive.errors import UnavailableError
+from beehive.messages.kubernetes import RecordEvent
 from modules.informer.client import MERGE_PATCH, Client
-from modules.informer.events import NAMESPACE, Key, Ledger, Line, again
-from modules.informer.limit import Grant
+from modules.informer.deadline import Grant
+from modules.informer.events import NAMESPACE, EventAggregator, Key, Line, again
+from modules.informer.responses import Reply, sentence, succeeded
 
 _PATH = f"/api/v1/namespaces/{NAMESPACE}/events"
 _MOST_WAITING = 24_000
@@ -30,14 +30,14 @@ _log = logging.getLogger("beehive.informer")
 class Recorder:
     """`record` takes an Event in without waiting; `run` writes them, equal ones in one write."""
 
-    def __init__(self, client: Client, world: World, grant: Grant, busy: Callable[[], bool]) -> None:
+    def __init__(self, client: Client, world: Environment, grant: Grant, busy: Callable[[], bool]) -> None:
         """`busy`: are there more urgent writes now?"""
         self.dropped = 0
         self._grant = grant
         self._busy = busy
         self._client = client
         self._world = world
-        self._ledger = Ledger("beehive", socket.gethostname())
+        self._ledger = EventAggregator("beehive", socket.gethostname())
         self._waiting: dict[Key, Line] = {}
         self._series = world.new_id()[:14]
         self._news = asyncio.Event()
@@ -91,7 +91,7 @@ class Recorder:
         for attempt in range(_TRIES):
             try:
                 reply = await self._say(line)
-            except Unavailable as error:
+            except UnavailableError as error:
                 if not self._leads():
                     self._waiting.setdefault(key, line)
                     return

@@ -8,14 +8,14 @@ from typing import Generic, TypeVar
 import anyio
 import msgspec
 
-from beehive.errors import Unavailable
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.errors import UnavailableError
 from modules.informer import watch
-from modules.informer.answers import Reply, sentence, status_of, succeeded
 from modules.informer.cache import Cache, Change, Kept
 from modules.informer.client import Client
 from modules.informer.config import Config
 from modules.informer.kinds import Kind, ListBody, WatchLine, header, line_of, page_of
+from modules.informer.responses import Reply, sentence, status_of, succeeded
 
 T = TypeVar("T", bound=Kept)
 
@@ -33,9 +33,14 @@ class Reflector(Generic[T]):
     """
 
     def __init__(
-        self, kind: Kind[T], client: Client, config: Config, world: World, tell: Callable[[list[Change[T]]], None],
+        self,
+        kind: Kind[T],
+        client: Client,
+        config: Config,
+        world: Environment,
+        tell: Callable[[list[Change[T]]], None],
         on_set_back: Callable[[], object] = lambda: None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.kind = kind
         self.cache: Cache[T] = Cache(kind.alike)
         self.synced = asyncio.Event()
@@ -107,12 +112,12 @@ class Reflector(Generic[T]):
     # ---- lists -------------------------------------------------------------------------------------------------
 
     async def fresh(self) -> None:
-        """Read everything anew, as it is now. Raises Unavailable when the API server can't be asked."""
+        """Read everything anew, as it is now. Raises UnavailableError when the API server can't be asked."""
         began, token, version, collected = self._swaps, "", "", list[T]()
         while True:
             reply = await self._page(token, self.kind.page)
             if not succeeded(reply):
-                raise Unavailable(self._refused(reply, "list"))
+                raise UnavailableError(self._refused(reply, "list"))
             body = page_of(reply.body)
             version, token = version or body.metadata.resource_version, body.metadata.token
             collected += await self._readable(body.items or (), version)
@@ -127,7 +132,7 @@ class Reflector(Generic[T]):
             reply = await self._page(effect.token, self.kind.page if effect.paged else 0)
             if succeeded(reply):
                 return await self._collect(page_of(reply.body))
-        except (Unavailable, msgspec.MsgspecError) as error:
+        except (UnavailableError, msgspec.MsgspecError) as error:
             return self._failed(error)
         return self._not_done(reply, "list")
 
@@ -206,7 +211,7 @@ class Reflector(Generic[T]):
                     stopped = self._take(lines)
                     if stopped:
                         return stopped
-        except (Unavailable, msgspec.MsgspecError) as error:
+        except (UnavailableError, msgspec.MsgspecError) as error:
             return self._failed(error)
         return watch.Ended(self._world.random())
 
@@ -241,9 +246,11 @@ class Reflector(Generic[T]):
     # ---- what went wrong ---------------------------------------------------------------------------------------
 
     def _failed(self, error: Exception) -> watch.Failed:
-        text = str(error) if isinstance(error, Unavailable) else f"{self._client.where} sent something else than JSON"
+        text = (
+            str(error) if isinstance(error, UnavailableError) else f"{self._client.where} sent something else than JSON"
+        )
         after = getattr(error, "retry_after", None) or 0.0
-        return watch.Failed(text, after, self._world.random(), unanswered=isinstance(error, Unavailable))
+        return watch.Failed(text, after, self._world.random(), unanswered=isinstance(error, UnavailableError))
 
     def _not_done(self, reply: Reply, verb: str) -> watch.Expired | watch.Failed:
         if reply.status == 410:

@@ -5,16 +5,16 @@ the host's parts (`host/`), and the tool that swaps and rolls back in a process 
 What does not: the order of the steps and their record (taskmanager), the link to the cloud (edgehub).
 """
 
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.messages.host import Decided, HostState, LogLines, OwnerDecides
 from beehive.module import Module
-from beehive.world import World
 from modules.upgrader.config import Config
 
 __all__ = ["Config", "decide_on", "logs_on", "make", "state_on"]
 
 
-def make(config: Config, world: World, journal: Journal) -> Module:
+def make(config: Config, world: Environment, journal: Journal) -> Module:
     """The upgrader of this host; its memory is the tool's own records, so the journal stays empty."""
     from modules.upgrader.module import Upgrader  # noqa: PLC0415 - the image client only where it runs
 
@@ -26,23 +26,23 @@ def make(config: Config, world: World, journal: Journal) -> Module:
 
 def state_on(config: Config, now: float) -> HostState:
     """What is on this host."""
-    from modules.upgrader import state  # noqa: PLC0415
+    from modules.upgrader import status  # noqa: PLC0415
     from modules.upgrader.host.host import Host  # noqa: PLC0415
 
-    return state.state_of(Host(config), now)
+    return status.state_of(Host(config), now)
 
 
 def decide_on(config: Config, word: OwnerDecides) -> Decided:
     """Write the owner's word down, for the agent that will run. Raises OSError."""
-    from modules.upgrader import state  # noqa: PLC0415
+    from modules.upgrader import status  # noqa: PLC0415
     from modules.upgrader.host.host import Host  # noqa: PLC0415
 
-    return state.decide(Host(config), word)
+    return status.decide(Host(config), word)
 
 
 def logs_on(config: Config, lines: int) -> LogLines:
     """What programs of this host wrote last."""
-    from modules.upgrader import state  # noqa: PLC0415
+    from modules.upgrader import status  # noqa: PLC0415
     from modules.upgrader.host.host import Host  # noqa: PLC0415
 
-    return state.logs_of(Host(config), lines)
+    return status.logs_of(Host(config), lines)

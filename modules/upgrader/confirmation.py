@@ -10,7 +10,7 @@ from beehive.messages.host import Waiting
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key
-from modules.upgrader.sentences import reason as sentence
+from modules.upgrader.redaction import reason as sentence
 
 _WAITING = "waiting.json"
 

@@ -8,6 +8,7 @@ import anyio
 import anyio.to_thread
 
 from beehive.api.nodeupgradejob import ROLL_BACK
+from beehive.environment import Environment
 from beehive.message import Envelope
 from beehive.messages.host import (
     Decided,
@@ -22,8 +23,7 @@ from beehive.messages.host import (
     WatchStep,
 )
 from beehive.module import Endpoint
-from beehive.world import World
-from modules.upgrader import evidence, state
+from modules.upgrader import inspection, status
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.steps import STOPPABLE, Steps, Task
@@ -36,7 +36,7 @@ class Upgrader:
     sends = (StepDone, OwnerSaid)
     asks = ()
 
-    def __init__(self, config: Config, world: World, host: Host | None = None) -> None:
+    def __init__(self, config: Config, world: Environment, host: Host | None = None) -> None:
         self._world = world
         self._host = host or Host(config)
         self._task: Task | None = None
@@ -56,13 +56,13 @@ class Upgrader:
                     case StopStep() as stop:
                         self._stop(stop)
                     case Inspect() as question:
-                        look = functools.partial(evidence.look, self._host, question.uid, question.attempt)
+                        look = functools.partial(inspection.look, self._host, question.uid, question.attempt)
                         group.create_task(_answer(endpoint, envelope, look, self._world.now()))
                     case LookAtHost():
-                        look_around = functools.partial(state.state_of, self._host)
+                        look_around = functools.partial(status.state_of, self._host)
                         group.create_task(_answer(endpoint, envelope, look_around, self._world.now()))
                     case ReadLogs() as question:
-                        group.create_task(_answer(endpoint, envelope, state.logs_of, self._host, question.lines))
+                        group.create_task(_answer(endpoint, envelope, status.logs_of, self._host, question.lines))
                     case OwnerDecides() as word:
                         group.create_task(self._decide(endpoint, envelope, steps, word))
             if self._scope:
@@ -108,7 +108,7 @@ class Upgrader:
 
     async def _decide(self, endpoint: Endpoint, envelope: Envelope, steps: Steps, word: OwnerDecides) -> None:
         try:
-            decided = await anyio.to_thread.run_sync(state.decide, self._host, word)
+            decided = await anyio.to_thread.run_sync(status.decide, self._host, word)
         except OSError as error:
             decided = Decided(problem=f"it cannot be written down: {error.strerror or error}")
         steps.owner_spoke()

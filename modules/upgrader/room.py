@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from modules.upgrader.checks import Room
-from modules.upgrader.host import measures
+from modules.upgrader.host import resources
 from modules.upgrader.host.backup import size_of_data, size_of_installed
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import is_kubeedges
@@ -32,7 +32,7 @@ def _downloaded(folder: Path) -> int:
 
 
 def _room(place: Path, needs: dict[str, int]) -> Room:
-    return Room(str(place), measures.disk_free(place), needs)
+    return Room(str(place), resources.disk_free(place), needs)
 
 
 def _device(path: Path) -> int:

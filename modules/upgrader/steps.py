@@ -13,25 +13,25 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
-from beehive.errors import Refused, Unavailable
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
+from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import OwnerSaid, RunStep, StepDone, Verdict, Waiting, WatchStep
 from beehive.observe import describe
-from beehive.seam import Seam
 from beehive.text import shortened
-from beehive.world import World
-from modules.upgrader import artefact, checks, confirmation, evidence
+from modules.upgrader import checks, confirmation, inspection, staging
 from modules.upgrader.checks import Objection
-from modules.upgrader.handover import Handover, needs_image
-from modules.upgrader.host import measures
+from modules.upgrader.host import resources
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, held, who_holds
 from modules.upgrader.host.names import attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
-from modules.upgrader.sentences import LONGEST
-from modules.upgrader.sentences import reason as sentence
+from modules.upgrader.keadm_runner import KeadmRunner, needs_image
+from modules.upgrader.redaction import LONGEST
+from modules.upgrader.redaction import reason as sentence
 from modules.upgrader.supply import supply
-from modules.upgrader.tool.outdated import make_room, sweep
-from modules.upgrader.tool.verdict import ROLLBACK_FAILED
+from modules.upgrader.tool.prune import make_room, sweep
+from modules.upgrader.tool.result import ROLLBACK_FAILED
 
 Task: TypeAlias = RunStep | WatchStep
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP)
@@ -60,7 +60,7 @@ class Steps:
         self._publish = publish
         self._now = now
         self._spoke = anyio.Event()
-        self._seam = Seam("a step", World(), logging.getLogger(__name__))
+        self._seam = ErrorBoundary("a step", Environment(), logging.getLogger(__name__))
         self._meaning: dict[str, Callable[[Task], Awaitable[Outcome]]] = {
             CHECK: self._check,
             WAITING_CONFIRMATION: self._wait,
@@ -94,7 +94,7 @@ class Steps:
             outcome = await meaning(task) if meaning else _failed(f"{task.step[:32]!r} is not a step", task)
         except Busy as error:
             outcome = Outcome(ok=False, code="Busy", reason=error.holder.phrase(self._now()))
-        except (Refused, Unavailable) as error:
+        except (RejectedError, UnavailableError) as error:
             outcome = _failed(error.reason, task)
         except OSError as error:
             where = f"{error.filename}: " if error.filename else ""
@@ -128,12 +128,12 @@ class Steps:
     async def _until_let_go(self) -> None:
         """A tool that has its verdict is at its end: its attempt may have been reported, and keeps nobody else away."""
         with anyio.move_on_after(_LETTING_GO):
-            while await anyio.to_thread.run_sync(evidence.is_ending, self._host):  # noqa: ASYNC110 - another process ends
+            while await anyio.to_thread.run_sync(inspection.is_ending, self._host):  # noqa: ASYNC110 - another process ends
                 await anyio.sleep(_LOOK_SOON)
 
     def _check_free(self, task: Task) -> None:
         holder = who_holds(self._host.layout.lock)
-        if evidence.busy_with(holder, task.uid, task.attempt, self._now()):
+        if inspection.busy_with(holder, task.uid, task.attempt, self._now()):
             raise Busy(holder or Holder(), self._now())
 
     def _clean_up(self, task: Task, installed: str) -> None:
@@ -146,20 +146,20 @@ class Steps:
     def _measured(self, items: tuple[str, ...]) -> dict[str, float]:
         measured: dict[str, float] = {}
         if "cpu" in items:
-            measured["cpu"] = measures.cpu_percent()
+            measured["cpu"] = resources.cpu_percent()
         if "mem" in items:
-            measured["mem"] = measures.mem_percent()
+            measured["mem"] = resources.mem_percent()
         if "disk" in items:
             for path in self._host.config.limits.disk_paths:
-                measured[f"disk {path}"] = measures.disk_percent(self._host.layout.below(path))
+                measured[f"disk {path}"] = resources.disk_percent(self._host.layout.below(path))
         return measured
 
     async def _bring(self, task: Task, version: str) -> Objection | None:
-        brought = await supply(self._host, artefact.image_request(task.spec.image, version, task.spec.digests))
+        brought = await supply(self._host, staging.image_request(task.spec.image, version, task.spec.digests))
         if isinstance(brought, Objection):
             return brought
         if task.spec.upgrade_tool == checks.IMAGE_KEADM and not brought.keadm:
-            raise Refused(f"upgradeTool is {checks.IMAGE_KEADM}, and the image has no {artefact.KEADM_IN_IMAGE}")
+            raise RejectedError(f"upgradeTool is {checks.IMAGE_KEADM}, and the image has no {staging.KEADM_IN_IMAGE}")
         return None
 
     # ---- WaitingConfirmation --------------------------------------------------------------------------------------
@@ -220,15 +220,17 @@ class Steps:
     # ---- Upgrade, RollBack ----------------------------------------------------------------------------------------
 
     async def _upgrade(self, task: Task) -> Outcome:
-        return self._with_down_time(task, _of_verdict(UPGRADE, await Handover(self._host, task, self._now).upgrade()))
+        return self._with_down_time(
+            task, _of_verdict(UPGRADE, await KeadmRunner(self._host, task, self._now).upgrade())
+        )
 
     async def _roll_back(self, task: Task) -> Outcome:
         return self._with_down_time(
-            task, _of_verdict(ROLL_BACK, await Handover(self._host, task, self._now).roll_back())
+            task, _of_verdict(ROLL_BACK, await KeadmRunner(self._host, task, self._now).roll_back())
         )
 
     def _with_down_time(self, task: Task, outcome: Outcome) -> Outcome:
-        record = evidence.record_of(self._host, task.uid, task.attempt)
+        record = inspection.record_of(self._host, task.uid, task.attempt)
         if outcome.code == ROLLBACK_FAILED or not (record and record.down):  # what is still down has no such time
             return outcome
         down = f"{self._host.service.name} was down for {record.down:.1f} s"

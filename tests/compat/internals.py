@@ -6,7 +6,12 @@ from typing import Any
 
 from tests.compat.released import MARK
 
-MOVED: dict[str, str] = {}
+MOVED: dict[str, str] = {
+    "modules.admission.keys:keys": "modules.admission.cert_source:keys",
+    "modules.cloudhub.vault:Vault": "modules.cloudhub.secret_store:SecretStore",
+    "modules.console.papers:declared": "modules.console.docgen:declared",
+    "modules.taskmanager.cordon:cordon_of": "modules.taskmanager.cloud.plan.cordon:cordon_of",
+}
 """`module:name` in the released source -> where it is today. Add a line here when you move or rename an internal."""
 
 

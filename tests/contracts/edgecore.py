@@ -14,14 +14,14 @@ from contextlib import closing
 import pytest
 import yaml
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host import buildinfo
 from modules.upgrader.host.backup import load_backup, make_backup
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.keadm import is_kubeedges
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.programs import version_of, version_of_running
+from modules.upgrader.host.version_probe import version_of, version_of_running
 from tests.hosts.running.machine import wait_until
 from tests.hosts.running.network import Network
 
@@ -163,5 +163,5 @@ class EdgeCoreContract:
 
         os.truncate(layout.database, 5000)  # as if copied in the middle of a write
         assert host.start("keadm", OLD, "backup", "edge").wait(60) == 0, host.log()
-        with pytest.raises(Refused, match=r"damaged: edgecore\.db"):
+        with pytest.raises(RejectedError, match=r"damaged: edgecore\.db"):
             load_backup(layout, OLD)

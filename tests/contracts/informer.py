@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from beehive.api.node import Node, NodeCondition, is_ready
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.message import Message
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     Denied,
     JobChanged,
     JobGone,

@@ -6,7 +6,7 @@ from typing import Any
 
 from beehive.api.node import NodeCondition
 from beehive.message import Request
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     Away,
     Denied,
     GetSecret,

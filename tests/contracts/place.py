@@ -8,13 +8,13 @@ from typing import Any
 import msgspec
 
 from beehive.config import Duration
-from beehive.world import World
+from beehive.environment import Environment
 from modules.informer import Config
-from modules.informer.answers import Reply
 from modules.informer.client import MERGE_PATCH, STRATEGIC_PATCH, Client
 from modules.informer.config import Lease
 from modules.informer.connection import Connection
 from modules.informer.module import Informer
+from modules.informer.responses import Reply
 
 Object = dict[str, Any]
 NODES = "/api/v1/nodes"
@@ -51,7 +51,7 @@ class Place:
         return msgspec.structs.replace(self.reach, **settings)
 
     def informer(self, **changes: Any) -> Informer:
-        return Informer(self.config(**changes), World())
+        return Informer(self.config(**changes), Environment())
 
     async def ok(self, reply: Awaitable[Reply]) -> Object:
         """The body of a good answer; any other fails the test."""

@@ -15,10 +15,10 @@ from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 
 from beehive.bus import Bus
+from beehive.environment import Environment
 from beehive.message import Command, Envelope, Event, Lagged, Message, Request
 from beehive.module import Endpoint, Module
 from beehive.router import Declaration, Kinds, complaints
-from beehive.world import World
 
 M = TypeVar("M", bound=Message)
 R = TypeVar("R")
@@ -91,7 +91,7 @@ class Peers:
 
 @asynccontextmanager
 async def alone(
-    module: Module, *, name: str = "module", world: World | None = None, ready: bool = True, inbox: int = 1024,
+    module: Module, *, name: str = "module", world: Environment | None = None, ready: bool = True, inbox: int = 1024,
     left_out: Kinds = (),
 ) -> AsyncIterator[Peers]:  # fmt: skip
     """Start the module and, unless `ready` is False, wait until it is ready; at the end its messages end.

@@ -23,12 +23,12 @@ from cryptography.x509.oid import NameOID
 from msgspec import Struct
 
 from beehive.api.node import EDGE_LABEL
-from beehive.errors import Unavailable
+from beehive.environment import Environment
+from beehive.errors import UnavailableError
 from beehive.messages import wire
 from beehive.messages.tasks import CancelTask, ReportSeen, StartTask, TaskReport
-from beehive.world import World
 from modules.cloudhub import pki
-from modules.edgehub.uplink import Dial, Uplink, dial
+from modules.edgehub.client import Dial, Uplink, dial
 from tests.fakes.jobs import OLD, a_report, rolled_back, success
 
 _AGAIN = 0.1
@@ -125,7 +125,7 @@ class Edges:
         """By node, so that thousands of them do not look through each other's."""
         self._ran: set[tuple[str, str, int]] = set()
         self._links: dict[str, Uplink] = {}
-        self._world = World()
+        self._world = Environment()
         self._doors = asyncio.Semaphore(_DIALS)
         self._working: set[asyncio.Task[None]] = set()
 
@@ -154,7 +154,7 @@ class Edges:
                     link = await dial(Dial(server, node, "p", 10.0), context)
                 assert isinstance(link, Uplink)
                 await self._talk(node, server, link)
-            except Unavailable:
+            except UnavailableError:
                 await asyncio.sleep(_AGAIN)
             turn += 1
 
@@ -173,7 +173,7 @@ class Edges:
 
     async def _speak(self, node: str, link: Uplink) -> None:
         """A sign of life, and everything that is not acknowledged, again and again."""
-        with contextlib.suppress(Unavailable):
+        with contextlib.suppress(UnavailableError):
             while True:
                 await link.send(wire.keepalive(self._world.new_id(), self._world.now()))
                 for key in list(self._unseen.get(node, ())):
@@ -190,7 +190,7 @@ class Edges:
         return False
 
     async def _say(self, node: str, report: TaskReport) -> None:
-        with contextlib.suppress(Unavailable):
+        with contextlib.suppress(UnavailableError):
             await self._links[node].send(wire.to_cloud(report, node, self._world.new_id(), self._world.now()))
 
     def _hear(self, node: str, server: str, frame: bytes) -> None:

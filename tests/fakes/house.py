@@ -11,17 +11,17 @@ from pathlib import Path
 from typing import Any
 
 from beehive.bus import Bus
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Envelope
 from beehive.messages.tasks import TaskReport
 from beehive.module import Endpoint, Module
 from beehive.router import Declaration
 from beehive.trace import Tracer
-from beehive.world import World
 from modules.taskmanager.cloud import CloudTaskManager
 from modules.taskmanager.config import CloudConfig, EdgeConfig
-from modules.taskmanager.edge import EdgeTaskManager
-from modules.taskmanager.record import Moment
+from modules.taskmanager.edge.module import EdgeTaskManager
+from modules.taskmanager.edge.state import Moment
 from tests.fakes.hosts import Disk, MemoryUpgrader
 from tests.fakes.kubernetes import MemoryInformer, Store
 from tests.fakes.wire import MemoryHub, MemoryUplink, Wire
@@ -30,7 +30,7 @@ from tests.fakes.wire import MemoryHub, MemoryUplink, Wire
 class Side:
     """Some modules on one bus, as one process has them."""
 
-    def __init__(self, name: str, modules: Mapping[str, Module], world: World, tracer: Tracer | None) -> None:
+    def __init__(self, name: str, modules: Mapping[str, Module], world: Environment, tracer: Tracer | None) -> None:
         self.name = name
         declared = [Declaration(one, m.accepts, m.sends, m.asks) for one, m in modules.items()]
         self.bus = Bus(declared, dict.fromkeys(modules, 1024))
@@ -75,7 +75,9 @@ class Side:
 class House:
     """One cloud, the edges by name, and the wire."""
 
-    def __init__(self, world: World, directory: Path, tracer: Callable[[str], Tracer | None] = lambda _: None) -> None:
+    def __init__(
+        self, world: Environment, directory: Path, tracer: Callable[[str], Tracer | None] = lambda _: None
+    ) -> None:
         self.world, self.directory = world, directory
         self.store, self.wire = Store(world), Wire(world)
         self.disks: dict[str, Disk] = {}

@@ -7,9 +7,9 @@ import msgspec
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeSpec, NodeStatus
 from beehive.api.nodeupgradejob import FINALIZER, ActionResult, JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.environment import rfc3339
 from beehive.messages.tasks import TaskReport
-from beehive.world import rfc3339
-from modules.taskmanager.job import Fleet
+from modules.taskmanager.cloud.plan import Fleet
 from tests.fakes.virtual_time import START as START_OF_TIME
 
 START = START_OF_TIME

@@ -11,10 +11,10 @@ import msgspec
 from beehive.api.crd import crd
 from beehive.api.node import HISTORY
 from beehive.config import Duration
+from beehive.environment import Environment
 from beehive.messages import wire
 from beehive.messages.fleet import Tell
 from beehive.messages.tasks import CancelTask, ReportSeen, StartTask, TaskReport
-from beehive.world import World
 from modules.demo.apiserver import builtin
 from modules.demo.apiserver.application import Application
 from modules.demo.apiserver.kinds import from_crd
@@ -157,7 +157,7 @@ class Theatre:
     """The API server, the hosts, and one cloud after another."""
 
     def __init__(
-        self, world: World, nodes: tuple[str, ...], failing: tuple[str, ...] = (), pace: Pace | None = None
+        self, world: Environment, nodes: tuple[str, ...], failing: tuple[str, ...] = (), pace: Pace | None = None
     ) -> None:
         self.world, self.pace = world, pace or Pace()
         self.wire = Wire(world)

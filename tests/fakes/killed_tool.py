@@ -11,11 +11,11 @@ import os
 import signal
 import sys
 
-from modules.upgrader.tool import attempts, main, work
-from modules.upgrader.tool.work import Tool
+from modules.upgrader.tool import attempts, executor, main
+from modules.upgrader.tool.executor import UpgradeExecutor
 
 
-class KilledTool(Tool):
+class KilledTool(UpgradeExecutor):
     """A tool that ends itself, as no handler can prevent."""
 
     boundary = -1
@@ -45,7 +45,7 @@ def run(request: str, boundary: int, *, full: bool = False) -> int:
         if full:
             for where, name in (
                 (os, "pwrite"),
-                (work, "save_record"),
+                (executor, "save_record"),
                 (attempts, "save_record"),
                 (attempts, "write_report"),
             ):

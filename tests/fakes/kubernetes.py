@@ -1,7 +1,7 @@
 """The informer in memory: objects, guarded patches, events to subscribers. For stories in virtual time.
 
-It answers what `beehive/messages/objects.py` promises, and nothing more; the real informer is held to the same messages
-on a real kube-apiserver in `tests/real`.
+It answers what `beehive/messages/kubernetes.py` promises, and nothing more; the real informer is held to the same
+messages on a real kube-apiserver in `tests/real`.
 """
 
 from typing import Any
@@ -11,8 +11,9 @@ import msgspec
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.environment import Environment, rfc3339
 from beehive.message import Envelope
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     JobChanged,
     JobGone,
     Jobs,
@@ -34,7 +35,6 @@ from beehive.messages.objects import (
     WriteAnswer,
 )  # fmt: skip
 from beehive.module import Endpoint
-from beehive.world import World, rfc3339
 from modules.demo.apiserver import patch_json
 
 Object = NodeUpgradeJob | Node
@@ -44,7 +44,7 @@ Patch = PatchJobStatus | PatchJob | PatchNode
 class Store:
     """What would be in the API server; outlives any process."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: Environment) -> None:
         self.world = world
         self.jobs: dict[str, NodeUpgradeJob] = {}
         self.nodes: dict[str, Node] = {}

@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 
 from beehive.config import Duration
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
@@ -212,7 +212,7 @@ class MemoryHost(Host):
 
     def running(self, status: Status) -> str:
         if not self.runs_program(status):
-            raise Refused("another program runs")
+            raise RejectedError("another program runs")
         return self.memory.running
 
     def runs_program(self, status: Status) -> bool:

@@ -5,12 +5,12 @@ Started as `python -m tests.fakes.tripping_cloud`, with the arguments of `beehiv
 
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive_cli import main
-from modules.taskmanager.job import round as rounds
-from modules.taskmanager.job.phases import next_status
-from modules.taskmanager.job.view import Scene
+from modules.taskmanager.cloud.plan import planner as rounds
+from modules.taskmanager.cloud.plan.model import PlanContext
+from modules.taskmanager.cloud.plan.phases import next_status
 
 
-def _trips(job: NodeUpgradeJob, scene: Scene) -> JobStatus:
+def _trips(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
     if job.metadata.name == "trips" and job.metadata.generation == 1:
         raise RuntimeError("a bug in the plan")
     return next_status(job, scene)

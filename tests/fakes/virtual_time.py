@@ -10,7 +10,7 @@ import selectors
 from collections.abc import Callable
 from typing import Any, TypeVarTuple, Unpack
 
-from beehive.world import World
+from beehive.environment import Environment
 
 START = 1_767_225_600.0
 """2026-01-01T00:00:00Z, the wall clock's first moment in virtual time."""
@@ -67,10 +67,10 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self._leaping.threads -= 1
 
 
-def virtual_world() -> World:
+def virtual_world() -> Environment:
     """A world whose clock is the loop's, whose ids count, and where chance is always in the middle."""
     ids = iter(range(1, 1_000_000))
-    return World(
+    return Environment(
         now=lambda: START + asyncio.get_running_loop().time(),
         new_id=lambda: f"00000000-0000-4000-8000-{next(ids):012d}",
         random=lambda: 0.5,

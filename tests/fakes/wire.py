@@ -7,20 +7,20 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
+from beehive.environment import Environment
 from beehive.message import Lagged
 from beehive.messages import wire
 from beehive.messages.fleet import Answer, Heard, ListOnline, NodeOffline, NodeOnline, Online, Session, Tell
-from beehive.messages.objects import LeadershipChanged
+from beehive.messages.kubernetes import LeadershipChanged
 from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, Say
 from beehive.module import Endpoint
-from beehive.world import World
 
 
 class Wire:
     """Who is connected to whom, and what went over it."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: Environment) -> None:
         self.world = world
         self.hub: MemoryHub | None = None
         self.uplinks: dict[str, MemoryUplink] = {}

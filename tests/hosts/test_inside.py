@@ -66,13 +66,13 @@ import sys
 import time
 from pathlib import Path
 from threading import Thread
-from beehive.errors import Refused
-from modules.upgrader.host.programs import version_of
+from beehive.errors import RejectedError
+from modules.upgrader.host.version_probe import version_of
 
 def ask():
     try:
         print(version_of(Path(sys.argv[1]), 0.5))
-    except Refused as problem:
+    except RejectedError as problem:
         print(problem)
 
 thread = Thread(target=ask)

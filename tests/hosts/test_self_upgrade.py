@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from beehive.journal import Journal
 from beehive.messages.tasks import TaskReport, TaskSpec
-from modules.taskmanager.edge import RECORD
-from modules.taskmanager.record import Attempt
-from modules.taskmanager.record import Record as Kept
+from modules.taskmanager.edge.module import RECORD
+from modules.taskmanager.edge.state import Attempt
+from modules.taskmanager.edge.state import Record as Kept
 from tests.hosts.running.edge import OLD as EDGECORE
 from tests.hosts.running.edge import UID
 from tests.hosts.running.forge import Forge

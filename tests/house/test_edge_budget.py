@@ -19,9 +19,9 @@ _PROBE = """
 import json, sys
 from pathlib import Path
 from beehive.journal import Journal
-from beehive.world import World
+from beehive.environment import Environment
 from modules.registry import MODULES
-made = [spec.edge(spec.config(), World(), Journal(Path("/nonexistent"))) for spec in MODULES if spec.edge]
+made = [spec.edge(spec.config(), Environment(), Journal(Path("/nonexistent"))) for spec in MODULES if spec.edge]
 print(json.dumps({"modules": sorted({name.partition(".")[0] for name in sys.modules}), "made": len(made)}))
 """
 

@@ -67,11 +67,11 @@ def test_every_kernel_file_is_under_the_kernels_import_contract() -> None:
 ALLOWED_BREADTH = {
     "beehive/supervisor.py": "the supervisor",
     "modules/upgrader/tool": "the tool",
-    "cmd/beehive_cli/ending.py": "the front door: a fault of ours ends in a sentence, never in a traceback",
+    "cmd/beehive_cli/errors.py": "the front door: a fault of ours ends in a sentence, never in a traceback",
     "modules/cloudhub": "seams: one request, one message of a peer",
     "modules/demo": "the demo's own server, a seam per request",
 }
-"""Where `except Exception` may stand (architecture.md 9); other seams use `beehive.seam`."""
+"""Where `except Exception` may stand (architecture.md 9); other seams use `beehive.error_boundary`."""
 
 
 def test_everything_is_caught_only_where_one_bad_thing_must_spoil_only_itself() -> None:

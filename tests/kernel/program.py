@@ -17,11 +17,11 @@ from msgspec import Struct
 
 from beehive import runtime
 from beehive.config import Source
-from beehive.errors import EXIT_RUNTIME, RuntimeFailed
+from beehive.environment import Environment
+from beehive.errors import EXIT_RUNTIME, RuntimeFailedError
 from beehive.journal import Journal
 from beehive.module import Endpoint, Module, ModuleSpec
 from beehive.router import Kinds
-from beehive.world import World
 
 
 class Settings(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -114,7 +114,7 @@ KINDS: dict[str, type[Plain]] = {
 }  # fmt: skip
 
 
-def make(config: Any, world: World, journal: Journal) -> Module:
+def make(config: Any, world: Environment, journal: Journal) -> Module:
     return KINDS[config.kind]()
 
 
@@ -127,7 +127,7 @@ def main(kind: str, mode: str, directory: str) -> None:
     }  # fmt: skip
     try:
         runtime.run((spec,), mode, Source(flags=flags), patience=0.3)
-    except RuntimeFailed as failure:
+    except RuntimeFailedError as failure:
         print(failure, file=sys.stderr)
         sys.exit(EXIT_RUNTIME)
 

@@ -10,9 +10,9 @@ import pytest
 
 from beehive import admin as admin_module
 from beehive.admin import Admin
-from beehive.errors import RuntimeFailed
+from beehive.environment import Environment
+from beehive.errors import RuntimeFailedError
 from beehive.supervisor import Supervisor
-from beehive.world import World
 from tests.kernel.talk import Do, pair
 
 
@@ -27,7 +27,7 @@ def fetch(port: int, path: str, host: str = "127.0.0.1") -> tuple[int, str]:
 @pytest.fixture
 async def house() -> AsyncIterator[tuple[Supervisor, Admin]]:
     caller, _, bus = pair()
-    supervisor = Supervisor(bus, World())
+    supervisor = Supervisor(bus, Environment())
     supervisor.add("owner", lambda: pytest.fail("not started in this test"))
     await caller.send(Do(n=1))
     admin = Admin(supervisor, asyncio.get_running_loop(), "127.0.0.1", 0)
@@ -101,5 +101,7 @@ async def test_it_listens_on_both_kinds_of_addresses(
 
 async def test_a_taken_port_is_named(house: tuple[Supervisor, Admin]) -> None:
     supervisor, admin = house
-    with pytest.raises(RuntimeFailed, match=rf"Port {admin.port} on 127.0.0.1 is taken .* set runtime\.admin\.port"):
+    with pytest.raises(
+        RuntimeFailedError, match=rf"Port {admin.port} on 127.0.0.1 is taken .* set runtime\.admin\.port"
+    ):
         Admin(supervisor, asyncio.get_running_loop(), "127.0.0.1", admin.port)

@@ -5,9 +5,9 @@ import gc
 
 import pytest
 
-from beehive.errors import InboxFull, NoAnswer, PeerFailed, Undeliverable
+from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Envelope, Lagged
-from beehive.record import Record
+from beehive.tracing import TraceBuffer
 from tests.kernel.talk import Do, Done, Double, Unsaid, drain, pair, settle
 
 pytestmark = pytest.mark.virtual_time
@@ -53,7 +53,7 @@ async def test_impatience_withdraws_the_message_and_says_whose_inbox_was_full() 
     await caller.send(Do(n=0))
     begun = asyncio.get_running_loop().time()
     with pytest.raises(
-        InboxFull, match=r"inbox of owner \(1 messages\) stayed full for 5 s; Do from caller was withdrawn"
+        InboxFullError, match=r"inbox of owner \(1 messages\) stayed full for 5 s; Do from caller was withdrawn"
     ):
         await caller.send(Do(n=1))
     assert asyncio.get_running_loop().time() - begun == pytest.approx(5)
@@ -121,10 +121,10 @@ async def test_no_answer_in_time_is_an_error_at_exactly_that_time() -> None:
     caller, owner, bus = pair()
     loop = asyncio.get_running_loop()
     slow, quick = caller.ask(Double(n=1), timeout=7), caller.ask(Double(n=2), timeout=3)
-    with pytest.raises(NoAnswer, match="owner did not answer Double from caller in time"):
+    with pytest.raises(RequestTimeoutError, match="owner did not answer Double from caller in time"):
         await quick
     assert loop.time() == pytest.approx(3)
-    with pytest.raises(NoAnswer):
+    with pytest.raises(RequestTimeoutError):
         await slow
     assert loop.time() == pytest.approx(7)
     assert len(bus.questions) == 0
@@ -133,7 +133,7 @@ async def test_no_answer_in_time_is_an_error_at_exactly_that_time() -> None:
 
 async def test_a_question_that_nobody_waits_for_any_more_is_not_handled() -> None:
     caller, owner, _ = pair()
-    with pytest.raises(NoAnswer):
+    with pytest.raises(RequestTimeoutError):
         await caller.ask(Double(n=1), timeout=1)
     await caller.send(Do(n=2))
     owner.inbox.close()
@@ -144,7 +144,7 @@ async def test_a_late_answer_is_dropped_and_the_replier_is_told() -> None:
     caller, owner, _ = pair()
     asked = caller.ask(Double(n=1), timeout=1)
     envelope = next(owner.inbox.take())
-    with pytest.raises(NoAnswer):
+    with pytest.raises(RequestTimeoutError):
         await asked
     assert owner.reply(envelope, 2) is False
 
@@ -152,7 +152,7 @@ async def test_a_late_answer_is_dropped_and_the_replier_is_told() -> None:
 async def test_waiting_for_a_place_counts_against_the_timeout() -> None:
     caller, owner, bus = pair(capacity=1)
     await caller.send(Do(n=0))
-    with pytest.raises(NoAnswer):
+    with pytest.raises(RequestTimeoutError):
         await caller.ask(Double(n=1), timeout=2)
     await settle()
     assert owner.inbox.statistics().waiting == 0
@@ -177,7 +177,7 @@ async def test_who_asked_a_module_that_failed_is_told_at_once() -> None:
     for _ in owner.inbox.take():
         break
     owner.inbox.drop_in_hand("division by zero")
-    with pytest.raises(PeerFailed, match="owner failed on Double: division by zero"):
+    with pytest.raises(PeerFailedError, match="owner failed on Double: division by zero"):
         await asked
     assert asyncio.get_running_loop().time() < 1
 
@@ -185,9 +185,9 @@ async def test_who_asked_a_module_that_failed_is_told_at_once() -> None:
 async def test_nothing_can_be_said_to_a_module_that_has_stopped() -> None:
     caller, owner, _ = pair()
     owner.inbox.close()
-    with pytest.raises(Undeliverable, match="owner has stopped"):
+    with pytest.raises(UndeliverableError, match="owner has stopped"):
         await caller.send(Do(n=1))
-    with pytest.raises(PeerFailed, match="owner has stopped"):
+    with pytest.raises(PeerFailedError, match="owner has stopped"):
         await caller.ask(Double(n=1))
     caller.publish(Done(n=1))
     assert await drain(owner) == []
@@ -200,9 +200,9 @@ async def test_who_waits_in_line_is_told_when_the_owner_stops() -> None:
     asking = asyncio.ensure_future(caller.ask(Double(n=1)))
     await settle()
     owner.inbox.close()
-    with pytest.raises(Undeliverable):
+    with pytest.raises(UndeliverableError):
         await sending
-    with pytest.raises(PeerFailed):
+    with pytest.raises(PeerFailedError):
         await asking
 
 
@@ -211,15 +211,15 @@ async def test_what_was_not_taken_when_the_owner_stopped_fails_for_who_asked() -
     asked = caller.ask(Double(n=1))
     owner.inbox.close()
     owner.inbox.empty("has stopped")
-    with pytest.raises(PeerFailed, match="owner has stopped"):
+    with pytest.raises(PeerFailedError, match="owner has stopped"):
         await asked
 
 
 async def test_an_undeclared_message_is_refused_with_the_senders_name() -> None:
     caller, owner, _ = pair()
-    with pytest.raises(Undeliverable, match="caller does not declare that it sends Unsaid"):
+    with pytest.raises(UndeliverableError, match="caller does not declare that it sends Unsaid"):
         await caller.send(Unsaid())
-    with pytest.raises(Undeliverable, match="owner does not declare that it sends Done"):
+    with pytest.raises(UndeliverableError, match="owner does not declare that it sends Done"):
         owner.publish(Done(n=1))
 
 
@@ -233,7 +233,7 @@ async def test_ids_and_causes_exist_only_while_a_tracer_looks_on() -> None:
     caller, owner, bus = pair()
     await caller.send(Do(n=0))
     assert next(owner.inbox.take()).id == 0
-    record = Record()
+    record = TraceBuffer()
     bus.trace(record)
     await caller.send(Do(n=1))
     seen = next(owner.inbox.take())
@@ -295,15 +295,15 @@ async def test_a_question_that_waited_for_a_place_in_vain_leaves_nothing(ends: s
 
 def errors_alive() -> int:
     gc.collect()
-    return sum(isinstance(one, NoAnswer | PeerFailed) for one in gc.get_objects())
+    return sum(isinstance(one, RequestTimeoutError | PeerFailedError) for one in gc.get_objects())
 
 
 async def test_an_alarm_comes_at_its_time_and_not_before() -> None:
     caller, owner, _ = pair()
-    from beehive.world import World  # noqa: PLC0415
+    from beehive.environment import Environment  # noqa: PLC0415
 
     loop = asyncio.get_running_loop()
-    owner._world = World(now=loop.time)
+    owner._world = Environment(now=loop.time)
     heard: list[tuple[float, object]] = []
 
     async def listen() -> None:

@@ -11,16 +11,16 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from beehive.bus import Bus
 from beehive.endpoint import Endpoint, Sender
-from beehive.errors import InboxFull, NoAnswer, PeerFailed, Undeliverable
+from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Envelope, Lagged
-from beehive.record import Record
 from beehive.router import Declaration
+from beehive.tracing import TraceBuffer
 from tests.fakes.virtual_time import VirtualLoop
 from tests.kernel.talk import Do, Done, Double
 
 SENDERS = ("ann", "bob")
 PATIENCE = st.sampled_from([1.0, 30.0])
-ENDS = {None, InboxFull, NoAnswer, PeerFailed, Undeliverable, asyncio.CancelledError}
+ENDS = {None, InboxFullError, RequestTimeoutError, PeerFailedError, UndeliverableError, asyncio.CancelledError}
 
 
 class Talk(RuleBasedStateMachine):
@@ -217,7 +217,7 @@ class Talk(RuleBasedStateMachine):
 
     @rule(on=st.booleans())
     def trace(self, on: bool) -> None:
-        self.bus.trace(Record() if on else None)
+        self.bus.trace(TraceBuffer() if on else None)
 
     @precondition(lambda self: self.last > 30)
     @rule()
@@ -249,13 +249,13 @@ class Talk(RuleBasedStateMachine):
         if not hasattr(self, "owner"):
             return
         for n, task in self.asked.items():
-            assert self._end_of(task) in ENDS - {InboxFull}
+            assert self._end_of(task) in ENDS - {InboxFullError}
             if task.done() and self._end_of(task) is None:
                 assert task.result() == n * 2
         for n, task in self.sent.items():
             end = self._end_of(task)
-            assert end in ENDS - {NoAnswer, PeerFailed}
-            assert not (n in self.taken and end in (InboxFull, Undeliverable)), "refused and delivered"
+            assert end in ENDS - {RequestTimeoutError, PeerFailedError}
+            assert not (n in self.taken and end in (InboxFullError, UndeliverableError)), "refused and delivered"
 
     @invariant()
     def nobody_waits_past_the_deadline(self) -> None:

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from beehive.bus import Bus
-from beehive.errors import NoAnswer
+from beehive.environment import Environment
+from beehive.errors import RequestTimeoutError
 from beehive.module import Endpoint
-from beehive.record import Record
 from beehive.router import Declaration
-from beehive.world import World
+from beehive.tracing import TraceBuffer
 from tests.fakes.house import House
 from tests.kernel.talk import Do, Done, Double
 from tests.stories.test_stories import Teller
@@ -25,14 +25,14 @@ def chain() -> tuple[Endpoint, Endpoint, Bus]:
     return Endpoint("first", bus), Endpoint("middle", bus), bus
 
 
-def causes(record: Record) -> dict[str, int]:
+def causes(record: TraceBuffer) -> dict[str, int]:
     """By the text of the message."""
     return {entry.text.partition(" ")[0]: entry.cause for entry in record.entries if entry.what == "posted"}
 
 
 async def test_what_a_task_says_later_was_caused_by_what_it_was_begun_for() -> None:
     first, middle, bus = chain()
-    record = Record()
+    record = TraceBuffer()
     bus.trace(record)
 
     async def work(n: int) -> None:
@@ -52,7 +52,7 @@ async def test_what_a_task_says_later_was_caused_by_what_it_was_begun_for() -> N
 async def test_what_a_task_beside_says_was_not_caused_by_what_is_in_hand() -> None:
     """As news from a socket."""
     first, middle, bus = chain()
-    record = Record()
+    record = TraceBuffer()
     bus.trace(record)
 
     async def beside() -> None:
@@ -71,7 +71,7 @@ async def test_what_a_task_beside_says_was_not_caused_by_what_is_in_hand() -> No
 @pytest.mark.parametrize("hears", ["messages", "batches"])
 async def test_the_last_words_of_a_module_were_caused_by_no_message(hears: str) -> None:
     first, middle, bus = chain()
-    record = Record()
+    record = TraceBuffer()
     bus.trace(record)
     await first.send(Do(n=1))
     middle.inbox.close()
@@ -93,7 +93,7 @@ async def test_an_alarm_among_messages_has_none_in_hand_and_was_caused_by_none()
         {"caller": 4, "owner": 4, "last": 4},
     )
     caller, owner = Endpoint("caller", bus), Endpoint("owner", bus)
-    record = Record()
+    record = TraceBuffer()
     bus.trace(record)
     asked = [caller.ask(Double(n=n), timeout=10) for n in (1, 2)]
     heard: list[object] = []
@@ -106,14 +106,17 @@ async def test_an_alarm_among_messages_has_none_in_hand_and_was_caused_by_none()
             break
     assert heard == [Double(n=1), None, Double(n=2)]
     assert causes(record)["Done"] == 0
-    assert [type(error) for error in await asyncio.gather(*asked, return_exceptions=True)] == [NoAnswer, NoAnswer]
+    assert [type(error) for error in await asyncio.gather(*asked, return_exceptions=True)] == [
+        RequestTimeoutError,
+        RequestTimeoutError,
+    ]
 
 
 async def test_what_was_in_hand_before_a_trace_began_is_in_no_record() -> None:
     first, middle, bus = chain()
-    bus.trace(Record())
+    bus.trace(TraceBuffer())
     await first.send(Do(n=1))
-    record = Record()
+    record = TraceBuffer()
     middle.inbox.close()
     async for _ in middle.messages():
         bus.trace(None)
@@ -124,7 +127,7 @@ async def test_what_was_in_hand_before_a_trace_began_is_in_no_record() -> None:
 
 async def test_a_module_begins_anew_without_the_message_that_it_failed_on() -> None:
     first, middle, bus = chain()
-    record = Record()
+    record = TraceBuffer()
     bus.trace(record)
     await first.send(Do(n=1))
     async for _ in middle.messages():
@@ -134,9 +137,9 @@ async def test_a_module_begins_anew_without_the_message_that_it_failed_on() -> N
     assert causes(record)["Done"] == 0
 
 
-async def test_the_story_of_a_task_leads_from_its_start_to_the_last_report(world: World, tmp_path: Path) -> None:
+async def test_the_story_of_a_task_leads_from_its_start_to_the_last_report(world: Environment, tmp_path: Path) -> None:
     """The edge's own task manager and bus: each step is done in a task of the upgrader."""
-    record = Record()
+    record = TraceBuffer()
     teller = Teller(world, tmp_path)
     teller.house = House(world, tmp_path, lambda side: record if side == "a" else None)
     for command in ("host a v1.23.0", "start cloud", "start a", "job north v1.24.0 a", "until north ended"):

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 from msgspec import Struct
 
-from beehive.errors import ConfigError, Problem, RuntimeFailed
+from beehive.environment import Environment
+from beehive.errors import ConfigError, Problem, RuntimeFailedError
 from beehive.module import Endpoint, Module, ModuleSpec
 from beehive.router import Kinds
 from beehive.runtime import AdminConfig, Config, Process
-from beehive.world import World
 
 
 class Waits:
@@ -42,7 +42,7 @@ class Listens(Waits):
             try:
                 self.socket = socket.create_server(("127.0.0.1", self.port))
             except OSError as error:
-                raise RuntimeFailed(f"port {self.port}: {error.strerror}") from None
+                raise RuntimeFailedError(f"port {self.port}: {error.strerror}") from None
 
     def release(self) -> None:
         if self.socket is not None:
@@ -65,7 +65,7 @@ def process(directory: Path, *makers: Callable[[], Module]) -> Process:
 
     settings: dict[str, Any] = {"runtime": Config(data=str(directory), admin=AdminConfig(enable=False))}
     specs = [spec(number, make) for number, make in enumerate(makers)]
-    return Process(specs, "cloud", settings | {spec.name: None for spec in specs}, World())
+    return Process(specs, "cloud", settings | {spec.name: None for spec in specs}, Environment())
 
 
 @contextlib.contextmanager
@@ -83,7 +83,7 @@ def is_free(port: int) -> bool:
 async def test_a_taken_port_is_said_at_once_whatever_the_module_before_waits_for(tmp_path: Path) -> None:
     with taken() as port:
         one = process(tmp_path, Waits, lambda: Listens(port))
-        with pytest.raises(RuntimeFailed, match=f"port {port}: Address already in use"):
+        with pytest.raises(RuntimeFailedError, match=f"port {port}: Address already in use"):
             await asyncio.wait_for(one.run(), 5)
 
 
@@ -92,7 +92,7 @@ async def test_what_was_claimed_is_given_back_when_another_claim_fails(tmp_path:
         pass
     with taken() as port:
         one = process(tmp_path, lambda: Listens(free), Waits, lambda: Listens(port))
-        with pytest.raises(RuntimeFailed):
+        with pytest.raises(RuntimeFailedError):
             await asyncio.wait_for(one.run(), 5)
     assert is_free(free)
 
@@ -145,9 +145,9 @@ async def test_a_module_that_cannot_be_made_ends_the_process_before_any_runs(
         return Waits()
 
     one = process(tmp_path, Waits, make)
-    expected = ConfigError if isinstance(failure, ConfigError) else RuntimeFailed
+    expected = ConfigError if isinstance(failure, ConfigError) else RuntimeFailedError
     with pytest.raises(expected) as caught:
         await asyncio.wait_for(one.run(), 5)
-    if expected is RuntimeFailed:
+    if expected is RuntimeFailedError:
         assert str(caught.value) == "module-1 failed before the process was ready: OSError: no such device"
     assert one.supervisor.keepers[0].task is None

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from beehive import cycles
+from beehive import gc_scheduler
 from beehive.bus import Bus
-from beehive.cycles import Cycles, is_due
+from beehive.gc_scheduler import GcScheduler, is_due
 from beehive.message import Command, Envelope
 from beehive.router import Declaration
 from tests.kernel.test_process import running
@@ -48,7 +48,7 @@ class Knot:
 
 @pytest.fixture
 def bus(monkeypatch: pytest.MonkeyPatch) -> Bus:
-    monkeypatch.setattr(cycles, "_TICK", 0.01)
+    monkeypatch.setattr(gc_scheduler, "_TICK", 0.01)
     return Bus([Declaration("a", (Word,), (Word,), ())], {"a": 10})
 
 
@@ -80,7 +80,7 @@ async def test_it_looks_when_the_loop_rests_and_sets_aside_what_survives(
     bus: Bus, closing: contextlib.ExitStack
 ) -> None:
     gc.collect()
-    closing.callback(Cycles(bus, asyncio.get_running_loop()).close)
+    closing.callback(GcScheduler(bus, asyncio.get_running_loop()).close)
     knot = an_old_knot()
     await until(lambda: knot() is None)
     assert gc.get_freeze_count() > 1000
@@ -90,7 +90,7 @@ async def test_it_does_not_look_while_a_message_waits(bus: Bus, closing: context
     gc.collect()
     inbox = bus.inboxes["a"]
     inbox.accept(Envelope("b", Word()))
-    closing.callback(Cycles(bus, asyncio.get_running_loop()).close)
+    closing.callback(GcScheduler(bus, asyncio.get_running_loop()).close)
     knot = an_old_knot()
     await asyncio.sleep(0.2)
     assert knot() is not None
@@ -108,7 +108,7 @@ async def test_a_lull_is_no_rest(bus: Bus, closing: contextlib.ExitStack) -> Non
 
     inbox = bus.inboxes["a"]
     inbox.accept(Envelope("b", Word()))
-    closing.callback(Cycles(bus, asyncio.get_running_loop(), clock).close)
+    closing.callback(GcScheduler(bus, asyncio.get_running_loop(), clock).close)
     knot = an_old_knot()
     await until(lambda: len(ticks) > 2)
     assert len(list(inbox.take())) == 1
@@ -119,7 +119,7 @@ async def test_a_lull_is_no_rest(bus: Bus, closing: contextlib.ExitStack) -> Non
 
 async def test_what_is_set_aside_is_looked_at_again(bus: Bus, closing: contextlib.ExitStack) -> None:
     now = 0.0
-    closing.callback(Cycles(bus, asyncio.get_running_loop(), lambda: now).close)
+    closing.callback(GcScheduler(bus, asyncio.get_running_loop(), lambda: now).close)
     kept = Knot()
     knot = weakref.ref(kept)
     gc.collect(1)

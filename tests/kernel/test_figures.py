@@ -2,10 +2,10 @@
 
 from typing import Any, ClassVar
 
-from beehive.figures import COUNTER, GAUGE, HISTOGRAM, Figures, Metric
+from beehive.environment import Environment
 from beehive.metrics import exposition
+from beehive.module_metrics import COUNTER, GAUGE, HISTOGRAM, Metric, ModuleMetrics
 from beehive.supervisor import Supervisor
-from beehive.world import World
 from tests.kernel.talk import pair
 
 JOBS = Metric("beehive_some_jobs", GAUGE, "Jobs", ("phase",))
@@ -15,7 +15,7 @@ STEP = Metric("beehive_some_seconds", HISTOGRAM, "Seconds", ("step",), (1.0, 10.
 
 def exposed(*modules: Any) -> list[str]:
     _, __, bus = pair()
-    supervisor = Supervisor(bus, World())
+    supervisor = Supervisor(bus, Environment())
     for name, module in zip(("owner", "caller"), modules, strict=False):
         supervisor.add(name, lambda: None)  # type: ignore[arg-type, return-value]
         supervisor.keepers[-1].module = module
@@ -24,7 +24,7 @@ def exposed(*modules: Any) -> list[str]:
 
 class Numbered:
     def __init__(self, *metrics: Metric) -> None:
-        self.figures = Figures(*metrics)
+        self.figures = ModuleMetrics(*metrics)
 
 
 def test_gauges_counters_and_histograms_are_exposed_with_their_labels() -> None:

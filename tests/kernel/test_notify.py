@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.notify import ServiceManager, service_manager
+from beehive.sd_notify import ServiceManager, service_manager
 
 TOP = Path(__file__).resolve().parents[2]
 

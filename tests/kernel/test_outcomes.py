@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable
 import pytest
 import uvloop
 
-from beehive.bus import Questions
-from beehive.errors import InboxFull, NoAnswer, PeerFailed
+from beehive.bus import PendingRequests
+from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError
 from beehive.inbox import fail
 from beehive.message import Envelope
 from benchmarks.bus_sizes import outcomes
@@ -44,10 +44,10 @@ async def test_every_ask_ends_in_exactly_one_way(capacity: int, seed: int) -> No
         try:
             assert await caller.ask(Double(n=n), timeout=10) == n * 2
             ended["answer"] += 1
-        except NoAnswer:
+        except RequestTimeoutError:
             assert loop.time() - begun == pytest.approx(10, abs=0.01)
             ended["no answer"] += 1
-        except PeerFailed:
+        except PeerFailedError:
             ended["failed"] += 1
 
     async def call(number: int) -> None:
@@ -80,7 +80,7 @@ async def test_a_dead_consumer_bounds_the_memory_of_all_who_speak_to_it() -> Non
         while loop.time() < 3600:
             try:
                 await say()
-            except (InboxFull, NoAnswer) as error:
+            except (InboxFullError, RequestTimeoutError) as error:
                 ended[type(error).__name__] += 1
             assert len(owner.inbox.queue) <= 9
             assert owner.inbox.statistics().waiting <= 2 * few
@@ -123,7 +123,7 @@ def test_of_a_million_asks_in_real_time_each_ends_in_exactly_one_way(
 
 async def test_many_who_wait_cost_little_though_each_has_its_own_deadline() -> None:
     """With a look through all of them whenever one is over there would be 5,000 looks at up to 5,000."""
-    questions, loop, looks, many = Questions(), asyncio.get_running_loop(), 0, 5_000
+    questions, loop, looks, many = PendingRequests(), asyncio.get_running_loop(), 0, 5_000
     futures: list[asyncio.Future[int]] = [loop.create_future() for _ in range(many)]
     for n, future in enumerate(futures):
         questions.waiting[future] = (10 + n * 0.0002, Envelope("caller", Double(n=n), future), "owner")
@@ -134,4 +134,4 @@ async def test_many_who_wait_cost_little_though_each_has_its_own_deadline() -> N
     assert looks < 1000
     assert loop.time() == pytest.approx(10 + many * 0.0002, abs=0.02)
     for future in futures:
-        assert isinstance(future.exception(), NoAnswer)
+        assert isinstance(future.exception(), RequestTimeoutError)

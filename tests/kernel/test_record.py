@@ -6,12 +6,12 @@ import pytest
 from msgspec import Struct
 
 from beehive.bus import Bus
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from beehive.message import Command, Envelope
 from beehive.module import Endpoint
 from beehive.observe import describe
-from beehive.record import Record, told
 from beehive.router import Declaration
+from beehive.tracing import TraceBuffer, told
 from tests.kernel.talk import Do, Done, pair, settle
 
 pytestmark = pytest.mark.virtual_time
@@ -34,7 +34,7 @@ async def test_a_story_tells_what_came_before_and_what_followed() -> None:
         {"a": 8, "b": 8, "c": 8},
     )
     a, b = Endpoint("a", bus), Endpoint("b", bus)
-    record = Record(clock=asyncio.get_running_loop().time)
+    record = TraceBuffer(clock=asyncio.get_running_loop().time)
     bus.trace(record)
     relaying = asyncio.create_task(relay(b))
     await a.send(Do(n=1))
@@ -51,7 +51,7 @@ async def test_a_story_tells_what_came_before_and_what_followed() -> None:
 
 
 def test_a_record_is_bounded() -> None:
-    record = Record(most=3)
+    record = TraceBuffer(most=3)
     for n in range(10):
         record.posted("b", Envelope("a", Do(n=n), None, n + 1, n))
     assert len(record.entries) == 3
@@ -63,7 +63,7 @@ def test_told_leaves_out_what_is_default() -> None:
 
 
 def test_an_error_is_described_by_its_leaf() -> None:
-    assert describe(ExceptionGroup("two", [ExceptionGroup("one", [Refused("no such image")])])) == "no such image"
+    assert describe(ExceptionGroup("two", [ExceptionGroup("one", [RejectedError("no such image")])])) == "no such image"
     assert describe(KeyError("x")) == "KeyError: 'x'"
     assert describe(ValueError()) == "ValueError: no further text"
 
@@ -96,21 +96,21 @@ def test_secret_names(name: str) -> None:
 
 
 def test_an_entry_is_short_whatever_the_message_is() -> None:
-    record = Record()
+    record = TraceBuffer()
     for body in (Keep(names=tuple(f"node-{n}" for n in range(5000))), Keep(text="x" * 100_000)):
         record.posted("b", Envelope("a", body, None, 1, 0))
         assert len(record.entries[-1].text) <= 1000
     assert "… 4980 more" in record.entries[0].text
 
 
-def chain(record: Record, long: int, cause: int = 0) -> None:
+def chain(record: TraceBuffer, long: int, cause: int = 0) -> None:
     """Each message causes the next."""
     for n in range(cause + 1, cause + long + 1):
         record.posted("b", Envelope("a", Do(n=n), None, n, n - 1))
 
 
 def test_a_module_that_talks_to_itself_for_ever_has_a_story_too() -> None:
-    record = Record()
+    record = TraceBuffer()
     chain(record, 10_000)
     middle = record.story(5_000)
     assert middle[0].startswith("#4980 ")
@@ -120,7 +120,7 @@ def test_a_module_that_talks_to_itself_for_ever_has_a_story_too() -> None:
 
 
 def test_a_story_tells_of_the_message_and_not_of_its_siblings() -> None:
-    record = Record(clock=iter(range(100)).__next__)
+    record = TraceBuffer(clock=iter(range(100)).__next__)
     for number, cause in ((1, 0), (2, 1), (3, 1), (4, 2), (5, 3), (6, 2)):
         record.posted("b", Envelope("a", Do(n=number), None, number, cause))
     lines = [line.partition(" a ")[0] for line in record.story(2)]
@@ -128,12 +128,12 @@ def test_a_story_tells_of_the_message_and_not_of_its_siblings() -> None:
 
 
 def test_a_message_of_which_nothing_is_known() -> None:
-    assert Record().story(7) == ["#7 (no longer in the buffer)"]
+    assert TraceBuffer().story(7) == ["#7 (no longer in the buffer)"]
 
 
 async def test_lagged_has_its_number_like_every_other_message() -> None:
     caller, owner, bus = pair(capacity=1)
-    record = Record()
+    record = TraceBuffer()
     bus.trace(record)
     for n in range(3):
         caller.publish(Done(n=n))

@@ -5,31 +5,31 @@ import logging
 
 import pytest
 
-from beehive.seam import Guard, Seam
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary, Guard
 
 LOG = logging.getLogger("beehive.test-seam")
 
 
 @pytest.fixture
-def seam() -> Seam:
+def seam() -> ErrorBoundary:
     ids = iter(["incident-1", "incident-2"])
-    return Seam("a message of a node", World(new_id=lambda: next(ids)), LOG)
+    return ErrorBoundary("a message of a node", Environment(new_id=lambda: next(ids)), LOG)
 
 
-def handled(seam: Seam, item: int) -> Guard:
+def handled(seam: ErrorBoundary, item: int) -> Guard:
     with seam.guarding(node="edge-7") as outcome:
         _ = 1 // item
     return outcome
 
 
-def test_what_goes_well_leaves_no_trace(seam: Seam, caplog: pytest.LogCaptureFixture) -> None:
+def test_what_goes_well_leaves_no_trace(seam: ErrorBoundary, caplog: pytest.LogCaptureFixture) -> None:
     outcome = handled(seam, 1)
     assert (outcome.incident, outcome.error, seam.set_aside) == ("", None, 0)
     assert caplog.records == []
 
 
-def test_a_bug_is_set_aside_and_the_next_item_is_handled(seam: Seam, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_bug_is_set_aside_and_the_next_item_is_handled(seam: ErrorBoundary, caplog: pytest.LogCaptureFixture) -> None:
     outcomes = [handled(seam, item) for item in (0, 1, 0)]
     assert [outcome.incident for outcome in outcomes] == ["incident-1", "", "incident-2"]
     assert isinstance(outcomes[0].error, ZeroDivisionError)
@@ -40,7 +40,7 @@ def test_a_bug_is_set_aside_and_the_next_item_is_handled(seam: Seam, caplog: pyt
     assert first.exc_info is not None
 
 
-async def test_being_cancelled_is_nothing_to_set_aside(seam: Seam) -> None:
+async def test_being_cancelled_is_nothing_to_set_aside(seam: ErrorBoundary) -> None:
     async def work() -> None:
         with seam.guarding():
             await asyncio.Event().wait()
@@ -54,7 +54,7 @@ async def test_being_cancelled_is_nothing_to_set_aside(seam: Seam) -> None:
 
 
 @pytest.mark.parametrize("ending", [KeyboardInterrupt, SystemExit, GeneratorExit])
-def test_what_ends_a_process_is_nothing_to_set_aside(seam: Seam, ending: type[BaseException]) -> None:
+def test_what_ends_a_process_is_nothing_to_set_aside(seam: ErrorBoundary, ending: type[BaseException]) -> None:
     with pytest.raises(ending), seam.guarding():
         raise ending
     assert seam.set_aside == 0

@@ -10,9 +10,9 @@ import pytest
 
 from beehive.bus import Bus
 from beehive.endpoint import Endpoint
-from beehive.errors import InboxFull, Undeliverable
-from beehive.record import Record
+from beehive.errors import InboxFullError, UndeliverableError
 from beehive.router import Declaration
+from beehive.tracing import TraceBuffer
 from tests.kernel.talk import Do, Done, Double, Unsaid, drain, pair, settle
 
 pytestmark = pytest.mark.virtual_time
@@ -34,21 +34,21 @@ async def test_a_sender_waits_in_line_and_is_impatient_like_send() -> None:
     await send(Do(n=0))
     waiting = asyncio.ensure_future(send(Do(n=1), patience=50))
     await settle()
-    with pytest.raises(InboxFull, match="stayed full for 3 s"):
+    with pytest.raises(InboxFullError, match="stayed full for 3 s"):
         await send(Do(n=2), patience=3)
     owner.inbox.close()
-    with pytest.raises(Undeliverable, match="owner has stopped"):
+    with pytest.raises(UndeliverableError, match="owner has stopped"):
         await waiting
-    with pytest.raises(Undeliverable, match="owner has stopped"):
+    with pytest.raises(UndeliverableError, match="owner has stopped"):
         await send(Do(n=3))
     assert await drain(owner) == [Do(n=0)]
 
 
 async def test_a_sender_of_what_is_not_declared_is_refused_at_once() -> None:
     caller, owner, _ = pair()
-    with pytest.raises(Undeliverable, match="caller does not declare that it sends Unsaid"):
+    with pytest.raises(UndeliverableError, match="caller does not declare that it sends Unsaid"):
         caller.sender(Unsaid)
-    with pytest.raises(Undeliverable, match="owner does not declare that it sends Do"):
+    with pytest.raises(UndeliverableError, match="owner does not declare that it sends Do"):
         owner.sender(Do)
 
 
@@ -56,7 +56,7 @@ async def test_who_was_left_out_of_the_process_is_told_from_who_was_never_declar
     bus = Bus((Declaration("caller", sends=(Do,), asks=(Double,)),), {"caller": 4})
     caller = Endpoint("caller", bus)
     for say in (lambda: caller.sender(Do), lambda: caller.send(Do(n=1)), lambda: caller.ask(Double(n=1))):
-        with pytest.raises(Undeliverable, match=r"the module that accepts .* was left out of this process"):
+        with pytest.raises(UndeliverableError, match=r"the module that accepts .* was left out of this process"):
             say()
 
 
@@ -71,7 +71,7 @@ async def test_a_tracer_sees_what_a_sender_that_was_bound_before_says() -> None:
     caller, owner, bus = pair()
     send = caller.sender(Do)
     await send(Do(n=1))
-    record = Record()
+    record = TraceBuffer()
     bus.trace(record)
     await send(Do(n=2))
     assert [entry.text for entry in record.entries] == ['Do {"type":"talk.do","n":2}']
@@ -171,7 +171,7 @@ async def test_an_owner_cancelled_in_its_sleep_leaves_a_gate_that_opens_again() 
     await settle()
     await caller.send(Do(n=1))
     await caller.send(Do(n=2))
-    with pytest.raises(InboxFull):
+    with pytest.raises(InboxFullError):
         await caller.send(Do(n=3), patience=1)
     owner.inbox.close()
     assert await drain(owner) == [Do(n=1), Do(n=2)]
@@ -206,7 +206,7 @@ async def test_an_owner_asleep_is_woken_also_when_tracing_was_switched_meanwhile
     caller, owner, bus = pair()
     taking = asyncio.create_task(drain(owner))
     await settle()
-    bus.trace(Record())
+    bus.trace(TraceBuffer())
     bus.trace(None)
     if say == "publish":
         caller.publish(Done(n=1))

@@ -7,7 +7,7 @@ from typing import Any, ClassVar
 import pytest
 
 from beehive.bus import Bus
-from beehive.errors import ConfigError, PeerFailed, Problem, RuntimeFailed
+from beehive.errors import ConfigError, PeerFailedError, Problem, RuntimeFailedError
 from beehive.message import Draining, Envelope, Message, ModuleFailed
 from beehive.module import Endpoint
 from beehive.restart import Policy
@@ -153,7 +153,7 @@ async def test_who_asked_with_a_poison_message_is_told_at_once() -> None:
     house = House(("one", lambda: Brittle("one"), (Double,)))
     running = house.start()
     await settle()
-    with pytest.raises(PeerFailed, match="one failed on Double: ZeroDivisionError: thirteen"):
+    with pytest.raises(PeerFailedError, match="one failed on Double: ZeroDivisionError: thirteen"):
         await house.caller.ask(Double(n=13), timeout=1000)
     assert asyncio.get_running_loop().time() < 1
     assert await house.caller.ask(Double(n=4)) == 8
@@ -167,7 +167,9 @@ async def test_pauses_grow_and_more_than_the_policy_bears_ends_the_process() -> 
     await settle()
     for _ in range(4):
         await house.caller.send(Do(n=13))
-    with pytest.raises(RuntimeFailed, match="one was given up: it failed 4 times within 60 s; the last time: Zero"):
+    with pytest.raises(
+        RuntimeFailedError, match="one was given up: it failed 4 times within 60 s; the last time: Zero"
+    ):
         await running
     assert house.heard.pauses == [0.5, 1.0, 2.0]
 
@@ -191,7 +193,7 @@ async def test_what_fails_before_the_process_was_ready_ends_it_at_once() -> None
             raise OSError("no such device")
 
     house = House(("good", lambda: Plain("good"), ()), ("bad", lambda: Broken("bad"), ()))
-    with pytest.raises(RuntimeFailed, match="bad failed before the process was ready: OSError: no such device"):
+    with pytest.raises(RuntimeFailedError, match="bad failed before the process was ready: OSError: no such device"):
         await house.start()
     assert Plain.diary == ["good starts", "bad starts", "good ends"]
 
@@ -203,10 +205,10 @@ async def test_a_module_that_knows_it_cannot_go_on_ends_the_process_with_its_own
                 group.create_task(self.bind())
 
         async def bind(self) -> None:
-            raise RuntimeFailed("Port 10000 is taken.")
+            raise RuntimeFailedError("Port 10000 is taken.")
 
     house = House(("hub", lambda: Taken("hub"), ()))
-    with pytest.raises(RuntimeFailed, match=r"^Port 10000 is taken\.$"):
+    with pytest.raises(RuntimeFailedError, match=r"^Port 10000 is taken\.$"):
         await house.start()
 
 
@@ -227,7 +229,7 @@ async def test_a_module_that_never_becomes_ready_ends_the_process_and_says_what_
             await asyncio.Event().wait()
 
     house = House(("one", lambda: Never("one"), ()))
-    with pytest.raises(RuntimeFailed, match="one was not ready after 30 s; it waits for a miracle"):
+    with pytest.raises(RuntimeFailedError, match="one was not ready after 30 s; it waits for a miracle"):
         await house.start()
     assert house.heard.stuck_ones == ["one"]
 
@@ -277,7 +279,7 @@ async def test_a_module_that_does_not_end_is_cancelled_after_its_time_and_the_ot
     assert house.heard.stuck_ones == ["deaf"]
     assert Plain.diary == ["one starts", "one ends"]
     assert asyncio.get_running_loop().time() == pytest.approx(10, abs=1)
-    with pytest.raises(PeerFailed, match="deaf has stopped"):
+    with pytest.raises(PeerFailedError, match="deaf has stopped"):
         await asked
 
 

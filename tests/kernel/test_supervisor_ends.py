@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from beehive.errors import PeerFailed, RuntimeFailed
+from beehive.errors import PeerFailedError, RuntimeFailedError
 from beehive.message import Envelope, ModuleFailed
 from beehive.module import Endpoint
 from beehive.restart import Policy
@@ -47,7 +47,7 @@ async def test_what_fails_while_it_ends_is_told_and_neither_started_again_nor_in
 
 async def test_what_would_end_the_process_is_no_longer_needed_for_that_while_it_ends() -> None:
     class Fatal(FailsAtTheEnd):
-        error = RuntimeFailed("the port is gone")
+        error = RuntimeFailedError("the port is gone")
 
     house = House(("one", lambda: Fatal("one"), ()))
     running = house.start()
@@ -117,7 +117,7 @@ async def test_a_restart_that_never_becomes_ready_is_a_failure_and_ends_the_proc
     await settle()
     await house.caller.send(Do(n=1))
     with pytest.raises(
-        RuntimeFailed, match=r"one was given up: it failed 3 times .*not ready after 30 s; .* a miracle"
+        RuntimeFailedError, match=r"one was given up: it failed 3 times .*not ready after 30 s; .* a miracle"
     ):
         await running
     assert lives == ["life"] * 3
@@ -221,7 +221,7 @@ class Gone(Plain):
     """Knows on its first message that the process cannot go on."""
 
     async def handle(self, endpoint: Endpoint, envelope: Envelope) -> None:
-        raise RuntimeFailed("the device is gone")
+        raise RuntimeFailedError("the device is gone")
 
 
 async def test_who_asks_what_was_given_up_is_told_at_once_and_does_not_hold_up_the_end() -> None:
@@ -234,7 +234,7 @@ async def test_who_asks_what_was_given_up_is_told_at_once_and_does_not_hold_up_t
                 """Its last work needs the one that is gone."""
             try:
                 await house.caller.ask(Double(n=1), timeout=1000)
-            except PeerFailed as error:
+            except PeerFailedError as error:
                 told.append(str(error))
 
     house = House(("gone", lambda: Gone("gone"), (Do, Double)), ("asks", lambda: Asks("asks"), ()))
@@ -242,9 +242,9 @@ async def test_who_asks_what_was_given_up_is_told_at_once_and_does_not_hold_up_t
     await settle()
     await house.caller.send(Do(n=1))
     before = house.caller.ask(Double(n=2), timeout=1000)
-    with pytest.raises(RuntimeFailed, match="the device is gone"):
+    with pytest.raises(RuntimeFailedError, match="the device is gone"):
         await running
-    with pytest.raises(PeerFailed, match="gone has stopped"):
+    with pytest.raises(PeerFailedError, match="gone has stopped"):
         await before
     assert told == ["gone has stopped"]
     assert asyncio.get_running_loop().time() < 1
@@ -260,7 +260,7 @@ async def test_who_asked_what_was_never_started_is_told_when_the_process_ends() 
     await settle()
     asked = house.caller.ask(Double(n=1), timeout=1000)
     house.stop.set()
-    with pytest.raises(PeerFailed, match="next has stopped"):
+    with pytest.raises(PeerFailedError, match="next has stopped"):
         await asked
     assert asyncio.get_running_loop().time() < 1
     await running
@@ -277,7 +277,7 @@ async def test_the_end_of_one_is_noticed_while_a_later_one_still_starts() -> Non
     running = house.start()
     await settle()
     await house.caller.send(Do(n=1))
-    with pytest.raises(RuntimeFailed, match="the device is gone"):
+    with pytest.raises(RuntimeFailedError, match="the device is gone"):
         await asyncio.wait_for(running, timeout=3600)
     assert not house.supervisor.was_ready
     assert asyncio.get_running_loop().time() == pytest.approx(10, abs=0.1)  # what `patient` has to end

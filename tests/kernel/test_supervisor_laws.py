@@ -14,7 +14,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from beehive.bus import Bus
 from beehive.endpoint import Endpoint
-from beehive.errors import InboxFull, NoAnswer, PeerFailed, RuntimeFailed, Undeliverable
+from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, RuntimeFailedError, UndeliverableError
 from beehive.message import Command, Message, Request
 from beehive.restart import Policy
 from beehive.router import Declaration, Kinds, complaints
@@ -86,7 +86,7 @@ class Floor:
             body: Any = envelope.body
             self._heard(self.name, envelope.source, body.n)
             if body.poison:
-                raise RuntimeFailed("it cannot go on") if body.poison == "for good" else Poisoned
+                raise RuntimeFailedError("it cannot go on") if body.poison == "for good" else Poisoned
             if envelope.answer_to is None:
                 await asyncio.sleep(MOST_WORK)
                 continue
@@ -95,13 +95,13 @@ class Floor:
     async def _find(self, endpoint: Endpoint, n: int) -> int:
         below = BELOW.get(self.name)
         if below is None:
-            with contextlib.suppress(InboxFull, Undeliverable):
+            with contextlib.suppress(InboxFullError, UndeliverableError):
                 await endpoint.send(ToFront(n=-n), patience=MOST_WORK)
             return n * 2
         try:
             request: Request[int] = ASK[below](n=n)
             return await endpoint.ask(request, timeout=1000)
-        except (NoAnswer, PeerFailed):
+        except (RequestTimeoutError, PeerFailedError):
             return -1
 
 
@@ -156,15 +156,15 @@ class Living(RuleBasedStateMachine):
         self.loop.run_until_complete(asyncio.wait((self.running,), timeout=300))
         assert self.running.done(), "it does not stop"
         assert self.loop.time() - begun <= 10
-        assert isinstance(self.running.exception(), RuntimeFailed | None)
+        assert isinstance(self.running.exception(), RuntimeFailedError | None)
         assert self.observer.stuck_ones == []
         self.passes(100)
         for n, asking in self.asking.items():
             assert asking.done(), f"ask {n} never ends"
-            assert isinstance(asking.exception(), NoAnswer | PeerFailed | None)
+            assert isinstance(asking.exception(), RequestTimeoutError | PeerFailedError | None)
             assert asking.exception() or asking.result() in (n * 2, -1)
         for sending in self.sending.values():
-            assert isinstance(sending.exception(), InboxFull | Undeliverable | None)
+            assert isinstance(sending.exception(), InboxFullError | UndeliverableError | None)
         assert len(self.bus.questions) == 0
         assert {task.get_name() for task in asyncio.all_tasks(self.loop)} == set()
 

@@ -6,7 +6,7 @@ import weakref
 
 import pytest
 
-from beehive.errors import PeerFailed
+from beehive.errors import PeerFailedError
 from beehive.message import Envelope, Request
 from beehive.module import Endpoint
 from tests.kernel.talk import Do, Double
@@ -39,7 +39,7 @@ async def test_an_instance_that_failed_is_freed_when_the_next_one_runs(asked: bo
     await asyncio.sleep(1)
     for _ in range(20):
         if asked:
-            with pytest.raises(PeerFailed):
+            with pytest.raises(PeerFailedError):
                 await house.caller.ask(Double(n=13))
         else:
             await house.caller.send(Do(n=13))

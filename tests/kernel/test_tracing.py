@@ -8,10 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from beehive import admin as admin_module
-from beehive.admin import Admin, Asked
+from beehive.admin import Admin, AdminRequest
+from beehive.environment import Environment
 from beehive.module import Endpoint
 from beehive.supervisor import Supervisor
-from beehive.world import World
 from tests.kernel.talk import Do, Double, drain, pair
 
 
@@ -38,7 +38,7 @@ class House:
 @pytest.fixture
 async def house() -> AsyncIterator[House]:
     caller, owner, bus = pair(capacity=64)
-    admin = Admin(Supervisor(bus, World()), asyncio.get_running_loop(), "127.0.0.1", 0)
+    admin = Admin(Supervisor(bus, Environment()), asyncio.get_running_loop(), "127.0.0.1", 0)
     taking = asyncio.create_task(drain(owner))
     yield House(admin, caller, owner)
     owner.inbox.close()
@@ -120,8 +120,10 @@ async def test_a_page_in_a_browser_and_a_rebound_name_are_refused(house: House, 
     assert (await house.request("GET", "/livez", **{header: value}))[0] == 200
 
 
-def asked(remote: str, host: str) -> Asked:
-    return Asked.from_wsgi({"REQUEST_METHOD": "GET", "PATH_INFO": "/trace", "REMOTE_ADDR": remote, "HTTP_HOST": host})
+def asked(remote: str, host: str) -> AdminRequest:
+    return AdminRequest.from_wsgi(
+        {"REQUEST_METHOD": "GET", "PATH_INFO": "/trace", "REMOTE_ADDR": remote, "HTTP_HOST": host}
+    )
 
 
 @pytest.mark.parametrize(

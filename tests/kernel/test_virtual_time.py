@@ -3,13 +3,13 @@ import time
 
 import pytest
 
-from beehive.world import World
+from beehive.environment import Environment
 from tests.fakes.virtual_time import START, Deadlock, VirtualLoop
 
 pytestmark = pytest.mark.virtual_time
 
 
-async def test_an_hour_passes_at_once_and_exactly(world: World) -> None:
+async def test_an_hour_passes_at_once_and_exactly(world: Environment) -> None:
     begun, real = world.now(), time.monotonic()
     await asyncio.sleep(3600)
     assert (begun, world.now()) == (START, START + 3600)

@@ -16,13 +16,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from beehive.bus import Bus
+from beehive.environment import Environment
 from beehive.inbox import Inbox
 from beehive.message import Envelope
 from beehive.module import Endpoint
 from beehive.router import Declaration, Kinds
 from beehive.supervisor import Supervisor
 from beehive.watchdog import Ages, Starved, Watchdog
-from beehive.world import World
 from tests.contracts.place import until
 from tests.kernel.talk import Do
 from tests.kernel.test_supervisor import Heard
@@ -99,7 +99,7 @@ TASKS: list["asyncio.Task[None]"] = []
 async def test_who_holds_the_loop_is_named_with_the_place(hold: Hold) -> None:
     blocks = Blocks()
     bus = Bus((Declaration("holder", (Do,)), Declaration("caller", sends=(Do,))), {"holder": 4, "caller": 4})
-    supervisor = Supervisor(bus, World(), observer=blocks)
+    supervisor = Supervisor(bus, Environment(), observer=blocks)
     supervisor.add("holder", lambda: Holder(hold, blocks.named))
     stop = asyncio.Event()
     running = asyncio.create_task(supervisor.run(stop))
@@ -126,7 +126,7 @@ async def test_who_holds_the_loop_is_named_with_the_place(hold: Hold) -> None:
 async def test_a_stall_a_little_over_the_limit_is_counted(library: type[ctypes.CDLL]) -> None:
     """`PyDLL` keeps the interpreter's lock, as a look for garbage or a decoder does: no thread runs meanwhile."""
     blocks = Blocks()
-    watchdog = Watchdog(Supervisor(Bus((), {}), World(), observer=blocks), asyncio.get_running_loop(), limit=1)
+    watchdog = Watchdog(Supervisor(Bus((), {}), Environment(), observer=blocks), asyncio.get_running_loop(), limit=1)
     with closing(watchdog):
         library(None).usleep(1_400_000)
         await until(lambda: blocks.blocks and watchdog.stalled >= 1, "the stall is told")
@@ -137,7 +137,7 @@ async def test_a_stall_that_begins_right_after_a_look_is_counted(monkeypatch: py
     loop, blocks, stalls = asyncio.get_running_loop(), Blocks(), [400_000]
     hold = ctypes.PyDLL(None).usleep
     monkeypatch.setattr(Ages, "mark", lambda *_: stalls and loop.call_soon(hold, stalls.pop()))
-    with closing(Watchdog(Supervisor(Bus((), {}), World(), observer=blocks), loop, limit=0.2)) as watchdog:
+    with closing(Watchdog(Supervisor(Bus((), {}), Environment(), observer=blocks), loop, limit=0.2)) as watchdog:
         await until(lambda: watchdog.stalls, "the stall is counted", 5)
 
 
@@ -153,7 +153,9 @@ async def test_a_watchdog_that_is_late_itself_blames_no_loop(monkeypatch: pytest
         return plain(event, seconds)
 
     monkeypatch.setattr(threading.Event, "wait", oversleeps)
-    with closing(Watchdog(Supervisor(Bus((), {}), World(), observer=blocks), asyncio.get_running_loop(), limit=2)):
+    with closing(
+        Watchdog(Supervisor(Bus((), {}), Environment(), observer=blocks), asyncio.get_running_loop(), limit=2)
+    ):
         await until(lambda: len(woke) > 1, "it woke up")
     assert blocks.blocks == []
 
@@ -161,7 +163,7 @@ async def test_a_watchdog_that_is_late_itself_blames_no_loop(monkeypatch: pytest
 async def test_a_loop_that_gets_no_cpu_is_nobodys_fault(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Starved, "seconds", lambda _: 60.0)
     blocks = Blocks()
-    watchdog = Watchdog(Supervisor(Bus((), {}), World(), observer=blocks), asyncio.get_running_loop(), limit=0.1)
+    watchdog = Watchdog(Supervisor(Bus((), {}), Environment(), observer=blocks), asyncio.get_running_loop(), limit=0.1)
     time.sleep(0.5)
     watchdog.close()
     assert blocks.blocks[0][2].endswith(", without a CPU for 60.0s of it: the machine is overloaded")
@@ -190,7 +192,9 @@ def test_the_kernel_tells_how_long_a_thread_had_no_cpu() -> None:
 async def test_a_loop_that_turns_is_left_alone() -> None:
     blocks = Blocks()
     bus = Bus((Declaration("holder", (Do,)),), {"holder": 4})
-    watchdog = Watchdog(Supervisor(bus, World(), observer=blocks), asyncio.get_running_loop(), limit=20, every=0.01)
+    watchdog = Watchdog(
+        Supervisor(bus, Environment(), observer=blocks), asyncio.get_running_loop(), limit=20, every=0.01
+    )
     async with asyncio.timeout(30):
         while not watchdog.delay:  # noqa: ASYNC110 - a thread sets it
             await asyncio.sleep(0.01)

@@ -13,8 +13,8 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from beehive.messages.objects import ListJobs, ListNodes
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.messages.kubernetes import ListJobs, ListNodes
 from modules.informer import Config
 from modules.informer.client import Client
 from modules.informer.connection import Connection
@@ -43,7 +43,7 @@ async def found(config: Config) -> Found:
     plain, size = await _plainly(config)
     gc.collect()
     before, began = resident(), time.monotonic()
-    async with alone(Informer(config, World())) as peers:
+    async with alone(Informer(config, Environment())) as peers:
         sync = time.monotonic() - began
         nodes = await peers.ask(ListNodes())
         await peers.ask(ListJobs())

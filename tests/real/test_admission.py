@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from beehive.world import World
+from beehive.environment import Environment
 from modules.admission.certificates import make_ca
 from tests.modules.admission.serving import Secrets, until
 from tests.real.running.apiserver import ApiServer
@@ -107,7 +107,7 @@ async def test_a_new_ca_reaches_crd_and_configurations_and_no_call_fails_meanwhi
 ) -> None:
     secrets = Secrets()
     async with webhook(apiserver, token, secrets) as module:
-        old, new = module.ca, make_ca(World().now())
+        old, new = module.ca, make_ca(Environment().now())
         secrets.data |= {"ca.crt": new.certificate, "ca.key": new.key}
         bad = job("bad", nodeNames=None, labelSelector={"matchLabels": {"a b": "c"}})
         while module.ca == old:

@@ -213,7 +213,7 @@ async def test_a_full_inbox_stops_that_socket_and_nothing_is_lost(tmp_path: Path
         await until(lambda: cloud.counted("paused") >= 1, "the socket is paused")
         assert cloud.peers.all_of(Heard) == []
         inbox.capacity = capacity
-        inbox._let_in()
+        inbox._admit_waiters()
         await until(lambda: len(cloud.peers.all_of(Heard)) == 200, "all are heard")
         revisions = [one.body.revision for one in cloud.peers.all_of(Heard) if isinstance(one.body, TaskReport)]
         assert revisions == list(range(1, 201))

@@ -18,7 +18,7 @@ import pytest
 from websockets.exceptions import ConnectionClosed, WebSocketException
 from websockets.sync.client import ClientConnection, connect
 
-from beehive.world import rfc3339
+from beehive.environment import rfc3339
 from tests.fakes.edges import names
 from tests.real.running.apiserver import ApiServer
 from tests.real.waving import Field

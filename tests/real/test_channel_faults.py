@@ -18,7 +18,7 @@ from beehive.config import Duration
 from beehive.messages.fleet import Heard, NodeOffline, NodeOnline, Tell
 from beehive.messages.tasks import ReportSeen, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached
-from modules.cloudhub.reception import GOODBYE
+from modules.cloudhub.handshake import GOODBYE
 from tests.modules.cloudhub.ends import TASK, Hub, edge, hub, until
 from tests.modules.edgehub.host import Host
 from tests.real.channel import anyio_backend

@@ -18,8 +18,8 @@ from websockets.exceptions import ConnectionClosed, InvalidHandshake
 from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import Heard, NodeOnline
-from modules.cloudhub import module, web
-from modules.cloudhub.line import Room
+from modules.cloudhub import https_server, module
+from modules.cloudhub.fair_queue import Room
 from modules.edgehub import identity
 from tests.modules.cloudhub.ends import Hub, hub, raw, report, until
 from tests.modules.cloudhub.test_ports import client
@@ -107,7 +107,7 @@ async def test_an_address_that_dribbles_its_handshakes_takes_its_own_places_only
 
 
 async def test_a_slow_reader_of_http_takes_its_own_places_only(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(web, "CONNECTION_LIFETIME", 2.0)
+    monkeypatch.setattr(https_server, "CONNECTION_LIFETIME", 2.0)
     monkeypatch.setattr(module, "ROOM", Room(places=20, places_each=10))
     async with connected(tmp_path) as (cloud, _):
         host, _, port = cloud.url.removeprefix("https://").partition(":")
@@ -234,7 +234,7 @@ async def test_who_is_refused_again_and_again_is_in_the_log_once(
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
-        with caplog.at_level("WARNING", logger="modules.cloudhub.fleet"):
+        with caplog.at_level("WARNING", logger="modules.cloudhub.node_registry"):
             for _ in range(5):
                 await forbidden(raw(cloud.server, tmp_path / "a", claims="edge-b"))
             for writer in await dumb(cloud.server, 5, b"GET / HTTP/1.1\r\n\r\n"):

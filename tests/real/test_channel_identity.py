@@ -14,14 +14,14 @@ from cryptography import x509
 from websockets.exceptions import InvalidHandshake
 
 from beehive.config import Duration
+from beehive.environment import Environment
 from beehive.journal import write_durably
 from beehive.messages import wire
 from beehive.messages.fleet import Heard, NodeOffline, NodeOnline
-from beehive.messages.objects import PutSecret, SecretChanged
+from beehive.messages.kubernetes import PutSecret, SecretChanged
 from beehive.messages.uplink import CloudReached, LinkState
-from beehive.world import World
-from modules.cloudhub import figures, pki
-from modules.cloudhub.vault import Vault
+from modules.cloudhub import metrics, pki
+from modules.cloudhub.secret_store import SecretStore
 from modules.demo.children import COMMAND
 from modules.edgehub import identity
 from modules.edgehub.join import Through, renew
@@ -73,7 +73,7 @@ async def test_a_revoked_node_is_out_within_two_seconds_and_may_join_again(tmp_p
             assert (answer.status_code, "was revoked" in answer.text) == (401, True)
         shutil.rmtree(tmp_path / "a")
         await cloud.join("edge-a", tmp_path / "a")  # a token says that it may
-        await until(lambda: World().now() >= identity.read(tmp_path / "a").begins, "the new certificate is good")
+        await until(lambda: Environment().now() >= identity.read(tmp_path / "a").begins, "the new certificate is good")
         await raw(cloud.server, tmp_path / "a")
         assert (await cloud.peers.heard(NodeOnline)).node == "edge-a"
         await (await other.ping())
@@ -125,9 +125,9 @@ async def test_an_edge_renews_its_certificate_before_it_ends_and_goes_over_to_it
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
             await host.heard(CloudReached)
             await until(lambda: uplink.counters["renewals"] >= 1, "it renews")
-            assert World().now() < before.ends
+            assert Environment().now() < before.ends
             await host.heard(CloudReached, timeout=5)
-            await until(lambda: World().now() > before.ends + 0.5, "the first one ends")
+            await until(lambda: Environment().now() > before.ends + 0.5, "the first one ends")
             assert (await cloud.online()).sessions[0].node == "edge-a"
         after = identity.read(tmp_path / "a")
         assert after.ends > before.ends
@@ -152,7 +152,7 @@ async def test_after_its_end_an_edge_joins_again_with_a_token_and_without_one_sa
     async with hub(tmp_path, certificate_lifetime=Duration(1)) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
-        await until(lambda: World().now() > identity.read(tmp_path / "a").ends, "it expires")
+        await until(lambda: Environment().now() > identity.read(tmp_path / "a").ends, "it expires")
     async with hub(tmp_path, cloud.secrets) as cloud:
         await cloud.lead()
         about = identity.read(tmp_path / "a")
@@ -167,7 +167,7 @@ async def test_after_its_end_an_edge_joins_again_with_a_token_and_without_one_sa
         token.write_text(cloud.secrets.token("edge-a", token_id="again") + "\n")
         async with edge(tmp_path / "a", cloud.server, token_file=str(token)) as (uplink, host):
             await host.heard(CloudReached)
-        assert identity.read(tmp_path / "a").ends > World().now() + 86400
+        assert identity.read(tmp_path / "a").ends > Environment().now() + 86400
 
 
 @pytest.mark.parametrize("cut", ["ca.crt", "node.pem", "identity.json"])
@@ -220,7 +220,7 @@ async def change_ca(cloud: Hub, change: Any) -> pki.Authority:
     async def ask(request: Any) -> Any:
         return cloud.secrets.put(request) if isinstance(request, PutSecret) else cloud.secrets.get(request)
 
-    made = await Vault(ask, cloud.module._config.secrets).change_authority(change)
+    made = await SecretStore(ask, cloud.module._config.secrets).change_authority(change)
     cloud.peers.publish(SecretChanged(name="beehive-ca"))
     return made
 
@@ -234,7 +234,7 @@ async def test_a_ca_is_replaced_with_overlap_and_then_retired(tmp_path: Path) ->
         standing = await raw(cloud.server, tmp_path / "a")
         await cloud.peers.heard(NodeOnline)
         old = await hubs_certificate(cloud, tmp_path / "a")
-        made = await change_ca(cloud, lambda one: pki.rotate(one, World().now()))
+        made = await change_ca(cloud, lambda one: pki.rotate(one, Environment().now()))
         await until_another(cloud, tmp_path / "a", old)
         await (await standing.ping())
         assert cloud.peers.all_of(NodeOffline) == []  # nobody was sent away
@@ -259,7 +259,7 @@ async def test_a_ca_is_replaced_with_overlap_and_then_retired(tmp_path: Path) ->
         assert end.rcvd.code == 1012
         with pytest.raises((OSError, EOFError, InvalidHandshake)):
             await raw(cloud.server, tmp_path / "left behind", context=credulous(tmp_path / "left behind"))
-        await until(lambda: figures.refused(cloud.module.counters, 0)["unknown_ca",] == 1, "it is the hub that refuses")
+        await until(lambda: metrics.refused(cloud.module.counters, 0)["unknown_ca",] == 1, "it is the hub that refuses")
         async with edge(tmp_path / "a", cloud.server) as (_, host):
             await host.heard(CloudReached)
 
@@ -275,7 +275,7 @@ async def test_who_is_connected_hears_of_a_new_ca_and_is_not_locked_out_at_the_e
         async with edge(tmp_path / "edge-a", cloud.server) as (uplink, host):
             await host.heard(CloudReached)
             uplink._keeper._draw = 0.0  # it is the first of the ten minutes
-            await change_ca(cloud, lambda one: pki.rotate(one, World().now()))
+            await change_ca(cloud, lambda one: pki.rotate(one, Environment().now()))
             await until(lambda: uplink.counters["renewals"] == 1, "it renews")
             await host.heard(CloudReached)
             await legacy.send(json.dumps({"header": {"msg_id": "m"}, "route": {"operation": "ping"}}))

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from websockets.frames import Frame, Opcode
 
-from beehive.errors import Refused, Unavailable
+from beehive.environment import Environment
+from beehive.errors import RejectedError, UnavailableError
 from beehive.messages import wire
 from beehive.messages.fleet import Heard, NodeOnline
 from beehive.messages.uplink import CloudReached, LinkState
-from beehive.world import World
 from modules.cloudhub import pki, tls
 from modules.edgehub import identity
 from modules.edgehub.join import join
@@ -127,10 +127,10 @@ async def test_a_token_for_another_cloud_is_noticed_before_anything_is_sent(tmp_
         await cloud.lead()
         token = cloud.secrets.token()
         wrong = "0" * 64 + token[64:]
-        with pytest.raises(Refused, match="failed to validate CA certificate"):
+        with pytest.raises(RejectedError, match="failed to validate CA certificate"):
             await join(cloud.url, wrong, "edge-a", tmp_path / "a")
         assert cloud.counted("certificates") == 0
-        with pytest.raises(Unavailable, match="identity"):
+        with pytest.raises(UnavailableError, match="identity"):
             identity.load(tmp_path / "a")
 
 
@@ -142,7 +142,7 @@ async def test_a_lost_answer_costs_no_use_of_the_token(tmp_path: Path) -> None:
         await join(cloud.url, token, "edge-a", tmp_path / "a")
         key.write_bytes((tmp_path / "a" / identity.PAIR).read_bytes())  # as if the answer had never come
         await join(cloud.url, token, "edge-a", tmp_path / "a")
-        with pytest.raises(Refused, match="used up"):
+        with pytest.raises(RejectedError, match="used up"):
             await join(cloud.url, token, "edge-b", tmp_path / "b")
         assert cloud.counted("certificates") == 2
 
@@ -175,18 +175,18 @@ async def test_an_edge_that_has_not_joined_waits_visibly_and_goes_on_by_itself(t
     ],
 )
 async def test_join_says_what_to_write_instead(tmp_path: Path, url: str, node: str, text: str) -> None:
-    with pytest.raises(Refused, match=text):
+    with pytest.raises(RejectedError, match=text):
         await join(url, "0" * 64 + ".a.b.c", node, tmp_path / "a")
 
 
 @pytest.mark.parametrize("token", ["", "x", "a.b.c.d", "0" * 64, "0" * 64 + ".a.b", "é" * 64 + ".a.b.c"])
 async def test_a_token_in_the_wrong_format(tmp_path: Path, token: str) -> None:
-    with pytest.raises(Refused, match="four parts"):
+    with pytest.raises(RejectedError, match="four parts"):
         await join("https://127.0.0.1:1", token, "edge-a", tmp_path / "a")
 
 
 async def test_a_cloud_that_does_not_answer_may_later(tmp_path: Path) -> None:
-    with pytest.raises(Unavailable, match="does not answer"):
+    with pytest.raises(UnavailableError, match="does not answer"):
         await join("https://127.0.0.1:1", "0" * 64 + ".a.b.c", "edge-a", tmp_path / "a")
 
 
@@ -204,11 +204,11 @@ async def test_a_stranger_at_the_clouds_address_cannot_fill_a_hosts_memory(tmp_p
                 await asyncio.sleep(0)
         writer.close()
 
-    ca = pki.make_ca(World().now())
-    context = tls.context(pki.Authority(ca), pki.make_server(ca, ["other"], World().now()), ssl.CERT_NONE)
+    ca = pki.make_ca(Environment().now())
+    context = tls.context(pki.Authority(ca), pki.make_server(ca, ["other"], Environment().now()), ssl.CERT_NONE)
     async with await asyncio.start_server(answer, "127.0.0.1", 0, ssl=context) as server:
         tracemalloc.start()
-        with pytest.raises(Refused):
+        with pytest.raises(RejectedError):
             await join(f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}", "0" * 64 + ".a.b.c", "a", tmp_path)
         most = tracemalloc.get_traced_memory()[1]
         tracemalloc.stop()

@@ -13,7 +13,7 @@ from websockets.exceptions import InvalidStatus
 
 from beehive.messages.fleet import NodeOffline
 from modules.cloudhub import module
-from modules.cloudhub.line import Room
+from modules.cloudhub.fair_queue import Room
 from modules.edgehub import identity
 from tests.modules.cloudhub.ends import raw, until
 from tests.real.channel import anyio_backend, on_both_loops

@@ -25,7 +25,7 @@ from websockets.exceptions import ConnectionClosed, InvalidHandshake, InvalidSta
 from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import Heard, NodeOnline
-from modules.cloudhub import figures, pki
+from modules.cloudhub import metrics, pki
 from modules.edgehub import identity
 from tests.modules.cloudhub.ends import Hub, hub, raw, report, until
 from tests.modules.cloudhub.test_reports_by_post import VERDICT
@@ -123,7 +123,7 @@ async def by_post(cloud: Hub, context: ssl.SSLContext) -> str:
 
 def refusals(cloud: Hub) -> dict[str, float]:
     """By reason, as the metric tells them."""
-    return {labels[0]: count for labels, count in figures.refused(cloud.module.counters, 0).items() if count}
+    return {labels[0]: count for labels, count in metrics.refused(cloud.module.counters, 0).items() if count}
 
 
 @pytest.mark.parametrize(("shown", "reason"), BAD.values(), ids=BAD.keys())
@@ -134,7 +134,7 @@ async def test_a_certificate_that_does_not_count_opens_neither_port(
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         context = context_of(cloud, shown, tmp_path / "shown.pem")
-        with caplog.at_level(logging.WARNING, logger="modules.cloudhub.fleet"):
+        with caplog.at_level(logging.WARNING, logger="modules.cloudhub.node_registry"):
             for _ in range(3):
                 ended = await by_websocket(cloud, context, tmp_path / "a")
                 assert ended == ("403" if reason == "identity" else "at the handshake")

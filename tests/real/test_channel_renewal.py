@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from beehive.config import Duration
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.messages.fleet import NodeOnline
-from beehive.world import World
 from modules.cloudhub.config import Https, Websocket
-from modules.edgehub import identity, keeper, renewal
+from modules.edgehub import cert_renewer, identity, renewal
 from modules.edgehub.config import Config as EdgeConfig
 from modules.edgehub.module import EdgeHub
 from tests.fakes.alone import alone
@@ -37,7 +37,7 @@ async def test_a_host_renews_with_the_replica_that_leads(tmp_path: Path, expired
             about = identity.read(await first.join("edge-a", tmp_path / "a"))
             first.grant(0)
             await second.lead()
-            await until(lambda: not expired or World().now() > about.ends, "it expires")
+            await until(lambda: not expired or Environment().now() > about.ends, "it expires")
             (tmp_path / "token").write_text(first.secrets.token() if expired else "")
             servers = first.server, f"{names[1]}:{second.module.websocket_port}"
             async with edge(tmp_path / "a", *servers, token_file=str(tmp_path / "token")) as (uplink, _):
@@ -51,7 +51,7 @@ async def host_with(
     clock: Callable[[], float], directory: Path, server: str, **settings: Any
 ) -> AsyncIterator[EdgeHub]:
     config = EdgeConfig(servers=(server,), identity=str(directory), **settings)
-    uplink = EdgeHub(config, World(now=clock, random=lambda: 0.1), Journal(directory / "journal"))
+    uplink = EdgeHub(config, Environment(now=clock, random=lambda: 0.1), Journal(directory / "journal"))
     async with alone(uplink, name="edgehub"):
         yield uplink
 
@@ -73,7 +73,7 @@ async def test_a_clock_that_stays_in_1970_renews_all_the_same(
     tmp_path: Path, expired: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(renewal, "TO_BE_SET", 0.2)
-    monkeypatch.setattr(keeper, "_LOOK", 0.1)
+    monkeypatch.setattr(cert_renewer, "_LOOK", 0.1)
     async with hub(tmp_path, certificate_lifetime=Duration(4)) as cloud:
         await cloud.lead()
         directory, token = await cloud.join("edge-a", tmp_path / "a"), tmp_path / "token"

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from beehive.config import Duration
-from beehive.world import World
+from beehive.environment import Environment
 from modules.cloudhub import pki
 from tests.modules.cloudhub.ends import Hub, hub, raw
 from tests.modules.cloudhub.test_pki import csr
@@ -75,7 +75,7 @@ async def test_a_handshake_of_before_is_no_use_once_the_certificate_counts_no_mo
         assert [one.at_first for one in holders] == [200, 400, 101]
         standing = await raw(cloud.server, directory)
         if end == "retired":
-            await change_ca(cloud, lambda one: pki.retire(pki.rotate(one, World().now())))
+            await change_ca(cloud, lambda one: pki.retire(pki.rotate(one, Environment().now())))
         await closed(standing)
         found = [await asyncio.to_thread(one.later) for one in holders]
         assert found == ([(401, 401), (403, 403), (403, 403)] if end == "expired" else [(0, 0), (0, 0), (0, 503)])

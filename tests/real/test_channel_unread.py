@@ -19,7 +19,7 @@ from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeOffline, NodeOnline, Tell
 from modules.cloudhub.config import Config
-from modules.cloudhub.peer import MOST_UNSENT, Peer
+from modules.cloudhub.connection import MOST_UNSENT, NodeConnection
 from modules.edgehub import identity
 from tests.modules.cloudhub.ends import TASK, Hub, hub, raw, until
 from tests.real.channel import anyio_backend, on_both_loops
@@ -73,7 +73,7 @@ class Deaf:
 @asynccontextmanager
 async def two(
     directory: Path, receives: int = 4 * KIB, **settings: Any
-) -> AsyncIterator[tuple[Hub, Deaf, Peer, ClientConnection]]:
+) -> AsyncIterator[tuple[Hub, Deaf, NodeConnection, ClientConnection]]:
     """A hub, a node `slow` that does not read, its peer in the hub, and a node `quick`."""
     async with hub(directory, **settings) as cloud:
         await cloud.lead()
@@ -106,7 +106,7 @@ async def beat(slow: Deaf) -> None:
             await asyncio.sleep(1.0)
 
 
-def lying(peer: Peer) -> int:
+def lying(peer: NodeConnection) -> int:
     """Bytes for this node that the event loop holds."""
     size: int = peer._transport.underlying_transport.get_write_buffer_size() if peer._transport else 0
     return size

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 
 from beehive.config import Duration
-from beehive.errors import Unavailable
+from beehive.errors import UnavailableError
 from beehive.messages.fleet import NodeOffline, NodeOnline
 from beehive.messages.uplink import CloudLost, CloudReached, LinkState
 from modules.edgehub.identity import CA, load, read
 from modules.edgehub.join import join
-from modules.edgehub.routes import Routes
+from modules.edgehub.netlink import Routes
 from tests.modules.cloudhub.ends import Secrets, edge, hub, until
 from tests.real.channel import anyio_backend
 
@@ -98,7 +98,7 @@ async def test_a_socks_proxy_is_refused_in_a_sentence(tmp_path: Path, monkeypatc
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         monkeypatch.setenv("ALL_PROXY", "socks5://127.0.0.1:9")
-        with pytest.raises(Unavailable, match=r"SOCKS.*edgehub\.proxy"):
+        with pytest.raises(UnavailableError, match=r"SOCKS.*edgehub\.proxy"):
             await cloud.join("edge-a", tmp_path / "a")
 
 
@@ -106,11 +106,11 @@ async def test_a_missing_ca_file_is_named_and_not_the_identity(tmp_path: Path) -
     missing = tmp_path / "company.pem"
     async with hub(tmp_path) as cloud:
         await cloud.lead()
-        with pytest.raises(Unavailable, match=rf"edgehub\.caFile: {missing} cannot be used: No such file"):
+        with pytest.raises(UnavailableError, match=rf"edgehub\.caFile: {missing} cannot be used: No such file"):
             await join(cloud.url, cloud.secrets.token(), "edge-a", tmp_path / "a", ca_file=str(missing))
         await cloud.join("edge-a", tmp_path / "a")
         missing.write_text("no certificate")
-        with pytest.raises(Unavailable, match=r"holds no certificates in PEM"):
+        with pytest.raises(UnavailableError, match=r"holds no certificates in PEM"):
             load(tmp_path / "a", ca_file=str(missing))
 
 

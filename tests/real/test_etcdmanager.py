@@ -1,9 +1,9 @@
 """etcdmanager on the bus beside a real cluster with mutual TLS: what it writes, and how often."""
 
 from beehive.config import Duration
+from beehive.environment import Environment
 from beehive.messages.etcd import MembershipJudged
-from beehive.messages.objects import LeadershipChanged, PatchNodeCondition
-from beehive.world import World
+from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition
 from modules.etcdmanager.module import EtcdManager
 from tests.fakes.alone import Peers, alone
 from tests.modules.etcdmanager.nodes import ApiSide, node
@@ -39,7 +39,7 @@ async def test_every_state_is_told_apart_and_written_once(etcd_cluster: EtcdClus
     learner = etcd_cluster.add_learner("server-4")
     etcd_cluster.wait_healthy(learner)
     learner.process.pause()
-    module = EtcdManager(config(etcd_cluster, period=Duration(0.5)), World())
+    module = EtcdManager(config(etcd_cluster, period=Duration(0.5)), Environment())
     async with alone(module) as peers:
         side = await begin(peers)
         await peers.heard(MembershipJudged)
@@ -62,7 +62,7 @@ async def test_every_state_is_told_apart_and_written_once(etcd_cluster: EtcdClus
 async def test_a_hung_member_spoils_only_its_own_verdict_and_is_healthy_again_afterwards(
     etcd_cluster: EtcdCluster,
 ) -> None:
-    async with alone(EtcdManager(config(etcd_cluster), World())) as peers:
+    async with alone(EtcdManager(config(etcd_cluster), Environment())) as peers:
         side = await begin(peers)
         await judged(peers, "server-3", "MemberNotLearner")
         hung = etcd_cluster.members[2]
@@ -80,7 +80,7 @@ async def test_a_hung_member_spoils_only_its_own_verdict_and_is_healthy_again_af
 async def test_without_a_quorum_nobody_is_called_a_voter_and_without_any_member_nobody_is_believed(
     etcd_cluster: EtcdCluster,
 ) -> None:
-    async with alone(EtcdManager(config(etcd_cluster, period=Duration(0.5)), World())) as peers:
+    async with alone(EtcdManager(config(etcd_cluster, period=Duration(0.5)), Environment())) as peers:
         side = await begin(peers)
         await judged(peers, "server-1", "MemberNotLearner")
         for member in etcd_cluster.members[1:]:

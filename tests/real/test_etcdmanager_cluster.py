@@ -5,9 +5,9 @@ import time
 import pytest
 from aetcd import rpc
 
+from modules.etcdmanager.actions import Evict, Promote
 from modules.etcdmanager.channels import Channels
 from modules.etcdmanager.members import NOT_A_MEMBER
-from modules.etcdmanager.orders import Evict, Promote
 from modules.etcdmanager.quorum import ghosts
 from tests.real.running.etcd import EtcdCluster
 from tests.real.running.processes import free_ports

@@ -7,13 +7,13 @@ import pytest
 from aetcd import rpc
 
 from modules.etcdmanager import changes as changes_under_test
-from modules.etcdmanager.acting import Result
+from modules.etcdmanager.actions import Evict, MoveLeader, Order, Promote, Remove
 from modules.etcdmanager.changes import Changes, Outcome
 from modules.etcdmanager.channels import Channels
+from modules.etcdmanager.executor import Result
 from modules.etcdmanager.learners import LONGEST_SNAPSHOT
 from modules.etcdmanager.members import NOT_A_MEMBER
-from modules.etcdmanager.orders import Evict, MoveLeader, Order, Promote, Remove
-from modules.etcdmanager.sight import Member
+from modules.etcdmanager.snapshot import Member
 from tests.real.running.etcd import EtcdCluster
 from tests.real.running.processes import wait_until
 from tests.real.throttle import Throttle

@@ -11,10 +11,10 @@ import pytest
 import trustme
 
 from beehive.config import Duration
-from beehive.errors import Unavailable
+from beehive.errors import UnavailableError
+from modules.etcdmanager.client import Etcd
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.etcd import Etcd
-from modules.etcdmanager.sight import Seen
+from modules.etcdmanager.snapshot import ClusterSnapshot
 from tests.real.running.etcd import EtcdCluster, Identity
 from tests.real.throttle import Throttle
 from tests.real.watching import config, follower
@@ -28,7 +28,7 @@ def cluster(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterat
     made.remove()
 
 
-async def look(made: Config) -> Seen:
+async def look(made: Config) -> ClusterSnapshot:
     etcd = Etcd(made)
     try:
         return (await etcd.look({}, frozenset(), frozenset())).seen
@@ -37,7 +37,7 @@ async def look(made: Config) -> Seen:
 
 
 async def trouble(made: Config) -> str:
-    with pytest.raises(Unavailable) as refused:
+    with pytest.raises(UnavailableError) as refused:
         await look(made)
     return refused.value.reason
 
@@ -167,7 +167,7 @@ async def test_certificates_that_are_replaced_in_place_count_from_the_next_pass(
     put(cluster.stranger)
     etcd = Etcd(config(cluster, Identity(*files)))
     try:
-        with pytest.raises(Unavailable):
+        with pytest.raises(UnavailableError):
             await etcd.look({}, frozenset(), frozenset())
         put(cluster.client)
         assert len((await etcd.look({}, frozenset(), frozenset())).seen.probes) == 3
@@ -175,7 +175,7 @@ async def test_certificates_that_are_replaced_in_place_count_from_the_next_pass(
         assert len((await etcd.look({}, frozenset(), frozenset())).seen.probes) == 3
         assert etcd.channels.reloads == 2
         put(cluster.stranger)
-        with pytest.raises(Unavailable):
+        with pytest.raises(UnavailableError):
             await etcd.look({}, frozenset(), frozenset())
     finally:
         await etcd.close()

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.images import (
     Access,
     ArchiveSource,
@@ -115,7 +115,7 @@ async def test_what_is_not_there_is_refused(registry: Registry, layout: OciLayou
         (asked(pin="sha256:" + "1" * 64), f"its tag {VERSION} is {digest_of(layout)}"),
     ]
     for request, reason in wrong:
-        with pytest.raises(Refused, match=reason):
+        with pytest.raises(RejectedError, match=reason):
             await take(tmp_path, request, plain(registry), source)
     assert list(tmp_path.iterdir()) == []
 
@@ -136,7 +136,7 @@ async def test_tls_own_authority_and_basic_authentication(
         (Access(ca_file=ca_file), "a login for it"),
         (Access(ca_file=ca_file, auth_file=stranger), r"does not let us pull \(HTTP 401\)"),
     ):
-        with pytest.raises(Refused, match=reason):
+        with pytest.raises(RejectedError, match=reason):
             await take(tmp_path, asked(), access, source)
     assert sorted(tmp_path.iterdir()) == [me, stranger]
     await take(tmp_path, asked(), Access(ca_file=ca_file, auth_file=me), source)
@@ -167,7 +167,7 @@ async def test_local_sources_that_skopeo_wrote(
     digest = digest_of(layout, "v1.30.4-k3s1")
     if kind == "docker-archive":
         assert done.image.manifest_digest is None
-        with pytest.raises(Refused, match="keeps no digest; use an OCI archive"):
+        with pytest.raises(RejectedError, match="keeps no digest; use an OCI archive"):
             await take(tmp_path, asked(pin=digest), Access(), source)
     else:
         assert done.image.manifest_digest == digest
@@ -245,13 +245,13 @@ async def test_a_registry_that_stops_in_the_middle_is_waited_for_by_the_next_cal
     try:
         with proxy.running() as address:
             access = Access(plain_http=(address,), pause=0.01)
-            with pytest.raises(Unavailable, match="cannot be reached"):
+            with pytest.raises(UnavailableError, match="cannot be reached"):
                 await take(tmp_path, asked("v1.30.4+k3s1"), access, RegistrySource(host=address))
         kept = sum(file.stat().st_size for file in (tmp_path / "work").iterdir())
         assert kept > 4_900_000
         assert not (tmp_path / "host").exists()
         registry.process.stop()
-        with pytest.raises(Unavailable, match="cannot be reached"):
+        with pytest.raises(UnavailableError, match="cannot be reached"):
             await take(tmp_path, asked("v1.30.4+k3s1"), plain(registry), RegistrySource(host=registry.address))
         registry.start()
         done = await take(tmp_path, asked("v1.30.4+k3s1"), plain(registry), RegistrySource(host=registry.address))
@@ -280,7 +280,7 @@ async def test_a_blob_damaged_in_the_registry_is_refused(
         content = bytearray(largest.read_bytes())
         content[len(content) // 2] ^= 1
         largest.write_bytes(content)
-        with pytest.raises(Refused, match="does not have its digest"):
+        with pytest.raises(RejectedError, match="does not have its digest"):
             await take(tmp_path, asked(), plain(registry), RegistrySource(host=registry.address))
     finally:
         registry.remove()
@@ -349,7 +349,7 @@ async def test_bearer_tokens_of_a_real_registry(
                 config.write(f"auth: {{token: {{{more}}}}}\n")
             registry.start()
             source = RegistrySource(host=registry.address)
-            with pytest.raises(Refused, match=f"wants to speak to {address} without TLS"):
+            with pytest.raises(RejectedError, match=f"wants to speak to {address} without TLS"):
                 await take(tmp_path, asked(), plain(registry), source)
             access = Access(plain_http=(registry.address, address), pause=0.01)
             await take(tmp_path, asked(), access, source)

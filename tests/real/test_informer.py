@@ -13,7 +13,7 @@ import pytest
 
 from beehive.api.crd import crd
 from beehive.config import Duration
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     JobChanged,
     LeadershipChanged,
     ListJobs,

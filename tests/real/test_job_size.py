@@ -10,7 +10,7 @@ from beehive.api.size import LARGEST_OBJECT
 from beehive.messages.tasks import TaskReport
 from modules.informer.client import JSON_PATCH
 from modules.informer.kinds import JOBS
-from modules.taskmanager.patch import status_patch
+from modules.taskmanager.cloud.plan.status_patch import status_patch
 from tests.fakes.edges import names
 from tests.fakes.jobs import NEW, a_node, a_report, rolled_back
 from tests.real.running.apiserver import ApiServer

@@ -12,7 +12,7 @@ from collections import Counter
 
 import pytest
 
-from beehive.world import World
+from beehive.environment import Environment
 from tests.contracts.place import JOBS, NODES
 from tests.fakes.edges import names
 from tests.fakes.jobs import NEW, OLD
@@ -25,7 +25,7 @@ _KINDS = ("nodeupgradejobs/north/status", "nodeupgradejobs", "nodes", "leases", 
 HISTORY = "nodeupgradejob.operations.kubeedge.io/history"
 
 
-async def played(world: World, kind: str, kill_at: int, after: bool) -> tuple[Theatre, Deeds]:
+async def played(world: Environment, kind: str, kill_at: int, after: bool) -> tuple[Theatre, Deeds]:
     """A job whose first cloud is killed around its `kill_at`th deed of this kind; the next carries on to the end."""
     theatre = Theatre(world, TWENTY, FAILING)
     await theatre.furnish(concurrency=7)

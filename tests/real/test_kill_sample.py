@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from beehive.world import World
+from beehive.environment import Environment
 from modules.informer.client import MERGE_PATCH, Client
 from modules.informer.config import Config
 from modules.informer.connection import Connection
@@ -43,7 +43,7 @@ class RealTheatre(Theatre):
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        super().__init__(World(), TWENTY, FAILING, _PACE)
+        super().__init__(Environment(), TWENTY, FAILING, _PACE)
 
     def _open(self) -> Client:
         url, ca = (self._folder / "url").read_text(), str(self._folder / "ca")

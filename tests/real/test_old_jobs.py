@@ -8,7 +8,7 @@ from tests.real.waving import JOBS, Field
 from tests.vectors import vector
 
 # The API server sets creationTimestamp itself, so this cloud counts every job as old.
-CLOUD = "from modules.taskmanager.job import hold; hold._MAX_AGE_HOURS = 0; from beehive_cli import main; main()"
+CLOUD = "from modules.taskmanager.cloud.plan import hold; hold._MAX_AGE_HOURS = 0; from beehive_cli import main; main()"
 
 
 def test_jobs_left_by_kubeedge_are_held_until_they_are_resumed(own_apiserver, tmp_path):

@@ -13,8 +13,8 @@ import pytest
 
 from modules.demo.children import COMMAND, command, wait_until
 from modules.demo.cluster import NAMESPACE, Cluster, running
-from modules.demo.scene import Stage
-from modules.demo.scenes import SCENES
+from modules.demo.runner import Stage
+from modules.demo.scenarios import SCENES
 from tests.real.running.spilled import secrets, spilled
 
 

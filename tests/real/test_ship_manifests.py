@@ -13,7 +13,7 @@ from beehive.api.crd import crd
 from beehive.config import Source, load
 from beehive.runtime import sections
 from modules.demo.cloud import Cloud
-from modules.informer.role import LABEL, LEADER
+from modules.informer.leader_label import LABEL, LEADER
 from modules.registry import MODULES
 from shipping.manifests import CHART, INSTALL, install, render
 from tests.real.running.apiserver import ApiServer

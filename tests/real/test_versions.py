@@ -4,10 +4,10 @@ import os
 
 import pytest
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.host import buildinfo
 from modules.upgrader.host.buildinfo import BuildInfo, read_build_info
-from modules.upgrader.host.programs import version_of
+from modules.upgrader.host.version_probe import version_of
 from tests.real.running.build import build, kubernetes
 from tests.real.running.standins import edgecore, keadm
 
@@ -69,5 +69,5 @@ def test_a_truncated_executable_is_refused(tmp_path):
     for size in (start + 100, start + 33, start + 15, 4096, 70, 30, 5, 4, 0):
         os.truncate(copy, size)
         assert info_of(copy) == BuildInfo()
-        with pytest.raises(Refused):
+        with pytest.raises(RejectedError):
             version_of(copy, 20)

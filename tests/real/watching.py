@@ -6,12 +6,12 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from beehive.config import Duration
-from beehive.world import World
-from modules.etcdmanager.acting import Actor, Result
+from beehive.environment import Environment
+from modules.etcdmanager.actions import Order
+from modules.etcdmanager.client import Etcd
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.etcd import Etcd
-from modules.etcdmanager.members import Standing
-from modules.etcdmanager.orders import Order
+from modules.etcdmanager.executor import Executor, Result
+from modules.etcdmanager.members import MemberState
 from tests.real.running.etcd import EtcdCluster, Identity, Member
 
 
@@ -33,7 +33,7 @@ class Watch:
         self.cluster = cluster
         self.now = 1_800_000_000.0
         self.etcd = Etcd(made)
-        self.actor = Actor(made, World(now=lambda: self.now), self.etcd)
+        self.actor = Executor(made, Environment(now=lambda: self.now), self.etcd)
         self.named = [f"server-{number}" for number in range(1, 6)]
         self.wishes: frozenset[str] = frozenset()
         self.orders: list[tuple[Order, str]] = []
@@ -62,7 +62,7 @@ class Watch:
             raise AssertionError(f"it did not hold within {seconds:g} s; last: {told}") from None
 
 
-def standing(result: Result, member: str) -> Standing:
+def standing(result: Result, member: str) -> MemberState:
     """Of the Node of this member."""
     return result.verdict.standings[f"node-of-{member}"]
 

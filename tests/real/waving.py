@@ -18,7 +18,7 @@ from typing import Any
 import msgspec
 
 from beehive.api.crd import crd
-from beehive.errors import RuntimeFailed
+from beehive.errors import RuntimeFailedError
 from modules.cloudhub import pki
 from modules.demo.children import wait_until
 from modules.demo.cloud import Cloud
@@ -158,7 +158,7 @@ class Field:
         try:
             self.wait(lambda: self.status(name).get("phase") in ("Completed", "Failure"), f"job {name} ends", seconds)
             self.wait(lambda: not self.held_nodes(), f"no node is held by job {name}", seconds)
-        except RuntimeFailed as late:
+        except RuntimeFailedError as late:
             raise AssertionError(f"{late} status: {self.status(name)}; held: {self.held_nodes()}") from None
         return self.status(name)
 

@@ -8,8 +8,8 @@ from typing import Any
 
 from beehive.api.crd import SERVICE
 from beehive.config import Duration
-from beehive.messages.objects import Denied, Jobs, Missing, Nodes, Patched, PatchObject, WriteAnswer
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.messages.kubernetes import Denied, Jobs, Missing, Nodes, Patched, PatchObject, WriteAnswer
 from modules.admission.config import Config, Register
 from modules.admission.module import Admission
 from tests.fakes.alone import alone
@@ -71,7 +71,7 @@ async def webhook(
         address="127.0.0.1", port=port, retry_first=Duration(0.05), look=Duration(0.5),
         register=Register(url=f"https://127.0.0.1:{port}"),
     )  # fmt: skip
-    module = Admission(config, World())
+    module = Admission(config, Environment())
     done: list[WriteAnswer] = []
 
     async def patched(request: PatchObject) -> WriteAnswer:

@@ -14,11 +14,11 @@ from modules.upgrader.host.database import copy_database
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.tool import orders, recovery
+from modules.upgrader.tool import plan, recovery
 from modules.upgrader.tool.attempts import conclude, settle
+from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Order, Record, load_record, open_records, save_record, untold_records
-from modules.upgrader.tool.work import Tool
 from tests.fakes.cut_disk import Cut, RecordingFiles, Tree, lay, read
 from tests.fakes.memory_host import FILE, NEW, OLD, MemoryHost, MemoryServices, data_of
 from tests.fakes.owners_data import OWNERS, files_of, leave, migrate, said
@@ -92,7 +92,7 @@ def prepared(root: Path, new: str, target: Target, *, rollback: bool, wanted: st
         host.layout.executable.write_text(new)
         if host.layout.database:
             migrate(host.layout.database, host.installed())
-        order = orders.rollback(host, "6b1f", host.installed(), OLD)
+        order = plan.rollback(host, "6b1f", host.installed(), OLD)
     return order
 
 
@@ -119,7 +119,7 @@ def carried_out(root: Path, order: Order, target: Target) -> CutHost:
     host.memory.running = host.installed()
     with held(host.layout.lock, Holder()):
         settle(host, but=KEY)
-        conclude(host, Tool(host, KEY, load_record(host.layout, KEY) or Record(order=order)))
+        conclude(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or Record(order=order)))
     return host
 
 
@@ -136,7 +136,7 @@ def recovered(host: CutHost, order: Order) -> Verdict:
         settle(host, but=KEY)
         # A rollback's request says so each time that the unit is started.
         undo = order.event == "Rollback" and record is not None
-        return conclude(host, Tool(host, KEY, record or Record(order=order)), undo=undo)
+        return conclude(host, UpgradeExecutor(host, KEY, record or Record(order=order)), undo=undo)
 
 
 # ---- what must be true after it ----------------------------------------------------------------------------------

@@ -1,8 +1,8 @@
 """What the tests of etcdmanager's rules share: members, probes, looks."""
 
 from modules.etcdmanager.learners import Clock, Patience
-from modules.etcdmanager.members import Memory, Verdict, judge
-from modules.etcdmanager.sight import SILENT, STARTING, Member, Probe, Seen
+from modules.etcdmanager.members import Evaluation, Memory, judge
+from modules.etcdmanager.snapshot import SILENT, STARTING, ClusterSnapshot, Member, Probe
 
 NOW = 1_000_000.0
 PATIENCE = Patience()
@@ -32,13 +32,13 @@ WELL = {number: answer(number) for number in (1, 2, 3)}
 def seen(
     members: tuple[Member, ...] = THREE, probes: dict[int, Probe] | None = None, nodes: dict[str, str] | None = None,
     **more: object,
-) -> Seen:  # fmt: skip
+) -> ClusterSnapshot:  # fmt: skip
     """A look that a majority confirmed, unless said otherwise."""
     known = WELL if probes is None else probes
-    return Seen(members, known, NODES if nodes is None else nodes, **{"fenced": True, **more})  # type: ignore[arg-type]
+    return ClusterSnapshot(members, known, NODES if nodes is None else nodes, **{"fenced": True, **more})  # type: ignore[arg-type]
 
 
-def judged(look: Seen, memory: Memory | None = None, now: float = NOW) -> Verdict:
+def judged(look: ClusterSnapshot, memory: Memory | None = None, now: float = NOW) -> Evaluation:
     return judge(look, memory or Memory(), now, PATIENCE)
 
 

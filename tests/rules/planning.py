@@ -8,7 +8,7 @@ import msgspec
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive.messages.tasks import TaskReport
-from modules.taskmanager.job import Fleet, News, Plan, plan
+from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, Plan, plan
 from tests.fakes.jobs import START, fleet, with_status
 
 Said = Mapping[str, TaskReport | Sequence[TaskReport]]
@@ -19,7 +19,7 @@ def planned(
 ) -> Plan:
     """One look, `at` seconds after START; every node is online unless it says otherwise."""
     seen = fleet(*nodes) if online is None else online
-    return plan({one.metadata.uid: one for one in jobs}, nodes, seen, News(**news), START + at)
+    return plan({one.metadata.uid: one for one in jobs}, nodes, seen, PendingUpdates(**news), START + at)
 
 
 def written(job: NodeUpgradeJob, plan_: Plan) -> NodeUpgradeJob:

@@ -9,8 +9,8 @@ from beehive.message import Message
 from beehive.messages.host import RunStep, StepDone
 from beehive.messages.tasks import CancelTask, Hello, StartTask, TaskReport, TaskSpec
 from beehive.messages.uplink import Say
-from modules.taskmanager.hearing import step
-from modules.taskmanager.record import Attempt, Decision, Moment, Policy, Record
+from modules.taskmanager.edge.handlers import step
+from modules.taskmanager.edge.state import Attempt, Decision, Moment, Policy, Record
 
 POLICY = Policy()
 NOW = Moment(wall=1_767_225_600.0, boot="boot-1", uptime=100.0)

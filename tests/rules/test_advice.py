@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeInfo, NodeStatus
 from beehive.api.nodeupgradejob import JobStatus, LabelSelector, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
-from modules.admission.advice import LONGEST, advice
-from modules.admission.known import NOTHING, Known, look
+from modules.admission.cluster_view import NOTHING, Known, look
+from modules.admission.warnings import LONGEST, advice
 from tests.rules.test_validate import spec
 
 

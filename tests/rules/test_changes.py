@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.api.changes import change_problems, creation_problems
+from beehive.api.immutability import change_problems, creation_problems
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJobSpec
 from beehive.api.size import LARGEST_OBJECT, RESERVE, fits
 from beehive.api.validate import problems

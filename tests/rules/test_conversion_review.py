@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 from msgspec import Raw
 
 from beehive.api.convert import V1ALPHA1, V1ALPHA2
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.admission.conversion import MOST_BYTES, Request, closed, failed, one_converted, opened
-from modules.admission.envelope import Reply
+from modules.admission.review_types import Reply
 from tests.rules.test_convert import job1, job2
 
 JSON = "application/json"
@@ -80,7 +80,7 @@ def test_no_objects_at_all() -> None:
     ids=lambda one: str(one)[:40],
 )
 def test_an_object_that_cannot_be_converted(item: bytes, said: str) -> None:
-    with pytest.raises(Refused) as caught:
+    with pytest.raises(RejectedError) as caught:
         one_converted(Raw(item), V1ALPHA2)
     assert caught.value.reason.startswith(said)
 

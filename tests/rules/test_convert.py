@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from beehive.api import v1alpha1
 from beehive.api.convert import MOST_ANNOTATIONS, ONLY_V1ALPHA1, ONLY_V1ALPHA2, V1ALPHA1, V1ALPHA2, converted
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from tests.rules.job_objects import JOBS1, JOBS2, STATUS1, STATUS2
 from tests.rules.test_job_speed import yardstick
 from tests.vectors import vector
@@ -121,7 +121,7 @@ def test_what_the_controller_writes_later_is_what_a_v1alpha1_client_reads(item: 
 def test_no_object_makes_it_fail_but_with_a_sentence(version: str, body: Any) -> None:
     item = (body if isinstance(body, dict) else {"spec": body}) | {"apiVersion": version, "kind": "NodeUpgradeJob"}
     other = V1ALPHA1 if version == V1ALPHA2 else V1ALPHA2
-    with contextlib.suppress(Refused):
+    with contextlib.suppress(RejectedError):
         assert converted(item, other)["apiVersion"] == other
 
 
@@ -320,7 +320,7 @@ def test_abort_and_retry_cannot_be_lost_by_a_v1alpha1_client_that_knows_nothing_
 def test_what_is_smuggled_into_the_annotation_is_refused(annotation: Any) -> None:
     item = job1()
     item["metadata"]["annotations"] = {ONLY_V1ALPHA2: annotation}
-    with pytest.raises(Refused, match=r"is not what was read: .*; leave it alone"):
+    with pytest.raises(RejectedError, match=r"is not what was read: .*; leave it alone"):
         converted(item, V1ALPHA2)
 
 
@@ -349,14 +349,14 @@ def test_where_the_annotations_have_no_room_the_status_has(status: Any) -> None:
     assert told["status"]["v1alpha2Spec"]["abort"] is True
     assert up(told) == item
     told["status"]["v1alpha2Spec"] = {"abort": "no"}
-    with pytest.raises(Refused, match=r"v1alpha2Spec is not what was read: .* leave it alone"):
+    with pytest.raises(RejectedError, match=r"v1alpha2Spec is not what was read: .* leave it alone"):
         converted(told, V1ALPHA2)
 
 
 def test_a_writer_without_room_for_the_annotation_is_told() -> None:
     item = job1(imageDigestGatter={"value": ""})
     item["metadata"]["annotations"] = {"mine": "x" * (MOST_ANNOTATIONS - 10)}
-    with pytest.raises(Refused, match="the annotations leave no room"):
+    with pytest.raises(RejectedError, match="the annotations leave no room"):
         converted(item, V1ALPHA2)
 
 
@@ -370,7 +370,7 @@ def test_a_writer_without_room_for_the_annotation_is_told() -> None:
     ],
 )
 def test_what_cannot_be_converted(item: dict[str, Any], wanted: str, said: str) -> None:
-    with pytest.raises(Refused, match=said):
+    with pytest.raises(RejectedError, match=said):
         converted(item, wanted)
 
 

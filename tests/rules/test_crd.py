@@ -12,8 +12,8 @@ import pytest
 from beehive.api import limits
 from beehive.api.crd import crd, crd_yaml, schema
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.openapi import Converter, docstrings, merged
 from beehive.api.schema_rules import OF_FIELDS, OF_OBJECTS
-from beehive.api.structural import Converter, docstrings, merged
 from beehive.api.validate import problems
 
 ROOT = Path(__file__).parents[2]

@@ -11,7 +11,7 @@ import pytest
 from beehive.journal import Journal
 from modules.upgrader.config import Target
 from modules.upgrader.host.files import Files
-from modules.upgrader.tool import attempts, diary, recovery
+from modules.upgrader.tool import attempts, logfile, recovery
 from modules.upgrader.tool.record import Order
 from tests.fakes.cut_disk import RecordingFiles, lay
 from tests.fakes.memory_host import K3S, NEW, OLD, TREE
@@ -32,7 +32,7 @@ def quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> 
     monkeypatch.setattr("os.fsync", lambda _: None)
     for module in (recovery, attempts):
         monkeypatch.setattr(module, "host_of", lambda host, _record: host)
-    monkeypatch.setattr(diary, "kept", lambda _: contextlib.nullcontext())  # a log is nothing that anybody goes by
+    monkeypatch.setattr(logfile, "kept", lambda _: contextlib.nullcontext())  # a log is nothing that anybody goes by
     caplog.set_level("CRITICAL", logger="beehive.tool")
 
 

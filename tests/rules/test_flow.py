@@ -6,9 +6,9 @@ from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITI
 from beehive.message import Message
 from beehive.messages.host import OwnerSaid, StopStep
 from beehive.messages.tasks import TaskReport
-from modules.taskmanager.flow import FLOW
-from modules.taskmanager.hearing import pause, step
-from modules.taskmanager.record import Decision, Moment, Record
+from modules.taskmanager.edge.handlers import pause, step
+from modules.taskmanager.edge.state import Decision, Moment, Record
+from modules.taskmanager.edge.state_machine import FLOW
 from tests.rules.playing import NOW, POLICY, TO_UPGRADE, attempt, done, later, play, ran, report, start
 
 

@@ -7,8 +7,8 @@ from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITI
 from beehive.messages.host import OwnerSaid, RunStep, StepDone, StopStep
 from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask, TaskReport
 from beehive.messages.uplink import CloudReached, Say
-from modules.taskmanager.hearing import pause, step
-from modules.taskmanager.record import Moment, Policy, Record
+from modules.taskmanager.edge.handlers import pause, step
+from modules.taskmanager.edge.state import Moment, Policy, Record
 from tests.rules.playing import done, start
 
 POLICY = Policy()

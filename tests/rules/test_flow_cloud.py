@@ -8,9 +8,9 @@ from beehive.message import Message
 from beehive.messages.host import RunStep, StopStep
 from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot
 from beehive.messages.uplink import CloudReached, Say
-from modules.taskmanager.flow import LEGACY_ATTEMPT
-from modules.taskmanager.hearing import pause, step
-from modules.taskmanager.record import MOST_KEPT, Decision, Moment, Record
+from modules.taskmanager.edge.handlers import pause, step
+from modules.taskmanager.edge.state import MOST_KEPT, Decision, Moment, Record
+from modules.taskmanager.edge.state_machine import LEGACY_ATTEMPT
 from tests.rules.playing import NOW, POLICY, TO_UPGRADE, attempt, done, hellos, later, play, ran, report, reports, start
 
 # ---- the same task again, and another ----------------------------------------------------------------------------

@@ -15,9 +15,9 @@ from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITI
 from beehive.messages.host import Evidence, RunStep, StepDone, Verdict, WatchStep
 from beehive.messages.tasks import Hello, TaskReport
 from beehive.messages.uplink import Say
-from modules.taskmanager.hearing import step
-from modules.taskmanager.record import Decision, Moment, Policy, Record
-from modules.taskmanager.resume import resume
+from modules.taskmanager.edge.handlers import step
+from modules.taskmanager.edge.recovery import resume
+from modules.taskmanager.edge.state import Decision, Moment, Policy, Record
 from tests.rules.playing import done, start
 
 OLD, NEW = "v1.22.0", "v1.23.0"

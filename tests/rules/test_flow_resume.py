@@ -5,8 +5,8 @@ import pytest
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
 from beehive.messages.host import Evidence, RunStep, StopStep, Verdict, WatchStep
-from modules.taskmanager.record import Decision, Record
-from modules.taskmanager.resume import resume
+from modules.taskmanager.edge.recovery import resume
+from modules.taskmanager.edge.state import Decision, Record
 from tests.rules.playing import (
     NOW,
     POLICY,

@@ -8,17 +8,17 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import NodeEntry
+from beehive.environment import rfc3339
 from beehive.messages.tasks import TaskReport
 from beehive.messages.wire import from_edge
 from beehive.messages.wire.kubeedge import CODES
-from beehive.world import rfc3339
 from modules.taskmanager import codes as words
-from modules.taskmanager import fold as rule
+from modules.taskmanager.cloud.plan import reports as rule
+from modules.taskmanager.cloud.plan.reports import is_free
 from modules.taskmanager.codes import LONGEST_REASON
-from modules.taskmanager.flow import _FAILED, ROLLBACK_FAILED, ROLLED_BACK
-from modules.taskmanager.fold import is_free
-from modules.taskmanager.hearing import CONFIRMATION_EXPIRED
-from modules.taskmanager.resume import INTERRUPTED
+from modules.taskmanager.edge.handlers import CONFIRMATION_EXPIRED
+from modules.taskmanager.edge.recovery import INTERRUPTED
+from modules.taskmanager.edge.state_machine import _FAILED, ROLLBACK_FAILED, ROLLED_BACK
 from modules.upgrader.steps import STOPPABLE
 from tests.fakes.jobs import NEW, OLD, START, a_job, a_report, an_entry, result, rolled_back, success
 from tests.vectors import KUBEEDGE

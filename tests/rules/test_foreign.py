@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from beehive.messages import wire
-from modules.edgehub.foreign import REASON, answer
+from modules.edgehub.unsupported_tasks import REASON, answer
 from tests.vectors import KUBEEDGE
 
 NOW = 1767225600.0

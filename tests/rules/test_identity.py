@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.cloudhub.identity import check_claim, common_name, node_of
 
 
@@ -39,13 +39,13 @@ def test_a_node() -> None:
     ],
 )
 def test_no_node(certificate: dict[str, Any] | None) -> None:
-    with pytest.raises(Refused, match="its certificate"):
+    with pytest.raises(RejectedError, match="its certificate"):
         node_of(certificate)
 
 
 @pytest.mark.parametrize("claimed", ["", "edge-2", "edge-1 ", "EDGE-1", "edge-1\n", "x" * 10_000])
 def test_what_it_calls_itself_must_agree(claimed: str) -> None:
-    with pytest.raises(Refused) as refusal:
+    with pytest.raises(RejectedError) as refusal:
         check_claim("edge-1", claimed)
     assert len(refusal.value.reason) < 160
     check_claim("edge-1", "edge-1")
@@ -53,7 +53,7 @@ def test_what_it_calls_itself_must_agree(claimed: str) -> None:
 
 @pytest.mark.parametrize("node", ["", "A", "a b", "a/b", "a" * 53, "a" * 254, "..", "a\n", "system:node:x"])
 def test_names_that_no_certificate_can_carry(node: str) -> None:
-    with pytest.raises(Refused):
+    with pytest.raises(RejectedError):
         common_name(node)
 
 

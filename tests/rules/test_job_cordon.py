@@ -9,7 +9,16 @@ from hypothesis import strategies as st
 
 from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED, Cordon, Node
 from modules.demo.apiserver.patch_json import apply
-from modules.taskmanager.cordon import Change, Owner, Patch, cordon_of, is_ours, late_history, patch_of, stands
+from modules.taskmanager.cloud.plan.cordon import (
+    Change,
+    Owner,
+    Patch,
+    cordon_of,
+    is_ours,
+    late_history,
+    patch_of,
+    stands,
+)
 from tests.fakes.jobs import NEW, OLD, a_node
 
 OWNER = Owner(job="north", uid="uid-north", attempt=1, from_version=OLD)

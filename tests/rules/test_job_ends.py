@@ -4,7 +4,7 @@ import pytest
 
 from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
-from beehive.world import rfc3339
+from beehive.environment import rfc3339
 from tests.fakes.jobs import (
     NEW,
     OLD,

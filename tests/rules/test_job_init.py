@@ -7,9 +7,9 @@ import pytest
 from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJob, RegistryAPI, SelectorRequirement
 from beehive.api.selection import matches
-from beehive.world import rfc3339
-from modules.taskmanager.job import registry_to_ask
-from modules.taskmanager.orders import start_task
+from beehive.environment import rfc3339
+from modules.taskmanager.cloud.plan import registry_to_ask
+from modules.taskmanager.cloud.plan.commands import start_task
 from tests.fakes.jobs import NEW, OLD, START, a_job, a_node, nodes, phases, with_spec
 from tests.rules.planning import planned, settled, written
 

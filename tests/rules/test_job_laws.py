@@ -18,12 +18,12 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from beehive.api.node import ETCD_LABEL, Node, is_ready
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, UNKNOWN, JobStatus, NodeUpgradeJob
 from beehive.api.tolerance import tolerance
+from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.tasks import TaskReport
-from beehive.world import from_rfc3339, rfc3339
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.desk import JobDesk
+from modules.taskmanager.cloud.job_state import JobState
+from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, Plan, plan
 from modules.taskmanager.config import CloudConfig
-from modules.taskmanager.job import Fleet, News, Plan, plan
 from tests.fakes.jobs import NEW, OLD, START, a_job, a_node, a_report, rolled_back, success, with_spec, with_status
 
 NAMES = ("a", "b", "c", "d")
@@ -124,7 +124,7 @@ class Laws(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.now = START
-        self.desks: dict[str, JobDesk] = {}
+        self.desks: dict[str, JobState] = {}
         self.nodes: dict[str, Node] = {name: a_node(name, labels=labels(name)) for name in NAMES}
         self.online: set[str] = set(NAMES)
         self.lost: dict[str, float] = {}
@@ -142,7 +142,7 @@ class Laws(RuleBasedStateMachine):
         more: dict[str, Any] = {"concurrency": concurrency, "failure_tolerate": tolerate, "timeout_seconds": 60}
         north = a_job("a", "b", "c", "ghost", on_offline=policies[0], **more)
         south = a_job("d", "c", "b", name="south", created=START + 1, on_offline=policies[1], version="v1.24.0", **more)
-        self.desks = {one.metadata.uid: JobDesk(one, CONFIG, 0.0) for one in (north, south)}
+        self.desks = {one.metadata.uid: JobState(one, CONFIG, 0.0) for one in (north, south)}
 
     @property
     def jobs(self) -> dict[str, NodeUpgradeJob]:
@@ -243,7 +243,7 @@ class Laws(RuleBasedStateMachine):
                 self.jobs[uid].metadata, deletion_timestamp=None, creation_timestamp=rfc3339(self.now)
             )
             spec = msgspec.structs.replace(self.jobs[uid].spec, retry=0, abort=False)
-            self.desks[uid] = JobDesk(NodeUpgradeJob(metadata=meta, spec=spec), CONFIG, 0.0)
+            self.desks[uid] = JobState(NodeUpgradeJob(metadata=meta, spec=spec), CONFIG, 0.0)
             self.words.pop(uid, None)
 
     # ---- the planner -------------------------------------------------------------------------------------------
@@ -252,7 +252,7 @@ class Laws(RuleBasedStateMachine):
     def restarts(self) -> None:
         """Nothing is left but what is written. What was said and not written is said again, or not."""
         self.words = {}
-        self.desks = {uid: JobDesk(job, CONFIG, 0.0) for uid, job in self.jobs.items()}
+        self.desks = {uid: JobState(job, CONFIG, 0.0) for uid, job in self.jobs.items()}
         self.open_since = self.now
         self.critical = None
         self.online = set()
@@ -328,7 +328,7 @@ class Laws(RuleBasedStateMachine):
             desk.found()
         online = Fleet(dict.fromkeys(self.online, False), dict(self.lost), self.open_since)
         unanswered = {uid: tuple(desk.unanswered) for uid, desk in self.desks.items() if desk.unanswered}
-        news = News(reports=self.words, free=self.free, critical=self.critical, unanswered=unanswered)
+        news = PendingUpdates(reports=self.words, free=self.free, critical=self.critical, unanswered=unanswered)
         found = plan(self.jobs, self.nodes, online, news, self.now)
         assert found.look_again is None or found.look_again > self.now, "an alarm in the past would never let it rest"
         for one in found.start:

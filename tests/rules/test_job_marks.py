@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from beehive.api.node import EDGE_LABEL, ETCD_LABEL, Node, NodeCondition, NodeStatus
-from beehive.world import rfc3339
-from modules.taskmanager.job.marks import BUSY_PAUSE
+from beehive.environment import rfc3339
+from modules.taskmanager.cloud.plan.scheduler import BUSY_PAUSE
 from tests.fakes.jobs import (
     NEW,
     START,

@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import ImageDigests, JobStatus, NodeUpgradeJob, RegistryAPI
-from modules.taskmanager.bucket import Bucket
-from modules.taskmanager.orders import lease, start_task, task_spec
-from modules.taskmanager.story import events, log_lines
+from modules.taskmanager.cloud.plan.commands import lease, start_task, task_spec
+from modules.taskmanager.cloud.plan.events import events, log_lines
+from modules.taskmanager.cloud.plan.rate_limit import Bucket
 from tests.fakes.jobs import (
     START,
     a_job,

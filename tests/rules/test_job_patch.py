@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 
 from beehive.api.meta import Condition
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry
-from beehive.messages.objects import PatchOperation
+from beehive.messages.kubernetes import PatchOperation
 from modules.demo.apiserver.patch_json import apply
-from modules.taskmanager.patch import status_patch
+from modules.taskmanager.cloud.plan.status_patch import status_patch
 from tests.fakes.jobs import an_entry, result
 
 

@@ -10,7 +10,7 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.api.size import beside
 from beehive.messages.tasks import TaskReport
-from modules.taskmanager.job.size import fitted, share_of, size
+from modules.taskmanager.cloud.plan.size import fitted, share_of, size
 from tests.fakes.jobs import NEW, OLD, a_job, a_node, a_report, an_entry, fleet, result, rolled_back, success
 from tests.rules.planning import planned, settled, written
 from tests.rules.test_review import request, verdict

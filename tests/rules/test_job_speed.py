@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from modules.taskmanager.job import Plan
+from modules.taskmanager.cloud.plan import Plan
 from tests.fakes.jobs import a_job, fleet, nodes, success
 from tests.rules.planning import planned, written
 

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
-from beehive.world import rfc3339
+from beehive.environment import rfc3339
 from tests.fakes.jobs import START, a_job, fleet, nodes, phases, success, with_spec, with_status
 from tests.rules.planning import planned, settled, written
 from tests.vectors import vector

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from modules.cloudhub.line import Line, Room, origin
+from modules.cloudhub.fair_queue import FairQueue, Room, origin
 
 ROOM = Room(places=3, places_each=2, queue=8, queue_each=4)
 STEPS = st.lists(st.sampled_from(["a", "b", "c", "next", "leave"]), max_size=60)
@@ -15,7 +15,7 @@ STEPS = st.lists(st.sampled_from(["a", "b", "c", "next", "leave"]), max_size=60)
 @settings(max_examples=100)
 @given(STEPS)
 def test_laws(steps: list[str]) -> None:
-    line: Line[int] = Line(ROOM)
+    line: FairQueue[int] = FairQueue(ROOM)
     waiting: dict[str, list[int]] = {"a": [], "b": [], "c": []}
     served: list[str] = []
     for number, step in enumerate(steps):
@@ -43,7 +43,7 @@ def test_laws(steps: list[str]) -> None:
 
 
 def test_addresses_take_turns() -> None:
-    line: Line[int] = Line(Room(places=100, places_each=100))
+    line: FairQueue[int] = FairQueue(Room(places=100, places_each=100))
     for number in range(3):
         line.arrive("a", number)
     line.arrive("b", 3)
@@ -57,7 +57,7 @@ def test_addresses_take_turns() -> None:
 
 
 def test_an_address_that_holds_all_its_places_does_not_hold_up_the_others() -> None:
-    line: Line[int] = Line(Room(places=10, places_each=1))
+    line: FairQueue[int] = FairQueue(Room(places=10, places_each=1))
     for address in ("a", "a", "b"):
         line.arrive(address, 0)
     assert line.next() == ("a", 0)
@@ -68,7 +68,7 @@ def test_an_address_that_holds_all_its_places_does_not_hold_up_the_others() -> N
 
 
 def test_clear_gives_back_who_waits() -> None:
-    line: Line[int] = Line(ROOM)
+    line: FairQueue[int] = FairQueue(ROOM)
     line.arrive("a", 1)
     line.arrive("b", 2)
     assert list(line.clear()) == [1, 2]
@@ -96,7 +96,7 @@ def test_others_do_not(one: str, other: str) -> None:
 
 
 def test_two_addresses_that_fill_the_queue_do_not_shut_the_port_for_all() -> None:
-    line: Line[int] = Line(Room(256, 64))
+    line: FairQueue[int] = FairQueue(Room(256, 64))
     for number in range(5000):
         line.arrive("ab"[number % 2], number)
         line.next()
@@ -105,7 +105,7 @@ def test_two_addresses_that_fill_the_queue_do_not_shut_the_port_for_all() -> Non
 
 
 def test_who_can_be_served_at_once_gets_in_though_no_queue_is_longer_than_its_own() -> None:
-    line: Line[int] = Line(Room(3, 1, queue=2))
+    line: FairQueue[int] = FairQueue(Room(3, 1, queue=2))
     for number, address in enumerate("aabb"):
         line.arrive(address, number)
         line.next()

@@ -1,10 +1,10 @@
-"""When to dial: the laws of `modules/edgehub/link.py`."""
+"""When to dial: the laws of `modules/edgehub/reconnect.py`."""
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from modules.edgehub.link import (
+from modules.edgehub.reconnect import (
     Alarm,
     Connected,
     Delays,

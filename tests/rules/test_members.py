@@ -8,16 +8,16 @@ from modules.etcdmanager.members import (
     NOT_A_MEMBER,
     UNSTARTED,
     VOTER,
+    MemberState,
     Memory,
     Silence,
-    Standing,
     recall,
 )
-from modules.etcdmanager.sight import BUSY, Member, Probe, Progress, Seen, leader
+from modules.etcdmanager.snapshot import BUSY, ClusterSnapshot, Member, Probe, Progress, leader
 from tests.rules.members import DEAD, HUNG, NODES, NOW, THREE, URL, WELL, answer, judged, member, seen
 
 
-def standing(look: Seen, node: str, memory: Memory | None = None) -> Standing:
+def standing(look: ClusterSnapshot, node: str, memory: Memory | None = None) -> MemberState:
     return judged(look, memory).standings[node]
 
 
@@ -58,7 +58,7 @@ def test_the_first_silence_keeps_the_standing_and_the_second_is_unhealthy_with_t
     assert first.standings["server-3"] == VOTER
     assert first.memory.silent == {3: Silence(1, NOW - 15)}
     second = judged(look, first.memory)
-    assert second.standings["server-3"] == Standing("False", "Unhealthy", DEAD.trouble)
+    assert second.standings["server-3"] == MemberState("False", "Unhealthy", DEAD.trouble)
     assert second.memory.silent == {3: Silence(2, NOW - 15)}
     assert judged(seen(), second.memory).memory.silent == {}
 
@@ -76,16 +76,18 @@ def test_a_busy_voter_stays_a_voter_and_says_so() -> None:
     busy = Probe(trouble="it is busy", state=BUSY)
     memory = Memory(silent={3: Silence(4)})
     found = standing(seen(probes={**WELL, 3: busy}), "server-3", memory)
-    assert found == Standing("True", VOTER.reason, f"{VOTER.message}; it is busy")
+    assert found == MemberState("True", VOTER.reason, f"{VOTER.message}; it is busy")
 
 
 def test_a_member_that_starts_stays_a_learner_but_is_no_healthy_voter() -> None:
     look = seen((*THREE[:2], member(3, learner=True)), {**WELL, 3: HUNG})
     memory = Memory(silent={3: Silence(4)})
-    assert standing(look, "server-3", memory) == Standing(
+    assert standing(look, "server-3", memory) == MemberState(
         "False", LEARNER.reason, f"{LEARNER.message}; {HUNG.trouble}"
     )  # fmt: skip
-    assert standing(seen(probes={**WELL, 3: HUNG}), "server-3", memory) == Standing("False", "Unhealthy", HUNG.trouble)
+    assert standing(seen(probes={**WELL, 3: HUNG}), "server-3", memory) == MemberState(
+        "False", "Unhealthy", HUNG.trouble
+    )
 
 
 def test_the_leaders_word_on_a_snapshot_counts_before_a_closed_port() -> None:
@@ -93,7 +95,7 @@ def test_the_leaders_word_on_a_snapshot_counts_before_a_closed_port() -> None:
         (*THREE[:2], member(3, learner=True)), {**WELL, 3: DEAD}, progress=Progress({1: 9, 3: 0}, frozenset({3}))
     )
     message = f"{LEARNER.message}; {DEAD.trouble}; a snapshot is on its way to it"
-    assert standing(look, "server-3") == Standing("False", LEARNER.reason, message)
+    assert standing(look, "server-3") == MemberState("False", LEARNER.reason, message)
 
 
 @pytest.mark.parametrize(
@@ -126,7 +128,7 @@ def test_a_learners_word_about_the_leader_counts_for_nothing() -> None:
 def test_another_members_voice_at_an_address_is_no_answer() -> None:
     """The defect of K3s' probe since 2024: it always asked the local member (spec/k3s-etcd.md 5)."""
     found = standing(seen(probes={**WELL, 3: answer(1)}), "server-3", Memory(silent={3: Silence(1)}))
-    assert found == Standing("False", "Unhealthy", "another member (1) answers at https://x:2379")
+    assert found == MemberState("False", "Unhealthy", "another member (1) answers at https://x:2379")
 
 
 def test_a_member_of_another_cluster_at_an_address_is_no_answer() -> None:
@@ -137,14 +139,14 @@ def test_a_member_of_another_cluster_at_an_address_is_no_answer() -> None:
 
 def test_list_and_member_that_disagree_are_unknown() -> None:
     look = seen(probes={**WELL, 3: answer(3, learner=True)})
-    assert standing(look, "server-3") == Standing(
+    assert standing(look, "server-3") == MemberState(
         "Unknown", "MembershipMismatch", "the list says voter, the member itself says learner"
     )
 
 
 def test_two_members_of_one_name_are_unknown() -> None:
     look = seen((*THREE, member(4, name="m-3")), {**WELL, 4: answer(4)})
-    assert standing(look, "server-3") == Standing("Unknown", "MembershipMismatch", "2 members are named m-3")
+    assert standing(look, "server-3") == MemberState("Unknown", "MembershipMismatch", "2 members are named m-3")
     assert standing(look, "server-1") == VOTER
 
 
@@ -161,7 +163,9 @@ def test_an_alarm_belongs_to_the_member_that_it_names(space: str) -> None:
     alarm = (f"memberID:3 alarm:NOSPACE{space}",)
     look = seen(probes={number: answer(number, errors=alarm) for number in (1, 2, 3)})
     assert standing(look, "server-1") == VOTER
-    assert standing(look, "server-3") == Standing("False", "Unhealthy", "etcd member has status errors: alarm NOSPACE")
+    assert standing(look, "server-3") == MemberState(
+        "False", "Unhealthy", "etcd member has status errors: alarm NOSPACE"
+    )
 
 
 def test_an_alarm_that_names_nobody_spoils_nobodys_standing() -> None:

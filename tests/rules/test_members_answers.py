@@ -2,7 +2,7 @@
 
 import pytest
 
-from modules.etcdmanager.answers import AGAIN, GONE, NEXT, REFUSED, UNKNOWN, WAIT, in_words, meaning
+from modules.etcdmanager.errors import AGAIN, GONE, NEXT, REFUSED, UNKNOWN, WAIT, in_words, meaning
 
 TABLE = [
     ("FAILED_PRECONDITION", "etcdserver: can only promote a learner member which is in sync with leader", WAIT),

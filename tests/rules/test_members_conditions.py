@@ -4,14 +4,14 @@ import pytest
 
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeCondition, NodeStatus
-from beehive.world import rfc3339
+from beehive.environment import rfc3339
 from modules.etcdmanager.conditions import CONDITION, MARK, Found, due, foreigner, found, is_stale, standings
-from modules.etcdmanager.members import LEADER_MISSING, NOT_A_MEMBER, VOTER, Standing
+from modules.etcdmanager.members import LEADER_MISSING, NOT_A_MEMBER, VOTER, MemberState
 
 START = 1_767_225_600.0
 
 
-def condition(age: float = 0, standing: Standing = VOTER) -> NodeCondition:
+def condition(age: float = 0, standing: MemberState = VOTER) -> NodeCondition:
     return NodeCondition(
         type=CONDITION, status=standing.status, reason=standing.reason, message=standing.message,
         last_heartbeat_time=rfc3339(START - age), last_transition_time="2025-01-01T00:00:00Z",
@@ -29,7 +29,7 @@ class TestDue:
 
     def test_a_change_of_message_alone_keeps_it_too(self) -> None:
         """K3s moves it with every text (spec/k3s-etcd.md 6)."""
-        new = due(Standing("True", VOTER.reason, "busy"), condition(1), START, 300)
+        new = due(MemberState("True", VOTER.reason, "busy"), condition(1), START, 300)
         assert new is not None
         assert new.last_transition_time == "2025-01-01T00:00:00Z"
 

@@ -6,10 +6,20 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from modules.etcdmanager.members import Memory, Verdict
-from modules.etcdmanager.orders import Evict, MoveLeader, Promote, Remove
+from modules.etcdmanager.actions import Evict, MoveLeader, Promote, Remove
+from modules.etcdmanager.members import Evaluation, Memory
 from modules.etcdmanager.report import Remarks, report, volatile
-from modules.etcdmanager.sight import ANSWERED, BUSY, Member, Probe, Progress, Seen, facts, majority, state_of
+from modules.etcdmanager.snapshot import (
+    ANSWERED,
+    BUSY,
+    ClusterSnapshot,
+    Member,
+    Probe,
+    Progress,
+    facts,
+    majority,
+    state_of,
+)
 from tests.rules.members import DEAD, HUNG, NOW, answer, judged
 
 EXAMPLES = settings(max_examples=150, deadline=None)
@@ -22,7 +32,7 @@ FAULTS = (
 
 
 @st.composite
-def looks(draw: st.DrawFn) -> Seen:
+def looks(draw: st.DrawFn) -> ClusterSnapshot:
     """A healthy cluster of up to five voters and two learners, and up to four things that are wrong with it."""
     voters = draw(st.integers(1, 5))
     numbers = range(1, voters + draw(st.integers(0, 2)) + 1)
@@ -34,7 +44,7 @@ def looks(draw: st.DrawFn) -> Seen:
     for fault, number in draw(st.lists(wrong, max_size=4)):
         spoil(fault, members[number], members, probes, nodes, more)
     kept = {one.id: probes[one.id] for one in members.values() if one.client_urls}
-    return Seen(tuple(members.values()), kept, nodes, **more)
+    return ClusterSnapshot(tuple(members.values()), kept, nodes, **more)
 
 
 def spoil(
@@ -67,7 +77,9 @@ def spoil(
         more["fenced"] = False
 
 
-def passes(draws: list[tuple[Seen, float]], leaving: frozenset[int]) -> list[tuple[Seen, Verdict]]:
+def passes(
+    draws: list[tuple[ClusterSnapshot, float]], leaving: frozenset[int]
+) -> list[tuple[ClusterSnapshot, Evaluation]]:
     memory, now, found = Memory(leaving=leaving), NOW, []
     for look, pause in draws:
         now += pause
@@ -81,7 +93,9 @@ def passes(draws: list[tuple[Seen, float]], leaving: frozenset[int]) -> list[tup
 several = st.lists(st.tuples(looks(), st.sampled_from([15.0, 15.0, 301.0, -60.0])), min_size=1, max_size=3)
 
 
-def check_every_node_has_one_standing_and_unknown_means_no_order(found: list[tuple[Seen, Verdict]]) -> None:
+def check_every_node_has_one_standing_and_unknown_means_no_order(
+    found: list[tuple[ClusterSnapshot, Evaluation]],
+) -> None:
     for look, verdict in found:
         assert verdict.standings.keys() == look.nodes.keys()
         leads = facts(look).leader
@@ -93,7 +107,7 @@ def check_every_node_has_one_standing_and_unknown_means_no_order(found: list[tup
             assert not verdict.wishes.fulfilled
 
 
-def check_nobody_is_called_a_voter_who_is_not_one(found: list[tuple[Seen, Verdict]]) -> None:
+def check_nobody_is_called_a_voter_who_is_not_one(found: list[tuple[ClusterSnapshot, Evaluation]]) -> None:
     """True only for a voter of the list that answers, is busy, or was silent for the first time in a row."""
     before: frozenset[int] = frozenset()
     for look, verdict in found:
@@ -108,7 +122,7 @@ def check_nobody_is_called_a_voter_who_is_not_one(found: list[tuple[Seen, Verdic
         before = frozenset(verdict.memory.silent)
 
 
-def check_orders_keep_a_live_majority(found: list[tuple[Seen, Verdict]]) -> None:
+def check_orders_keep_a_live_majority(found: list[tuple[ClusterSnapshot, Evaluation]]) -> None:
     for look, verdict in found:
         order = verdict.order
         if order is None:
@@ -134,7 +148,7 @@ def check_orders_keep_a_live_majority(found: list[tuple[Seen, Verdict]]) -> None
             assert not member.is_learner
 
 
-def check_whose_loss_would_break_the_quorum_is_critical(found: list[tuple[Seen, Verdict]]) -> None:
+def check_whose_loss_would_break_the_quorum_is_critical(found: list[tuple[ClusterSnapshot, Evaluation]]) -> None:
     for look, verdict in found:
         known = facts(look)
         for node, name in look.nodes.items():
@@ -153,7 +167,7 @@ CHECKS = (
 
 @EXAMPLES
 @given(several, st.frozensets(st.integers(1, 6), max_size=1))
-def test_all_laws_hold_pass_after_pass(draws: list[tuple[Seen, float]], leaving: frozenset[int]) -> None:
+def test_all_laws_hold_pass_after_pass(draws: list[tuple[ClusterSnapshot, float]], leaving: frozenset[int]) -> None:
     found = passes(draws, leaving)
     for check in CHECKS:
         check(found)
@@ -161,7 +175,7 @@ def test_all_laws_hold_pass_after_pass(draws: list[tuple[Seen, float]], leaving:
 
 @EXAMPLES
 @given(looks())
-def test_a_cluster_that_stands_still_is_judged_the_same_and_can_be_reported(look: Seen) -> None:
+def test_a_cluster_that_stands_still_is_judged_the_same_and_can_be_reported(look: ClusterSnapshot) -> None:
     first = judged(look)
     second = judged(look, first.memory, NOW + 15)
     third = judged(look, second.memory, NOW + 30)

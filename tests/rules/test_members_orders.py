@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
+from modules.etcdmanager.actions import Evict, MoveLeader, Promote, Remove
 from modules.etcdmanager.learners import LONGEST_SNAPSHOT
 from modules.etcdmanager.members import Memory
-from modules.etcdmanager.orders import Evict, MoveLeader, Promote, Remove
-from modules.etcdmanager.sight import BUSY, Member, Probe, Progress, Seen
+from modules.etcdmanager.snapshot import BUSY, ClusterSnapshot, Member, Probe, Progress
 from tests.rules.members import DEAD, HUNG, NODES, NOW, THREE, WELL, answer, idle, judged, member, seen
 
 FOUR = (*THREE, member(4, learner=True))
@@ -15,7 +15,7 @@ LEARNING = {**WELL, 4: answer(4, learner=True)}
 PROMOTE, EVICT = Promote(4, "m-4"), Evict(4, "m-4")
 
 
-def learning(probe: Probe | None = None, *, progress: Any = None, **others: Any) -> Seen:
+def learning(probe: Probe | None = None, *, progress: Any = None, **others: Any) -> ClusterSnapshot:
     probes = {**LEARNING, 4: probe or LEARNING[4], **{int(name[1:]): one for name, one in others.items()}}
     return seen(FOUR, probes, progress=progress)
 
@@ -41,7 +41,7 @@ class TestPromotion:
             pytest.param(learning(**{f"m{n}": answer(n, leads=0) for n in (1, 2, 3)}), id="no leader"),
         ],
     )
-    def test_not_while(self, look: Seen) -> None:
+    def test_not_while(self, look: ClusterSnapshot) -> None:
         assert judged(look).order is None
 
     def test_beside_one_dead_voter_it_still_helps(self) -> None:
@@ -123,7 +123,7 @@ class TestEviction:
         assert judged(look, idle(4, 10)).memory.clocks == {}
 
 
-def removal(node: str, members: tuple[Member, ...] = THREE, **probes: Probe) -> Seen:
+def removal(node: str, members: tuple[Member, ...] = THREE, **probes: Probe) -> ClusterSnapshot:
     known = {one.id: answer(one.id, learner=one.is_learner) for one in members}
     known |= {int(name[1:]): one for name, one in probes.items()}
     nodes = {f"server-{one.id}": one.name for one in members}
@@ -151,7 +151,7 @@ class TestRemoval:
             (removal("server-2", m1=DEAD, m3=DEAD), "the cluster has no live majority"),
         ],
     )
-    def test_refused_with_the_reason(self, look: Seen, why: str) -> None:
+    def test_refused_with_the_reason(self, look: ClusterSnapshot, why: str) -> None:
         verdict = judged(look)
         assert verdict.order is None
         assert verdict.wishes.refused == {next(iter(look.wishes)): why}

@@ -4,7 +4,7 @@ import pytest
 
 from modules.etcdmanager.members import Memory, Silence
 from modules.etcdmanager.quorum import ghosts
-from modules.etcdmanager.sight import Alarm, Seen, alarms, majority
+from modules.etcdmanager.snapshot import Alarm, ClusterSnapshot, alarms, majority
 from tests.rules.members import DEAD, HUNG, NODES, THREE, WELL, answer, judged, member, seen
 
 FIVE = tuple(member(number) for number in range(1, 6))
@@ -34,7 +34,7 @@ def test_majority(voters: int, needed: int) -> None:
                           {**NODES, "server-4": "m-4"}), ("server-1", "server-2"), id="a learner may go"),
     ],
 )  # fmt: skip
-def test_critical_nodes(look: Seen, critical: tuple[str, ...]) -> None:
+def test_critical_nodes(look: ClusterSnapshot, critical: tuple[str, ...]) -> None:
     assert judged(look).quorum.critical == critical
 
 
@@ -63,7 +63,7 @@ def test_the_sentence_names_the_silent_ones() -> None:
         (seen(probes={n: answer(n, leads=0) for n in (1, 2, 3)}), Memory(), "the cluster has no live majority"),
     ],
 )  # fmt: skip
-def test_may_a_member_be_added(look: Seen, memory: Memory, why: str) -> None:
+def test_may_a_member_be_added(look: ClusterSnapshot, memory: Memory, why: str) -> None:
     assert judged(look, memory).quorum.why_not_add == why
 
 

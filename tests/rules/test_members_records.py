@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from beehive.world import rfc3339
+from beehive.environment import rfc3339
 from modules.etcdmanager.learners import Clock
-from modules.etcdmanager.records import key, merged, read_k3s, read_own, write_k3s, write_own
+from modules.etcdmanager.progress import key, merged, read_k3s, read_own, write_k3s, write_own
 
 NOW = 1_767_225_600.0
 BIG = 9368631610130652069

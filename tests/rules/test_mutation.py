@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from beehive.api.crd import schema, schema_v1alpha1
-from modules.admission.envelope import Request, Response, closed
 from modules.admission.mutation import mutated
+from modules.admission.review_types import Request, Response, closed
 from tests.rules.test_review import job, request
 from tests.vectors import vector
 

@@ -10,10 +10,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import ActionResult
-from beehive.errors import Refused
+from beehive.environment import rfc3339
+from beehive.errors import RejectedError
 from beehive.messages import wire
-from beehive.messages.wire import posts
-from beehive.world import rfc3339
+from beehive.messages.wire import http_reports
 from tests.vectors import KUBEEDGE
 
 NOW = 1_767_225_605.9
@@ -65,7 +65,7 @@ def test_an_unknown_status_is_refused() -> None:
     recorded = vector("nodeupgrade_4_anything-else")
     assert recorded["message_forwarded_to_taskmanager"]["content"]["Action"] == "Success"
     assert recorded["response"]["status"] == 200
-    with pytest.raises(Refused, match=r"the Status 'anything-else' is none of upgrade_success, .*"):
+    with pytest.raises(RejectedError, match=r"the Status 'anything-else' is none of upgrade_success, .*"):
         verdict("4_anything-else")
 
 
@@ -123,7 +123,7 @@ def test_each_event(event: str, action: str, final: bool, code: str) -> None:
     ],
 )
 def test_what_no_status_can_be(path: tuple[str, str, str], changed: dict[str, str], text: str) -> None:
-    with pytest.raises(Refused, match=text):
+    with pytest.raises(RejectedError, match=text):
         wire.task_status(*path, body("task_status_keadm_report", **changed), NOW)
 
 
@@ -131,16 +131,20 @@ def test_bad_json_is_refused_as_kubeedge_does() -> None:
     recorded = vector("task_status_bad_json")
     beginning, _, _ = recorded["body"].rpartition("unexpected end of JSON input")
     assert (recorded["status"], beginning) == (400, "failed to unmarshal task info: ")
-    with pytest.raises(Refused, match=beginning):
+    with pytest.raises(RejectedError, match=beginning):
         wire.task_status("upgrade", "job-1", "edge-a", recorded["request_body"].encode(), NOW)
-    with pytest.raises(Refused, match="failed to marshal task info: "):
+    with pytest.raises(RejectedError, match="failed to marshal task info: "):
         wire.verdict(b"{", NOW)
 
 
 def test_too_large_says_what_kubeedge_says() -> None:
     """Theirs: 400 above 3 MiB. Ours: 413 above 1 MiB, with the same words."""
     recorded = vector("nodeupgrade_too_large")
-    assert (recorded["body"], recorded["status"], recorded["request_body_bytes"]) == (posts.TOO_LARGE, 400, 3145729)
+    assert (recorded["body"], recorded["status"], recorded["request_body_bytes"]) == (
+        http_reports.TOO_LARGE,
+        400,
+        3145729,
+    )
 
 
 JSON = st.recursive(
@@ -156,20 +160,20 @@ BODIES = st.binary(max_size=64) | st.dictionaries(st.sampled_from(KEYS), JSON).m
 @given(BODIES, st.text(max_size=12))
 def test_nothing_but_a_report_or_a_refusal_comes_of_any_body(data: bytes, word: str) -> None:
     said: list[wire.Post] = []
-    with contextlib.suppress(Refused):
+    with contextlib.suppress(RejectedError):
         said.append(wire.verdict(data, NOW))
-    with contextlib.suppress(Refused):
+    with contextlib.suppress(RejectedError):
         said.append(wire.task_status("upgrade", word, word, data, NOW))
     assert all(wire.is_name(post.report.job) and len(post.report.results) in (1, 2) for post in said)
 
 
 @pytest.mark.parametrize("key", ["UpgradeID", "Status"])
 def test_a_refusal_does_not_repeat_what_is_long(key: str) -> None:
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(RejectedError) as refused:
         verdict("1_upgrade_success", **{key: "x" * 100_000})
     assert len(refused.value.reason) < 250
 
 
 def test_a_body_nested_without_end_is_refused() -> None:
-    with pytest.raises(Refused):
+    with pytest.raises(RejectedError):
         wire.verdict(b"[" * 100_000, NOW)

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from modules.admission.envelope import MOST_BYTES, Answered, Reply, Response, closed, opened
 from modules.admission.review import judge
+from modules.admission.review_types import MOST_BYTES, Answered, Reply, Response, closed, opened
 from tests.vectors import vector
 
 JSON = "application/json"

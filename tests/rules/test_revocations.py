@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.cloudhub import revocations
 from modules.cloudhub.revocations import REVOKED, Revocation, Revocations
 
@@ -16,14 +16,14 @@ MOMENTS = st.integers(0, 1 << 40)
 def refused(list_: Revocations, node: str, begins: float) -> bool:
     try:
         list_.check(node, begins)
-    except Refused:
+    except RejectedError:
         return True
     return False
 
 
 def test_what_a_node_has_is_refused_and_what_it_gets_afterwards_is_not() -> None:
     revoked = Revocations().revoke("edge-a", NOW, "stolen")
-    with pytest.raises(Refused, match="its certificate was revoked: stolen"):
+    with pytest.raises(RejectedError, match="its certificate was revoked: stolen"):
         revoked.check("edge-a", NOW - 3600)
     assert refused(revoked, "edge-a", NOW)  # also what was given in this very second
     revoked.check("edge-a", revoked.not_before("edge-a"))
@@ -49,7 +49,7 @@ def test_no_secret_revokes_nothing() -> None:
 
 @pytest.mark.parametrize("data", [b"", b"{", b"null", b'[{"node": 1}]', b'[{"node":"a"}]', b"[" * 100_000, b"\xff"])
 def test_a_damaged_list_is_not_an_empty_one(data: bytes) -> None:
-    with pytest.raises(Refused, match="the list of revoked certificates cannot be read"):
+    with pytest.raises(RejectedError, match="the list of revoked certificates cannot be read"):
         revocations.read({REVOKED: data})
 
 

@@ -5,7 +5,7 @@ import uuid
 from hypothesis import given
 from hypothesis import strategies as st
 
-from modules.cloudhub.fleet import message_ids
+from modules.cloudhub.node_registry import message_ids
 from modules.cloudhub.sessions import BLOCK, Sessions, first_epoch
 
 

@@ -7,28 +7,28 @@ from hypothesis import strategies as st
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.messages import wire
 from beehive.text import shortened, utf8_size
-from modules.etcdmanager.answers import in_words
-from modules.informer import answers, events
+from modules.etcdmanager.errors import in_words
+from modules.informer import events, responses
 from modules.taskmanager import codes
-from modules.taskmanager.job.size import fitted
-from modules.upgrader import sentences
-from modules.upgrader.tool.verdict import with_mend
+from modules.taskmanager.cloud.plan.size import fitted
+from modules.upgrader import redaction
+from modules.upgrader.tool.result import with_mend
 from tests.fakes.jobs import a_job
 
 CAUSE = "no space left on device"
 ERROR = f"pull failed: {'while reading a layer: ' * 100}{CAUSE}"
 PLACES = {
-    "agent": (sentences.reason, 256),
+    "agent": (redaction.reason, 256),
     "failed rollback": (lambda text: with_mend(text, "v1", "v1", "keadm rollback edge"), 256),
-    "last log line": (lambda text: sentences.with_last_words("exited", [text]), 256),
-    "log line after a long error": (lambda text: sentences.with_last_words(f"pull failed {'x ' * 200}", [text]), 256),
+    "last log line": (lambda text: redaction.with_last_words("exited", [text]), 256),
+    "log line after a long error": (lambda text: redaction.with_last_words(f"pull failed {'x ' * 200}", [text]), 256),
     "cloud": (codes.sentence, 256),
     "large job": (
         lambda text: fitted(NodeEntry(node_name="a", phase="Failure", reason=text), a_job("a"), 10, 200).reason,
         200,
     ),
     "event": (events.fitted_note, 1024),
-    "proxy's answer": (lambda text: answers.sentence(answers.Reply(502, text.encode())), 200),
+    "proxy's answer": (lambda text: responses.sentence(responses.Reply(502, text.encode())), 200),
     "etcd": (lambda text: in_words("UNKNOWN", text), 209),
     "close frame": (lambda text: wire.close_reason(text).decode(), 123),
 }
@@ -46,7 +46,7 @@ def test_both_ends_of_a_long_error_are_kept(place):
 
 def test_a_secret_is_removed_before_the_cut_can_separate_it_from_its_name():
     text = f"{'x ' * 100}password={'s3cr3t' * 60} {CAUSE}"
-    for short in (sentences.reason(text), sentences.with_last_words("exited", [text])):
+    for short in (redaction.reason(text), redaction.with_last_words("exited", [text])):
         assert "s3cr3t" not in short
         assert CAUSE in short
 

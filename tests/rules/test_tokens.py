@@ -12,8 +12,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from beehive.errors import Refused
-from modules.cloudhub.tokens import MOST_USES, Book, Token, Use, bearer, create, read, redeem, revoke, write
+from beehive.errors import RejectedError
+from modules.cloudhub.tokens import MOST_USES, Token, TokenList, Use, bearer, create, read, redeem, revoke, write
 
 CA = b"the CA's certificate"
 KEY = bytes(range(32))
@@ -21,9 +21,9 @@ NOW = 1767225600.0
 SOON = NOW + 3600
 
 
-def made(token: Token, key: bytes = KEY) -> tuple[Book, str]:
+def made(token: Token, key: bytes = KEY) -> tuple[TokenList, str]:
     """A book with this token, and its JWT."""
-    book, text = create(Book(key), token, CA)
+    book, text = create(TokenList(key), token, CA)
     head, _, rest = text.partition(".")
     assert head == hashlib.sha256(CA).hexdigest()
     assert len(text.split(".")) == 4
@@ -34,7 +34,7 @@ def test_a_token_is_good_for_its_uses() -> None:
     book, text = made(Token("t1", SOON, uses=2))
     book = redeem(book, text, Use("n1", "k1"), NOW)
     book = redeem(book, text, Use("n2", "k2"), NOW)
-    with pytest.raises(Refused, match="used up"):
+    with pytest.raises(RejectedError, match="used up"):
         redeem(book, text, Use("n3", "k3"), NOW)
 
 
@@ -43,7 +43,7 @@ def test_the_same_node_with_the_same_key_is_free() -> None:
     book = redeem(book, text, Use("n1", "k1"), NOW)
     assert redeem(book, text, Use("n1", "k1"), NOW) is book
     for other in (Use("n1", "k2"), Use("n2", "k1")):
-        with pytest.raises(Refused, match="used up"):
+        with pytest.raises(RejectedError, match="used up"):
             redeem(book, text, other, NOW)
 
 
@@ -59,7 +59,7 @@ def test_a_token_that_is_used_up_fits_into_its_secret() -> None:
     book, _ = made(Token("t1", SOON, uses=MOST_USES))
     full = replace(book, tokens=(replace(book.tokens[0], used=uses),))
     assert len(write(full, NOW)["tokens"]) < 1 << 17
-    with pytest.raises(Refused, match=r"any number \(--uses 0\)"):
+    with pytest.raises(RejectedError, match=r"any number \(--uses 0\)"):
         made(Token("t1", SOON, uses=MOST_USES + 1))
 
 
@@ -70,24 +70,24 @@ def test_no_more_are_made_than_fit_into_the_secret_once_they_are_used(number: in
 
     def fits(count: int) -> bool:
         try:
-            create(Book(KEY, tuple(every[:count])), every[count], CA)
-        except Refused as refusal:
+            create(TokenList(KEY, tuple(every[:count])), every[count], CA)
+        except RejectedError as refusal:
             return "--uses 0" not in refusal.reason
         return True
 
     most = bisect.bisect_left(range(number), True, key=lambda count: not fits(count))
     names = [(one.node or f"{nth:05}".ljust(52, "n")) for nth, one in enumerate(every)]
     used = [replace(one, used=(Use(name, "f" * 32),) * uses) for one, name in zip(every, names, strict=True)]
-    sizes = [sum(map(len, write(Book(KEY, tuple(used[:count])), NOW).values())) for count in (most, most + 1)]
+    sizes = [sum(map(len, write(TokenList(KEY, tuple(used[:count])), NOW).values())) for count in (most, most + 1)]
     assert sizes[0] <= 1 << 20 < sizes[1]
     gone = tuple(replace(one, expires=NOW - 1) for one in every[:most])
-    create(Book(KEY, gone), every[most], CA)  # an open use of a token that has expired is none
+    create(TokenList(KEY, gone), every[most], CA)  # an open use of a token that has expired is none
 
 
 def test_a_full_book_still_takes_the_token_that_its_refusal_recommends() -> None:
     """One of before the room was counted: twelve open tokens of 1,000 uses."""
-    full = Book(KEY, tuple(Token(f"{nth:036}", SOON, uses=MOST_USES, made=NOW) for nth in range(12)))
-    with pytest.raises(Refused, match="--uses 0"):
+    full = TokenList(KEY, tuple(Token(f"{nth:036}", SOON, uses=MOST_USES, made=NOW) for nth in range(12)))
+    with pytest.raises(RejectedError, match="--uses 0"):
         create(full, Token("t1", SOON, uses=1, made=NOW), CA)
     book, _ = create(full, Token("t2", SOON, uses=0, made=NOW), CA)
     assert book.tokens[-1].id == "t2"
@@ -97,7 +97,7 @@ def test_a_token_lets_no_node_in_that_was_revoked_after_it_was_made() -> None:
     book, text = made(Token("t1", SOON, uses=2, made=NOW))
     book = redeem(book, text, Use("n1", "k1"), NOW)
     for key in ("k1", "k2"):
-        with pytest.raises(Refused, match="older than the revocation of n1"):
+        with pytest.raises(RejectedError, match="older than the revocation of n1"):
             redeem(book, text, Use("n1", key), NOW, revoked=NOW + 2)
     for moment in (0.0, NOW - 3600, NOW + 1):  # a revocation is written down as the end of its second
         assert redeem(book, text, Use("n1", "k1"), NOW, revoked=moment) is book
@@ -106,7 +106,7 @@ def test_a_token_lets_no_node_in_that_was_revoked_after_it_was_made() -> None:
 @pytest.mark.parametrize("now", [SOON, SOON + 1, SOON + 1e9])
 def test_expired(now: float) -> None:
     book, text = made(Token("t1", SOON))
-    with pytest.raises(Refused, match="expired"):
+    with pytest.raises(RejectedError, match="expired"):
         redeem(book, text, Use("n1", "k1"), now)
 
 
@@ -122,7 +122,7 @@ def test_the_signature_is_compared_in_constant_time(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(hmac, "compare_digest", compare)
     book, text = made(Token("t1", SOON))
     _, foreign = made(Token("t1", SOON), key=bytes(32))
-    with pytest.raises(Refused, match="not made by this cloud"):
+    with pytest.raises(RejectedError, match="not made by this cloud"):
         redeem(book, foreign, Use("n1", "k1"), NOW)
     redeem(book, text, Use("n1", "k1"), NOW)
     signatures = [base64.urlsafe_b64decode(one.rpartition(".")[2] + "=") for one in (foreign, text)]
@@ -131,29 +131,29 @@ def test_the_signature_is_compared_in_constant_time(monkeypatch: pytest.MonkeyPa
 
 def test_bound_to_a_node() -> None:
     book, text = made(Token("t1", SOON, node="n1"))
-    with pytest.raises(Refused, match="another node"):
+    with pytest.raises(RejectedError, match="another node"):
         redeem(book, text, Use("n2", "k1"), NOW)
     assert redeem(book, text, Use("n1", "k1"), NOW) is not book
 
 
 def test_revoked() -> None:
     book, text = made(Token("t1", SOON))
-    with pytest.raises(Refused, match="revoked"):
+    with pytest.raises(RejectedError, match="revoked"):
         redeem(revoke(book, "t1"), text, Use("n1", "k1"), NOW)
-    with pytest.raises(Refused, match="token list"):
+    with pytest.raises(RejectedError, match="token list"):
         revoke(book, "t2")
 
 
 def test_of_another_cloud() -> None:
     book, _ = made(Token("t1", SOON))
     _, foreign = made(Token("t1", SOON), key=bytes(32))
-    with pytest.raises(Refused, match="not made by this cloud"):
+    with pytest.raises(RejectedError, match="not made by this cloud"):
         redeem(book, foreign, Use("n1", "k1"), NOW)
 
 
 def test_when_none_was_ever_made() -> None:
     _, text = made(Token("t1", SOON))
-    with pytest.raises(Refused, match="no token was ever made"):
+    with pytest.raises(RejectedError, match="no token was ever made"):
         redeem(None, text, Use("n1", "k1"), NOW)
 
 
@@ -180,14 +180,14 @@ def unsigned(claims: dict[str, object]) -> str:
 )  # fmt: skip
 def test_what_is_no_token_of_ours(text: str) -> None:
     book, _ = made(Token("t1", SOON))
-    with pytest.raises(Refused, match=r"^token validation failure, err: "):
+    with pytest.raises(RejectedError, match=r"^token validation failure, err: "):
         redeem(book, text, Use("n1", "k1"), NOW)
 
 
 @given(st.text(max_size=80))
 def test_no_text_passes(text: str) -> None:
     book, _ = made(Token("t1", SOON))
-    with pytest.raises(Refused):
+    with pytest.raises(RejectedError):
         redeem(book, text, Use("n1", "k1"), NOW)
 
 
@@ -200,7 +200,7 @@ def test_no_text_passes(text: str) -> None:
     ],
 )
 def test_kubeedges_texts(header: str, text: str) -> None:
-    with pytest.raises(Refused) as refusal:
+    with pytest.raises(RejectedError) as refusal:
         bearer(header)
     assert refusal.value.reason == text
 
@@ -225,5 +225,5 @@ def test_tokens_that_ended_are_forgotten_after_a_day() -> None:
 
 @pytest.mark.parametrize("data", [{"key": b"short"}, {"key": KEY, "tokens": b"{"}, {"key": KEY, "tokens": b"[7]"}])
 def test_a_damaged_secret_says_what_to_do(data: dict[str, bytes]) -> None:
-    with pytest.raises(Refused, match="delete the Secret"):
+    with pytest.raises(RejectedError, match="delete the Secret"):
         read(data)

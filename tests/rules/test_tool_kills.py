@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from beehive.messages.host import Verdict
+from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Record, load_record
-from modules.upgrader.tool.work import Tool
 from tests.fakes.memory_host import NEW, OLD, Killed, MemoryHost
 
 pytestmark = pytest.mark.long
@@ -30,7 +30,7 @@ def lives(host: MemoryHost, record: Record, kills: list[int], *, reboots: bool) 
         host.disk.kill_before = len(host.disk.steps) + pending.pop(0) if pending else -1
         key = "6b1f-0"
         try:
-            return Tool(host, key, load_record(host.layout, key) or record).run()
+            return UpgradeExecutor(host, key, load_record(host.layout, key) or record).run()
         except Killed:
             if reboots:
                 host.memory.running = ""
@@ -117,7 +117,7 @@ def test_a_verdict_survives_a_full_disk_in_the_middle_by_going_back(
 ) -> None:
     """The record cannot be written when `verify` is to begin: the old version is brought back, unrecorded."""
     host = MemoryHost(tmp_path)
-    tool = Tool(host, "6b1f-0", host.record())
+    tool = UpgradeExecutor(host, "6b1f-0", host.record())
     saved = tool.save
 
     def full() -> None:
@@ -169,7 +169,7 @@ def test_a_rollback_that_fails_says_what_is_there_and_what_to_type(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     host = MemoryHost(tmp_path, CRASHING)
-    tool = Tool(host, "6b1f-0", host.record())
+    tool = UpgradeExecutor(host, "6b1f-0", host.record())
 
     def broken() -> None:
         raise OSError(5, "Input/output error")

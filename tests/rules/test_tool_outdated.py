@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from modules.upgrader.host.backup import load_backup, make_backup
 from modules.upgrader.tool.attempts import conclude
-from modules.upgrader.tool.outdated import KEPT_VERSIONS, outdated
+from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
+from modules.upgrader.tool.prune import KEPT_VERSIONS, outdated
 from modules.upgrader.tool.record import Record, save_record
-from modules.upgrader.tool.work import Tool
 from tests.fakes.memory_host import NEW, OLD, MemoryHost
 
 versions = st.lists(st.sampled_from([f"v1.{n}.0" for n in range(8)]), unique=True)
@@ -53,7 +53,7 @@ def test_an_ended_attempt_keeps_two_and_can_still_be_undone(tmp_path: Path) -> N
     host = MemoryHost(tmp_path)
     history(host, 5)
     (host.layout.backups / "v1.9.9").mkdir()  # keadm's own, without a manifest
-    verdict = conclude(host, Tool(host, "6b1f-0", host.record()))
+    verdict = conclude(host, UpgradeExecutor(host, "6b1f-0", host.record()))
     assert verdict.step == "Upgrade"
     assert folders(host.layout.backups) == [OLD, "v1.4.0", "v1.9.9"]
     assert folders(host.layout.upgrades) == [NEW, "v1.4.0"]
@@ -65,7 +65,7 @@ def test_what_an_attempt_without_a_verdict_needs_stays(tmp_path: Path) -> None:
     history(host, 5)
     other = replace(host.order(), uid="other", from_version="v1.0.0", to_version="v1.1.0", backup="v1.0.0")
     save_record(host.disk, host.layout, "other-0", Record(order=other, phase=Phase.VERIFY))
-    conclude(host, Tool(host, "6b1f-0", host.record()))
+    conclude(host, UpgradeExecutor(host, "6b1f-0", host.record()))
     assert {OLD, "v1.0.0", "v1.1.0"} == set(folders(host.layout.backups))
     assert {NEW, "v1.0.0", "v1.1.0"} == set(folders(host.layout.upgrades))
 
@@ -77,7 +77,7 @@ def test_a_disk_that_refuses_does_not_cost_the_verdict(tmp_path: Path, monkeypat
     def refuse(path: Path) -> None:
         raise OSError(5, "Input/output error", str(path))
 
-    tool = Tool(host, "6b1f-0", host.record())
+    tool = UpgradeExecutor(host, "6b1f-0", host.record())
     tool.run()
     monkeypatch.setattr(host.disk, "remove_tree", refuse)
     assert conclude(host, tool).step == "Upgrade"

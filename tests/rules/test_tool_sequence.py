@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from modules.upgrader.host.backup import make_backup
 from modules.upgrader.host.sequence import age_of, next_number
-from modules.upgrader.tool import orders
+from modules.upgrader.tool import plan
 from modules.upgrader.tool.attempts import conclude
+from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.record import Record, all_records, load_record, prune_records, save_record
-from modules.upgrader.tool.work import Tool
 from tests.fakes.memory_host import NEW, OLD, MemoryHost
 
 
@@ -55,16 +55,16 @@ def test_the_last_backup_is_the_one_made_last(
     host = MemoryHost(tmp_path)
     save(host, *first)
     save(host, *second)
-    assert orders.last_backup(host, OLD) == last
+    assert plan.last_backup(host, OLD) == last
     back_up(host, *then)
-    assert orders.last_backup(host, OLD) == then[0], "saved anew, it is the newest"
+    assert plan.last_backup(host, OLD) == then[0], "saved anew, it is the newest"
 
 
 def test_a_program_is_as_saved_only_by_the_backup_made_last(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     back_up(host, "v1.20.0", 1_700_000_000)
     back_up(host, "v1.21.0", 60)
-    assert orders.is_as_saved(host, "v1.21.0")
+    assert plan.is_as_saved(host, "v1.21.0")
 
 
 def test_the_oldest_backups_and_programs_go_though_the_clock_fell_back(tmp_path: Path) -> None:
@@ -80,7 +80,7 @@ def test_the_oldest_backups_and_programs_go_though_the_clock_fell_back(tmp_path:
         os.utime(manifest, (written, written))
     host.layout.executable.write_text(f"{OLD} good")
     (host.layout.artefact(NEW).parent / "manifest.json").touch()
-    assert conclude(host, Tool(host, "6b1f-0", host.record())).ok
+    assert conclude(host, UpgradeExecutor(host, "6b1f-0", host.record())).ok
     assert sorted(path.name for path in host.layout.backups.iterdir()) == [OLD, "v1.3.0"]
     assert sorted(path.name for path in host.layout.upgrades.iterdir()) == [NEW, "v1.3.0"]
 
@@ -91,7 +91,7 @@ def test_the_attempt_that_just_ended_is_remembered_though_the_clock_fell_back(tm
     for number, now in enumerate((2e9, 1.9e9, 60.0)):
         host.layout.executable.write_text(f"{OLD} good")
         order = replace(host.order(), uid=f"u{number}")
-        Tool(host, f"u{number}-0", Record(order=order), now=partial(float, now)).run()
+        UpgradeExecutor(host, f"u{number}-0", Record(order=order), now=partial(float, now)).run()
         host.memory.stop(host.service)
         host.memory.boot()
     assert list(all_records(host.layout)) == ["u0-0", "u1-0", "u2-0"]
@@ -102,7 +102,7 @@ def test_the_attempt_that_just_ended_is_remembered_though_the_clock_fell_back(tm
 def test_an_attempt_keeps_its_number_when_its_tool_is_started_again(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     save_record(host.disk, host.layout, "before-0", replace(host.record(), number=4))
-    tool = Tool(host, "6b1f-0", host.record())
+    tool = UpgradeExecutor(host, "6b1f-0", host.record())
     for _ in range(2):
         tool._take_up(False)
         found = load_record(host.layout, "6b1f-0")

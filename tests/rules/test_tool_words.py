@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from beehive.messages.host import Verdict
 from modules.upgrader.checks import Room, judge_load, judge_room, judge_tool, judge_version, unknown_items
 from modules.upgrader.config import Config, Limits, from_json, to_json
@@ -13,11 +13,11 @@ from modules.upgrader.host.lock import Holder
 from modules.upgrader.host.names import attempt_key, checked_name, unit_key
 from modules.upgrader.host.service import Status, ended
 from modules.upgrader.host.systemd import read_status
-from modules.upgrader.sentences import LONGEST, reason, with_last_words, without_secrets
+from modules.upgrader.redaction import LONGEST, reason, with_last_words, without_secrets
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Order, Record
 from modules.upgrader.tool.report import encode, of_verdict, report
-from modules.upgrader.tool.verdict import verdict_of
+from modules.upgrader.tool.result import verdict_of
 from tests.vectors import KUBEEDGE
 
 # ---- the report file ------------------------------------------------------------------------------------------------
@@ -182,7 +182,7 @@ def test_too_little_room_is_told_with_its_parts() -> None:
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a/b", "a\0b", "-rf", ".hidden", "a..b", "a b", "a\n", "ä", "a" * 101])
 def test_names_that_are_no_part_of_a_path_are_refused(name: str) -> None:
-    with pytest.raises(Refused, match="cannot be the name of a file"):
+    with pytest.raises(RejectedError, match="cannot be the name of a file"):
         checked_name(name)
 
 
@@ -190,7 +190,7 @@ def test_an_attempt_has_a_full_key_and_a_short_unit() -> None:
     uid = "6b1f2c34-0000-4000-8000-000000000000"
     assert attempt_key(uid, 2) == f"{uid}-2"
     assert unit_key(uid, 2) == "6b1f2c34-2"
-    with pytest.raises(Refused):
+    with pytest.raises(RejectedError):
         unit_key("../../x", 0)
 
 

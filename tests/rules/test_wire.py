@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import ActionResult
 from beehive.api.reasons import REASONS
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from beehive.messages import wire
 from beehive.messages.tasks import (
     CancelTask,
@@ -25,7 +25,7 @@ from beehive.messages.tasks import (
     TaskSpec,
     Upstream,
 )
-from beehive.messages.wire import kubeedge, reading
+from beehive.messages.wire import decode, kubeedge
 from tests.vectors import KUBEEDGE
 
 UID = "11111111-1111-4111-8111-111111111111"
@@ -316,7 +316,7 @@ def broken(change: tuple[bytes, bytes], body: Upstream = FULL) -> bytes:
 )  # fmt: skip
 def test_what_is_not_a_message_is_refused_with_a_sentence(data: bytes) -> None:
     for read in (wire.from_edge, wire.from_cloud):
-        with pytest.raises(Refused, match=r"^a frame .{5,300}$"):
+        with pytest.raises(RejectedError, match=r"^a frame .{5,300}$"):
             read(data)
 
 
@@ -346,13 +346,13 @@ def test_what_is_not_a_message_is_refused_with_a_sentence(data: bytes) -> None:
     ],
 )
 def test_a_message_of_ours_in_the_wrong_shape_is_refused(change: tuple[bytes, bytes]) -> None:
-    with pytest.raises(Refused):
+    with pytest.raises(RejectedError):
         wire.from_edge(broken(change))
 
 
 def test_too_many_results_are_refused() -> None:
     flood = report(results=tuple(ActionResult(action="Check", status="True") for _ in range(65)))
-    with pytest.raises(Refused, match="more than 64 results"):
+    with pytest.raises(RejectedError, match="more than 64 results"):
         wire.from_edge(wire.to_cloud(flood, "edge-a", "m", NOW))
 
 
@@ -360,7 +360,7 @@ def test_too_many_results_are_refused() -> None:
 def test_a_legacy_report_of_an_unknown_action_is_refused(action: str) -> None:
     content = json.loads(frame("ws_upstream_v1alpha2_check_ok"))
     content["content"]["action"] = action
-    with pytest.raises(Refused, match="which no upgrade has") as refusal:
+    with pytest.raises(RejectedError, match="which no upgrade has") as refusal:
         wire.from_edge(msgspec.json.encode(content))
     assert len(str(refusal.value)) < 120
 
@@ -369,19 +369,19 @@ def test_a_legacy_report_of_an_unknown_action_is_refused(action: str) -> None:
 def test_a_legacy_task_without_a_usable_spec_is_refused(content: bytes) -> None:
     data = json.loads(frame(TASKS[1]))
     data["content"] = json.loads(content)
-    with pytest.raises(Refused, match="the spec of a Check"):
+    with pytest.raises(RejectedError, match="the spec of a Check"):
         wire.from_cloud(msgspec.json.encode(data))
 
 
 def test_a_legacy_task_without_an_id_is_refused() -> None:
     """Its id is the only name that such a task has."""
-    with pytest.raises(Refused, match="a uid"):
+    with pytest.raises(RejectedError, match="a uid"):
         wire.from_cloud(frame(TASKS[1]).replace(b"00000000-0000-4000-8000-000000000002", b""))
 
 
 def test_a_message_of_our_own_cloud_without_a_uid_is_refused() -> None:
     data = wire.to_edge(DOWN[0], "n", "m", NOW).replace(UID.encode(), b"").replace(b'"attempt":2', b'"attempt":-1')
-    with pytest.raises(Refused, match="a uid"):
+    with pytest.raises(RejectedError, match="a uid"):
         wire.from_cloud(data)
 
 
@@ -434,7 +434,7 @@ def refusal_of(data: bytes) -> str:
     for read in (wire.from_edge, wire.from_cloud):
         try:
             read(data)
-        except Refused as refusal:
+        except RejectedError as refusal:
             said += refusal.reason
     return said
 
@@ -500,9 +500,9 @@ def test_what_a_peer_makes_us_remember_has_an_end() -> None:
         report = TaskReport(job=job, uid=UID, attempt=1, revision=1, action="Check")
         wire.from_edge(wire.to_cloud(report, "edge", "m", NOW), "edge")
 
-    remembered = reading._resource_before_node
+    remembered = decode._resource_before_node
     remembered.cache_clear()
-    with pytest.raises(Refused):
+    with pytest.raises(RejectedError):
         says("j" * 10_000)
     assert remembered.cache_info().currsize == 0
     for number in range(5000):

@@ -8,10 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import ActionResult
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from beehive.messages import wire
 from beehive.messages.tasks import StartTask, TaskReport, TaskSpec
-from beehive.messages.wire import reading
+from beehive.messages.wire import decode
 from tests.rules.test_wire import ALL, NAMES, NOW, REPORTS, TASK_RESOURCE, TEXTS, UID, UP, frame
 
 PARTS = (
@@ -30,7 +30,7 @@ FRAMES = [wire.to_cloud(body, "edge-a", "m", NOW) for body in UP] + [frame(name)
 def said(read: Callable[[bytes], wire.FromEdge], data: bytes) -> wire.FromEdge | str:
     try:
         return read(data)
-    except Refused as refusal:
+    except RejectedError as refusal:
         return refusal.reason
 
 
@@ -39,7 +39,7 @@ def of_edge_a(data: bytes) -> wire.FromEdge:
 
 
 def test_a_report_of_our_own_edge_is_read_in_one_pass(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delattr(reading, "in_parts")
+    monkeypatch.delattr(decode, "in_parts")
     assert of_edge_a(wire.to_cloud(REPORT, "edge-a", "m", NOW)).body == REPORT
 
 
@@ -51,21 +51,21 @@ def test_a_report_of_our_own_edge_is_read_in_one_pass(monkeypatch: pytest.Monkey
     ],
 )  # fmt: skip
 def test_what_cannot_be_is_refused_in_one_pass_too(wrong: dict[str, object]) -> None:
-    with pytest.raises(Refused):
+    with pytest.raises(RejectedError):
         of_edge_a(wire.to_cloud(msgspec.structs.replace(REPORT, **wrong), "edge-a", "m", NOW))
 
 
 def test_a_fleet_of_any_size_is_checked_once_for_each_job() -> None:
     """What was remembered for each node was forgotten before its next report where there were more than 4,096."""
-    reading._resource_before_node.cache_clear()
+    decode._resource_before_node.cache_clear()
     for node in map("edge-{}".format, range(5000)):
         assert wire.from_edge(wire.to_cloud(REPORT, node, "m", NOW), node).node == node
-    assert reading._resource_before_node.cache_info().misses == 1
+    assert decode._resource_before_node.cache_info().misses == 1
 
 
 @pytest.mark.parametrize("data", FRAMES)
 def test_a_recorded_frame_is_read_alike(data: bytes) -> None:
-    assert said(of_edge_a, data) == said(reading.in_parts, data)
+    assert said(of_edge_a, data) == said(decode.in_parts, data)
 
 
 @pytest.mark.parametrize("data", FRAMES)
@@ -73,13 +73,13 @@ def test_a_damaged_frame_is_read_alike_or_refused_alike(data: bytes) -> None:
     for there in filter(None, PARTS):
         for instead in PARTS if there in data else ():
             damaged = data.replace(there, instead, 1)
-            assert said(of_edge_a, damaged) == said(reading.in_parts, damaged), damaged
+            assert said(of_edge_a, damaged) == said(decode.in_parts, damaged), damaged
 
 
 @given(REPORTS, NAMES | st.just("edge-a"))
 def test_a_report_is_read_alike(body: TaskReport, node: str) -> None:
     data = wire.to_cloud(body, node, "m", NOW)
-    assert said(of_edge_a, data) == said(reading.in_parts, data)
+    assert said(of_edge_a, data) == said(decode.in_parts, data)
 
 
 def test_a_frame_beyond_a_mebibyte_is_refused_whatever_is_in_it() -> None:

@@ -18,10 +18,10 @@ from beehive.api.tolerance import tolerance
 from beehive.api.validate import problems
 from beehive.api.version import agent_version, is_newer, same
 from modules.admission import review
-from modules.admission.envelope import Answered, Reply, closed, opened
 from modules.admission.mutation import mutated
+from modules.admission.review_types import Answered, Reply, closed, opened
 from modules.admission.server import KUBEEDGE_MUTATE, KUBEEDGE_VALIDATE
-from modules.taskmanager.job import News, plan
+from modules.taskmanager.cloud.plan import PendingUpdates, plan
 from modules.upgrader.images.reference import parse_repository
 from tests.fakes.jobs import START, a_job, an_entry, fleet, nodes, with_status
 from tests.rules.verdict_rows import Row, with_reasons
@@ -115,7 +115,7 @@ def _phase(total: int, under_way: int, failed: int, tolerate: str) -> str:
     entries = tuple(an_entry(name, phase) for name, phase in zip(names, phases, strict=True))
     status = JobStatus(phase="InProgress", observed_generation=1, node_status=entries)
     job = with_status(a_job(*names, failure_tolerate=tolerate), status)
-    planned = plan({job.metadata.uid: job}, nodes(*names), fleet(*names), News(), START).statuses
+    planned = plan({job.metadata.uid: job}, nodes(*names), fleet(*names), PendingUpdates(), START).statuses
     return planned[job.metadata.uid].phase
 
 

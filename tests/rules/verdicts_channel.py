@@ -7,10 +7,10 @@ Theirs is read from the vector itself, ours is asked of the product's rules. How
 import json
 from typing import Any
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from beehive.messages import wire
 from beehive.messages.tasks import StartTask, TaskReport
-from modules.edgehub import foreign
+from modules.edgehub import unsupported_tasks
 from tests.rules.verdict_rows import Row, with_reasons
 from tests.vectors import KUBEEDGE, vector
 
@@ -48,7 +48,7 @@ def _done(name: str) -> str:
         spoken = json.loads(wire.to_legacy_edge(read.body, read.node, read.message_id, NOW))
         return _asked(spoken)
     assert isinstance(read.body, wire.Other)
-    answer = foreign.answer(read.body, NODE, "m", NOW)
+    answer = unsupported_tasks.answer(read.body, NODE, "m", NOW)
     if answer is None:
         return "set aside, and counted"
     content = json.loads(answer)["content"]
@@ -118,7 +118,7 @@ def _taken(path: str, body: bytes) -> str:
         else:
             _, _, kind, _, job, _, node, _ = path.split("/")
             post = wire.task_status(kind, job, node, body, NOW)
-    except Refused as refusal:
+    except RejectedError as refusal:
         return f"400 {refusal.reason}"
     last = post.report.results[-1]
     return f"{_word(last.action, last.status == 'True', False)}; 200 ok"

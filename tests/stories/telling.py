@@ -8,7 +8,7 @@ import msgspec
 from beehive.message import Envelope, kind
 from beehive.messages.fleet import Heard, Tell
 from beehive.messages.host import Inspect, RunStep, StepDone
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     JobChanged,
     JobGone,
     LeadershipChanged,

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJobSpec
-from beehive.world import World
+from beehive.environment import Environment
 from tests.fakes.house import House, Transcript
 from tests.fakes.kubernetes import MemoryInformer
 from tests.stories.telling import line
@@ -27,7 +27,7 @@ _SEPARATOR = "----"
 class Teller:
     """Carries out the commands of one story and collects what followed each."""
 
-    def __init__(self, world: World, directory: Path) -> None:
+    def __init__(self, world: Environment, directory: Path) -> None:
         self.lines: list[str] = []
         self.house = House(world, directory, lambda side: Transcript(side, self.lines, line))
         self._begun = world.now()
@@ -128,7 +128,7 @@ def test_there_are_stories() -> None:
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
-async def test_story(path: Path, world: World, tmp_path: Path, pytestconfig: pytest.Config) -> None:
+async def test_story(path: Path, world: Environment, tmp_path: Path, pytestconfig: pytest.Config) -> None:
     parts = read(path.read_text(encoding="utf-8"))
     teller = Teller(world, tmp_path)
     told = []

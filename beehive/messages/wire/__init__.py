@@ -18,9 +18,20 @@ StartTask whose uid is its message's id, attempt -1, with a lease that does not 
 
 What cannot be used: reading raises `Refused` with a sentence for what is not JSON, larger than 1 MiB, or one of our own
 operations in the wrong shape; every other operation is an `Other`, never an error. What then happens to the connection
-is for the hubs to say (`modules/cloudhub/peer.py`, `modules/edgehub/session.py`).
+is for the hubs to say (`modules/cloudhub/connection.py`, `modules/edgehub/session.py`).
 """
 
+from beehive.messages.wire.decode import FromCloud, FromEdge, ca_in, from_cloud, from_edge, is_legacy
+from beehive.messages.wire.encode import (
+    answer,
+    ca_changed,
+    keepalive,
+    legacy_status,
+    to_cloud,
+    to_edge,
+    to_legacy_cloud,
+    to_legacy_edge,
+)
 from beehive.messages.wire.frame import (
     CA_CHANGED,
     CONTROL,
@@ -36,6 +47,7 @@ from beehive.messages.wire.frame import (
     Route,
     encode,
 )
+from beehive.messages.wire.http_reports import TOO_LARGE, Post, task_status, verdict
 from beehive.messages.wire.kubeedge import (
     LEGACY_ATTEMPT,
     LEGACY_UID,
@@ -46,19 +58,7 @@ from beehive.messages.wire.kubeedge import (
     legacy_results,
     task_of,
 )
-from beehive.messages.wire.posts import TOO_LARGE, Post, task_status, verdict
 from beehive.messages.wire.protocol import CA_HEADER, PROTOCOL, PROTOCOL_HEADER, close_reason, spread_of, spread_reason
-from beehive.messages.wire.reading import FromCloud, FromEdge, ca_in, from_cloud, from_edge, is_legacy
-from beehive.messages.wire.writing import (
-    answer,
-    ca_changed,
-    keepalive,
-    legacy_status,
-    to_cloud,
-    to_edge,
-    to_legacy_cloud,
-    to_legacy_edge,
-)
 
 __all__ = [
     "CA_CHANGED",

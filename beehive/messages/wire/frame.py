@@ -5,7 +5,7 @@ from typing import Generic, TypeVar
 import msgspec
 from msgspec import UNSET, Raw, Struct, UnsetType
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 MOST_BYTES = 1 << 20
 """Size limit of a frame, either way."""
@@ -92,20 +92,20 @@ def encode(frame: Frame | Outgoing) -> bytes:
 
 
 def decode(data: bytes) -> tuple[Frame, Header, Route]:
-    """A frame with its header and route, which are empty where they are missing, as in Go. Raises Refused."""
+    """A frame with its header and route, which are empty where they are missing, as in Go. Raises RejectedError."""
     if len(data) > MOST_BYTES:
-        raise Refused(f"a frame of {len(data)} bytes is larger than {MOST_BYTES}")
+        raise RejectedError(f"a frame of {len(data)} bytes is larger than {MOST_BYTES}")
     frame = decoded(data, _FRAME, "a frame")
     return frame, frame.header or _NO_HEADER, frame.route or _NO_ROUTE
 
 
 def decoded(data: bytes | Raw, decoder: "msgspec.json.Decoder[B]", what: str) -> B:
-    """Raises Refused with a sentence that begins with `what`, whatever the bytes are."""
+    """Raises RejectedError with a sentence that begins with `what`, whatever the bytes are."""
     try:
         return decoder.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         text = str(error) or "malformed"
-        raise Refused(
+        raise RejectedError(
             f"{what} cannot be read: {text if text[1:2].isupper() else text[:1].lower() + text[1:]}"
         ) from None
 

@@ -16,7 +16,7 @@ from beehive.api.nodeupgradejob import (
     WAITING_CONFIRMATION,
     ActionResult,
 )
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from beehive.messages.tasks import StartTask, TaskReport, TaskSpec
 from beehive.messages.wire.frame import decoded
 
@@ -93,7 +93,7 @@ def spec_of(spec: TaskSpec) -> Spec:
 
 
 def legacy_task(content: Raw, message_id: str, task: Task) -> StartTask:
-    """A real CloudCore's `Check`. Raises Refused."""
+    """A real CloudCore's `Check`. Raises RejectedError."""
     spec = decoded(content, _SPEC, "the spec of a Check")
     pins = spec.image_digest_gatter
     digests = None if pins is None else {k: v for k, v in (("arm64", pins.arm64), ("amd64", pins.amd64)) if v}
@@ -152,10 +152,10 @@ def legacy_results(report: TaskReport) -> tuple[ActionResult, ...]:
 
 
 def legacy_report(content: Raw, task: Task) -> TaskReport:
-    """A real EdgeCore's report of one action. Raises Refused."""
+    """A real EdgeCore's report of one action. Raises RejectedError."""
     status = decoded(content, _STATUS, "the report of a node")
     if status.action not in CODES:
-        raise Refused(f"a report names the action {status.action[:40]!r}, which no upgrade has")
+        raise RejectedError(f"a report names the action {status.action[:40]!r}, which no upgrade has")
     code = CODES[status.action][status.succ]
     before, _, after = status.extend.partition(",")
     result = ActionResult(action=status.action, status=str(status.succ), reason=status.reason, time=status.finish_time)

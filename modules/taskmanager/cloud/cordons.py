@@ -11,20 +11,20 @@ import msgspec
 from beehive.api.node import HISTORY, Node, version_of
 from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry
 from beehive.backoff import doubling
-from beehive.messages.objects import Away, Denied, Missing, Patched, PatchNode, Stale, WriteAnswer
-from beehive.seam import Seam
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
+from beehive.messages.kubernetes import Away, Denied, Missing, Patched, PatchNode, Stale, WriteAnswer
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.alarm import Alarm
-from modules.taskmanager.cloud.background import Background
-from modules.taskmanager.cloud.books import Books
-from modules.taskmanager.cloud.desk import SET_BACK, JobDesk, went_back
-from modules.taskmanager.cloud.notes import NodeWritten
+from modules.taskmanager.cloud.cache import ClusterCache
+from modules.taskmanager.cloud.job_state import SET_BACK, JobState, went_back
+from modules.taskmanager.cloud.plan.cordon import Change, Owner, Patch, cordon_of, late_history, patch_of, stands
+from modules.taskmanager.cloud.plan.deadline import deadline
+from modules.taskmanager.cloud.plan.entries import attempt_of
+from modules.taskmanager.cloud.plan.hold import is_on_hold, needs_hold
+from modules.taskmanager.cloud.requests import AsyncRequests
+from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.results import NodeWritten
 from modules.taskmanager.config import CloudConfig
-from modules.taskmanager.cordon import Change, Owner, Patch, cordon_of, late_history, patch_of, stands
-from modules.taskmanager.job.deadline import deadline
-from modules.taskmanager.job.entries import attempt_of
-from modules.taskmanager.job.hold import is_on_hold, needs_hold
 
 log = logging.getLogger(__name__)
 _FIRST_WINDOW = 2
@@ -60,10 +60,17 @@ class UnderWay(msgspec.Struct, frozen=True):
     """On the loop's clock."""
 
 
-class Cordons:
+class CordonReconciler:
     """The node patches of one term."""
 
-    def __init__(self, books: Books, background: Background, alarm: Alarm, config: CloudConfig, world: World) -> None:
+    def __init__(
+        self,
+        books: ClusterCache,
+        background: AsyncRequests,
+        alarm: RequeueTimer,
+        config: CloudConfig,
+        world: Environment,
+    ) -> None:
         self.owners: dict[str, Owner] = {}
         """Node -> the entry in flight that stands in a written status."""
         self.late: dict[str, Change] = {}
@@ -71,7 +78,7 @@ class Cordons:
         self.stood_at: dict[str, float] = {}
         """Node of `owners` that was ours to cordon -> when that stood, by the wall clock; infinite: not yet."""
         self._world = world
-        self._seam = Seam("the cordon of a node", world, log)
+        self._seam = ErrorBoundary("the cordon of a node", world, log)
         self._books = books
         self._background = background
         self._alarm = alarm
@@ -205,11 +212,11 @@ class Cordons:
         term = self._background.term
         self._background.ask(request, lambda answer, _: NodeWritten(term=term, node=name, answer=answer))
 
-    def succeeded_late(self, desk: JobDesk, entry: NodeEntry) -> None:
+    def succeeded_late(self, desk: JobState, entry: NodeEntry) -> None:
         """A late success gets its line of history in a patch of its own, unless the uncordon still takes it along."""
         self.late[entry.node_name] = Change(entry.historic_version, entry.current_version or desk.job.spec.version)
 
-    def is_told(self, entry: NodeEntry, desk: JobDesk) -> bool:
+    def is_told(self, entry: NodeEntry, desk: JobState) -> bool:
         """Does the node's history tell this success, or can it not: not ours, or of a node that is no more?"""
         node = self._books.nodes.get(entry.node_name)
         if node is None or not entry.attempt or (node.metadata.creation_timestamp or "") > entry.since:

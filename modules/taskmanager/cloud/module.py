@@ -8,13 +8,13 @@ import asyncio
 import contextlib
 
 from beehive.backoff import doubling
-from beehive.errors import NoAnswer, PeerFailed, Undeliverable
-from beehive.figures import Figures
+from beehive.environment import Environment
+from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Lagged, Message
 from beehive.messages.etcd import MembershipJudged
 from beehive.messages.fleet import Answer, Heard, ListOnline, NodeOffline, NodeOnline, Tell
 from beehive.messages.images import LookUpDigests
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     JobChanged,
     JobGone,
     LeadershipChanged,
@@ -29,12 +29,12 @@ from beehive.messages.objects import (
     StoreSetBack,
 )
 from beehive.module import Endpoint
+from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
-from beehive.world import World
-from modules.taskmanager import figures as shown
-from modules.taskmanager.cloud.breath import Over
-from modules.taskmanager.cloud.notes import DigestsFound, JobWritten, LookedUp, NodeWritten, StatusWritten
-from modules.taskmanager.cloud.term import Term
+from modules.taskmanager.cloud import metrics as shown
+from modules.taskmanager.cloud.reconciler import Reconciler
+from modules.taskmanager.cloud.results import DigestsFound, JobWritten, LookedUp, NodeWritten, StatusWritten
+from modules.taskmanager.cloud.yielder import LeadershipLostError
 from modules.taskmanager.config import CloudConfig
 
 _NOTES = (StatusWritten, JobWritten, NodeWritten, LookedUp, DigestsFound)
@@ -50,17 +50,17 @@ class CloudTaskManager:
     sends: Kinds = (Tell, Answer, RecordEvent, *_NOTES)
     asks: Kinds = (ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests)
 
-    def __init__(self, config: CloudConfig, world: World) -> None:
+    def __init__(self, config: CloudConfig, world: Environment) -> None:
         self._config = config
         self._world = world
         self._number = 0
-        self._term: Term
+        self._term: Reconciler
         self._until = 0.0
         """End of the grant, on the loop's clock."""
         self._read_at: float | None = None
         """When everything is to be read, on the loop's clock; None: it was."""
         self._fresh = True
-        self.figures = Figures(*shown.ALL)
+        self.figures = ModuleMetrics(*shown.ALL)
         for metric, labels in shown.FROM_THE_START:
             self.figures.begin(metric, *labels)
 
@@ -81,7 +81,7 @@ class CloudTaskManager:
             self._begin()
             endpoint.ready()
             async for envelope in endpoint.messages(until=self._alarm):
-                with contextlib.suppress(Over):
+                with contextlib.suppress(LeadershipLostError):
                     if envelope is not None:
                         await self._take(envelope.body)
                     if self._leads() and self._term.alarm.is_due():
@@ -108,7 +108,7 @@ class CloudTaskManager:
         """Forget everything: it is read again, or it meant another time."""
         legacy_told = self._term.telling.legacy_told if self._number else set()
         self._number += 1
-        self._term = Term(
+        self._term = Reconciler(
             self._number, self._endpoint, self._group, self._config, self._world, self.figures, self._leads
         )
         self._term.telling.legacy_told = legacy_told  # a restored store may lack the marks that would tell it
@@ -198,7 +198,7 @@ class CloudTaskManager:
             jobs = await self._endpoint.ask(ListJobs(fresh=self._fresh), self._config.ask_timeout)
             nodes = await self._endpoint.ask(ListNodes(), self._config.ask_timeout)
             online = await self._endpoint.ask(ListOnline(), self._config.ask_timeout)
-        except (NoAnswer, PeerFailed, Undeliverable) as error:
+        except (RequestTimeoutError, PeerFailedError, UndeliverableError) as error:
             self.figures.add(shown.ERRORS, "unread")
             self._read_at = self._loop.time() + next(self._delays)
             self._term.alarm.began()
@@ -221,7 +221,7 @@ class CloudTaskManager:
 
     async def _see_hub(self) -> None:
         """The hub opens when it hears of the grant; until then nobody can be called offline."""
-        with contextlib.suppress(NoAnswer, PeerFailed, Undeliverable):
+        with contextlib.suppress(RequestTimeoutError, PeerFailedError, UndeliverableError):
             online = await self._endpoint.ask(ListOnline(), 5.0)
             self._term.books.replace_sessions(online, self._world.now())
         if not self._term.books.open_since:

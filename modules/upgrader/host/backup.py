@@ -11,14 +11,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.version import same
-from beehive.errors import BeehiveError, Refused
+from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.host.database import copy_database, is_intact
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import KEADM_COMMAND
-from modules.upgrader.host.program import program_of
 from modules.upgrader.host.sequence import next_number
 from modules.upgrader.host.service import Unit
+from modules.upgrader.host.target import program_of
 
 Role = Literal["executable", "config", "database", "unit", "tool"]
 
@@ -80,8 +80,8 @@ def make_backup(
 ) -> Backup:
     """Save the installed version, built beside and renamed: a cut leaves the whole backup or none.
 
-    `place`: another folder among the backups than the version's. Raises Refused (damaged database, missing program),
-    Unavailable, OSError.
+    `place`: another folder among the backups than the version's. Raises RejectedError (damaged database, missing
+    program), Unavailable, OSError.
     """
     place = place or layout.backup(version)
     beside = place.with_name(f".{place.name}.new")
@@ -120,34 +120,34 @@ def save_program_ahead(files: Files, layout: Layout) -> None:
 
 
 def load_backup(layout: Layout, version: str, place: Path | None = None) -> Backup:
-    """The backup of a version, every digest verified. Refused, with the reason, if it is not whole."""
+    """The backup of a version, every digest verified. RejectedError, with the reason, if it is not whole."""
     place = place or layout.backup(version)
     try:
         backup = msgspec.json.decode((place / MANIFEST).read_bytes(), type=Backup)
     except FileNotFoundError as error:
-        raise Refused(f"There is no backup of {version} in {layout.backups}") from error
+        raise RejectedError(f"There is no backup of {version} in {layout.backups}") from error
     except msgspec.MsgspecError as error:
-        raise Refused(
+        raise RejectedError(
             f"Backup {place} has no readable {MANIFEST}; make it again: {KEADM_COMMAND} backup edge"
         ) from error
     if not same(backup.version, version):
-        raise Refused(f"Backup {place} holds {backup.version}, not {version}")
+        raise RejectedError(f"Backup {place} holds {backup.version}, not {version}")
     for file in backup.files:
         if Path(file.name).name != file.name:
-            raise Refused(f"Backup {place} names a file outside itself: {file.name!r}")
+            raise RejectedError(f"Backup {place} names a file outside itself: {file.name!r}")
     if backup.file("executable") is None:
-        raise Refused(f"Backup {place} holds no program")
+        raise RejectedError(f"Backup {place} holds no program")
     return replace(backup, files=tuple(_verified(layout, place, backup, file) for file in backup.files))
 
 
 def _verified(layout: Layout, place: Path, backup: Backup, file: SavedFile) -> SavedFile:
-    """Return the entry for the file as it is now. Raises Refused if the file is damaged."""
+    """Return the entry for the file as it is now. Raises RejectedError if the file is damaged."""
     if not file.name or (digest := _digest(layout, place, file)) == file.sha256:
         return file
     with contextlib.suppress(FileNotFoundError):
         if digest and _is_rewritten_by_kubeedge(place, backup, file):
             return replace(file, sha256=digest, size=(place / file.name).stat().st_size)
-    raise Refused(f"Backup {place} is damaged: {file.name} has not the digest that its manifest says")
+    raise RejectedError(f"Backup {place} is damaged: {file.name} has not the digest that its manifest says")
 
 
 def _is_rewritten_by_kubeedge(place: Path, backup: Backup, file: SavedFile) -> bool:
@@ -217,7 +217,7 @@ def _save(files: Files, layout: Layout, directory: Path, what: tuple[Role, Path]
     origin = f"/{place.relative_to(layout.root)}"
     if not place.is_file():
         if role == "executable":
-            raise Refused(f"There is no program at {place}")
+            raise RejectedError(f"There is no program at {place}")
         return SavedFile(role, "", origin)
     if role == "executable":
         return _save_program(files, layout, directory, origin)

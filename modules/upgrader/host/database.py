@@ -3,7 +3,7 @@
 import contextlib
 from pathlib import Path
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.files import Files
 
 _MAGIC = b"SQLite format 3\0"
@@ -29,7 +29,9 @@ def is_intact(copy: Path) -> bool:
 
 
 def copy_database(files: Files, source: Path, target: Path) -> None:
-    """Put a whole copy at `target`, durably. Refused when the source is damaged; raises Unavailable, OSError."""
+    """Put a whole copy at `target`, durably. RejectedError when the source is damaged; raises UnavailableError,
+    OSError.
+    """
     if is_sqlite(source):
         files.build(target, lambda beside: _back_up(source, beside))
     else:
@@ -76,9 +78,9 @@ def _back_up(source: Path, beside: Path) -> None:
         ):
             found = old.execute("PRAGMA integrity_check(1)").fetchone()[0]
             if found != "ok":
-                raise Refused(f"Database {source} is damaged ({found}); repair it before an upgrade")
+                raise RejectedError(f"Database {source} is damaged ({found}); repair it before an upgrade")
             old.backup(new)
     except sqlite3.Error as error:
         damaged = error.sqlite_errorcode & 0xFF in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
-        kind = Refused if damaged else Unavailable  # a full disk, for one, says nothing about the data
+        kind = RejectedError if damaged else UnavailableError  # a full disk, for one, says nothing about the data
         raise kind(f"Database {source} cannot be copied: {error}") from error

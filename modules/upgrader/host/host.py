@@ -9,18 +9,18 @@ from msgspec.structs import replace
 
 import modules
 from beehive.api.version import same
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.config import Config
-from modules.upgrader.host.asking import version_by_word
+from modules.upgrader.host.agent_probe import version_by_word
 from modules.upgrader.host.backup import Backup, make_backup
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import EXECUTABLE, Layout
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.process import ProcessServices
-from modules.upgrader.host.program import program_of
-from modules.upgrader.host.programs import runs_from, version_of, version_of_running
 from modules.upgrader.host.service import Service, ServiceManager, Status
 from modules.upgrader.host.systemd import SystemdServices
+from modules.upgrader.host.target import program_of
+from modules.upgrader.host.version_probe import runs_from, version_of, version_of_running
 
 _TOOL_RESTARTS = 3
 
@@ -46,25 +46,25 @@ class Host:
         return Service(f"beehive-tool@{key}", argv, _TOOL_RESTARTS, () if self.config.tool else (("PYTHONPATH", path),))
 
     def back_up(self, version: str, *, replaced: bool = False, place: Path | None = None) -> Backup:
-        """Save the installed version, with the service's unit. Raises Refused, Unavailable, OSError."""
+        """Save the installed version, with the service's unit. Raises RejectedError, UnavailableError, OSError."""
         unit = self.services.unit(self.service)
         return make_backup(self.files, self.layout, version, unit, replaced=replaced, place=place)
 
     def installed(self) -> str:
-        """What the installed program answers. Refused if it does not."""
+        """What the installed program answers. RejectedError if it does not."""
         return version_of(self.layout.executable, self.config.version_timeout)
 
     def installed_or_none(self) -> str:
         """The same, or an empty text."""
         try:
             return self.installed()
-        except Refused:
+        except RejectedError:
             return ""
 
     def running(self, status: Status) -> str:
-        """What the running program answers. Refused if it does not, or is not the one that is installed."""
+        """What the running program answers. RejectedError if it does not, or is not the one that is installed."""
         if not self.runs_program(status):
-            raise Refused(f"{self.service.name} (pid {status.pid}) does not run {self.layout.executable}")
+            raise RejectedError(f"{self.service.name} (pid {status.pid}) does not run {self.layout.executable}")
         if self.layout.control:
             return version_by_word(self.layout.control, status.pid, self.config.start_timeout)
         timeout = self.config.version_timeout
@@ -74,13 +74,13 @@ class Host:
         """What runs now, in a word or two; empty: nothing does, or nobody can tell."""
         try:
             status = self.services.status(self.service)
-        except Unavailable:
+        except UnavailableError:
             return ""
         if not (status.active and status.pid):
             return ""
         try:
             return self.running(status)
-        except Refused:
+        except RejectedError:
             return f"pid {status.pid}, another program"
 
     def runs_installed(self, status: Status) -> bool:
@@ -91,14 +91,14 @@ class Host:
             return True
         try:  # it runs a copy of itself: which one only it can say
             return same(self.running(status), self.installed())
-        except Refused:
+        except RejectedError:
             return False
 
     def check_unit(self) -> None:
-        """Refused when the service's unit starts another program than the one that we would replace."""
+        """RejectedError when the service's unit starts another program than the one that we would replace."""
         starts = self.services.unit(self.service).starts
         if starts and self.layout.below(starts).resolve() != self.layout.executable.resolve():
-            raise Refused(
+            raise RejectedError(
                 f"{self.service.name}.service starts {starts}, not {self.layout.executable}; "
                 "set upgrader.target.executable, or restart the agent if that changed"
             )
@@ -112,7 +112,7 @@ def _with_executable(config: Config, services: ServiceManager) -> Config:
     """The target's program is the one that its unit starts, never a guess (product.md 6.2)."""
     if config.target.executable:
         return config
-    with contextlib.suppress(Unavailable):
+    with contextlib.suppress(UnavailableError):
         starts = services.unit(Service(config.target.service)).starts
         if PurePosixPath(starts).name == PurePosixPath(EXECUTABLE).name:  # and not a shell that starts it
             return replace(config, target=replace(config.target, executable=starts))

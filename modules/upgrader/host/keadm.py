@@ -4,13 +4,13 @@ import logging
 from pathlib import Path
 
 from beehive.api.version import same
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.host import buildinfo
 from modules.upgrader.host.backup import Backup
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import KEADM
-from modules.upgrader.host.programs import version_of
+from modules.upgrader.host.version_probe import version_of
 
 _log = logging.getLogger("beehive.tool")
 
@@ -27,11 +27,11 @@ def update_keadm(host: Host, version: str, digest: str, backup: Backup) -> None:
     """Replace KubeEdge's keadm atomically with the staged one, whose digest was `digest` when it was extracted.
 
     The installed keadm stays unless the image has KubeEdge's keadm for this version and machine, and the backup can
-    restore it. Idempotent. Raises Refused, OSError.
+    restore it. Idempotent. Raises RejectedError, OSError.
     """
     installed, staged = host.layout.keadm, host.layout.upgrade(version) / KEADM
     if digest_of(staged) != digest:
-        raise Refused(f"{staged} is not the keadm of the image that was checked; start the upgrade again")
+        raise RejectedError(f"{staged} is not the keadm of the image that was checked; start the upgrade again")
     if digest_of(installed) == digest:
         host.files.sync(installed.parent)  # an earlier run may have been killed just before this
     elif backup.file("tool") and _is_successor(staged, installed, version, host.config.version_timeout):
@@ -58,7 +58,7 @@ def _is_successor(staged: Path, installed: Path, version: str, timeout: float) -
         return False
     try:
         return same(version_of(staged, timeout), version)
-    except Refused:
+    except RejectedError:
         return False
 
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 _MARK = "BEEHIVE_ATTEMPT"
 _PAUSE = 0.02
@@ -27,14 +27,14 @@ def end_leftovers(key: str, patience: float = 5.0) -> int:
     """SIGKILL for every process of the attempt; how many there were. Returns when none is left.
 
     All are stopped before the first is ended: a shell would go on with its next command when one has ended.
-    Raises Refused when one does not end in `patience` seconds: nobody may work beside it.
+    Raises RejectedError when one does not end in `patience` seconds: nobody may work beside it.
     """
     stopped: set[int] = set()
     deadline = time.monotonic() + patience
     while found := set(_marked(key)):
         if time.monotonic() > deadline:
             some = ", ".join(map(str, sorted(found)))
-            raise Refused(f"what an interrupted upgrade started still runs and does not end: pid {some}; end it")
+            raise RejectedError(f"what an interrupted upgrade started still runs and does not end: pid {some}; end it")
         new = found - stopped
         for pid in new or found:
             _send(pid, key, signal.SIGSTOP if new else signal.SIGKILL)

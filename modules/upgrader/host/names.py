@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from beehive.api.version import is_version, normalised
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_+-]|\.(?!\.)){0,99}")
 _LONGEST_SHOWN = 64
@@ -15,18 +15,18 @@ KEADM_COMMAND = "keadm" if getattr(sys, "frozen", False) and Path(sys.executable
 
 
 def checked_name(text: str) -> str:
-    """The text if it can be one part of a path, and a part of a unit's name; otherwise Refused."""
+    """The text if it can be one part of a path, and a part of a unit's name; otherwise RejectedError."""
     if not _NAME.fullmatch(text):
-        raise Refused(
+        raise RejectedError(
             f"{text[:_LONGEST_SHOWN]!r} cannot be the name of a file; use letters, digits, '.', '_', '-', '+'"
         )
     return text
 
 
 def checked_version(text: str) -> str:
-    """The version as it names folders (`1.12.1` → `v1.12.1`); Refused if it is none."""
+    """The version as it names folders (`1.12.1` → `v1.12.1`); RejectedError if it is none."""
     if not is_version(text):
-        raise Refused(f"{text[:_LONGEST_SHOWN]!r} is not a version; write one like v1.23.0")
+        raise RejectedError(f"{text[:_LONGEST_SHOWN]!r} is not a version; write one like v1.23.0")
     return checked_name(normalised(text))
 
 

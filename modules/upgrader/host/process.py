@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from beehive.errors import Unavailable
+from beehive.errors import UnavailableError
 from modules.upgrader.host import keeper
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.leftovers import unmarked
@@ -82,7 +82,7 @@ class ProcessServices:
             return
         self._end(service, signal.SIGKILL)
         if not self._wait(service, _AFTER_KILL):
-            raise Unavailable(f"{service.name} (pid {self._load(service).pid}) does not end, not even by SIGKILL")
+            raise UnavailableError(f"{service.name} (pid {self._load(service).pid}) does not end, not even by SIGKILL")
 
     def status(self, service: Service) -> Status:
         state = self._load(service)
@@ -187,9 +187,9 @@ def _keep(service: Service, spec: Path) -> None:
             command, stdin=subprocess.DEVNULL, capture_output=True, env=environment, timeout=_STARTING, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise Unavailable(f"{service.name} cannot be started: {error}") from error
+        raise UnavailableError(f"{service.name} cannot be started: {error}") from error
     if done.returncode:
-        raise Unavailable(f"{service.name}: {done.stderr.decode(errors='replace').strip() or 'its keeper failed'}")
+        raise UnavailableError(f"{service.name}: {done.stderr.decode(errors='replace').strip() or 'its keeper failed'}")
 
 
 def _runs(pid: int, ticks: int) -> bool:

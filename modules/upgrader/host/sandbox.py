@@ -18,7 +18,7 @@ import signal
 import struct
 from collections.abc import Callable, Iterator
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 _LIBRARY = "libseccomp.so.2"
 _ALLOWED = """
@@ -65,7 +65,7 @@ class _Filter(ctypes.Structure):
 
 @contextlib.contextmanager
 def confinement() -> Iterator[Callable[[], None]]:
-    """Yield a `preexec_fn` that confines the child. Raises Refused if no sandbox can be built on this host.
+    """Yield a `preexec_fn` that confines the child. Raises RejectedError if no sandbox can be built on this host.
 
     Everything is prepared here, so between fork and exec the function only makes system calls and takes no lock.
     """
@@ -130,7 +130,7 @@ def _compile(*, landlock: bool) -> bytes:
     try:
         library = ctypes.CDLL(_LIBRARY)
     except OSError as error:
-        raise Refused(f"the sandbox needs {_LIBRARY}; install the package libseccomp2 or libseccomp") from error
+        raise RejectedError(f"the sandbox needs {_LIBRARY}; install the package libseccomp2 or libseccomp") from error
     library.seccomp_init.restype = ctypes.c_void_p
     context = ctypes.c_void_p(library.seccomp_init(_ERRNO | errno.ENOSYS))
     try:
@@ -152,4 +152,4 @@ def _compile(*, landlock: bool) -> bytes:
 
 def _check(result: int, what: str) -> None:
     if result < 0:
-        raise Refused(f"the sandbox cannot be built: {_LIBRARY} rejects {what}: {os.strerror(-result)}")
+        raise RejectedError(f"the sandbox cannot be built: {_LIBRARY} rejects {what}: {os.strerror(-result)}")

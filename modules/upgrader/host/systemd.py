@@ -6,10 +6,10 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from beehive.errors import Unavailable
+from beehive.errors import UnavailableError
 from modules.upgrader.host.names import checked_name
 from modules.upgrader.host.service import Service, Status, Unit
-from modules.upgrader.sentences import with_last_words
+from modules.upgrader.redaction import with_last_words
 
 _ASKING = 20.0
 _RELOADING = 90.0
@@ -45,9 +45,9 @@ class SystemdServices:
         self.forget(service)  # one that failed too often refuses to start
         try:
             self._insist(service, self._start, self._start_timeout + _SPARE)
-        except Unavailable as error:
+        except UnavailableError as error:
             if not self._ended_at_once(service):
-                raise Unavailable(self._why(service, error.reason)) from error
+                raise UnavailableError(self._why(service, error.reason)) from error
 
     def launch(self, service: Service) -> None:
         self.forget(service)
@@ -56,13 +56,13 @@ class SystemdServices:
     def stop(self, service: Service) -> None:
         try:
             self._insist(service, ("systemctl", "stop"), self._stop_timeout)
-        except Unavailable:
-            with contextlib.suppress(Unavailable):
+        except UnavailableError:
+            with contextlib.suppress(UnavailableError):
                 _run(("systemctl", "kill", "--signal=SIGKILL", _unit(service)), _ASKING)
         deadline = time.monotonic() + _SPARE
         while self.status(service).active:
             if time.monotonic() > deadline:
-                raise Unavailable(
+                raise UnavailableError(
                     f"{_unit(service)} does not end, not even by SIGKILL; see systemctl status {service.name}"
                 )
             time.sleep(_POLL)
@@ -81,7 +81,7 @@ class SystemdServices:
         return _journal(lines, (*since, f"_SYSTEMD_UNIT={_unit(service)}"))
 
     def forget(self, service: Service) -> None:
-        with contextlib.suppress(Unavailable):
+        with contextlib.suppress(UnavailableError):
             _run(("systemctl", "reset-failed", _unit(service)), _ASKING)
 
     def unit(self, service: Service) -> Unit:
@@ -100,7 +100,7 @@ class SystemdServices:
         end = time.monotonic() + timeout
         try:
             _run((*order, _unit(service)), timeout)
-        except Unavailable:
+        except UnavailableError:
             status = self.status(service)  # it answers again
             left = end - time.monotonic()
             if status.exit_code is not None or status.signal or left <= 0:
@@ -109,7 +109,7 @@ class SystemdServices:
 
     def _ended_at_once(self, service: Service) -> bool:
         """It did start: the rest is for who asks for its status."""
-        with contextlib.suppress(Unavailable):
+        with contextlib.suppress(UnavailableError):
             code = self.status(service).exit_code
             return code is not None and code not in _BY_SYSTEMD
         return False
@@ -122,7 +122,7 @@ class SystemdServices:
 
     def _why(self, service: Service, said: str) -> str:
         """`systemctl` itself only says that it failed; the rest is in the journal."""
-        with contextlib.suppress(Unavailable):
+        with contextlib.suppress(UnavailableError):
             run = self._last_run(service)
             of_systemd = _journal(_FEW, (f"INVOCATION_ID={run}",)) if run else []
             told = [line for line in of_systemd if "Failed at step" in line or "timed out" in line]
@@ -137,7 +137,7 @@ def has_unit(name: str) -> bool:
     """Is there a systemd, and does it know this unit (or template)?"""
     try:
         _run(("systemctl", "cat", name), _ASKING)
-    except Unavailable:
+    except UnavailableError:
         return False
     return True
 
@@ -173,12 +173,12 @@ def read_unit(text: str) -> Unit:
 
 
 def _show(names: str, service: Service) -> str:
-    """Properties of a unit. Raises Unavailable when systemd has been silent for too long."""
+    """Properties of a unit. Raises UnavailableError when systemd has been silent for too long."""
     end = time.monotonic() + _SILENCE
     while True:
         try:
             return _run(("systemctl", "show", f"--property={names}", _unit(service)), _ASKING)
-        except Unavailable:
+        except UnavailableError:
             if time.monotonic() > end or not _BOOTED.is_dir():
                 raise
         time.sleep(_POLL)
@@ -186,7 +186,7 @@ def _show(names: str, service: Service) -> str:
 
 def _journal(lines: int, which: Sequence[str]) -> list[str]:
     """The last lines, oldest first; what was said a moment ago may not have been written yet."""
-    with contextlib.suppress(Unavailable):
+    with contextlib.suppress(UnavailableError):
         _run(("journalctl", "--sync"), _ASKING)
     text = _run(("journalctl", "--no-pager", "--quiet", "--output=cat", f"--lines={lines}", *which), _ASKING)
     return text.splitlines()[-lines:]
@@ -211,12 +211,12 @@ def _run(argv: Sequence[str], timeout: float) -> str:
     try:
         done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout, check=False)
     except FileNotFoundError as error:
-        raise Unavailable(f"This host has no {argv[0]}; set upgrader.serviceManager to process") from error
+        raise UnavailableError(f"This host has no {argv[0]}; set upgrader.serviceManager to process") from error
     except subprocess.TimeoutExpired as error:
-        raise Unavailable(f"{' '.join(argv)} gave no answer within {timeout:g} s") from error
+        raise UnavailableError(f"{' '.join(argv)} gave no answer within {timeout:g} s") from error
     if done.returncode:
         if not _BOOTED.is_dir():
-            raise Unavailable("This host was not booted with systemd; set upgrader.serviceManager to process")
+            raise UnavailableError("This host was not booted with systemd; set upgrader.serviceManager to process")
         said = done.stderr.decode(errors="replace").strip().splitlines()
-        raise Unavailable(f"{' '.join(argv)} failed: {said[0] if said else f'exit code {done.returncode}'}")
+        raise UnavailableError(f"{' '.join(argv)} failed: {said[0] if said else f'exit code {done.returncode}'}")
     return done.stdout.decode(errors="replace")

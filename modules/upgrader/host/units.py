@@ -2,7 +2,7 @@
 
 from pathlib import Path, PurePosixPath
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.host.backup import Backup, SavedFile
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import Layout
@@ -26,7 +26,7 @@ def restore_unit(
     """Put the files of a backup back that lies at `source`, and say to systemd what changed; True: something had.
 
     `aside`: drop-ins that the backup does not know are renamed, for they came with what is taken back.
-    Raises Refused, Unavailable, OSError.
+    Raises RejectedError, Unavailable, OSError.
     """
     saved = [file for file in backup.files if file.role == "unit" and file.name]
     if not saved:
@@ -67,7 +67,7 @@ def _place(layout: Layout, origin: str) -> Path:
     """Where systemd looks for units, and nowhere else."""
     path = PurePosixPath(origin)
     if ".." in path.parts or not any(path.is_relative_to(folder) for folder in _FOLDERS):
-        raise Refused(f"The backup names a unit file at {origin}, where no unit belongs")
+        raise RejectedError(f"The backup names a unit file at {origin}, where no unit belongs")
     return layout.below(origin)
 
 

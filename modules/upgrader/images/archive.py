@@ -9,8 +9,8 @@ from typing import Final
 import anyio.to_thread
 import msgspec
 
-from beehive.errors import Refused, Unavailable
-from modules.upgrader.images.images import Images, NotFound
+from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.images.images import ImageNotFoundError, Images
 from modules.upgrader.images.layout import LayoutImages, read_all
 from modules.upgrader.images.manifest import CONFIG, CONFIG_TYPES, LAYER_TYPES, MANIFEST_TYPES, Descriptor, decode
 from modules.upgrader.images.reference import Repository, parse_repository
@@ -32,9 +32,9 @@ class ArchiveFiles:
         try:
             whole = Extent(file, 0, file.stat().st_size)
         except FileNotFoundError as error:
-            raise Unavailable(f"There is no {file}.") from error
+            raise UnavailableError(f"There is no {file}.") from error
         except OSError as error:
-            raise Unavailable(f"{file} cannot be read: {error.strerror}.") from error
+            raise UnavailableError(f"{file} cannot be read: {error.strerror}.") from error
         with open_extent(whole) as read:
             self._scan(read)
 
@@ -45,7 +45,7 @@ class ArchiveFiles:
             if name not in self._links:
                 break
             name = self._links[name]
-        raise NotFound(f"{self._file} has no {name!r}.")
+        raise ImageNotFoundError(f"{self._file} has no {name!r}.")
 
     def _scan(self, read: Callable[[int], bytes]) -> None:
         at = 0
@@ -58,7 +58,7 @@ class ArchiveFiles:
 
         for number, member in enumerate(TarReader(counted)):
             if number >= _MOST_FILES:
-                raise Refused(f"{self._file} has more than the {_MOST_FILES:,} files that are allowed.")
+                raise RejectedError(f"{self._file} has more than the {_MOST_FILES:,} files that are allowed.")
             name = posixpath.normpath(member.name)
             if member.kind == "file":
                 self._extents[name] = Extent(self._file, at, member.size)
@@ -103,13 +103,15 @@ class DockerImages:
     def _document(self, reference: str) -> tuple[bytes, str]:
         """Write the manifest that the archive lacks; its layers are verified by the configuration's digests."""
         if reference.startswith("sha256:"):
-            raise Refused(f"{self.name} comes from 'docker save' and keeps no digest; use an OCI archive for a pin.")
+            raise RejectedError(
+                f"{self.name} comes from 'docker save' and keeps no digest; use an OCI archive for a pin."
+            )
         saved = self._saved(reference)
         config = self._blob(saved.config, CONFIG_TYPES[1], "")
         body = read_all(self._blobs[config.digest], self._limits.document)
         diff_ids = decode(CONFIG, body, "The image's configuration").rootfs.diff_ids
         if len(diff_ids) != len(saved.layers):
-            raise Refused(f"{self.name} is broken: its configuration names another number of layers.")
+            raise RejectedError(f"{self.name} is broken: its configuration names another number of layers.")
         pairs = zip(saved.layers, diff_ids, strict=True)
         layers = [self._blob(name, LAYER_TYPES[3], diff_id) for name, diff_id in pairs]
         manifest = {"schemaVersion": 2, "mediaType": MANIFEST_TYPES[1], "config": config, "layers": layers}
@@ -122,7 +124,7 @@ class DockerImages:
                 repository, _, found = name.rpartition(":")
                 if found == tag and parse_repository(repository) == self._repository:
                     return image
-        raise NotFound(f"{self.name} has no {self._repository.name}:{tag}.")
+        raise ImageNotFoundError(f"{self.name} has no {self._repository.name}:{tag}.")
 
     def _blob(self, name: str, media_type: str, digest: str) -> Descriptor:
         extent = self._files.find(posixpath.normpath(name))
@@ -137,8 +139,8 @@ def read_archive(file: Path, repository: Repository, limits: Limits) -> Images:
     for name, kind in (("index.json", LayoutImages), ("manifest.json", DockerImages)):
         try:
             files.find(name)
-        except NotFound:
+        except ImageNotFoundError:
             continue
         images: Images = kind(f"Archive {file}", files, repository, limits)
         return images
-    raise Refused(f"{file} is neither an OCI archive nor one of 'docker save'; unpack it if it is compressed.")
+    raise RejectedError(f"{file} is neither an OCI archive nor one of 'docker save'; unpack it if it is compressed.")

@@ -7,7 +7,7 @@ from urllib.parse import urlencode, urlsplit
 
 import msgspec
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 _SCHEME: Final = re.compile(r"\s*,?\s*([A-Za-z0-9._~+/-]+)(?:\s+|$)")
 _PARAMETER: Final = re.compile(r'\s*,?\s*([A-Za-z0-9._~+-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]+))')
@@ -50,7 +50,7 @@ def token_address(challenge: Challenge, repository: str) -> str:
     realm = challenge.parameters.get("realm", "")
     parts = urlsplit(realm)
     if parts.scheme not in ("http", "https") or not parts.hostname or parts.username is not None:
-        raise Refused("The registry asks for a token but does not say where to get one.")
+        raise RejectedError("The registry asks for a token but does not say where to get one.")
     scope = challenge.parameters.get("scope") or f"repository:{repository}:pull"
     query = [("scope", scope)]
     if service := challenge.parameters.get("service"):
@@ -63,10 +63,10 @@ def read_token(body: bytes) -> str:
     try:
         answer = _TOKEN.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Refused("The registry's token server answered with something that is no token.") from error
+        raise RejectedError("The registry's token server answered with something that is no token.") from error
     token = answer.token or answer.access_token
     if not re.fullmatch(r"[\x21-\x7e]+", token):
-        raise Refused("The registry's token server answered with something that is no token.")
+        raise RejectedError("The registry's token server answered with something that is no token.")
     return token
 
 

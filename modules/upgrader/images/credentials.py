@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.reference import address_of
 
 
@@ -66,12 +66,12 @@ def _pair(login: _Login) -> tuple[str, str, str]:
 
 
 def credentials_for(address: str, file: Path | None) -> Credentials | None:
-    """Those for one registry; None: no file is set, or it has none. Refused, if it cannot be read. Blocking."""
+    """Those for one registry; None: no file is set, or it has none. RejectedError, if it cannot be read. Blocking."""
     if file is None:
         return None
     try:
         return parse(file.read_bytes()).get(address)
     except OSError as error:
-        raise Refused(f"{file} (upgrader.images.authFile) cannot be read: {error.strerror}.") from error
+        raise RejectedError(f"{file} (upgrader.images.authFile) cannot be read: {error.strerror}.") from error
     except ValueError as error:
-        raise Refused(f"{file} (upgrader.images.authFile) cannot be used: {error}.") from None
+        raise RejectedError(f"{file} (upgrader.images.authFile) cannot be used: {error}.") from None

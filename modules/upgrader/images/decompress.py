@@ -5,7 +5,7 @@ import zlib
 from collections.abc import Callable
 from typing import IO, Final, cast
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.tar import Read
 
 CHUNK: Final = 256 * 1024
@@ -31,7 +31,7 @@ class Measured:
         self._hash.update(data)
         self.size += len(data)
         if self.size > self._limit:
-            raise Refused(f"{self._what} has more than the {self._limit:,} bytes that are allowed.")
+            raise RejectedError(f"{self._what} has more than the {self._limit:,} bytes that are allowed.")
         if len(data) > BLOCK_WORTH_ASKING:
             self._checkpoint()
         return data
@@ -44,7 +44,7 @@ class Measured:
     def check(self, digest: str) -> None:
         found = f"sha256:{self._hash.hexdigest()}"
         if found != digest:
-            raise Refused(f"{self._what} has the digest {found}, not {digest} as its image says.")
+            raise RejectedError(f"{self._what} has the digest {found}, not {digest} as its image says.")
 
 
 BLOCK_WORTH_ASKING: Final = 4096
@@ -103,14 +103,14 @@ class _Gzip:
         try:
             output = self._member.decompress(data, count)
         except zlib.error as error:
-            raise Refused(f"A layer of the image is broken gzip: {error}.") from error
+            raise RejectedError(f"A layer of the image is broken gzip: {error}.") from error
         self._pending = self._member.unused_data if self._member.eof else self._member.unconsumed_tail
         return output
 
     def _last(self, count: int) -> bytes:
         output = self._step(b"", count)
         if not output and not self._member.eof:
-            raise Refused("A layer of the image is cut off.")
+            raise RejectedError("A layer of the image is cut off.")
         return output
 
 
@@ -125,6 +125,6 @@ def _zstd(source: _Pushback) -> Read:
         try:
             return bytes(stream.read(count))
         except zstandard.ZstdError as error:
-            raise Refused(f"A layer of the image is broken zstd: {error}.") from error
+            raise RejectedError(f"A layer of the image is broken zstd: {error}.") from error
 
     return read

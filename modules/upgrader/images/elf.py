@@ -5,7 +5,7 @@ A tag that held the wrong architecture has stopped real nodes (spec/users.md 48)
 
 from typing import Final, NamedTuple
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 HEADER_SIZE: Final = 20
 _MAGIC: Final = b"\x7fELF"
@@ -48,12 +48,12 @@ def check_elf(header: bytes, path: str, architecture: str) -> None:
     """Refuse a file that the kernel of this host would not run. `architecture` as images spell it, `arm/v7`."""
     wanted = _MACHINES.get(architecture.partition("/")[0])
     if wanted is None:
-        raise Refused(f"Programs for {architecture} cannot be told from others; set this file's check to 'any'.")
+        raise RejectedError(f"Programs for {architecture} cannot be told from others; set this file's check to 'any'.")
     found = machine(header)
     if found is None:
-        raise Refused(f"{path} in the image is not an ELF executable; it cannot run on this host.")
+        raise RejectedError(f"{path} in the image is not an ELF executable; it cannot run on this host.")
     if found != wanted:
-        raise Refused(f"{path} in the image is built for {_name(found)}, this host is {architecture}.")
+        raise RejectedError(f"{path} in the image is built for {_name(found)}, this host is {architecture}.")
 
 
 def _name(found: Machine) -> str:

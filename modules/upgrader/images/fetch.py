@@ -10,14 +10,14 @@ import anyio.from_thread
 import anyio.to_thread
 import msgspec
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.images import partial
 from modules.upgrader.images.archive import read_archive
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.layout import read_layout
-from modules.upgrader.images.look import Found, look
 from modules.upgrader.images.reference import Repository, check_digest, parse_repository, tag_of
 from modules.upgrader.images.request import Fetched, ImageRequest, Limits, PlacedFile, Resolved, WantedFile, check_files
+from modules.upgrader.images.resolver import Found, look
 from modules.upgrader.images.sources import Access, LayoutSource, RegistrySource, Source
 from modules.upgrader.images.unpack import Layer, extract
 
@@ -41,7 +41,7 @@ async def resolve(
     access: Access = _DEFAULT_ACCESS,
     limits: Limits = _DEFAULT_LIMITS,
 ) -> Resolved:
-    """Find the image and its sizes; nothing is written. Raises `Refused`, `Unavailable`."""
+    """Find the image and its sizes; nothing is written. Raises `RejectedError`, `UnavailableError`."""
 
     async def use(images: Images) -> Resolved:
         return (await look(images, request, limits)).image
@@ -60,8 +60,8 @@ async def fetch(
 ) -> Fetched:
     """Place the wanted files, all or none; sources are tried in their order.
 
-    `work` is a directory of this client's own, for one call at a time: after `Unavailable` (or a cancellation) it keeps
-    what was downloaded and the next call goes on from there; after success and `Refused` it is empty.
+    `work` is a directory of this client's own, for one call at a time: after `UnavailableError` (or a cancellation) it
+    keeps what was downloaded and the next call goes on from there; after success and `RejectedError` it is empty.
     """
     wanted = tuple(files)
     check_files(wanted)
@@ -72,7 +72,7 @@ async def fetch(
     try:
         brought = await _first(request, sources, access, limits, use)
         placed = await anyio.to_thread.run_sync(_place, brought, wanted, request.architecture, limits)
-    except Refused:
+    except RejectedError:
         await anyio.to_thread.run_sync(partial.clean, work)
         raise
     await anyio.to_thread.run_sync(partial.clean, work)
@@ -91,32 +91,34 @@ async def _first(
     tag_of(request.version)
     if request.pin:
         check_digest(request.pin)
-    problems: list[Refused | Unavailable] = []
+    problems: list[RejectedError | UnavailableError] = []
     for source in sources:
         if isinstance(source, RegistrySource) and source.mirrors not in ("", repository.host):
             continue
         try:
             async with _opened(source, repository, access, limits) as images:
                 return await use(images)
-        except (Refused, Unavailable) as problem:
+        except (RejectedError, UnavailableError) as problem:
             problems.append(problem)
         except OSError as error:
             problems.append(_of_disk(error))
     raise _sum(problems, repository)
 
 
-def _sum(problems: Sequence[Refused | Unavailable], repository: Repository) -> Refused | Unavailable:
+def _sum(
+    problems: Sequence[RejectedError | UnavailableError], repository: Repository
+) -> RejectedError | UnavailableError:
     """One error for all sources; it may pass if one of them may."""
     if not problems:
-        return Refused(
+        return RejectedError(
             f"This host has no source for images of {repository.host}; set upgrader.images.registry, or a mirror."
         )
     text = " ".join(dict.fromkeys(problem.reason for problem in problems))
-    passing = [problem for problem in problems if isinstance(problem, Unavailable)]
+    passing = [problem for problem in problems if isinstance(problem, UnavailableError)]
     if not passing:
-        return problems[0] if len(problems) == 1 else Refused(text)
+        return problems[0] if len(problems) == 1 else RejectedError(text)
     waits = [problem.retry_after for problem in passing if problem.retry_after is not None]
-    return Unavailable(text, min(waits, default=None))
+    return UnavailableError(text, min(waits, default=None))
 
 
 @asynccontextmanager
@@ -150,8 +152,8 @@ def _place(
         raise _of_disk(error) from error
 
 
-def _of_disk(error: OSError) -> Unavailable:
+def _of_disk(error: OSError) -> UnavailableError:
     where = f" ({error.filename})" if error.filename else ""
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
-        return Unavailable(f"The disk is full{where}; make room and try again.")
-    return Unavailable(f"Files of this host cannot be used{where}: {error.strerror or error}.")
+        return UnavailableError(f"The disk is full{where}; make room and try again.")
+    return UnavailableError(f"Files of this host cannot be used{where}: {error.strerror or error}.")

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final
 
 import anyio.to_thread
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.images import challenge
 from modules.upgrader.images.credentials import credentials_for
-from modules.upgrader.images.images import NotFound
+from modules.upgrader.images.images import ImageNotFoundError
 from modules.upgrader.images.request import Limits
 from modules.upgrader.images.sources import Access
 
@@ -65,7 +65,7 @@ class RegistryHttp:
                 self._authorization = await self._authorize(response)
             else:
                 raise _meaning(response, self._address)
-        raise Refused(f"Registry {self._address} sends us from one address to the next without end.")
+        raise RejectedError(f"Registry {self._address} sends us from one address to the next without end.")
 
     async def _send(self, address: str, headers: dict[str, str], authorization: str) -> "httpx.Response":
         url = self._checked(address)
@@ -80,12 +80,12 @@ class RegistryHttp:
         url = httpx.URL(address)
         host = url.netloc.decode("ascii")
         if url.scheme == "http" and not {host, f"{host}:80"} & set(self._access.plain_http):
-            raise Refused(
+            raise RejectedError(
                 f"Registry {self._address} wants to speak to {host} without TLS; list it in"
                 " upgrader.images.insecureHosts if that is meant."
             )
         if url.scheme not in ("http", "https") or not url.host or url.userinfo or (url.port or 0) > 65535:
-            raise Refused(f"Registry {self._address} sends us to an address that cannot be used.")
+            raise RejectedError(f"Registry {self._address} sends us to an address that cannot be used.")
         return url
 
     def _is_ours(self, address: str) -> bool:
@@ -104,7 +104,7 @@ class RegistryHttp:
         mend = (
             f"add a login for it to {file}" if file else "name a file with a login for it in upgrader.images.authFile"
         )
-        raise Refused(f"Registry {self._address} wants to know who we are; {mend}.")
+        raise RejectedError(f"Registry {self._address} wants to know who we are; {mend}.")
 
     async def _token(self, address: str, mine: str) -> str:
         request = self._client.build_request("GET", self._checked(address), headers={"User-Agent": "beehive"})
@@ -125,7 +125,7 @@ async def read_bounded(response: "httpx.Response", limit: int) -> bytes:
     async for piece in response.aiter_raw():
         size += len(piece)
         if size > limit:
-            raise Refused(f"{response.url.host} answers with more than the {limit:,} bytes that are allowed.")
+            raise RejectedError(f"{response.url.host} answers with more than the {limit:,} bytes that are allowed.")
         pieces.append(piece)
     return b"".join(pieces)
 
@@ -148,23 +148,23 @@ def _tls(access: Access) -> ssl.SSLContext:
         try:
             context.load_verify_locations(access.ca_file)
         except (OSError, ssl.SSLError) as error:
-            raise Refused(f"{access.ca_file} cannot be read as certificates: {error}.") from error
+            raise RejectedError(f"{access.ca_file} cannot be read as certificates: {error}.") from error
     return context
 
 
-def _meaning(response: "httpx.Response", address: str) -> Refused | Unavailable:
+def _meaning(response: "httpx.Response", address: str) -> RejectedError | UnavailableError:
     status = response.status_code
     if status == 404:
-        return NotFound(f"Registry {address} has no such image.")
+        return ImageNotFoundError(f"Registry {address} has no such image.")
     if status in (401, 403):
-        return Refused(
+        return RejectedError(
             f"Registry {address} does not let us pull (HTTP {status}); check its login in upgrader.images.authFile."
         )
     if status in _MAY_PASS:
         wait = response.headers.get("retry-after", "")
         after = float(wait) if wait.isascii() and wait.isdigit() and len(wait) < 6 else None
-        return Unavailable(f"Registry {address} is not able to answer now (HTTP {status}).", after)
-    return Refused(f"Registry {address} answers with HTTP {status}.")
+        return UnavailableError(f"Registry {address} is not able to answer now (HTTP {status}).", after)
+    return RejectedError(f"Registry {address} answers with HTTP {status}.")
 
 
 class _translated:  # noqa: N801 - reads as a verb where it is used
@@ -180,19 +180,19 @@ class _translated:  # noqa: N801 - reads as a verb where it is used
         import httpx  # noqa: PLC0415
 
         if isinstance(error, httpx.InvalidURL):
-            raise Refused(f"Registry {self._address} sends us to an address that cannot be used.") from error
+            raise RejectedError(f"Registry {self._address} sends us to an address that cannot be used.") from error
         if isinstance(error, httpx.HTTPError | httpx.StreamError):
             asked = error.request.url.netloc.decode() if isinstance(error, httpx.TransportError) else self._address
             via = "" if asked == self._address else f" (it sent us to {asked})"
             raise _transport(error, self._address + via) from error
 
 
-def _transport(error: Exception, address: str) -> Refused | Unavailable:
+def _transport(error: Exception, address: str) -> RejectedError | UnavailableError:
     cause: BaseException | None = error
     while cause is not None:
         if isinstance(cause, ssl.SSLCertVerificationError):
             text = f"The certificate of registry {address} is not trusted: {cause.verify_message}."
-            return Unavailable(text) if cause.verify_code in _CERTIFICATE_DATES else Refused(text)
+            return UnavailableError(text) if cause.verify_code in _CERTIFICATE_DATES else RejectedError(text)
         cause = cause.__cause__ or cause.__context__
     what = str(error) or type(error).__name__
-    return Unavailable(f"Registry {address} cannot be reached: {what}.")
+    return UnavailableError(f"Registry {address} cannot be reached: {what}.")

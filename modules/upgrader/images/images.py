@@ -3,17 +3,17 @@
 from pathlib import Path
 from typing import Protocol
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.manifest import Descriptor
 from modules.upgrader.images.unpack import Extent
 
 
-class NotFound(Refused):
+class ImageNotFoundError(RejectedError):
     """The source works and has no such thing."""
 
 
 class Images(Protocol):
-    """One repository at one source. Each method raises `NotFound`, `Refused` or `Unavailable`."""
+    """One repository at one source. Each method raises `ImageNotFoundError`, `RejectedError` or `Unavailable`."""
 
     name: str
     """For people: where this is."""

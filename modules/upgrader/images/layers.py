@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final, Literal
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.request import Limits
 from modules.upgrader.images.tar import Kind, Member
 
@@ -70,7 +70,7 @@ class Tree:
             if parts and parts[0].startswith(".wh..wh.") and parts != [_OPAQUE]:
                 continue  # bookkeeping of an old storage driver at the top of a layer
             if any(part.startswith(_WHITEOUT) for part in above):
-                raise Refused(f"The image has an entry below the removal mark of another: {_shown(member.name)}.")
+                raise RejectedError(f"The image has an entry below the removal mark of another: {_shown(member.name)}.")
             if last.startswith(_WHITEOUT):
                 self._remove(above, last)
             else:
@@ -83,14 +83,14 @@ class Tree:
         way = f"{path} in the image"
         node = self._walk(self._root, _split(path), way)
         if node is None:
-            raise Refused(f"The image has no {path}.")
+            raise RejectedError(f"The image has no {path}.")
         if node.kind == "missing":
-            raise Refused(f"{way} is a hard link to {_shown(node.target)}, which is not there.")
+            raise RejectedError(f"{way} is a hard link to {_shown(node.target)}, which is not there.")
         if node.kind != "file":
             what = {"folder": "a folder", "sparse": "a sparse file", "special": "a device, pipe or unknown thing"}
-            raise Refused(f"{way} is {what.get(node.kind, node.kind)}, not a regular file.")
+            raise RejectedError(f"{way} is {what.get(node.kind, node.kind)}, not a regular file.")
         if node.size > self._limits.file:
-            raise Refused(f"{way} has {node.size:,} bytes, more than the {self._limits.file:,} that are allowed.")
+            raise RejectedError(f"{way} has {node.size:,} bytes, more than the {self._limits.file:,} that are allowed.")
         return node
 
     def has(self, path: str) -> bool:
@@ -102,7 +102,7 @@ class Tree:
         way = f"{path} in the image"
         folder = self._walk(self._root, _split(path), way)
         if folder is None or folder.kind != "folder":
-            raise Refused(f"The image has no folder {path}.")
+            raise RejectedError(f"The image has no folder {path}.")
         names: list[str] = []
         todo = [("", folder)]
         while todo:
@@ -113,7 +113,7 @@ class Tree:
                 else:
                     names.append(f"{above}{name}")
             if len(names) > self._limits.files:
-                raise Refused(f"{way} holds more than the {self._limits.files:,} files that are allowed.")
+                raise RejectedError(f"{way} holds more than the {self._limits.files:,} files that are allowed.")
         return sorted(names)
 
     def _parts(self, member: Member) -> list[str]:
@@ -121,21 +121,21 @@ class Tree:
         self._names += len(member.name) + len(member.target)
         self._count()
         if self._bytes > self._limits.unpacked:
-            raise Refused(f"The image unpacks to more than the {self._limits.unpacked:,} bytes that are allowed.")
+            raise RejectedError(f"The image unpacks to more than the {self._limits.unpacked:,} bytes that are allowed.")
         if self._names > self._limits.names:
-            raise Refused(f"The names of the image's files have more than {self._limits.names:,} bytes.")
+            raise RejectedError(f"The names of the image's files have more than {self._limits.names:,} bytes.")
         for text in (member.name, member.target if member.kind == "link" else ""):
             parts = _split(text)
             if ".." in parts or "\0" in text or len(text) > _LONGEST_PATH:
-                raise Refused(f"The image has an entry whose name leads elsewhere: {_shown(text)}.")
+                raise RejectedError(f"The image has an entry whose name leads elsewhere: {_shown(text)}.")
             if any(part in (".wh.", ".wh..", ".wh...") for part in parts):
-                raise Refused(f"The image removes what has no name: {_shown(text)}.")
+                raise RejectedError(f"The image removes what has no name: {_shown(text)}.")
         return _split(member.name)
 
     def _count(self) -> None:
         self._nodes += 1
         if self._nodes > self._limits.entries:
-            raise Refused(f"The image has more than the {self._limits.entries:,} files that are allowed.")
+            raise RejectedError(f"The image has more than the {self._limits.entries:,} files that are allowed.")
 
     def _remove(self, above: list[str], mark: str) -> None:
         folder: Node | None = self._root
@@ -151,7 +151,7 @@ class Tree:
     def _add(self, layer: int, parts: list[str], number: int, member: Member) -> None:
         if not parts:
             if member.kind != "folder":
-                raise Refused("The image puts something in the place of its root folder.")
+                raise RejectedError("The image puts something in the place of its root folder.")
             return
         folder = self._folder(parts[:-1], layer)
         if folder is None:
@@ -215,7 +215,7 @@ class Tree:
             part = todo.popleft()
             self._steps += 1
             if self._steps > _STEPS_PER_ENTRY * self._limits.entries:
-                raise Refused("The image's links lead through too many folders.")
+                raise RejectedError("The image's links lead through too many folders.")
             if stack[-1].kind != "folder":
                 return None
             if part == "..":
@@ -225,7 +225,7 @@ class Tree:
             if node is None:
                 return None
             if node.contested and way:
-                raise Refused(f"{way} cannot be told for certain: {node.contested}.")
+                raise RejectedError(f"{way} cannot be told for certain: {node.contested}.")
             if node.kind != "symlink" or (not todo and not last):
                 stack.append(node)
                 continue
@@ -233,7 +233,7 @@ class Tree:
             if links > _MOST_LINKS or not node.target or len(node.target) > _LONGEST_PATH:
                 if not way:
                     return None
-                raise Refused(f"{way} leads through too many links, or an empty one.")
+                raise RejectedError(f"{way} leads through too many links, or an empty one.")
             stack = [start] if node.target.startswith("/") else stack
             todo.extendleft(reversed(_split(node.target)))
         return stack[-1]

@@ -7,9 +7,9 @@ from typing import Protocol
 import anyio.from_thread
 import anyio.to_thread
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.images.decompress import CHUNK, Measured
-from modules.upgrader.images.images import NotFound
+from modules.upgrader.images.images import ImageNotFoundError
 from modules.upgrader.images.manifest import Descriptor, Index, read_document
 from modules.upgrader.images.reference import Repository, check_digest, parse_repository
 from modules.upgrader.images.request import Limits
@@ -22,7 +22,7 @@ class Files(Protocol):
     """Files by their name below the top of a layout."""
 
     def find(self, name: str) -> Extent:
-        """Where the file is; `NotFound` if it is not."""
+        """Where the file is; `ImageNotFoundError` if it is not."""
 
 
 class DirectoryFiles:
@@ -36,16 +36,16 @@ class DirectoryFiles:
         try:
             return Extent(file, 0, file.stat().st_size)
         except (FileNotFoundError, NotADirectoryError) as error:
-            raise NotFound(f"There is no {file}.") from error
+            raise ImageNotFoundError(f"There is no {file}.") from error
         except OSError as error:
-            raise Unavailable(f"{file} cannot be read: {error.strerror}.") from error
+            raise UnavailableError(f"{file} cannot be read: {error.strerror}.") from error
 
 
 def read_layout(directory: Path, repository: Repository, limits: Limits) -> "LayoutImages":
-    """A directory's images. Unavailable: it is not there, as a disk that is not mounted. Blocking."""
+    """A directory's images. UnavailableError: it is not there, as a disk that is not mounted. Blocking."""
     index = directory / "index.json"
     if not index.exists():
-        raise Unavailable(f"There is no {index}.")
+        raise UnavailableError(f"There is no {index}.")
     return LayoutImages(f"Layout {directory}", DirectoryFiles(directory), repository, limits)
 
 
@@ -82,9 +82,9 @@ class LayoutImages:
         named = [entry for entry in entries if self._fit(entry, tag) == "name"]
         found = named or [entry for entry in entries if self._fit(entry, tag) == "tag"]
         if not found:
-            raise NotFound(f"{self.name} has no {self._repository.name}:{tag}.")
+            raise ImageNotFoundError(f"{self.name} has no {self._repository.name}:{tag}.")
         if len({entry.digest for entry in found}) > 1:
-            raise Refused(f"{self.name} has several images under the name {self._repository.name}:{tag}.")
+            raise RejectedError(f"{self.name} has several images under the name {self._repository.name}:{tag}.")
         return found[0]
 
     def _fit(self, entry: Descriptor, tag: str) -> str:
@@ -97,7 +97,7 @@ class LayoutImages:
     def _small(self, blob: Descriptor) -> bytes:
         body = read_all(self._found(blob), self._limits.document)
         if f"sha256:{hashlib.sha256(body).hexdigest()}" != blob.digest:
-            raise Refused(f"{self.name} holds a file that does not have its digest {blob.digest}.")
+            raise RejectedError(f"{self.name} holds a file that does not have its digest {blob.digest}.")
         return body
 
     def _layer(self, blob: Descriptor) -> Extent:
@@ -111,14 +111,14 @@ class LayoutImages:
     def _found(self, blob: Descriptor) -> Extent:
         extent = self._files.find(_blob_name(blob.digest))
         if extent.size != blob.size:
-            raise Refused(f"{self.name} holds {extent.size:,} bytes where the manifest names {blob.size:,}.")
+            raise RejectedError(f"{self.name} holds {extent.size:,} bytes where the manifest names {blob.size:,}.")
         return extent
 
 
 def read_all(extent: Extent, limit: int) -> bytes:
     """The bytes of a small file."""
     if extent.size > limit:
-        raise Refused(f"{extent.file} holds {extent.size:,} bytes where at most {limit:,} are allowed.")
+        raise RejectedError(f"{extent.file} holds {extent.size:,} bytes where at most {limit:,} are allowed.")
     with open_extent(extent) as read:
         pieces = []
         while piece := read(CHUNK):
@@ -136,5 +136,5 @@ def _is_name(text: str, repository: Repository, tag: str) -> bool:
         return False
     try:
         return parse_repository(name) == repository
-    except Refused:
+    except RejectedError:
         return False

@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.reference import check_digest
 from modules.upgrader.images.request import Limits
 
@@ -113,13 +113,13 @@ def decode(decoder: msgspec.json.Decoder[_T], body: bytes, what: str) -> _T:
     try:
         return decoder.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Refused(f"{what} cannot be read: {error}.") from error
+        raise RejectedError(f"{what} cannot be read: {error}.") from error
 
 
 def architecture_of(kernel_name: str) -> str:
     """How images spell what `uname -m` says."""
     if kernel_name not in _KERNEL_NAMES:
-        raise Refused(f"Machine {kernel_name!r} is none that images are built for.")
+        raise RejectedError(f"Machine {kernel_name!r} is none that images are built for.")
     return _KERNEL_NAMES[kernel_name]
 
 
@@ -131,12 +131,12 @@ def read_document(body: bytes, declared: str = "") -> Index | Manifest:
     what = "The image's manifest"
     kind = decode(_KIND, body, what)
     if bool(bytes(kind.manifests)) == bool(bytes(kind.layers)):
-        raise Refused(_strange(kind))
+        raise RejectedError(_strange(kind))
     document = decode(_MANIFEST, body, what) if bytes(kind.layers) else decode(_INDEX, body, what)
     fitting = INDEX_TYPES if isinstance(document, Index) else MANIFEST_TYPES
     for media_type in filter(None, (kind.media_type, declared)):
         if media_type in INDEX_TYPES + MANIFEST_TYPES and media_type not in fitting:
-            raise Refused(f"The image's manifest is not what its media type says ({media_type}).")
+            raise RejectedError(f"The image's manifest is not what its media type says ({media_type}).")
     return document
 
 
@@ -147,12 +147,14 @@ def _strange(kind: _Kind) -> str:
 
 
 def choose(index: Index, architecture: str) -> Descriptor:
-    """The manifest for this architecture, the most fitting variant first; `Refused` names what there is instead."""
+    """The manifest for this architecture, the most fitting variant first; `RejectedError` names what there is
+    instead.
+    """
     wanted = acceptable(architecture)
     fitting = [(wanted.index(key), entry) for entry in index.manifests if (key := _key(entry)) in wanted]
     if not fitting:
         there = ", ".join(sorted({f"{key[0]}/{key[1]}".rstrip("/") for m in index.manifests if (key := _key(m))}))
-        raise Refused(f"The image is not built for {architecture}, only for {there or 'no platform at all'}.")
+        raise RejectedError(f"The image is not built for {architecture}, only for {there or 'no platform at all'}.")
     return min(fitting, key=lambda pair: pair[0])[1]
 
 
@@ -182,19 +184,25 @@ def _normal(system: str, architecture: str, variant: str) -> tuple[str, str] | N
 def check_manifest(manifest: Manifest, limits: Limits) -> int:
     """Refuse layers that we cannot or will not read; return the bytes of all layers as transferred."""
     if manifest.config.media_type not in CONFIG_TYPES:
-        raise Refused(f"This is not a container image but an artefact of type {manifest.config.media_type[:99]!r}.")
+        raise RejectedError(
+            f"This is not a container image but an artefact of type {manifest.config.media_type[:99]!r}."
+        )
     if len(manifest.layers) > limits.layers:
-        raise Refused(f"The image has {len(manifest.layers)} layers, more than the {limits.layers} that are allowed.")
+        raise RejectedError(
+            f"The image has {len(manifest.layers)} layers, more than the {limits.layers} that are allowed."
+        )
     for descriptor in (manifest.config, *manifest.layers):
         check_digest(descriptor.digest)
         if descriptor.size < 0:
-            raise Refused("The image's manifest names a size below zero.")
+            raise RejectedError("The image's manifest names a size below zero.")
     for layer in manifest.layers:
         if layer.media_type not in LAYER_TYPES:
-            raise Refused(f"The image has a layer of type {layer.media_type[:99]!r}, which cannot be read here.")
+            raise RejectedError(f"The image has a layer of type {layer.media_type[:99]!r}, which cannot be read here.")
     total = sum(layer.size for layer in manifest.layers)
     if total > limits.download:
-        raise Refused(f"The image's layers have {total:,} bytes, more than the {limits.download:,} that are allowed.")
+        raise RejectedError(
+            f"The image's layers have {total:,} bytes, more than the {limits.download:,} that are allowed."
+        )
     return total
 
 
@@ -205,11 +213,11 @@ def read_config(body: bytes, manifest: Manifest, architecture: str) -> Config:
     unsaid = config.os == "linux" and not config.variant and config.architecture == wanted[0][0]
     if not unsaid and _normal(config.os, config.architecture, config.variant) not in wanted:
         built = "/".join(filter(None, (config.os, config.architecture, config.variant)))
-        raise Refused(
+        raise RejectedError(
             f"The image's configuration says that it is built for {built}; this host is linux/{architecture}."
         )
     if len(config.rootfs.diff_ids) != len(manifest.layers):
-        raise Refused("The image's configuration and its manifest disagree about the number of layers.")
+        raise RejectedError("The image's configuration and its manifest disagree about the number of layers.")
     for diff_id in config.rootfs.diff_ids:
         check_digest(diff_id)
     return config

@@ -5,9 +5,9 @@ import os
 from pathlib import Path
 from typing import Final
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
+from modules.upgrader.images.install import make_folders
 from modules.upgrader.images.manifest import Descriptor
-from modules.upgrader.images.place import make_folders
 from modules.upgrader.images.unpack import Extent
 
 _SUFFIX: Final = ".part"
@@ -32,7 +32,9 @@ class Partial:
     def write(self, data: bytes) -> None:
         """Take the next bytes; more than the blob has are refused before they are written."""
         if self.size + len(data) > self._blob.size:
-            raise Refused(f"A layer of the image has more than the {self._blob.size:,} bytes that its manifest names.")
+            raise RejectedError(
+                f"A layer of the image has more than the {self._blob.size:,} bytes that its manifest names."
+            )
         self._hash.update(data)
         self.size += len(data)
         rest = memoryview(data)

@@ -6,7 +6,7 @@ Whoever may create jobs must not thereby be able to run any image as root on eve
 import re
 from collections.abc import Sequence
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.reference import DEFAULT_HOST, Repository, parse_repository
 
 KUBEEDGE_ONLY = ("docker.io/kubeedge/installation-package",)
@@ -14,18 +14,18 @@ KUBEEDGE_ONLY = ("docker.io/kubeedge/installation-package",)
 
 
 def check_image(image: str, pin: str, *, allow: Sequence[str], require_digest: bool) -> Repository:
-    """Return the repository that a job's `image` means if this host's owner allows it, else `Refused`.
+    """Return the repository that a job's `image` means if this host's owner allows it, else `RejectedError`.
 
     A pattern is a repository in full; `*` stands for anything within one part of it, `**` for any number of parts.
     """
     repository = parse_repository(image)
     if not any(_matches(pattern, repository.name) for pattern in allow):
         allowed = ", ".join(allow) or "none"
-        raise Refused(
+        raise RejectedError(
             f"This host does not allow images from {repository.name}; allowed: {allowed} (upgrader.images.allow)."
         )
     if require_digest and not pin:
-        raise Refused(
+        raise RejectedError(
             f"This host installs {repository.name} only by digest (upgrader.images.requireDigest), and the job pins"
             " none for this architecture; set spec.imageDigestGatter."
         )

@@ -8,7 +8,7 @@ import re
 
 import msgspec
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 DEFAULT_REPOSITORY = "kubeedge/installation-package"
 DEFAULT_HOST = "docker.io"
@@ -51,7 +51,7 @@ def address_of(host: str) -> str:
 
 
 def parse_repository(image: str) -> Repository:
-    """Read `spec.image`, without its tag or digest. Refused: what is no image name."""
+    """Read `spec.image`, without its tag or digest. RejectedError: what is no image name."""
     text = without_tag(image or DEFAULT_REPOSITORY)
     first, slash, rest = text.partition("/")
     named = bool(slash) and ("." in first or ":" in first or first == "localhost" or first != first.lower())
@@ -68,7 +68,7 @@ def parse_repository(image: str) -> Repository:
         or not _HOST.fullmatch(host)
         or not _PATH.fullmatch(path)
     ):
-        raise Refused(f"{image[:_LONGEST]!r} is not the name of an image; write one like {DEFAULT_REPOSITORY}.")
+        raise RejectedError(f"{image[:_LONGEST]!r} is not the name of an image; write one like {DEFAULT_REPOSITORY}.")
     return Repository(host.lower(), path)
 
 
@@ -82,10 +82,10 @@ def without_tag(image: str) -> str:
 def tag_of(version: str) -> str:
     """The tag of a version: `v1.30.4+k3s1` → `v1.30.4-k3s1`, for a tag may hold no plus sign; `1.12.1` → `v1.12.1`."""
     if not _VERSION.fullmatch(version):
-        raise Refused(f"{version[:_LONGEST]!r} is not a version; write one like v1.23.0.")
+        raise RejectedError(f"{version[:_LONGEST]!r} is not a version; write one like v1.23.0.")
     tag = (version if version.startswith("v") else f"v{version}").replace("+", "-")
     if not _TAG.fullmatch(tag):
-        raise Refused(f"Version {version[:_LONGEST]!r} makes no image tag; a tag has at most 128 characters.")
+        raise RejectedError(f"Version {version[:_LONGEST]!r} makes no image tag; a tag has at most 128 characters.")
     return tag
 
 
@@ -98,5 +98,5 @@ def check_digest(digest: str) -> str:
     """Return the digest if it is one that we can verify (`sha256:` and 64 hexadecimal digits)."""
     lowered = digest.lower()
     if not _DIGEST.fullmatch(lowered):
-        raise Refused(f"{digest[:_LONGEST]!r} is not a digest; write sha256: and 64 hexadecimal digits.")
+        raise RejectedError(f"{digest[:_LONGEST]!r} is not a digest; write sha256: and 64 hexadecimal digits.")
     return lowered

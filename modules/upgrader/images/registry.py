@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import anyio
 import anyio.to_thread
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.images import http
 from modules.upgrader.images.manifest import INDEX_TYPES, MANIFEST_TYPES, Descriptor
 from modules.upgrader.images.partial import Partial
@@ -55,16 +55,18 @@ class RegistryImages:
             declared = response.headers.get("content-type", "").partition(";")[0].strip()
             stated = response.headers.get("docker-content-digest", "")
         if stated.startswith("sha256:") and stated != f"sha256:{hashlib.sha256(body).hexdigest()}":
-            raise Refused(f"{self.name} handed out a manifest that does not have the digest it was announced with.")
+            raise RejectedError(
+                f"{self.name} handed out a manifest that does not have the digest it was announced with."
+            )
         return body, declared
 
     async def _small(self, blob: Descriptor) -> bytes:
         if blob.size > self._limits.document:
-            raise Refused(f"The image's configuration has {blob.size:,} bytes, more than are allowed.")
+            raise RejectedError(f"The image's configuration has {blob.size:,} bytes, more than are allowed.")
         async with self._door.get(f"/v2/{self._path}/blobs/{blob.digest}", {}) as response:
             body = await http.read_bounded(response, self._limits.document)
         if len(body) != blob.size or f"sha256:{hashlib.sha256(body).hexdigest()}" != blob.digest:
-            raise Refused(f"{self.name} handed out a configuration that is not the one its manifest names.")
+            raise RejectedError(f"{self.name} handed out a configuration that is not the one its manifest names.")
         return body
 
     async def layer(self, blob: Descriptor, work: Path) -> Extent:
@@ -77,7 +79,7 @@ class RegistryImages:
                 await self._complete(partial, blob)
             if not partial.is_right():
                 partial.restart()
-                raise Refused(f"{self.name} handed out a layer that does not have its digest {blob.digest}.")
+                raise RejectedError(f"{self.name} handed out a layer that does not have its digest {blob.digest}.")
             return partial.extent()
         finally:
             partial.close()
@@ -88,7 +90,7 @@ class RegistryImages:
             before = partial.size
             try:
                 await self._transfer(partial, blob)
-            except Unavailable as error:
+            except UnavailableError as error:
                 fruitless = 0 if partial.size > before else fruitless + 1
                 if fruitless >= self._access.attempts:
                     raise
@@ -98,11 +100,11 @@ class RegistryImages:
         for fruitless in range(1, min(self._access.attempts, _LOOK_UPS)):
             try:
                 return await call()
-            except Unavailable as error:
+            except UnavailableError as error:
                 await self._rest(error, fruitless)
         return await call()
 
-    async def _rest(self, error: Unavailable, fruitless: int) -> None:
+    async def _rest(self, error: UnavailableError, fruitless: int) -> None:
         wait = error.retry_after or self._access.pause * 2 ** (fruitless - 1)
         await anyio.sleep(min(wait, _LONGEST_PAUSE) if fruitless else 0)
 
@@ -116,12 +118,12 @@ class RegistryImages:
                 self.received += len(data)
                 await anyio.to_thread.run_sync(partial.write, data)
         if partial.size < blob.size:
-            raise Unavailable(f"{self.name} ended a layer after {partial.size:,} of {blob.size:,} bytes.")
+            raise UnavailableError(f"{self.name} ended a layer after {partial.size:,} of {blob.size:,} bytes.")
 
     def _check_length(self, response: "httpx.Response", expected: int) -> None:
         stated = response.headers.get("content-length", "")
         if stated and stated != str(expected):
-            raise Refused(f"{self.name} hands out {stated[:20]} bytes where the manifest names {expected:,}.")
+            raise RejectedError(f"{self.name} hands out {stated[:20]} bytes where the manifest names {expected:,}.")
 
 
 def _continues(response: "httpx.Response", offset: int) -> bool:
@@ -130,7 +132,7 @@ def _continues(response: "httpx.Response", offset: int) -> bool:
         return False
     found = _CONTENT_RANGE.fullmatch(response.headers.get("content-range", ""))
     if not found or int(found[1]) != offset:
-        raise Unavailable("The registry answered with another part of a layer than was asked for.")
+        raise UnavailableError("The registry answered with another part of a layer than was asked for.")
     return True
 
 

@@ -5,7 +5,7 @@ from typing import Literal
 
 import msgspec
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 MIB = 1024 * 1024
 
@@ -105,10 +105,12 @@ class Fetched(msgspec.Struct, frozen=True, kw_only=True):
 def check_files(files: tuple[WantedFile, ...]) -> None:
     """Refuse orders that could not be carried out as meant."""
     if not files:
-        raise Refused("No file is wanted from the image; name at least one.")
+        raise RejectedError("No file is wanted from the image; name at least one.")
     places = [file.to for file in files]
     for file in files:
         if not file.to.is_absolute() or ".." in file.to.parts:
-            raise Refused(f"{file.to} is not an absolute path without '..'; say where {file.path} is to be placed.")
+            raise RejectedError(
+                f"{file.to} is not an absolute path without '..'; say where {file.path} is to be placed."
+            )
         if places.count(file.to) > 1:
-            raise Refused(f"{file.to} is named twice as the place of a file; give each file its own.")
+            raise RejectedError(f"{file.to} is named twice as the place of a file; give each file its own.")

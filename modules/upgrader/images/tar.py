@@ -10,7 +10,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 
 Read = Callable[[int], bytes]
 """Returns up to n bytes; nothing only at the end."""
@@ -71,7 +71,7 @@ class TarReader:
                 self._take_extra(flag, self._whole_data(block), extras)
                 following = self._next_header()
                 if following is None:
-                    raise Refused("A layer of the image ends in the middle of an entry.")
+                    raise RejectedError("A layer of the image ends in the middle of an entry.")
                 block = following
             yield self._member(block, extras)
 
@@ -79,7 +79,7 @@ class TarReader:
         """Up to `count` bytes of the current member; nothing: its end."""
         data = self._source(min(count, self._left)) if self._left else b""
         if self._left and not data:
-            raise Refused("A layer of the image is cut off.")
+            raise RejectedError("A layer of the image is cut off.")
         self._left -= len(data)
         return data
 
@@ -113,7 +113,7 @@ class TarReader:
         if block == _ZERO:
             second = self._exactly(BLOCK, may_end=True)
             if second not in (b"", _ZERO):
-                raise Refused("A layer of the image goes on after its end mark.")
+                raise RejectedError("A layer of the image goes on after its end mark.")
             return None
         _check_sum(block)
         return block
@@ -124,13 +124,13 @@ class TarReader:
             pieces.append(piece)
             left -= len(piece)
         if left and not (may_end and left == count):
-            raise Refused("A layer of the image is cut off.")
+            raise RejectedError("A layer of the image is cut off.")
         return b"".join(pieces)
 
     def _whole_data(self, block: bytes) -> bytes:
         size = _number(block[124:136])
         if size > _LONGEST_HEADER:
-            raise Refused(f"A layer of the image has a header of {size:,} bytes.")
+            raise RejectedError(f"A layer of the image has a header of {size:,} bytes.")
         self._begin(size)
         pieces = []
         while piece := self.read():
@@ -141,16 +141,16 @@ class TarReader:
         if flag in (b"x", b"g"):
             records = _records(data)
             if flag == b"g" and {"path", "linkpath", "size"} & records.keys():
-                raise Refused("A layer of the image gives all its entries one name or size.")
+                raise RejectedError("A layer of the image gives all its entries one name or size.")
             if flag == b"x" and extras.pax:
-                raise Refused("A layer of the image has two headers for one entry.")
+                raise RejectedError("A layer of the image has two headers for one entry.")
             extras.pax = records if flag == b"x" else extras.pax
         elif flag == b"L":
             extras.name = _once(extras.name, data)
         else:
             extras.target = _once(extras.target, data)
         if (extras.name and "path" in extras.pax) or (extras.target and "linkpath" in extras.pax):
-            raise Refused("A layer of the image has two names for one entry.")
+            raise RejectedError("A layer of the image has two names for one entry.")
 
     def _skip_sparse_map(self, block: bytes) -> None:
         more = block[482:483] not in (b"\0", b"0")
@@ -160,7 +160,7 @@ class TarReader:
 
 def _once(before: str | None, data: bytes) -> str:
     if before is not None:
-        raise Refused("A layer of the image has two names for one entry.")
+        raise RejectedError("A layer of the image has two names for one entry.")
     return _text(data)
 
 
@@ -177,7 +177,7 @@ def _size(block: bytes, pax: dict[str, str]) -> int:
     if size is None:
         return _number(block[124:136])
     if not (size.isascii() and size.isdigit()) or len(size) > 19:
-        raise Refused("A layer of the image has an entry of impossible size.")
+        raise RejectedError("A layer of the image has an entry of impossible size.")
     return int(size)
 
 
@@ -185,11 +185,11 @@ def _number(field: bytes) -> int:
     if field[0] & 0x80:
         value = int.from_bytes(bytes([field[0] & 0x7F]) + field[1:], "big")
         if field[0] & 0x40 or value >= 1 << 63:
-            raise Refused("A layer of the image has an entry of impossible size.")
+            raise RejectedError("A layer of the image has an entry of impossible size.")
         return value
     digits = field.strip(b" \0")
     if digits.strip(b"01234567"):
-        raise Refused("A layer of the image has a header that is no number.")
+        raise RejectedError("A layer of the image has a header that is no number.")
     return int(digits or b"0", 8)
 
 
@@ -204,7 +204,7 @@ def _check_sum(block: bytes) -> None:
         return
     signed = sum(byte - 256 if byte > 127 else byte for byte in rest)  # as some old writers count
     if stated != signed:
-        raise Refused("A layer of the image has a broken header, or is no tar archive.")
+        raise RejectedError("A layer of the image has a broken header, or is no tar archive.")
 
 
 def _records(data: bytes) -> dict[str, str]:
@@ -216,7 +216,7 @@ def _records(data: bytes) -> dict[str, str]:
         length = int(head) if head.isdigit() else 0
         key, equals, value = data[at + len(head) + 1 : at + length - 1].partition(b"=")
         if not space or not equals or not key or data[at + length - 1 : at + length] != b"\n":
-            raise Refused("A layer of the image has a broken extended header.")
+            raise RejectedError("A layer of the image has a broken extended header.")
         records[key.decode("utf-8", "surrogateescape")] = _pax_text(value)
         at += length
     return {key: value for key, value in records.items() if value}

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import msgspec
 
-from beehive.errors import Refused, Unavailable
-from modules.upgrader.host.measures import disk_free
+from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.host.resources import disk_free
 from modules.upgrader.images.decompress import Measured, unpacked
+from modules.upgrader.images.install import Staged, Staging
 from modules.upgrader.images.layers import Tree
-from modules.upgrader.images.place import Staged, Staging
 from modules.upgrader.images.request import Limits, PlacedFile, WantedFile
 from modules.upgrader.images.tar import Read, TarReader
 
@@ -43,7 +43,9 @@ class Layer(msgspec.Struct, frozen=True):
 def extract(
     layers: Sequence[Layer], files: Sequence[WantedFile], architecture: str, limits: Limits, checkpoint: Checkpoint
 ) -> tuple[PlacedFile, ...]:
-    """Place the wanted files, all or none. Refused: a hostile image, a path that is not there, the wrong machine."""
+    """Place the wanted files, all or none. RejectedError: a hostile image, a path that is not there, the wrong
+    machine.
+    """
     tree = Tree(limits)
     left = limits.unpacked
     for layer in layers:
@@ -68,13 +70,13 @@ def extract(
 def _check_room(folder: Path, size: int, limits: Limits) -> None:
     """Before the first byte is written: `size` bytes are about to go to `folder`."""
     if size > limits.unpacked:
-        raise Refused(
+        raise RejectedError(
             f"The files that are wanted of the image take {size:,} bytes, more than the {limits.unpacked:,} that are"
             " allowed."
         )
     room = max(0, disk_free(folder) - limits.reserve)
     if size > room:
-        raise Unavailable(
+        raise UnavailableError(
             f"{folder} has room for {room:,} bytes of the image's files, and {size:,} are needed; make room and try"
             " again."
         )
@@ -122,7 +124,7 @@ def open_extent(extent: Extent) -> Iterator[Read]:
     handle = os.open(extent.file, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
         if not stat.S_ISREG(os.fstat(handle).st_mode):
-            raise Refused(f"{extent.file} is not a regular file.")
+            raise RejectedError(f"{extent.file} is not a regular file.")
         os.lseek(handle, extent.offset, os.SEEK_SET)
         yield _piece(handle, extent.size)
     finally:

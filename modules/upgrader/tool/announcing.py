@@ -7,7 +7,7 @@ from modules.upgrader.host.layout import Layout
 from modules.upgrader.tool.phases import UNDO, Phase
 from modules.upgrader.tool.record import Record
 from modules.upgrader.tool.report import Report, encode, of_verdict, write_report
-from modules.upgrader.tool.verdict import verdict_of
+from modules.upgrader.tool.result import verdict_of
 
 _ENDS_IN = {Phase.START: Phase.DONE, Phase.VERIFY: Phase.DONE} | dict.fromkeys(UNDO, Phase.ROLLED_BACK)
 

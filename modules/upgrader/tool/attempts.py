@@ -9,9 +9,10 @@ from beehive.errors import ConfigError
 from beehive.messages.host import Verdict
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import attempt_key, unit_key
-from modules.upgrader.tool import diary
+from modules.upgrader.tool import logfile
 from modules.upgrader.tool.announcing import is_announced
-from modules.upgrader.tool.outdated import forget_outdated
+from modules.upgrader.tool.executor import UpgradeExecutor
+from modules.upgrader.tool.prune import forget_outdated
 from modules.upgrader.tool.record import (
     Order,
     Record,
@@ -23,7 +24,6 @@ from modules.upgrader.tool.record import (
 )
 from modules.upgrader.tool.report import of_verdict, write_report
 from modules.upgrader.tool.request import read_request
-from modules.upgrader.tool.work import Tool
 
 _log = logging.getLogger("beehive.tool")
 KEPT = 20
@@ -35,7 +35,7 @@ def settle(host: Host, *, but: str = "") -> None:
     for key, record in (untold_records(host.layout) | open_records(host.layout)).items():
         if key != but:
             own = host_of(host, record)
-            conclude(own, Tool(own, key, record))
+            conclude(own, UpgradeExecutor(own, key, record))
 
 
 def host_of(host: Host, record: Record) -> Host:
@@ -52,12 +52,12 @@ def carry_out(host: Host, order: Order, *, undo: bool = False) -> Verdict:
     """Run an attempt to its verdict, from where its record stands; `undo` rolls back whatever is done already."""
     key = attempt_key(order.uid, order.attempt)
     record = load_record(host.layout, key)
-    return conclude(host, Tool(host, key, record or Record(order=order)), undo=undo and record is not None)
+    return conclude(host, UpgradeExecutor(host, key, record or Record(order=order)), undo=undo and record is not None)
 
 
-def conclude(host: Host, tool: Tool, *, undo: bool = False) -> Verdict:
+def conclude(host: Host, tool: UpgradeExecutor, *, undo: bool = False) -> Verdict:
     """Run it, then tell EdgeCore's way: the report file, once (EdgeCore takes it away when it has read it)."""
-    with diary.kept(host):
+    with logfile.kept(host):
         _log.info("%s begins: %s", tool.key, _what(tool.record.order))
         verdict = tool.run(undo=undo)
         _log.info("%s ends: %s", tool.key, _how(verdict))

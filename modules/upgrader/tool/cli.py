@@ -15,7 +15,7 @@ from beehive.errors import (
     BeehiveError,
     ConfigError,
     Problem,
-    RuntimeFailed,
+    RuntimeFailedError,
 )
 from modules.upgrader.config import Config
 from modules.upgrader.host.lock import Busy
@@ -39,7 +39,7 @@ def run(argv: Sequence[str]) -> int:
         return _fail(error, EXIT_CONFIG)
     except Busy as error:
         return _fail(error, EXIT_BUSY)
-    except RuntimeFailed as error:
+    except RuntimeFailedError as error:
         return _fail(error, EXIT_RUNTIME)
     except BeehiveError as error:
         return _fail(error, EXIT_FAILED)

@@ -13,26 +13,26 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.api.version import is_newer, same
-from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, Refused, RuntimeFailed
+from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
 from beehive.messages.host import Verdict
 from modules.upgrader import checks
 from modules.upgrader.config import Config
-from modules.upgrader.evidence import is_healthy
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, Lock, held
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
-from modules.upgrader.sentences import of_error, reason
-from modules.upgrader.tool import orders, rehearsal
-from modules.upgrader.tool.asked import kept_in
+from modules.upgrader.inspection import is_healthy
+from modules.upgrader.redaction import of_error, reason
+from modules.upgrader.tool import dry_run, plan
 from modules.upgrader.tool.attempts import carry_out, settle
 from modules.upgrader.tool.copies import whose
-from modules.upgrader.tool.moving import carry_out_elsewhere, is_called_by_target
-from modules.upgrader.tool.outdated import make_room
+from modules.upgrader.tool.manual_rollback import kept_in
+from modules.upgrader.tool.prune import make_room
 from modules.upgrader.tool.record import Order, load_record, save_record
+from modules.upgrader.tool.reexec import carry_out_elsewhere, is_called_by_target
 from modules.upgrader.tool.report import report, write_report
 from modules.upgrader.tool.request import Request, read_request
-from modules.upgrader.tool.verdict import rollback_to
+from modules.upgrader.tool.result import rollback_to
 
 _SCRIPT_LIMIT = 600.0
 
@@ -48,7 +48,7 @@ def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
     version = checked_version(arguments.to_version)
     host = Host(config)
     if arguments.dry_run:
-        return _rehearsed(rehearsal.upgrade(host, version, arguments.image, arguments.image_digest))
+        return _rehearsed(dry_run.upgrade(host, version, arguments.image, arguments.image_digest))
     if not (arguments.force or arguments.upgradeID or _agreed(host, version)):
         return EXIT_OK
     host.files.directory(host.layout.etc)
@@ -62,20 +62,20 @@ def rollback(arguments: argparse.Namespace, config: Config | None) -> int:
     assert config is not None
     host = Host(config)
     if arguments.dry_run:
-        to = arguments.historical_version or orders.last_backup(host, host.installed_or_none() or "unknown")
-        return _rehearsed(rehearsal.rollback(host, checked_version(to)))
+        to = arguments.historical_version or plan.last_backup(host, host.installed_or_none() or "unknown")
+        return _rehearsed(dry_run.rollback(host, checked_version(to)))
     host.files.directory(host.layout.etc)
     with held(host.layout.lock, _holder("RollBack")) as lock:
         settle(host)
         installed = host.installed_or_none() or "unknown"
-        if not arguments.historical_version and is_called_by_target(host) and orders.is_as_saved(host, installed):
+        if not arguments.historical_version and is_called_by_target(host) and plan.is_as_saved(host, installed):
             # EdgeCore answers every failed upgrade so, also one that had not begun; an older backup is not meant.
             print(f"{host.service.name} is at {installed}, as it was saved last; nothing to roll back.")
             write_report(host.files, host.layout, report("Rollback", installed, installed))
             return _after(arguments)
         try:
-            to = arguments.historical_version or orders.last_backup(host, installed)
-            order = orders.rollback(host, str(uuid.uuid4()), installed, checked_version(to))
+            to = arguments.historical_version or plan.last_backup(host, installed)
+            order = plan.rollback(host, str(uuid.uuid4()), installed, checked_version(to))
             _run_script(arguments.pre_run)
         except BeehiveError as error:
             write_report(
@@ -90,7 +90,7 @@ def backup(arguments: argparse.Namespace, config: Config | None) -> int:
     assert config is not None
     host, installed = Host(config), "unknown"
     if arguments.dry_run:
-        return _rehearsed(rehearsal.backup(host))
+        return _rehearsed(dry_run.backup(host))
     host.files.directory(host.layout.etc)
     with held(host.layout.lock, _holder("BackUp")):
         settle(host)
@@ -114,7 +114,7 @@ def control(arguments: argparse.Namespace, config: Config | None) -> int:
     host = Host(config)
     found = waiting(host.layout)
     if found is None:
-        raise Refused("there are no valid upgrade tasks to execute")
+        raise RejectedError("there are no valid upgrade tasks to execute")
     say(host.files, host.layout, found, confirmed=arguments.word == "confirm", reason=arguments.reason)
     print(f"{'Confirmed' if arguments.word == 'confirm' else 'Rejected'}: job {found.job}, to {found.version}.")
     return EXIT_OK
@@ -135,11 +135,11 @@ def _by_request(host: Host, request: Request) -> int:
             host.files.directory(host.layout.etc)
             with held(host.layout.lock, _holder("RollBack" if request.undo else "Upgrade", request)):
                 settle(host, but=key)
-                verdict = carry_out(host, orders.by_request(host, request), undo=request.undo)
+                verdict = carry_out(host, plan.by_request(host, request), undo=request.undo)
         except OSError as error:
             if is_healthy(host):  # another start of the tool would only stop it again
                 raise
-            raise RuntimeFailed(of_error(error)) from error  # its unit starts it again: nobody else is left to act
+            raise RuntimeFailedError(of_error(error)) from error  # its unit starts it again: nobody else is left to act
     else:
         verdict = record.verdict  # all that is left is to tell it
     code = _say(verdict, host)
@@ -149,7 +149,7 @@ def _by_request(host: Host, request: Request) -> int:
 
 
 def _tell(host: Host, key: str) -> None:
-    from modules.upgrader.tool.telling import tell  # noqa: PLC0415 - brings an HTTP client
+    from modules.upgrader.tool.cloud_report import tell  # noqa: PLC0415 - brings an HTTP client
 
     record = load_record(host.layout, key)
     if record is None or not record.order.is_posted:
@@ -175,20 +175,20 @@ def _by_hand(host: Host, arguments: argparse.Namespace, version: str, lock: Lock
     except (BeehiveError, OSError) as error:
         write_report(host.files, host.layout, report("Upgrade", installed, version, reason(str(error))))
         raise
-    order = orders.upgrade_by_hand(host, str(uuid.uuid4()), installed, version, digest)
+    order = plan.upgrade_by_hand(host, str(uuid.uuid4()), installed, version, digest)
     return _finish(host, arguments, carry_out_elsewhere(host, order, lock), order)
 
 
 async def _brought(host: Host, version: str, image: str, pin: str) -> str:
     """The verified program's digest; the image is fetched only when it is not here already."""
-    from modules.upgrader import artefact  # noqa: PLC0415 - brings the image client
+    from modules.upgrader import staging  # noqa: PLC0415 - brings the image client
     from modules.upgrader.images import check_digest  # noqa: PLC0415
     from modules.upgrader.supply import supply  # noqa: PLC0415
 
-    request = artefact.image_request(image, version, None)
+    request = staging.image_request(image, version, None)
     brought = await supply(host, replace(request, pin=check_digest(pin) if pin else ""))
     if isinstance(brought, checks.Objection):
-        raise Refused(brought.reason)
+        raise RejectedError(brought.reason)
     return brought.program
 
 
@@ -244,9 +244,9 @@ def _run_script(program: Path | None) -> None:
     try:
         done = subprocess.run([program.absolute()], stdin=subprocess.DEVNULL, timeout=_SCRIPT_LIMIT, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise Refused(f"{program} did not run: {error}") from error
+        raise RejectedError(f"{program} did not run: {error}") from error
     if done.returncode:
-        raise Refused(f"{program} ended with code {done.returncode}")
+        raise RejectedError(f"{program} ended with code {done.returncode}")
 
 
 def _holder(step: str, request: Request | None = None) -> Holder:

@@ -10,10 +10,10 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.api.version import same
-from beehive.world import rfc3339
+from beehive.environment import rfc3339
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.tool.asked import came_back
+from modules.upgrader.tool.manual_rollback import came_back
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Order, Record, all_records
 

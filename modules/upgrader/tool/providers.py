@@ -12,8 +12,7 @@ from typing import IO
 
 from msgspec.structs import replace
 
-from beehive.errors import Refused
-from modules.upgrader.artefact import load_extracted
+from beehive.errors import RejectedError
 from modules.upgrader.checks import IMAGE_KEADM, KEADM
 from modules.upgrader.config import Provider
 from modules.upgrader.host.files import digest_of
@@ -22,7 +21,8 @@ from modules.upgrader.host.layout import KEADM as KEADM_NAME
 from modules.upgrader.host.leftovers import end_leftovers, mark
 from modules.upgrader.host.lock import lent
 from modules.upgrader.host.names import attempt_key
-from modules.upgrader.sentences import with_last_words
+from modules.upgrader.redaction import with_last_words
+from modules.upgrader.staging import load_extracted
 from modules.upgrader.tool.record import Order
 
 _KUBEEDGE = Provider(
@@ -43,7 +43,9 @@ def is_ours(order: Order) -> bool:
 
 
 def replace_program(host: Host, order: Order) -> Order:
-    """Bring the new program to its place; the order, with the digest of what is there now. Raises Refused, OSError."""
+    """Bring the new program to its place; the order, with the digest of what is there now. Raises RejectedError,
+    OSError.
+    """
     if is_ours(order):
         host.program.swap(host.layout.artefact(order.to_version), order.to_version, like_installed=True)
         found, blame = host.program.digest(), "what was written; the disk is faulty"
@@ -52,17 +54,17 @@ def replace_program(host: Host, order: Order) -> Order:
         host.files.sync_all()  # before the record says that it is there
         found, blame = host.program.digest(), "the program of the image that was checked"
         if found == order.old_digest != order.new_digest:
-            raise Refused(f"{order.tool} ended well and replaced nothing")
+            raise RejectedError(f"{order.tool} ended well and replaced nothing")
     if order.new_digest and found != order.new_digest:
-        raise Refused(f"{host.layout.executable} is not {blame}")
+        raise RejectedError(f"{host.layout.executable} is not {blame}")
     return replace(order, new_digest=found)
 
 
 def _have_it_replaced(host: Host, order: Order) -> None:
-    """Run the provider to its end. Raises Refused with its last words."""
+    """Run the provider to its end. Raises RejectedError with its last words."""
     provider = _KUBEEDGE if order.tool == IMAGE_KEADM else host.config.providers.get(order.tool)
     if provider is None:
-        raise Refused(f"upgradeTool {order.tool!r} is not known on this host any more")
+        raise RejectedError(f"upgradeTool {order.tool!r} is not known on this host any more")
     if provider.image:
         _check_keadm(host, order)
     argv = argv_of(provider, _places(host, order))
@@ -110,7 +112,7 @@ def _check_keadm(host: Host, order: Order) -> None:
     extracted = load_extracted(host.layout, order.to_version)
     place = host.layout.upgrade(order.to_version) / KEADM_NAME
     if extracted is None or not extracted.keadm or digest_of(place) != extracted.keadm:
-        raise Refused(f"{place} is not the keadm of the image that was checked; start the upgrade anew")
+        raise RejectedError(f"{place} is not the keadm of the image that was checked; start the upgrade anew")
 
 
 def end_provider(host: Host, order: Order) -> str:
@@ -120,7 +122,7 @@ def end_provider(host: Host, order: Order) -> str:
         return ""
     try:
         end_leftovers(_key(host, order))
-    except Refused as refusal:
+    except RejectedError as refusal:
         return refusal.reason
     except OSError as error:  # an old kernel has no handles of processes
         return f"what {order.tool} started may still run, and cannot be looked for: {error.strerror}"
@@ -148,11 +150,11 @@ def _run(host: Host, order: Order, argv: tuple[str, ...], timeout: float) -> Non
                 process_group=0,
             )
         except OSError as error:
-            raise Refused(f"{name}: {argv[0]} cannot be run: {error.strerror}") from error
+            raise RejectedError(f"{name}: {argv[0]} cannot be run: {error.strerror}") from error
         if how := _failure(child, timeout):
             if stuck := end_provider(host, order):
                 how = f"{how}; {stuck}"
-            raise Refused(with_last_words(f"{name} {how}", _tail(said)))
+            raise RejectedError(with_last_words(f"{name} {how}", _tail(said)))
 
 
 def _failure(child: "subprocess.Popen[bytes]", timeout: float) -> str:

@@ -16,9 +16,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.errors import EXIT_FAILED, EXIT_OK, BeehiveError, ConfigError, Unavailable
+from beehive.errors import EXIT_FAILED, EXIT_OK, BeehiveError, ConfigError, UnavailableError
 from modules.upgrader.config import Config
-from modules.upgrader.evidence import unit_runs
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import sweep_keadm
 from modules.upgrader.host.lock import Holder, held
@@ -26,14 +25,15 @@ from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.process import boot_id
 from modules.upgrader.host.service import Service, ServiceManager, Status
 from modules.upgrader.host.systemd import SystemdServices
-from modules.upgrader.tool.asked import given_up
+from modules.upgrader.inspection import unit_runs
 from modules.upgrader.tool.attempts import conclude, host_of, settle
-from modules.upgrader.tool.moving import request_of
+from modules.upgrader.tool.executor import UpgradeExecutor
+from modules.upgrader.tool.manual_rollback import given_up
 from modules.upgrader.tool.phases import MOST_INTERRUPTIONS, Phase
 from modules.upgrader.tool.providers import is_ours
 from modules.upgrader.tool.record import Order, Record, open_records, unanswered, untold_records
+from modules.upgrader.tool.reexec import request_of
 from modules.upgrader.tool.request import read_request, write_request
-from modules.upgrader.tool.work import Tool
 
 _ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})
 """Phases that need nothing but a service that stands still, as it does before it starts at boot."""
@@ -84,7 +84,7 @@ def command(arguments: argparse.Namespace, config: Config | None) -> int:
 def _runs_meanwhile(host: Host) -> bool:
     """Is the target of an open attempt up? At boot it starts after us; but we may have been installed since."""
     found = [host_of(host, record) for record in open_records(host.layout).values()]
-    with contextlib.suppress(Unavailable):
+    with contextlib.suppress(UnavailableError):
         return any(own.services.status(own.service).active for own in found)
     return False
 
@@ -111,7 +111,7 @@ def _mend(host: Host, found: Mapping[str, Record]) -> int:
         for key, record in untold_records(host.layout).items():
             with _left_to_the_tool(problems):
                 own = host_of(host, record)
-                conclude(own, Tool(own, key, record))
+                conclude(own, UpgradeExecutor(own, key, record))
     return EXIT_FAILED if problems else EXIT_OK
 
 
@@ -145,7 +145,7 @@ def _sweep(host: Host) -> None:
         sweep_keadm(host)
 
 
-class AtBoot(Tool):
+class AtBoot(UpgradeExecutor):
     """The tool before the target starts."""
 
     def __init__(self, host: Host, key: str, record: Record) -> None:
@@ -211,7 +211,7 @@ def _goes_on(host: Host) -> bool:
 def _roll_back(host: Host) -> None:
     for key, record in open_records(host.layout).items():
         own = _out_of_order(host_of(host, record))
-        conclude(own, Tool(own, key, given_up(record, _GAVE_UP)), undo=True)
+        conclude(own, UpgradeExecutor(own, key, given_up(record, _GAVE_UP)), undo=True)
 
 
 def _out_of_order(host: Host) -> Host:

@@ -6,7 +6,7 @@ from msgspec import Struct
 from beehive.messages.host import Verdict
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.tool.asked import came_back
+from modules.upgrader.tool.manual_rollback import came_back
 from modules.upgrader.tool.record import Order
 
 

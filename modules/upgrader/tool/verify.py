@@ -3,32 +3,34 @@
 import time
 
 from beehive.api.version import same
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import Status, ended
-from modules.upgrader.sentences import with_last_words
+from modules.upgrader.redaction import with_last_words
 
 _POLL = 0.05
 _LINES = 20
 
 
 def verify(host: Host, version: str) -> None:
-    """Return when the service has run `version` for the soak time without a restart; else Refused with the reason."""
+    """Return when the service has run `version` for the soak time without a restart; else RejectedError with the
+    reason.
+    """
     first = _until_active(host, version)
     try:
         running = host.running(first)
-    except Refused:
+    except RejectedError:
         _check(host, version, first)  # if it ended meanwhile, that is the better reason
         raise
     if not same(running, version):
-        raise Refused(f"{host.service.name} runs {running}, not {version}")
+        raise RejectedError(f"{host.service.name} runs {running}, not {version}")
     end = time.monotonic() + host.config.soak
     while time.monotonic() < end:
         time.sleep(min(_POLL, host.config.soak))
         _check(host, version, first)
     last = host.services.status(host.service)
     if not host.runs_installed(last):
-        raise Refused(f"{host.service.name} does not run the program at {host.layout.executable}")
+        raise RejectedError(f"{host.service.name} does not run the program at {host.layout.executable}")
     if host.layout.control:  # one that hangs by now is no good version
         host.running(last)
 
@@ -45,7 +47,7 @@ def _until_active(host: Host, version: str) -> Status:
         if not status.active or status.restarts or ended_by_itself:
             raise _gone(host, version, status)
         if late:
-            raise Refused(f"{version} was not up within {host.config.start_timeout:g} s")
+            raise RejectedError(f"{version} was not up within {host.config.start_timeout:g} s")
         time.sleep(_POLL)
 
 
@@ -55,10 +57,10 @@ def _check(host: Host, version: str, first: Status) -> None:
         raise _gone(host, version, status)
 
 
-def _gone(host: Host, version: str, status: Status) -> Refused:
+def _gone(host: Host, version: str, status: Status) -> RejectedError:
     try:
         log = host.services.log_tail(host.service, _LINES)
-    except Unavailable:
+    except UnavailableError:
         log = []
     what = f"was started again {status.restarts} times" if status.restarts else ended(status)
-    return Refused(with_last_words(f"{version} {what}", log))
+    return RejectedError(with_last_words(f"{version} {what}", log))

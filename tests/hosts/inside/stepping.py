@@ -19,8 +19,8 @@ from modules.upgrader.host.files import Files
 from modules.upgrader.host.systemd import SystemdServices
 from modules.upgrader.steps import Steps
 from modules.upgrader.tool import main
+from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.work import Tool
 
 CUT = Path("/cut")
 _DISK = ("write", "copy", "make", "link", "rename", "sync", "remove", "make_directory", "remove_tree")
@@ -94,7 +94,7 @@ def run() -> int:
         for name in _SERVICES:
             around(moments, SystemdServices, name, after=True)
     else:
-        around(moments, Tool, "_perform", after=True)
+        around(moments, UpgradeExecutor, "_perform", after=True)
     return main(arguments[1:])
 
 

@@ -15,15 +15,15 @@ from msgspec.structs import replace
 from beehive.config import Duration
 from beehive.journal import Journal
 from beehive.messages.tasks import TaskSpec
-from modules.taskmanager.edge import RECORD
-from modules.taskmanager.record import Attempt
-from modules.taskmanager.record import Record as Kept
-from modules.upgrader.artefact import Extracted
+from modules.taskmanager.edge.module import RECORD
+from modules.taskmanager.edge.state import Attempt
+from modules.taskmanager.edge.state import Record as Kept
 from modules.upgrader.config import Config, Images, Target
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import attempt_key, unit_key
 from modules.upgrader.images import in_full
+from modules.upgrader.staging import Extracted
 from modules.upgrader.tool.record import Record, load_record
 from modules.upgrader.tool.request import Request, settings_of, write_request
 from tests.hosts.running.database import make_database

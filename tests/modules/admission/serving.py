@@ -10,7 +10,8 @@ from typing import Any
 import httpx
 
 from beehive.config import Duration
-from beehive.messages.objects import (
+from beehive.environment import Environment
+from beehive.messages.kubernetes import (
     Away,
     GetSecret,
     Jobs,
@@ -22,12 +23,11 @@ from beehive.messages.objects import (
     Secret,
     Stale,
 )
-from beehive.world import World
 from modules.admission.config import Config
 from modules.admission.module import Admission
 from tests.fakes.alone import Peers, alone
 
-WORLD = World()
+WORLD = Environment()
 
 
 class Secrets:

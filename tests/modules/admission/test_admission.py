@@ -10,10 +10,10 @@ import pytest
 from beehive.api.convert import V1ALPHA1
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node
-from beehive.messages.objects import ListNodes, Nodes
+from beehive.messages.kubernetes import ListNodes, Nodes
 from modules.admission import conversion, review
-from modules.admission.envelope import MOST_BYTES
 from modules.admission.module import Admission
+from modules.admission.review_types import MOST_BYTES
 from tests.fakes.alone import alone
 from tests.modules.admission.serving import JSON, WORLD, Secrets, answering, client, config, listens, serving, until
 from tests.rules.test_review import UID, job, request

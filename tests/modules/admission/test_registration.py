@@ -13,15 +13,15 @@ import yaml
 
 from beehive.api.crd import crd
 from beehive.config import Duration
-from beehive.errors import RuntimeFailed
-from beehive.figures import CERTIFICATE_ENDS
-from beehive.messages.objects import (
+from beehive.errors import RuntimeFailedError
+from beehive.messages.kubernetes import (
     Away,
     Denied,
     Missing,
     Patched,
     PatchObject,
 )
+from beehive.module_metrics import CERTIFICATE_EXPIRY
 from modules.admission.certificates import Pair, is_good, make_ca, make_server
 from modules.admission.config import Config, Files, Register
 from modules.admission.module import Admission
@@ -75,7 +75,7 @@ async def test_a_certificate_is_renewed_without_a_restart_and_calls_go_on(caplog
 
 
 def _left(module: Admission, certificate: str) -> float:
-    return module.figures.numbers(CERTIFICATE_ENDS)[certificate,]
+    return module.figures.numbers(CERTIFICATE_EXPIRY)[certificate,]
 
 
 async def _shown(module: Admission) -> bytes:
@@ -138,7 +138,7 @@ async def test_a_taken_port_ends_it_at_once_with_the_port_in_the_sentence() -> N
         port = taken.getsockname()[1]
         module = Admission(Config(address="127.0.0.1", port=port), WORLD)
         with pytest.raises(
-            RuntimeFailed, match=f"Port {port} on 127.0.0.1 cannot be used: Address already in use. Set"
+            RuntimeFailedError, match=f"Port {port} on 127.0.0.1 cannot be used: Address already in use. Set"
         ):
             await module.run(None)  # type: ignore[arg-type]
 

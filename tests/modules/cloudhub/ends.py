@@ -10,10 +10,11 @@ from typing import Any
 from websockets.asyncio.client import ClientConnection, connect
 
 from beehive.config import Duration
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.messages import wire
 from beehive.messages.fleet import ListOnline, Online
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     Away,
     Denied,
     GetSecret,
@@ -26,7 +27,6 @@ from beehive.messages.objects import (
     WriteAnswer,
 )
 from beehive.messages.tasks import StartTask, TaskReport, TaskSpec
-from beehive.world import World
 from modules.cloudhub import revocations, tokens
 from modules.cloudhub.config import Config, Https, Websocket
 from modules.cloudhub.module import CloudHub
@@ -84,8 +84,8 @@ class Secrets:
     def token(self, node: str = "", uses: int = 0, token_id: str = "t1", age: float = 0.0) -> str:
         """Make a join token, as `beehive token create` did `age` seconds ago."""
         version, data = self.stored.get("beehive-tokens", (0, {}))
-        book = tokens.read(data) or tokens.Book(bytes(range(32)))
-        now = World().now()
+        book = tokens.read(data) or tokens.TokenList(bytes(range(32)))
+        now = Environment().now()
         ca = self.stored["beehive-ca"][1]["cadata"]
         book, text = tokens.create(book, tokens.Token(token_id, now + 600.0, node, uses, made=now - age), ca)
         self.stored["beehive-tokens"] = (version + 1, tokens.write(book, now))
@@ -129,7 +129,7 @@ class Hub:
         assert fleet is not None
         before = fleet.revocations
         book = revocations.read(self.secrets.stored.get("beehive-revoked", (0, {}))[1])
-        self.secrets.write("beehive-revoked", revocations.write(book.revoke(node, World().now(), reason)))
+        self.secrets.write("beehive-revoked", revocations.write(book.revoke(node, Environment().now(), reason)))
         self.peers.publish(SecretChanged(name="beehive-revoked"))
         await until(lambda: fleet.revocations is not before, "the hub knows of the revocation")
 
@@ -138,7 +138,7 @@ class Hub:
 
     async def join(self, node: str, directory: Path) -> Path:
         """An identity for a node, got as an edge gets it."""
-        await join(self.url, self.secrets.token(token_id=World().new_id()), node, directory)
+        await join(self.url, self.secrets.token(token_id=Environment().new_id()), node, directory)
         return directory
 
 
@@ -150,7 +150,7 @@ async def hub(directory: Path, secrets: Secrets | None = None, **settings: Any) 
         "https": Https(address="127.0.0.1", port=0),
     }
     secrets = secrets or Secrets()
-    module = CloudHub(Config(**(values | settings)), World(), Journal(directory / "cloudhub"))
+    module = CloudHub(Config(**(values | settings)), Environment(), Journal(directory / "cloudhub"))
     async with alone(module, name="cloudhub") as peers:
         peers.answer(GetSecret, secrets.get)
         peers.answer(PutSecret, secrets.put)
@@ -163,7 +163,7 @@ async def edge(directory: Path, *servers: str, **settings: Any) -> AsyncIterator
     values: dict[str, Any] = {
         "servers": servers, "identity": str(directory), "first_delay": Duration(0.02), "repeat": Duration(0.2)
     }  # fmt: skip
-    module = EdgeHub(EdgeConfig(**(values | settings)), World(), Journal(directory / "journal"))
+    module = EdgeHub(EdgeConfig(**(values | settings)), Environment(), Journal(directory / "journal"))
     async with alone(module, name="edgehub") as peers:
         yield module, peers
 

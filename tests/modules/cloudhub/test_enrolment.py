@@ -6,7 +6,7 @@ from typing import Any
 import httpx
 import pytest
 
-from beehive.messages.objects import GetSecret, SecretChanged
+from beehive.messages.kubernetes import GetSecret, SecretChanged
 from tests.modules.cloudhub.ends import Secrets, hub
 from tests.modules.cloudhub.test_pki import csr
 from tests.modules.cloudhub.test_ports import certificate, client

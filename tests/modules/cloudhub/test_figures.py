@@ -3,7 +3,7 @@
 import pytest
 
 from beehive.messages.fleet import Session
-from modules.cloudhub.figures import REASONS, REFUSED, connected, refused
+from modules.cloudhub.metrics import REASONS, REFUSED, connected, refused
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from websockets.exceptions import InvalidStatus
 
-from modules.cloudhub.peer import Peer
+from modules.cloudhub.connection import NodeConnection
 from tests.modules.cloudhub.ends import hub, raw, until
 
 
@@ -34,7 +34,7 @@ async def test_nothing_of_it_is_kept(way: str, tmp_path: Path, no_collector: Non
         await cloud.join("edge-a", tmp_path / "a")
         before = kept()
         connection = await raw(cloud.server, tmp_path / "a")
-        assert kept()[Peer.__name__] == before[Peer.__name__] + 1
+        assert kept()[NodeConnection.__name__] == before[NodeConnection.__name__] + 1
         if way == "goodbye":
             await connection.close()
         elif way == "abort":

@@ -6,18 +6,18 @@ from typing import Any
 import pytest
 
 from beehive.bus import Bus
+from beehive.environment import Environment
 from beehive.messages import wire
 from beehive.messages.fleet import Heard, ListOnline, NodeOffline, NodeOnline
 from beehive.messages.tasks import TaskReport
 from beehive.module import Endpoint
 from beehive.router import Declaration
-from beehive.world import World
+from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
-from modules.cloudhub.fleet import Fleet, Pace
-from modules.cloudhub.keyring import Keyring
-from modules.cloudhub.reception import Reception
+from modules.cloudhub.handshake import Reception
+from modules.cloudhub.node_registry import NodeRegistry, Pace
+from modules.cloudhub.secret_store import SecretStore
 from modules.cloudhub.sessions import Sessions
-from modules.cloudhub.vault import Vault
 from tests.modules.cloudhub.ends import report
 from tests.vectors import KUBEEDGE
 
@@ -43,10 +43,12 @@ class Connected:
         self.closed = reason
 
 
-def fleet() -> Fleet:
+def fleet() -> NodeRegistry:
     says = Declaration("cloudhub", accepts=(ListOnline,), sends=(Heard, NodeOnline, NodeOffline))
     bus = Bus((says, Declaration("taskmanager", accepts=(Heard,))), {"cloudhub": 8, "taskmanager": 8})
-    made = Fleet(Endpoint("cloudhub", bus), World(), Sessions(1), asyncio.ensure_future, Pace(100.0, 100.0))
+    made = NodeRegistry(
+        Endpoint("cloudhub", bus), Environment(), Sessions(1), asyncio.ensure_future, Pace(100.0, 100.0)
+    )
     made.until = asyncio.get_running_loop().time() + 60
     return made
 
@@ -92,7 +94,7 @@ class Comes(Connected):
 async def test_who_calls_itself_by_many_names_fills_one_line_of_the_log(caplog: pytest.LogCaptureFixture) -> None:
     """And hides nobody: only so many peers are told of in a minute."""
     one = fleet()
-    keyring = Keyring(Vault(one._endpoint.ask, Config().secrets), Config(), World())
+    keyring = CertStore(SecretStore(one._endpoint.ask, Config().secrets), Config(), Environment())
     reception = Reception(one, keyring, 1.0, 1.0)
     life = {"notBefore": "Jan  1 00:00:00 2020 GMT", "notAfter": "Jan  1 00:00:00 2120 GMT"}
     for name in (*(f"edge-{number}" for number in range(1500)), "last"):

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.cloudhub import pki
 from modules.cloudhub.tls import context
 from modules.edgehub import join
@@ -67,14 +67,14 @@ def test_a_node_gets_what_it_may_be_and_nothing_that_it_asked_for() -> None:
     ids=["empty", "pem", "garbage", "certificate", "rsa", "secp256k1"],
 )
 def test_what_is_not_signed(data: bytes, text: str) -> None:
-    with pytest.raises(Refused, match=text):
+    with pytest.raises(RejectedError, match=text):
         pki.sign_node(CA, data, "edge-1", NOW, 86400.0)
 
 
 def test_a_request_that_its_own_key_did_not_sign() -> None:
     data = bytearray(csr())
     data[-1] ^= 1
-    with pytest.raises(Refused, match="not signed by its own key"):
+    with pytest.raises(RejectedError, match="not signed by its own key"):
         pki.sign_node(CA, bytes(data), "edge-1", NOW, 86400.0)
 
 
@@ -120,7 +120,7 @@ async def _hang_up(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Non
     "pair", [pki.Pair(b"", b""), pki.Pair(CA.certificate, b"x"), pki.Pair(CA.certificate, pki.make_ca(NOW).key)]
 )
 def test_what_is_no_ca(pair: pki.Pair) -> None:
-    with pytest.raises(Refused):
+    with pytest.raises(RejectedError):
         pki.check_ca(pair)
     pki.check_ca(CA)
 
@@ -151,5 +151,5 @@ READERS: dict[str, tuple[bytes, Callable[[bytes], object]]] = {
 def test_a_changed_byte_is_refused_or_harmless(good: bytes, read: Callable[[bytes], object]) -> None:
     read(good)
     for data in changed(good):
-        with contextlib.suppress(Refused, Unavailable):
+        with contextlib.suppress(RejectedError, UnavailableError):
             read(data)

@@ -11,13 +11,13 @@ import httpx
 import pytest
 from cryptography import x509
 
-from beehive.errors import RuntimeFailed
+from beehive.environment import Environment
+from beehive.errors import RuntimeFailedError
 from beehive.journal import Journal
-from beehive.world import World
 from modules.cloudhub import pki
 from modules.cloudhub.config import Config, Https, Websocket
-from modules.cloudhub.gate import Gate
-from modules.cloudhub.line import Room
+from modules.cloudhub.fair_queue import Room
+from modules.cloudhub.listener import Listener
 from modules.cloudhub.module import CloudHub
 from modules.edgehub import identity
 from tests.fakes.alone import alone
@@ -41,7 +41,7 @@ async def certificate(http: httpx.AsyncClient, node: str, body: bytes, authoriza
 
 async def test_the_address_of_all_is_ipv4_too() -> None:
     """One that listens on `::` serves a fleet of which some hosts have no IPv6."""
-    gate = Gate("websocket", "::", 0)
+    gate = Listener("websocket", "::", 0)
     try:
         for address in ("::1", "127.0.0.1"):
             with socket.create_connection((address, gate.port), timeout=10):
@@ -51,7 +51,7 @@ async def test_the_address_of_all_is_ipv4_too() -> None:
 
 
 async def test_a_taken_port_is_named_at_once(tmp_path: Path) -> None:
-    taken = Gate("websocket", "127.0.0.1", 0)
+    taken = Listener("websocket", "127.0.0.1", 0)
     try:
         for which in ("websocket", "https"):
             ports = {"websocket": 0, "https": 0} | {which: taken.port}
@@ -60,10 +60,10 @@ async def test_a_taken_port_is_named_at_once(tmp_path: Path) -> None:
                 https=Https(address="127.0.0.1", port=ports["https"]),
             )
             with pytest.raises(ExceptionGroup) as failure:
-                async with alone(CloudHub(config, World(), Journal(tmp_path)), name="cloudhub"):
+                async with alone(CloudHub(config, Environment(), Journal(tmp_path)), name="cloudhub"):
                     pass
             (error,) = failure.value.exceptions
-            assert isinstance(error, RuntimeFailed)
+            assert isinstance(error, RuntimeFailedError)
             assert str(taken.port) in str(error)
             assert f"cloudhub.{which}.port" in str(error)
     finally:
@@ -87,7 +87,7 @@ async def greet(one: socket.socket, _address: str) -> None:
 
 
 async def test_a_gate_turns_away_receives_and_keeps_its_port() -> None:
-    gate = Gate("websocket", "127.0.0.1", 0)
+    gate = Listener("websocket", "127.0.0.1", 0)
     gate.shut()
     assert await read_all(gate.port) == b""
     assert gate.turned_away == 1
@@ -101,7 +101,7 @@ async def test_a_gate_turns_away_receives_and_keeps_its_port() -> None:
 
 
 async def test_a_gate_receives_a_few_at_a_time_and_lets_go_of_all_when_it_shuts() -> None:
-    gate = Gate("websocket", "127.0.0.1", 0)
+    gate = Listener("websocket", "127.0.0.1", 0)
     received: list[socket.socket] = []
 
     async def hold(one: socket.socket, _address: str) -> None:
@@ -121,7 +121,7 @@ async def test_a_gate_receives_a_few_at_a_time_and_lets_go_of_all_when_it_shuts(
 
 
 async def test_a_gate_that_shuts_at_once_closes_what_it_has_just_accepted(recwarn: pytest.WarningsRecorder) -> None:
-    gate = Gate("websocket", "127.0.0.1", 0)
+    gate = Listener("websocket", "127.0.0.1", 0)
     received: list[socket.socket] = []
 
     async def hold(one: socket.socket, _address: str) -> None:

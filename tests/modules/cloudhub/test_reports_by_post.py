@@ -11,8 +11,8 @@ import pytest
 
 from beehive.messages import wire
 from beehive.messages.fleet import Answer, Heard
-from beehive.messages.objects import ListNodes, Nodes
-from modules.cloudhub import routes, tickets
+from beehive.messages.kubernetes import ListNodes, Nodes
+from modules.cloudhub import pending_posts, routes
 from modules.edgehub import identity
 from tests.fakes.jobs import a_node
 from tests.modules.cloudhub.ends import UID, hub, until
@@ -130,7 +130,7 @@ async def test_posts_that_nobody_answers_end_and_hold_nobody_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """KubeEdge's cloud is dead after 65 of them (spec/kubeedge.md S2)."""
-    monkeypatch.setattr(tickets, "PATIENCE", 0.3)
+    monkeypatch.setattr(pending_posts, "PATIENCE", 0.3)
     monkeypatch.setattr(routes, "MOST_POSTS", 66)  # one node stands for many
     async with hub(tmp_path) as cloud:
         await cloud.lead()

@@ -8,13 +8,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from beehive.environment import Environment
 from beehive.messages.tasks import TaskReport
-from beehive.world import World
+from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
 from modules.cloudhub.enrolment import Enrolment
-from modules.cloudhub.keyring import Keyring
 from modules.cloudhub.routes import Services, application
-from modules.cloudhub.vault import Vault
+from modules.cloudhub.secret_store import SecretStore
 from tests.modules.cloudhub.ends import Secrets
 from tests.modules.cloudhub.test_frames_fuzzed import FAULTS, spoiled
 from tests.modules.cloudhub.test_pki import csr
@@ -61,7 +61,7 @@ class Nobody:
 
 @pytest.fixture(scope="module")
 def app() -> Any:
-    secrets, config, world = Secrets(), Config(), World()
+    secrets, config, world = Secrets(), Config(), Environment()
 
     async def ask(request: Any) -> Any:
         return secrets.put(request) if hasattr(request, "data") else secrets.get(request)
@@ -69,8 +69,8 @@ def app() -> Any:
     async def knows(_: str) -> bool:
         return True
 
-    vault = Vault(ask, config.secrets)
-    keyring = Keyring(vault, config, world)
+    vault = SecretStore(ask, config.secrets)
+    keyring = CertStore(vault, config, world)
     asyncio.run(keyring.load())
     enrolment = Enrolment(vault, keyring, world, 86400.0, Counter(), lambda _, __: None)
     return application(Services(enrolment, keyring, Nobody(), knows, world, lambda *_: None))  # type: ignore[arg-type]

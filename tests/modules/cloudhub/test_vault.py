@@ -5,19 +5,19 @@ from typing import Any
 
 import pytest
 
-from beehive.errors import PeerFailed, Refused, Unavailable
+from beehive.environment import Environment
+from beehive.errors import PeerFailedError, RejectedError, UnavailableError
 from beehive.message import Request
-from beehive.messages.objects import GetSecret, PutSecret, SecretChanged
-from beehive.world import World
+from beehive.messages.kubernetes import GetSecret, PutSecret, SecretChanged
 from modules.cloudhub import revocations
 from modules.cloudhub.config import Secrets as Names
-from modules.cloudhub.vault import Vault
+from modules.cloudhub.secret_store import SecretStore
 from tests.modules.cloudhub.ends import Secrets, hub, raw, until
 
 NOW = 1767225600.0
 
 
-def vault(secrets: Secrets, between: Any = None) -> Vault:
+def vault(secrets: Secrets, between: Any = None) -> SecretStore:
     """`between` happens after each read: the moment in which others write."""
 
     async def ask(request: Request[Any]) -> Any:
@@ -29,7 +29,7 @@ def vault(secrets: Secrets, between: Any = None) -> Vault:
         assert isinstance(request, PutSecret)
         return secrets.put(request)
 
-    return Vault(ask, Names())
+    return SecretStore(ask, Names())
 
 
 async def test_the_ca_is_made_once() -> None:
@@ -64,7 +64,7 @@ async def test_a_secret_that_never_stands_still() -> None:
         version, _ = secrets.stored.get("beehive-ca", (0, {}))
         secrets.stored["beehive-ca"] = (version + 1, {})
 
-    with pytest.raises(Unavailable, match="changes too often"):
+    with pytest.raises(UnavailableError, match="changes too often"):
         await vault(secrets, meddle).authority(NOW)
 
 
@@ -82,7 +82,7 @@ async def test_a_damaged_ca_is_never_replaced_by_itself() -> None:
     """Every edge would have to join again."""
     secrets = Secrets()
     secrets.stored["beehive-ca"] = (1, {"cadata": b"x", "cakeydata": b"y"})
-    with pytest.raises(Refused, match="the Secret beehive-ca holds no usable CA"):
+    with pytest.raises(RejectedError, match="the Secret beehive-ca holds no usable CA"):
         await vault(secrets).authority(NOW)
     assert secrets.writes == 0
 
@@ -90,19 +90,19 @@ async def test_a_damaged_ca_is_never_replaced_by_itself() -> None:
 async def test_away_and_denied() -> None:
     secrets = Secrets()
     secrets.denied = "forbidden"
-    with pytest.raises(Refused, match="refuses to write the Secret beehive-ca: forbidden"):
+    with pytest.raises(RejectedError, match="refuses to write the Secret beehive-ca: forbidden"):
         await vault(secrets).authority(NOW)
     secrets.away = "connection refused"
-    with pytest.raises(Unavailable, match="connection refused"):
+    with pytest.raises(UnavailableError, match="connection refused"):
         await vault(secrets).authority(NOW)
 
 
 async def test_an_informer_that_fails_may_come_back() -> None:
     async def ask(_request: Request[Any]) -> Any:
-        raise PeerFailed("informer failed")
+        raise PeerFailedError("informer failed")
 
-    with pytest.raises(Unavailable, match="informer failed"):
-        await Vault(ask, Names()).authority(NOW)
+    with pytest.raises(UnavailableError, match="informer failed"):
+        await SecretStore(ask, Names()).authority(NOW)
 
 
 async def test_a_revocation_counts_while_another_secret_cannot_be_written(tmp_path: Path) -> None:
@@ -114,7 +114,7 @@ async def test_a_revocation_counts_while_another_secret_cannot_be_written(tmp_pa
         cloud.secrets.write("beehive-hub", {})  # as when it is due
         cloud.peers.publish(SecretChanged(name="beehive-hub"))
         await until(lambda: cloud.counted("keyring_failures"), "it is in trouble")
-        revoked = revocations.Revocations().revoke("edge-a", World().now())
+        revoked = revocations.Revocations().revoke("edge-a", Environment().now())
         cloud.secrets.write("beehive-revoked", revocations.write(revoked))
         cloud.peers.publish(SecretChanged(name="beehive-revoked"))
         await until(lambda: cloud.counted("cut_revoked"), "it is out", 2)

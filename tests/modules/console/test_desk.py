@@ -4,28 +4,28 @@ from typing import Any
 
 import pytest
 
-from beehive.errors import Refused
-from beehive.messages.objects import PutSecret
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.errors import RejectedError
+from beehive.messages.kubernetes import PutSecret
 from modules.cloudhub import pki, tokens
 from modules.cloudhub.config import Secrets as Names
+from modules.cloudhub.secret_store import SecretStore
 from modules.cloudhub.tokens import Use
-from modules.cloudhub.vault import Vault
-from modules.console.tokens import Desk
+from modules.console.tokens import PkiAdmin
 from tests.modules.cloudhub.ends import Secrets
 
 NOW = 1_800_000_000.0
 
 
-def desk(secrets: Secrets) -> Desk:
+def desk(secrets: Secrets) -> PkiAdmin:
     async def ask(request: Any) -> Any:
         return secrets.put(request) if isinstance(request, PutSecret) else secrets.get(request)
 
     numbers = iter(range(1000))
-    return Desk(Vault(ask, Names()), World(now=lambda: NOW, new_id=lambda: f"id-{next(numbers)}"))
+    return PkiAdmin(SecretStore(ask, Names()), Environment(now=lambda: NOW, new_id=lambda: f"id-{next(numbers)}"))
 
 
-def book(secrets: Secrets) -> tokens.Book:
+def book(secrets: Secrets) -> tokens.TokenList:
     found = tokens.read(secrets.stored["beehive-tokens"][1])
     assert found is not None
     return found
@@ -41,9 +41,9 @@ async def test_a_token_is_good_until_it_is_revoked_and_is_itself_kept_nowhere() 
     (known,) = await ours.all()
     assert (known.id, known.node, known.uses, known.expires) == ("id-0", "edge-a", 1, NOW + 3600)
     await ours.revoke(known.id)
-    with pytest.raises(Refused, match="the token was revoked"):
+    with pytest.raises(RejectedError, match="the token was revoked"):
         tokens.redeem(book(secrets), jwt, Use("edge-a", "key"), NOW)
-    with pytest.raises(Refused, match="there is no join token 'id-0'"):
+    with pytest.raises(RejectedError, match="there is no join token 'id-0'"):
         await ours.revoke("id-0")
 
 
@@ -54,13 +54,13 @@ async def test_a_token_is_good_until_it_is_revoked_and_is_itself_kept_nowhere() 
 )  # fmt: skip
 async def test_a_token_that_would_let_nobody_in_is_not_made(node: str, lifetime: float, said: str) -> None:
     secrets = Secrets()
-    with pytest.raises(Refused, match=said):
+    with pytest.raises(RejectedError, match=said):
         await desk(secrets).create(node, 1, lifetime)
     assert secrets.stored == {}
 
 
 async def test_before_the_first_token_there_is_none_to_revoke() -> None:
-    with pytest.raises(Refused, match="beehive token create"):
+    with pytest.raises(RejectedError, match="beehive token create"):
         await desk(Secrets()).revoke("x")
     assert await desk(Secrets()).all() == ()
 
@@ -75,14 +75,14 @@ async def test_a_node_is_revoked_with_its_reason_and_others_stay_in_the_list() -
         ("edge-a", NOW + 1, ""),
         ("edge-b", NOW + 1, "stolen"),
     ]
-    with pytest.raises(Refused, match="cannot be the name of a node"):
+    with pytest.raises(RejectedError, match="cannot be the name of a node"):
         await ours.revoke_node("Edge_A", "")
 
 
 async def test_a_list_that_cannot_be_read_is_not_overwritten() -> None:
     secrets = Secrets()
     secrets.write("beehive-revoked", {"revoked": b"{"})
-    with pytest.raises(Refused, match="cannot be read"):
+    with pytest.raises(RejectedError, match="cannot be read"):
         await desk(secrets).revoke_node("edge-a", "")
     assert secrets.stored["beehive-revoked"][1] == {"revoked": b"{"}
 
@@ -99,6 +99,6 @@ async def test_a_ca_is_rotated_more_than_once_and_retired_at_once() -> None:
     for pair in (first, second, made.ca):
         pki.check_ca(pair)
     assert await ours.retire() == pki.Authority(made.ca)
-    with pytest.raises(Refused, match="there is no earlier CA to retire"):
+    with pytest.raises(RejectedError, match="there is no earlier CA to retire"):
         await ours.retire()
     assert await ours.authority() == pki.Authority(made.ca)

@@ -14,7 +14,7 @@ from msgspec.inspect import is_struct_type
 from beehive.metrics import KERNEL
 from beehive.runtime import sections
 from beehive_cli.root import beehive
-from modules.console.papers import declared, names
+from modules.console.docgen import declared, names
 from modules.registry import MODULES
 
 TOP = Path(__file__).resolve().parents[3]

@@ -5,8 +5,8 @@ import json
 import msgspec
 import pytest
 
-from beehive.errors import Refused
-from beehive.world import rfc3339
+from beehive.environment import rfc3339
+from beehive.errors import RejectedError
 from modules.console.etcd import fetch, healthy, lines, read, spoken, stale
 from modules.etcdmanager.learners import Clock
 from modules.etcdmanager.members import Memory, Silence
@@ -112,13 +112,13 @@ def test_a_report_survives_its_config_map() -> None:
     ],
 )
 def test_what_holds_no_report_is_named(body: bytes, text: str) -> None:
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(RejectedError) as refused:
         read(body, "a/b")
     assert text in refused.value.reason
 
 
 async def test_without_a_config_map_there_is_nothing_to_fetch() -> None:
-    with pytest.raises(Refused, match=r"etcdmanager\.report is empty"):
+    with pytest.raises(RejectedError, match=r"etcdmanager\.report is empty"):
         await fetch(ApiConfig(), "")
 
 

@@ -16,8 +16,8 @@ from rich.console import Console
 
 from beehive.api.crd import crd
 from beehive_cli.root import run
-from modules.console.jobs import Found, Jobs
-from modules.console.jobs_watch import Redrawn, screen
+from modules.console.job.client import Found, Jobs
+from modules.console.job.watch import Redrawn, screen
 from modules.demo.apiserver.server import Config, Server
 from tests.fakes.jobs import START, an_entry
 from tests.modules.console.test_jobs_words import done, flying, seen

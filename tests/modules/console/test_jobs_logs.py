@@ -2,8 +2,8 @@
 
 import json
 
-from beehive.world import rfc3339
-from modules.console.jobs_logs import About, Happened, Line, contested, lines
+from beehive.environment import rfc3339
+from modules.console.job.logs import About, Happened, Line, contested, lines
 from tests.fakes.jobs import START, an_entry, result
 from tests.modules.console.test_jobs_words import seen
 

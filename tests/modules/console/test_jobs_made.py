@@ -9,11 +9,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from beehive.api.limits import SUBDOMAIN
-from beehive.errors import Refused, Unavailable
-from modules.console.jobs import Jobs
-from modules.console.jobs_made import from_text, job_of, manifest, selector, spec
-from modules.console.jobs_refusals import refusal
-from modules.informer.answers import Reply
+from beehive.errors import RejectedError, UnavailableError
+from modules.console.job.build import from_text, job_of, manifest, selector, spec
+from modules.console.job.client import Jobs
+from modules.console.job.errors import refusal
+from modules.informer.responses import Reply
 
 GOOD = """
 apiVersion: operations.kubeedge.io/v1alpha2
@@ -86,7 +86,7 @@ def test_words_become_fields_and_no_word_is_no_field() -> None:
     ],
 )
 def test_a_file_that_is_no_job_says_why(text: str, said: str) -> None:
-    with pytest.raises(Refused, match=said.replace("[", r"\[")):
+    with pytest.raises(RejectedError, match=said.replace("[", r"\[")):
         from_text(text, "f.yaml")
 
 
@@ -105,7 +105,7 @@ def test_a_good_file_is_a_job() -> None:
     ],
 )
 def test_what_is_wrong_with_a_job_is_said_before_the_server_is_asked(wrong: dict[str, Any], said: str) -> None:
-    with pytest.raises(Refused) as caught:
+    with pytest.raises(RejectedError) as caught:
         job_of({"metadata": {"name": "north"}, "spec": wrong})
     assert caught.value.reason.startswith("Job north is invalid:\n")
     assert said in caught.value.reason
@@ -128,12 +128,12 @@ def test_what_is_wrong_with_a_job_is_said_before_the_server_is_asked(wrong: dict
 )  # fmt: skip
 def test_a_refusal_is_one_sentence_with_what_to_do(reply: Reply, verb: str, said: str) -> None:
     error = refusal(reply, verb, "north", "The API server at https://x")
-    assert isinstance(error, Refused)
+    assert isinstance(error, RejectedError)
     assert said in str(error)
 
 
 def test_a_server_that_is_too_busy_may_be_asked_again() -> None:
-    assert isinstance(refusal(Reply(429), "list", "x", "The API server"), Unavailable)
+    assert isinstance(refusal(Reply(429), "list", "x", "The API server"), UnavailableError)
 
 
 async def test_who_meets_others_at_every_try_says_so_and_overwrites_nobody() -> None:
@@ -155,6 +155,6 @@ async def test_who_meets_others_at_every_try_says_so_and_overwrites_nobody() -> 
             return Reply(409, b'{"reason":"Conflict"}')
 
     client = Client()
-    with pytest.raises(Unavailable, match=r"^Others change job north all the time; try again in a moment\.$"):
+    with pytest.raises(UnavailableError, match=r"^Others change job north all the time; try again in a moment\.$"):
         await Jobs(client).change("north", lambda _: {"suspend": True})  # type: ignore[arg-type] # as far as it is asked
     assert client.tried == 5

@@ -6,9 +6,9 @@ import pytest
 
 from beehive.api.node import ETCD_LABEL
 from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJob, RegistryAPI
-from beehive.errors import Refused
-from modules.console.jobs_plan import Preview, lines, plain, preview
-from modules.taskmanager.job import Fleet, News, plan
+from beehive.errors import RejectedError
+from modules.console.job.plan import Preview, lines, plain, preview
+from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, plan
 from tests.fakes.jobs import NEW, START, a_job, a_node, an_entry, phases, with_status
 from tests.modules.console.test_jobs_words import seen
 
@@ -82,13 +82,13 @@ def test_an_aborted_job_upgrades_nothing() -> None:
 
 def test_a_job_that_init_would_refuse_is_refused_with_its_sentence() -> None:
     fleet: dict[str, Any] = {f"edge{number:0100}": {} for number in range(5000)}
-    with pytest.raises(Refused, match="would not fit into one object; make several jobs"):
+    with pytest.raises(RejectedError, match="would not fit into one object; make several jobs"):
         planned(a_job(label_selector=LabelSelector()), **fleet)
 
 
 def test_a_selector_that_finds_more_nodes_than_a_job_may_have_is_refused() -> None:
     fleet: dict[str, Any] = {f"e{number}": {} for number in range(5001)}
-    with pytest.raises(Refused, match=r"5001 nodes.* make several jobs"):
+    with pytest.raises(RejectedError, match=r"5001 nodes.* make several jobs"):
         planned(a_job(label_selector=LabelSelector()), **fleet)
 
 
@@ -118,7 +118,9 @@ def test_it_agrees_with_what_the_controller_then_does(on_offline: str) -> None:
     nodes = {name: a_node(name, **values) for name, values in fleet.items()}
     real = job
     for _ in range(2):
-        status = plan({"u": real}, nodes, Fleet(dict.fromkeys(nodes, False), open_since=1.0), News(), START).statuses
+        status = plan(
+            {"u": real}, nodes, Fleet(dict.fromkeys(nodes, False), open_since=1.0), PendingUpdates(), START
+        ).statuses
         real = with_status(real, status[real.metadata.uid])
     told = {name: group.phase for group in preview(job, [], nodes, START).groups for name in group.nodes}
     assert told == {name: phase.partition("/")[0] for name, phase in phases(real.status).items()}

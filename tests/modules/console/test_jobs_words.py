@@ -11,10 +11,10 @@ from rich.console import Console
 
 from beehive.api.meta import Condition
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
-from beehive.world import rfc3339
-from modules.console.jobs_view import EMPTY, chosen, described, listing, others
-from modules.console.jobs_watch import drawn, last_word, progress
-from modules.console.jobs_words import budget, head, ordinal, reasons, remaining, tolerates
+from beehive.environment import rfc3339
+from modules.console.job.explain import budget, head, ordinal, reasons, remaining, tolerates
+from modules.console.job.render import EMPTY, chosen, described, listing, others
+from modules.console.job.watch import drawn, last_word, progress
 from modules.console.times import moment, spoken
 from tests.fakes.jobs import START, a_job, an_entry, result, with_status
 

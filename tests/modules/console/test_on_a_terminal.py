@@ -13,15 +13,16 @@ from pathlib import Path
 import pytest
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.world import rfc3339
-from modules.console import etcd, jobs_plan
-from modules.console.jobs_plan import Group, Preview
-from modules.console.jobs_view import described, listing
+from beehive.environment import rfc3339
+from modules.console import etcd
+from modules.console.job import plan as jobs_plan
+from modules.console.job.plan import Group, Preview
+from modules.console.job.render import described, listing
 from modules.console.sentences import sentence
 from modules.console.table import beside, folded, table
 from modules.console.times import relative, until
 from modules.console.view import fitted
-from modules.demo.show import ended, rows
+from modules.demo.display import ended, rows
 from tests.fakes.jobs import START, a_job, an_entry
 from tests.modules.console.test_etcd_status import told
 from tests.modules.console.test_jobs_words import NOW, done, flying, seen

@@ -8,9 +8,9 @@ import pytest
 import yaml
 
 from beehive.api.reasons import NONE, OTHER, REASONS, bounded
-from beehive.figures import COUNTER, HISTOGRAM, Metric
 from beehive.metrics import KERNEL
-from modules.console.papers import declared, papers
+from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
+from modules.console.docgen import declared, papers
 from modules.registry import MODULES
 from modules.taskmanager import codes
 
@@ -44,7 +44,7 @@ def test_every_code_that_the_rules_know_has_a_meaning_and_a_remedy() -> None:
 
 def test_every_code_that_a_host_gives_is_one_that_the_rules_know() -> None:
     given: set[str] = set()
-    for path in (*(TOP / "modules/upgrader").rglob("*.py"), TOP / "modules/taskmanager/flow.py"):
+    for path in (*(TOP / "modules/upgrader").rglob("*.py"), TOP / "modules/taskmanager/edge/state_machine.py"):
         text = path.read_text(encoding="utf-8")
         given |= set(re.findall(r'(?:code=|Objection\(|ROLLED_BACK\b.*= )"([A-Z]\w+)"', text))
     assert {"CheckFailed", "Busy", "Aborted"} <= given

@@ -16,11 +16,11 @@ import msgspec
 import pytest
 
 from beehive.config import Duration
-from beehive.errors import ConfigError, RuntimeFailed, Unavailable
-from beehive.local import Peer, ask, listen
+from beehive.errors import ConfigError, RuntimeFailedError, UnavailableError
 from beehive.messages.attempts import Attempts, InHand, ListAttempts
 from beehive.messages.host import Decided, HostState, LogLines, LookAtHost, OwnerDecides, ReadLogs
 from beehive.messages.uplink import Link, LinkState
+from beehive.unix_socket import Peer, ask, listen
 from modules.control.access import may_ask
 from modules.control.client import asked
 from modules.control.config import Config
@@ -253,7 +253,7 @@ async def test_a_member_of_the_group_may_speak_and_nobody_else_gets_in() -> None
 async def asked_by(user: int, place: Path, *groups: int) -> str:
     """What this user, who is in these groups too, is answered."""
     code = (
-        "import os, sys; from pathlib import Path; from beehive.local import ask\n"
+        "import os, sys; from pathlib import Path; from beehive.unix_socket import ask\n"
         "os.setgroups([int(one) for one in sys.argv[3:]]); os.setgid(int(sys.argv[2])); os.setuid(int(sys.argv[2]))\n"
         'line, _ = ask(Path(sys.argv[1]), b\'{"ask": "decide", "confirmed": true}\', 10)\n'
         "sys.stdout.write(line.decode())"
@@ -279,7 +279,7 @@ async def test_what_a_killed_agent_left_is_replaced_and_what_a_living_one_serves
     assert place.exists()
     async with serving(place):
         assert "node" in await answer(place, Status())
-        with pytest.raises(RuntimeFailed, match="Another process serves"):
+        with pytest.raises(RuntimeFailedError, match="Another process serves"):
             listen(place)
         assert "node" in await answer(place, Status())
 
@@ -297,5 +297,5 @@ async def test_a_long_path_is_no_obstacle(tmp_path: Path) -> None:
 
 def test_nobody_there_is_said_in_a_sentence(tmp_path: Path) -> None:
     for place in (tmp_path / "nothing", tmp_path / "no" / "folder", tmp_path):
-        with pytest.raises(Unavailable, match=f"nobody answers at {place}"):
+        with pytest.raises(UnavailableError, match=f"nobody answers at {place}"):
             ask(place, b"{}", 1.0)

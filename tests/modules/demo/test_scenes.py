@@ -6,8 +6,8 @@ import pytest
 
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry
 from modules.demo.run import _others
-from modules.demo.scene import Played
-from modules.demo.scenes import NEW, OLD, SCENES, Scene
+from modules.demo.runner import Played
+from modules.demo.scenarios import NEW, OLD, SCENES, Scene
 from tests.fakes.jobs import a_job, with_status
 
 

@@ -13,13 +13,13 @@ import pytest
 import trustme
 
 from beehive.config import Duration
+from beehive.environment import Environment
 from beehive.errors import ConfigError
 from beehive.messages.images import Digests, DigestsAnswer, LookUpDigests, NoDigests
-from beehive.world import World
-from modules.digests.answer import INDEX_TYPES, MANIFEST_TYPES, MOST_BYTES
 from modules.digests.config import Config
 from modules.digests.module import DigestsModule
-from modules.digests.question import address, path, repository
+from modules.digests.request import address, path, repository
+from modules.digests.response import INDEX_TYPES, MANIFEST_TYPES, MOST_BYTES
 from tests.fakes.alone import alone
 from tests.fakes.listening import listening
 from tests.vectors import vector
@@ -88,7 +88,7 @@ async def looked_up(
     ca = tmp_path / "ca.pem"
     CA.cert_pem.write_to_path(str(ca))
     config = Config(hosts=(host,) if hosts is None else hosts, ca_file=str(ca), timeout=Duration(timeout))
-    async with alone(DigestsModule(config), world=World()) as peers:
+    async with alone(DigestsModule(config), world=Environment()) as peers:
         return await peers.ask(LookUpDigests(host=host, token=token, image="k/pack:old", version="v1.30.4+k3s1"))
 
 
@@ -276,7 +276,7 @@ async def test_one_that_hangs_does_not_hold_up_the_others(tmp_path: Path) -> Non
     registry = Registry(hang)
     async with registry.running() as slow, good.running() as quick:
         config = Config(hosts=(slow, quick), ca_file=str(ca))
-        async with alone(DigestsModule(config), world=World()) as peers:
+        async with alone(DigestsModule(config), world=Environment()) as peers:
             first = asyncio.create_task(
                 peers.ask(LookUpDigests(host=slow, token="", image="a/b", version="v1.0.0"), 20)
             )

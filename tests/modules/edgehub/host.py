@@ -6,8 +6,8 @@ from beehive.message import Message
 from beehive.messages.host import RunStep, StepDone
 from beehive.messages.tasks import CancelTask, ReportSeen, StartTask
 from beehive.messages.uplink import CloudReached, LinkState, Say
-from modules.taskmanager.hearing import step
-from modules.taskmanager.record import Moment, Policy, Record
+from modules.taskmanager.edge.handlers import step
+from modules.taskmanager.edge.state import Moment, Policy, Record
 from tests.fakes.alone import Peers
 
 

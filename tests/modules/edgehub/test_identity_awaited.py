@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from beehive.environment import Environment
 from beehive.journal import Journal
-from beehive.world import World
 from modules.edgehub.config import Config
 from modules.edgehub.module import EdgeHub
 from tests.fakes.alone import alone
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.virtual_time
 
 
 async def test_a_host_that_has_not_joined_logs_it_once(
-    tmp_path: Path, world: World, caplog: pytest.LogCaptureFixture
+    tmp_path: Path, world: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.WARNING, "beehive.edgehub")
     made = EdgeHub(Config(identity=str(tmp_path / "pki")), world, Journal(tmp_path / "journal"))

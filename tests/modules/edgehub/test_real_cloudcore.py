@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 
 from beehive.api.nodeupgradejob import ActionResult
+from beehive.environment import Environment
 from beehive.messages import wire
 from beehive.messages.host import StepDone
 from beehive.messages.uplink import CloudReached, Say
-from beehive.world import World
 from tests.fakes.alone import alone
 from tests.modules.cloudhub.ends import TASK, report
 from tests.modules.edgehub.host import Host
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.virtual_time
 
 
 @asynccontextmanager
-async def edge(tmp_path: Path, world: World, *links: Wire) -> AsyncIterator[Host]:
+async def edge(tmp_path: Path, world: Environment, *links: Wire) -> AsyncIterator[Host]:
     async with alone(hub_with(tmp_path, world, *links), world=world) as hub:
         host = Host(hub)
         listening = asyncio.create_task(host.listen())
@@ -61,7 +61,9 @@ def told(link: Wire) -> list[str]:
     ]
 
 
-async def test_each_result_goes_once_in_order_however_often_the_link_is_lost(tmp_path: Path, world: World) -> None:
+async def test_each_result_goes_once_in_order_however_often_the_link_is_lost(
+    tmp_path: Path, world: Environment
+) -> None:
     """A real CloudCore takes a result that is said again for news: the job that had ended is in progress again."""
     links = [Wire(legacy=True) for _ in range(4)]
     async with edge(tmp_path, world, *links) as host:
@@ -82,7 +84,9 @@ async def test_each_result_goes_once_in_order_however_often_the_link_is_lost(tmp
     ("code", "last"),
     [("AlreadyAtVersion", "job-1 Upgrade True"), ("Newer", "job-1 Check False"), ("Busy", "job-1 Check False")],
 )
-async def test_who_is_not_upgraded_gives_its_place_back(tmp_path: Path, world: World, code: str, last: str) -> None:
+async def test_who_is_not_upgraded_gives_its_place_back(
+    tmp_path: Path, world: Environment, code: str, last: str
+) -> None:
     link = Wire(legacy=True)
     async with edge(tmp_path, world, link) as host:
         await start(link, "job-1")
@@ -94,7 +98,7 @@ async def test_who_is_not_upgraded_gives_its_place_back(tmp_path: Path, world: W
         assert await host.has_told_all()
 
 
-async def test_a_second_job_hears_that_the_node_is_busy_and_nothing_later(tmp_path: Path, world: World) -> None:
+async def test_a_second_job_hears_that_the_node_is_busy_and_nothing_later(tmp_path: Path, world: Environment) -> None:
     link = Wire(legacy=True)
     async with edge(tmp_path, world, link) as host:
         await start(link, "job-1")
@@ -106,7 +110,7 @@ async def test_a_second_job_hears_that_the_node_is_busy_and_nothing_later(tmp_pa
         assert await host.has_told_all()
 
 
-async def test_reports_are_half_a_second_apart(tmp_path: Path, world: World) -> None:
+async def test_reports_are_half_a_second_apart(tmp_path: Path, world: Environment) -> None:
     """It mixes up the order of those that come close together (spec/kubeedge.md R7)."""
     done = tuple(
         ActionResult(action=name, status="True", time="2026-01-01T00:00:05Z") for name in ("Check", "BackUp", "Upgrade")

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from modules.edgehub.routes import Routes
+from modules.edgehub.netlink import Routes
 
 pytestmark = pytest.mark.virtual_time
 

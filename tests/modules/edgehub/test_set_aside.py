@@ -10,7 +10,7 @@ from beehive.config import Duration
 from beehive.messages.fleet import Heard, Tell
 from beehive.messages.tasks import StartTask, TaskReport
 from beehive.messages.uplink import CloudReached, LinkState, Say
-from modules.edgehub import foreign
+from modules.edgehub import unsupported_tasks
 from tests.modules.cloudhub.ends import TASK, edge, hub, until
 
 
@@ -22,7 +22,7 @@ async def test_a_bug_in_taking_a_message_costs_that_message_alone(
     def trips(*_: object) -> None:
         raise ZeroDivisionError("in the middle of it")
 
-    monkeypatch.setattr(foreign, "answer", trips)
+    monkeypatch.setattr(unsupported_tasks, "answer", trips)
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")

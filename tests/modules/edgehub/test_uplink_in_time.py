@@ -12,16 +12,16 @@ from pathlib import Path
 import pytest
 
 from beehive.config import Duration
-from beehive.errors import Unavailable
+from beehive.environment import Environment
+from beehive.errors import UnavailableError
 from beehive.journal import Journal
 from beehive.messages import wire
 from beehive.messages.tasks import Hello, ReportSeen, StartTask
 from beehive.messages.uplink import CloudLost, CloudReached, LinkState, Say
 from beehive.module import Endpoint
-from beehive.world import World
+from modules.edgehub.client import Connection, _phrase
 from modules.edgehub.config import Config
 from modules.edgehub.module import EdgeHub, Network
-from modules.edgehub.uplink import Connection, _phrase
 from tests.fakes.alone import alone
 from tests.modules.cloudhub.ends import TASK, UID, report
 
@@ -78,7 +78,7 @@ class Played(Network):
 
     script: "list[int | Wire]"
 
-    def __init__(self, config: Config, world: World) -> None:
+    def __init__(self, config: Config, world: Environment) -> None:
         super().__init__(config, world)
         self.node = "edge-a"
         self.dials: list[float] = []
@@ -97,15 +97,15 @@ class Played(Network):
             await asyncio.sleep(head.opens_after)
             return head
         self.script[:1] = [head - 1] if head > 1 else []
-        raise Unavailable(f"{server}: connection refused")
+        raise UnavailableError(f"{server}: connection refused")
 
 
-def hub_with(tmp_path: Path, world: World, *script: "int | Wire") -> EdgeHub:
+def hub_with(tmp_path: Path, world: Environment, *script: "int | Wire") -> EdgeHub:
     Played.script = list(script)
     return EdgeHub(Config(), world, Journal(tmp_path), Played)
 
 
-async def test_a_sign_of_life_every_fifteen_seconds_from_the_first_second(tmp_path: Path, world: World) -> None:
+async def test_a_sign_of_life_every_fifteen_seconds_from_the_first_second(tmp_path: Path, world: Environment) -> None:
     link = Wire()
     async with alone(hub_with(tmp_path, world, link), world=world) as host:
         await host.heard(CloudReached)
@@ -114,7 +114,9 @@ async def test_a_sign_of_life_every_fifteen_seconds_from_the_first_second(tmp_pa
         assert times == [0.0, 15.0, 30.0, 45.0, 60.0]
 
 
-async def test_a_cloud_that_died_silently_is_noticed_within_forty_five_seconds(tmp_path: Path, world: World) -> None:
+async def test_a_cloud_that_died_silently_is_noticed_within_forty_five_seconds(
+    tmp_path: Path, world: Environment
+) -> None:
     link, next_link = Wire(), Wire()
     async with alone(hub_with(tmp_path, world, link, next_link), world=world) as host:
         await host.heard(CloudReached)
@@ -126,7 +128,7 @@ async def test_a_cloud_that_died_silently_is_noticed_within_forty_five_seconds(t
         await host.heard(CloudReached)
 
 
-async def test_the_state_says_how_long_the_last_answered_ping_took(tmp_path: Path, world: World) -> None:
+async def test_the_state_says_how_long_the_last_answered_ping_took(tmp_path: Path, world: Environment) -> None:
     link, next_link = Wire(), Wire()
     link.takes = 0.012
     async with alone(hub_with(tmp_path, world, link, next_link), world=world) as host:
@@ -146,7 +148,7 @@ async def test_the_state_says_how_long_the_last_answered_ping_took(tmp_path: Pat
         assert (await host.ask(LinkState())).latency == 0.0, "another link, another way"
 
 
-async def test_delays_grow_and_the_state_says_why(tmp_path: Path, world: World) -> None:
+async def test_delays_grow_and_the_state_says_why(tmp_path: Path, world: Environment) -> None:
     link = Wire()
     async with alone(hub_with(tmp_path, world, 6, link), world=world) as host:
         await asyncio.sleep(0.1)
@@ -160,7 +162,7 @@ async def test_delays_grow_and_the_state_says_why(tmp_path: Path, world: World) 
         assert host.module.waits_for == ""
 
 
-async def test_a_change_of_routes_dials_at_once(tmp_path: Path, world: World) -> None:
+async def test_a_change_of_routes_dials_at_once(tmp_path: Path, world: Environment) -> None:
     hub = hub_with(tmp_path, world, 6, Wire())
     async with alone(hub, world=world):
         await asyncio.sleep(5)  # the next dial is at 7.75
@@ -169,7 +171,7 @@ async def test_a_change_of_routes_dials_at_once(tmp_path: Path, world: World) ->
         assert Played.last.dials[-1] == pytest.approx(5.0)
 
 
-async def test_a_change_of_routes_while_connected_doubts_the_link(tmp_path: Path, world: World) -> None:
+async def test_a_change_of_routes_while_connected_doubts_the_link(tmp_path: Path, world: Environment) -> None:
     """The way that the link took may be gone: who does not answer within 5 s is taken as gone, instead of 40."""
     alive, dead = Wire(), Wire()
     module = hub_with(tmp_path, world, alive, dead, Wire())
@@ -191,7 +193,7 @@ async def test_a_change_of_routes_while_connected_doubts_the_link(tmp_path: Path
 
 
 async def test_a_change_of_routes_while_a_ping_is_under_way_ends_our_patience_with_it(
-    tmp_path: Path, world: World
+    tmp_path: Path, world: Environment
 ) -> None:
     link = Wire()
     module = hub_with(tmp_path, world, link, Wire())
@@ -208,7 +210,7 @@ async def test_a_change_of_routes_while_a_ping_is_under_way_ends_our_patience_wi
         assert asyncio.get_running_loop().time() - began == pytest.approx(5, abs=0.1)
 
 
-async def test_a_change_of_routes_while_connected_does_not_defeat_a_spread(tmp_path: Path, world: World) -> None:
+async def test_a_change_of_routes_while_connected_does_not_defeat_a_spread(tmp_path: Path, world: Environment) -> None:
     first = Wire()
     module = hub_with(tmp_path, world, first, Wire())
     async with alone(module, name="edgehub", world=world) as host:
@@ -222,7 +224,9 @@ async def test_a_change_of_routes_while_connected_does_not_defeat_a_spread(tmp_p
         assert Played.last.dials[-1] - began == pytest.approx(100 * world.random(), abs=0.1)
 
 
-async def test_a_change_of_routes_during_a_dial_does_not_defeat_a_later_spread(tmp_path: Path, world: World) -> None:
+async def test_a_change_of_routes_during_a_dial_does_not_defeat_a_later_spread(
+    tmp_path: Path, world: Environment
+) -> None:
     """As at every boot: the addresses come up while the first dial is under way."""
     first = Wire()
     first.opens_after = 0.5
@@ -238,7 +242,7 @@ async def test_a_change_of_routes_during_a_dial_does_not_defeat_a_later_spread(t
         assert Played.last.dials == pytest.approx([0.0, 3600.5 + 100 * world.random()])
 
 
-async def test_the_spread_of_a_close_is_obeyed(tmp_path: Path, world: World) -> None:
+async def test_the_spread_of_a_close_is_obeyed(tmp_path: Path, world: Environment) -> None:
     link = Wire()
     link.spread = 40.0
     async with alone(hub_with(tmp_path, world, link, Wire()), world=world) as host:
@@ -249,7 +253,9 @@ async def test_the_spread_of_a_close_is_obeyed(tmp_path: Path, world: World) -> 
         assert Played.last.dials == [0.0, 20.0]
 
 
-async def test_a_report_is_repeated_every_twenty_seconds_and_at_each_new_link(tmp_path: Path, world: World) -> None:
+async def test_a_report_is_repeated_every_twenty_seconds_and_at_each_new_link(
+    tmp_path: Path, world: Environment
+) -> None:
     first, second = Wire(), Wire()
     async with alone(hub_with(tmp_path, world, first, second), world=world) as host:
         await host.heard(CloudReached)
@@ -272,7 +278,7 @@ async def test_a_report_is_repeated_every_twenty_seconds_and_at_each_new_link(tm
 
 
 @pytest.mark.long
-async def test_after_a_month_offline_the_report_is_still_said(tmp_path: Path, world: World) -> None:
+async def test_after_a_month_offline_the_report_is_still_said(tmp_path: Path, world: Environment) -> None:
     """Two processes: the first ends in the middle of the month. It dials all the time, at the longest delay."""
     config = Config(longest_delay=Duration(3600))
     done = report(7, final=True)
@@ -291,7 +297,7 @@ async def test_after_a_month_offline_the_report_is_still_said(tmp_path: Path, wo
         assert [wire.from_edge(data).body for data in link.reports()] == [done]
 
 
-async def test_a_hello_is_said_once_or_not_at_all(tmp_path: Path, world: World) -> None:
+async def test_a_hello_is_said_once_or_not_at_all(tmp_path: Path, world: Environment) -> None:
     link = Wire()
     asking = Hello(job="job-1", uid=UID, attempt=0, action="Upgrade")
     async with alone(hub_with(tmp_path, world, 1, link), world=world) as host:
@@ -309,7 +315,7 @@ def test_who_cuts_the_connection_off_is_named_with_what_it_may_mean(error: OSErr
     assert "it does not lead, or a firewall" in _phrase(error)
 
 
-async def test_a_disk_that_takes_nothing_costs_no_report(tmp_path: Path, world: World) -> None:
+async def test_a_disk_that_takes_nothing_costs_no_report(tmp_path: Path, world: Environment) -> None:
     (tmp_path / "file").write_bytes(b"")
     link = Wire()
     Played.script = [link]
@@ -323,7 +329,7 @@ async def test_a_disk_that_takes_nothing_costs_no_report(tmp_path: Path, world: 
 
 
 async def test_while_taskmanager_has_no_room_the_link_is_not_read_and_not_taken_as_dead(
-    tmp_path: Path, world: World
+    tmp_path: Path, world: Environment
 ) -> None:
     link = Wire()
     link.takes = 0.012
@@ -341,7 +347,7 @@ async def test_while_taskmanager_has_no_room_the_link_is_not_read_and_not_taken_
         assert host.all_of(CloudLost) == []
         assert (await host.ask(LinkState())).latency == pytest.approx(0.012), "that of the last answer, not of silence"
         inbox.capacity = capacity
-        inbox._let_in()
+        inbox._admit_waiters()
         link.answers_pings = True
         assert [(await host.heard(StartTask)).attempt for _ in range(3)] == [0, 1, 2]
 

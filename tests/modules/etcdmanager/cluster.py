@@ -7,16 +7,16 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from beehive.errors import Unavailable
-from modules.etcdmanager import acting
+from beehive.errors import UnavailableError
+from modules.etcdmanager import executor
 from modules.etcdmanager import module as shell
+from modules.etcdmanager.actions import Evict, Order, Promote, Remove
 from modules.etcdmanager.changes import DONE, Outcome
+from modules.etcdmanager.client import Listing, Look
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.etcd import Listing, Look
 from modules.etcdmanager.learners import Clock
-from modules.etcdmanager.orders import Evict, Order, Promote, Remove
-from modules.etcdmanager.records import key, write_k3s, write_own
-from modules.etcdmanager.sight import Member, Probe, Progress, Seen
+from modules.etcdmanager.progress import key, write_k3s, write_own
+from modules.etcdmanager.snapshot import ClusterSnapshot, Member, Probe, Progress
 
 
 class ScriptedCluster:
@@ -56,13 +56,13 @@ class ScriptedCluster:
     async def look(self, nodes: Mapping[str, str], wishes: frozenset[str], leaving: frozenset[int]) -> Look:
         self.looks += 1
         if self.trouble:
-            raise Unavailable(self.trouble)
+            raise UnavailableError(self.trouble)
         asked = [one for one in self.members.values() if one.client_urls and (self.fenced or one.id not in leaving)]
         self.probed.append(frozenset(one.id for one in asked))
         members = tuple(self.members.values())
         probes = {one.id: self.probes.get(one.id) or self._good(one) for one in asked}
         progress = self.progress if any(one.is_learner for one in members) else None
-        seen = Seen(members, probes, nodes, progress, wishes, 0, dict(self.endpoint_troubles), self.fenced)
+        seen = ClusterSnapshot(members, probes, nodes, progress, wishes, 0, dict(self.endpoint_troubles), self.fenced)
         return Look(seen, Listing(members, 0, self.fenced, self.k3s, 1, dict(self.own)))
 
     def _good(self, member: Member) -> Probe:
@@ -115,5 +115,5 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> ScriptedCluster:
         return made
 
     monkeypatch.setattr(shell, "Etcd", etcd)
-    monkeypatch.setattr(acting, "Changes", changes)
+    monkeypatch.setattr(executor, "Changes", changes)
     return made

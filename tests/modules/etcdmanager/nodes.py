@@ -8,7 +8,7 @@ import msgspec
 
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import ETCD_LABEL, Node, NodeCondition, NodeStatus
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     ListNodes,
     Missing,
     Nodes,

@@ -4,16 +4,16 @@ import asyncio
 
 import pytest
 
-from beehive.messages.objects import LeadershipChanged, PatchNodeCondition, RecordEvent
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition, RecordEvent
+from modules.etcdmanager.actions import Evict, MoveLeader, Promote, Remove
 from modules.etcdmanager.changes import Outcome
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.learners import Clock
 from modules.etcdmanager.module import EtcdManager
-from modules.etcdmanager.orders import Evict, MoveLeader, Promote, Remove
-from modules.etcdmanager.records import key, read_k3s, write_own
-from modules.etcdmanager.sight import SILENT, Probe, Progress
-from modules.etcdmanager.writing import REFUSED
+from modules.etcdmanager.node_writer import REFUSED
+from modules.etcdmanager.progress import key, read_k3s, write_own
+from modules.etcdmanager.snapshot import SILENT, Probe, Progress
 from tests.fakes.alone import Peers, alone
 from tests.fakes.virtual_time import START
 from tests.modules.etcdmanager.cluster import ScriptedCluster, cluster
@@ -37,7 +37,7 @@ async def begin(peers: Peers, *nodes: object) -> ApiSide:
 
 
 class TestLearners:
-    async def test_the_promotion_shows_in_the_same_pass(self, world: World, cluster: ScriptedCluster) -> None:
+    async def test_the_promotion_shows_in_the_same_pass(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers)
@@ -47,7 +47,7 @@ class TestLearners:
             assert cluster.looks == 3
 
     async def test_what_is_not_wanted_any_more_at_the_second_look_is_not_done(
-        self, world: World, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
+        self, world: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         cluster.add(4, learner=True)
         once = cluster.look
@@ -63,7 +63,7 @@ class TestLearners:
             assert cluster.orders == []
 
     async def test_nothing_is_ordered_by_a_list_that_no_majority_confirmed(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.add(4, learner=True)
         cluster.fenced = False
@@ -73,7 +73,7 @@ class TestLearners:
             assert cluster.orders == []
 
     async def test_one_that_is_not_in_sync_is_asked_again_in_the_next_pass(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.add(4, learner=True)
         cluster.outcomes = [Outcome("wait", "in sync")]
@@ -87,7 +87,7 @@ class TestLearners:
             assert side.reasons()["server-4"] == "MemberNotLearner"
 
     async def test_every_pass_commits_an_entry_while_there_is_a_learner(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         """One that joined by a snapshot would hang on an idle cluster (spec/k3s-etcd.md 12b.3)."""
         cluster.add(4, learner=True)
@@ -98,7 +98,7 @@ class TestLearners:
             assert cluster.kept == 5
 
     async def test_a_learner_that_does_not_move_is_evicted_after_five_minutes(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.add(4, learner=True)
         cluster.probes[4] = DEAD
@@ -116,7 +116,7 @@ class TestLearners:
 
     @pytest.mark.parametrize("where", ["k3s", "own"])
     async def test_the_clock_survives_a_change_of_the_observer(
-        self, world: World, cluster: ScriptedCluster, where: str
+        self, world: Environment, cluster: ScriptedCluster, where: str
     ) -> None:
         cluster.add(4, learner=True)
         cluster.probes[4] = DEAD
@@ -130,7 +130,9 @@ class TestLearners:
             await asyncio.sleep(75)
             assert cluster.orders == [Evict(4, "m-4")]
 
-    async def test_a_damaged_record_stops_nothing_and_is_named(self, world: World, cluster: ScriptedCluster) -> None:
+    async def test_a_damaged_record_stops_nothing_and_is_named(
+        self, world: Environment, cluster: ScriptedCluster
+    ) -> None:
         cluster.k3s = b"garbage"
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers)
@@ -141,7 +143,7 @@ class TestLearners:
 
 class TestOpenOutcome:
     async def test_a_removal_without_an_answer_is_listed_again_never_sent_again_and_its_member_not_probed(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         """`Status` makes a member panic whose removal was just applied (spec/k3s-etcd.md 12b.3)."""
         cluster.outcomes = [Outcome("unknown", "did not answer in 5 s")] * 9
@@ -166,7 +168,7 @@ class TestOpenOutcome:
             assert side.annotations("server-3")["etcd.k3s.cattle.io/removed-node-name"] == "m-3"
 
     async def test_one_that_was_lost_is_ordered_anew_after_a_confirmed_list(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.outcomes = [Outcome("unknown", "did not answer in 5 s")]
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
@@ -177,7 +179,7 @@ class TestOpenOutcome:
             assert cluster.orders == [Remove(3, "m-3", "server-3")] * 2
 
     async def test_nothing_is_ordered_when_the_lease_runs_out_meanwhile(
-        self, world: World, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
+        self, world: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         cluster.add(4, learner=True)
         once = cluster.look
@@ -195,7 +197,7 @@ class TestOpenOutcome:
 
 
 class TestRemoval:
-    async def test_a_member_is_removed_and_its_node_says_so(self, world: World, cluster: ScriptedCluster) -> None:
+    async def test_a_member_is_removed_and_its_node_says_so(self, world: Environment, cluster: ScriptedCluster) -> None:
         asked = node("server-3", "m-3", remove="True", node_address="10.0.0.3")
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers, *FOUR[:2], asked)
@@ -210,7 +212,7 @@ class TestRemoval:
             assert len(peers.all_of(RecordEvent)) == 1
 
     async def test_a_leader_hands_over_in_one_pass_and_is_removed_in_a_later_one(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             await begin(peers, node("server-1", "m-1", remove="true"), *FOUR[1:3])
@@ -219,7 +221,7 @@ class TestRemoval:
             assert cluster.orders == [MoveLeader(3, "m-3"), Remove(1, "m-1", "server-1")]
 
     async def test_a_refusal_stands_on_the_node_with_its_reason_until_it_can_be_done(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.probes[2] = DEAD
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
@@ -235,12 +237,14 @@ class TestRemoval:
             assert REFUSED not in side.annotations("server-3")
 
     @pytest.mark.parametrize("value", ["false", "", "yes", "1"])
-    async def test_other_values_ask_nothing(self, world: World, cluster: ScriptedCluster, value: str) -> None:
+    async def test_other_values_ask_nothing(self, world: Environment, cluster: ScriptedCluster, value: str) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             await begin(peers, *FOUR[:2], node("server-3", "m-3", remove=value))
             assert cluster.orders == []
 
-    async def test_a_node_that_rejoined_can_be_removed_again(self, world: World, cluster: ScriptedCluster) -> None:
+    async def test_a_node_that_rejoined_can_be_removed_again(
+        self, world: Environment, cluster: ScriptedCluster
+    ) -> None:
         """K3s takes the second wish for the rejoining (spec/k3s-etcd.md 7.1)."""
         again = node("server-3", "m-3", remove="true", removed_node_name="m-3-old")
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:

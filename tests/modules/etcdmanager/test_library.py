@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 from aetcd import rpc
 
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.messages.etcd import MembershipJudged
-from beehive.messages.objects import LeadershipChanged
-from beehive.world import World
+from beehive.messages.kubernetes import LeadershipChanged
 from modules import etcdmanager
 from modules.etcdmanager.channels import Channels, EtcdError
 from modules.etcdmanager.config import Config
+from modules.etcdmanager.disabled import Resting
 from modules.etcdmanager.module import EtcdManager
-from modules.etcdmanager.resting import Resting
 from tests.fakes.alone import alone
 
 FIELDS = {
@@ -64,8 +64,9 @@ def test_its_stubs_have_the_calls_that_we_make(name: str) -> None:
 
 def test_who_has_no_endpoints_does_not_import_grpc() -> None:
     code = (
-        "import sys; from beehive.journal import Journal; from beehive.world import World; from pathlib import Path;"
-        "from modules import etcdmanager as e; e.make(e.Config(), World(), Journal(Path('/nonexistent')));"
+        "import sys; from beehive.journal import Journal; from beehive.environment import Environment;"
+        "from pathlib import Path;"
+        "from modules import etcdmanager as e; e.make(e.Config(), Environment(), Journal(Path('/nonexistent')));"
         "print([one for one in ('grpc', 'aetcd') if one in sys.modules])"
     )
     told = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
@@ -79,7 +80,7 @@ def test_resting_and_working_hold_the_same_conversation() -> None:
 
 
 @pytest.mark.virtual_time
-async def test_resting_holds_nobody_back_and_says_nothing_else(world: World, tmp_path: Path) -> None:
+async def test_resting_holds_nobody_back_and_says_nothing_else(world: Environment, tmp_path: Path) -> None:
     async with alone(etcdmanager.make(Config(), world, Journal(tmp_path)), world=world) as peers:
         peers.publish(LeadershipChanged(until=0.0))
         await asyncio.sleep(60)

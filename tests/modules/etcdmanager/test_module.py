@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from beehive.config import Duration
+from beehive.environment import Environment
 from beehive.errors import ConfigError
 from beehive.messages.etcd import MembershipJudged
-from beehive.messages.objects import Away, LeadershipChanged, PatchNode, PatchNodeCondition
-from beehive.world import World
+from beehive.messages.kubernetes import Away, LeadershipChanged, PatchNode, PatchNodeCondition
 from modules.etcdmanager.config import Config, checked
 from modules.etcdmanager.module import EtcdManager
 from tests.fakes.alone import Peers, alone
@@ -31,7 +31,7 @@ def written(peers: Peers) -> list[tuple[str, str, str]]:
     return [(one.name, one.condition.status, one.condition.reason) for one in peers.all_of(PatchNodeCondition)]
 
 
-async def test_only_the_holder_of_the_lease_looks(world: World, cluster: ScriptedCluster) -> None:
+async def test_only_the_holder_of_the_lease_looks(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         ApiSide(*NODES).behind(peers)
         await asyncio.sleep(60)
@@ -43,7 +43,7 @@ async def test_only_the_holder_of_the_lease_looks(world: World, cluster: Scripte
 
 
 async def test_conditions_are_written_once_and_again_only_as_a_heartbeat(
-    world: World, cluster: ScriptedCluster
+    world: Environment, cluster: ScriptedCluster
 ) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         side = ApiSide(node("server-1", "m-1"), node("gone", "m-9"), node("worker", "m-1", role="false"))
@@ -60,7 +60,7 @@ async def test_conditions_are_written_once_and_again_only_as_a_heartbeat(
         assert first.condition.last_heartbeat_time != again.condition.last_heartbeat_time
 
 
-async def test_a_write_that_failed_is_tried_in_the_next_pass(world: World, cluster: ScriptedCluster) -> None:
+async def test_a_write_that_failed_is_tried_in_the_next_pass(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         side = ApiSide(NODES[0])
         side.refuses = lambda _: Away("503")
@@ -71,7 +71,7 @@ async def test_a_write_that_failed_is_tried_in_the_next_pass(world: World, clust
 
 
 async def test_an_etcd_that_is_away_is_waited_for_visibly_and_after_three_periods_nobody_believes_the_old_conditions(
-    world: World, cluster: ScriptedCluster
+    world: Environment, cluster: ScriptedCluster
 ) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         side = ApiSide(*NODES)
@@ -94,14 +94,14 @@ async def test_an_etcd_that_is_away_is_waited_for_visibly_and_after_three_period
         assert peers.module.waits_for == ""
 
 
-async def test_without_endpoints_it_does_nothing(world: World) -> None:
+async def test_without_endpoints_it_does_nothing(world: Environment) -> None:
     async with alone(EtcdManager(Config(), world), world=world) as peers:
         lead(peers)
         await asyncio.sleep(1000)
         assert peers.said == []
 
 
-async def test_a_new_leader_has_its_verdict_at_once(world: World, cluster: ScriptedCluster) -> None:
+async def test_a_new_leader_has_its_verdict_at_once(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         ApiSide(*NODES).behind(peers)
         for _ in range(3):
@@ -110,7 +110,9 @@ async def test_a_new_leader_has_its_verdict_at_once(world: World, cluster: Scrip
             await peers.heard(MembershipJudged, timeout=1)
 
 
-async def test_a_leader_lost_is_unknown_in_the_first_pass_that_sees_it(world: World, cluster: ScriptedCluster) -> None:
+async def test_a_leader_lost_is_unknown_in_the_first_pass_that_sees_it(
+    world: Environment, cluster: ScriptedCluster
+) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         side = ApiSide(*NODES)
         side.behind(peers)
@@ -129,7 +131,7 @@ async def test_a_leader_lost_is_unknown_in_the_first_pass_that_sees_it(world: Wo
 @pytest.mark.long
 @pytest.mark.parametrize("seconds", [1, 3600 * 24])
 async def test_a_day_of_passes_without_a_change_writes_nothing_but_heartbeats(
-    world: World, cluster: ScriptedCluster, seconds: int
+    world: Environment, cluster: ScriptedCluster, seconds: int
 ) -> None:
     config = Config(endpoints=("https://x:1",), period=Duration(15), heartbeat=Duration(300))
     module = EtcdManager(config, world)
@@ -144,7 +146,9 @@ async def test_a_day_of_passes_without_a_change_writes_nothing_but_heartbeats(
         assert cluster.orders == []
 
 
-async def test_a_heartbeat_of_the_lease_that_fails_stops_the_writing(world: World, cluster: ScriptedCluster) -> None:
+async def test_a_heartbeat_of_the_lease_that_fails_stops_the_writing(
+    world: Environment, cluster: ScriptedCluster
+) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         ApiSide(*NODES).behind(peers)
         lead(peers, asyncio.get_running_loop().time() + 20)
@@ -163,7 +167,9 @@ async def test_a_heartbeat_of_the_lease_that_fails_stops_the_writing(world: Worl
         ({"http_url": "127.0.0.1:2382"}, "httpUrl"),
     ],
 )  # fmt: skip
-def test_settings_that_do_not_fit_each_other_are_named(world: World, settings: dict[str, object], field: str) -> None:
+def test_settings_that_do_not_fit_each_other_are_named(
+    world: Environment, settings: dict[str, object], field: str
+) -> None:
     with pytest.raises(ConfigError) as wrong:
         EtcdManager(Config(**settings), world)  # type: ignore[arg-type]
     assert f"etcdmanager.{field}" in [problem.path for problem in wrong.value.problems]

@@ -6,14 +6,14 @@ import logging
 import pytest
 
 from beehive.api.node import NodeCondition
+from beehive.environment import Environment, rfc3339
 from beehive.messages.etcd import MembershipJudged
-from beehive.messages.objects import LeadershipChanged, PatchNodeCondition
-from beehive.world import World, rfc3339
+from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition
+from modules.etcdmanager.actions import Promote
 from modules.etcdmanager.conditions import MARK
 from modules.etcdmanager.config import OWN_NAME, Config
 from modules.etcdmanager.module import EtcdManager
-from modules.etcdmanager.orders import Promote
-from modules.etcdmanager.sight import SILENT, Probe
+from modules.etcdmanager.snapshot import SILENT, Probe
 from tests.fakes.alone import Peers, alone
 from tests.fakes.virtual_time import START
 from tests.modules.etcdmanager.cluster import ScriptedCluster, cluster
@@ -42,7 +42,7 @@ def theirs(now: float, reason: str = "MemberNotLearner") -> NodeCondition:
 
 class TestBesideK3s:
     async def test_it_only_observes_says_so_once_and_takes_over_after_ten_minutes(
-        self, world: World, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
+        self, world: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
     ) -> None:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
         cluster.add(4, learner=True)
@@ -63,7 +63,7 @@ class TestBesideK3s:
             assert cluster.orders == [Promote(4, "m-4")]
 
     async def test_one_that_begins_to_write_beside_us_is_left_alone(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = ApiSide(*THREE)
@@ -78,7 +78,7 @@ class TestBesideK3s:
             await asyncio.sleep(500)
             assert len(peers.all_of(PatchNodeCondition)) == 3
 
-    async def test_a_second_process_of_ours_goes_on_at_once(self, world: World, cluster: ScriptedCluster) -> None:
+    async def test_a_second_process_of_ours_goes_on_at_once(self, world: Environment, cluster: ScriptedCluster) -> None:
         side, last = ApiSide(*THREE), [theirs(START)]
         for _ in range(2):
             async with alone(EtcdManager(CONFIG, world), world=world) as peers:
@@ -95,7 +95,7 @@ class TestBesideK3s:
         assert set(side.reasons().values()) == {"LeaderMissing"}
 
     async def test_who_leads_again_does_not_take_its_successor_for_a_stranger(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = ApiSide(*THREE)
@@ -110,7 +110,7 @@ class TestBesideK3s:
             assert side.condition("server-2").reason == "MemberNotLearner"
             assert MARK in side.annotations("server-2")
 
-    async def test_observe_only_by_configuration(self, world: World, cluster: ScriptedCluster) -> None:
+    async def test_observe_only_by_configuration(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         config = Config(endpoints=CONFIG.endpoints, observe_only=True)
         async with alone(EtcdManager(config, world), world=world) as peers:
@@ -125,7 +125,7 @@ class TestBesideK3s:
 
 
 class TestOnePerServer:
-    async def test_beside_the_leader_it_acts(self, world: World, cluster: ScriptedCluster) -> None:
+    async def test_beside_the_leader_it_acts(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         async with alone(EtcdManager(LOCAL, world), world=world) as peers:
             side = ApiSide(*THREE)
@@ -139,7 +139,7 @@ class TestOnePerServer:
 
     @pytest.mark.parametrize("local", [2, 0])
     async def test_beside_another_member_it_observes_and_tells_the_house(
-        self, world: World, cluster: ScriptedCluster, local: int
+        self, world: Environment, cluster: ScriptedCluster, local: int
     ) -> None:
         cluster.local = local
         cluster.add(4, learner=True)
@@ -152,7 +152,7 @@ class TestOnePerServer:
             assert len(peers.all_of(MembershipJudged)) == 67
 
     async def test_beside_another_member_it_says_when_nobody_leads_for_three_passes(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.local = 2
         async with alone(EtcdManager(LOCAL, world), world=world) as peers:
@@ -167,7 +167,7 @@ class TestOnePerServer:
             assert set(side.reasons().values()) == {"LeaderMissing"}
 
     async def test_beside_another_member_it_says_when_the_acting_one_fell_silent(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.local = 2
         async with alone(EtcdManager(LOCAL, world), world=world) as peers:
@@ -178,7 +178,7 @@ class TestOnePerServer:
             assert set(side.reasons().values()) == {"ObserverStale"}
 
     async def test_whose_member_begins_to_lead_acts_from_the_next_pass(
-        self, world: World, cluster: ScriptedCluster
+        self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.local = 2
         cluster.add(4, learner=True)
@@ -203,7 +203,7 @@ class TestNames:
         ],
     )
     async def test_rke2_and_kubeadm_by_configuration(
-        self, world: World, cluster: ScriptedCluster, config: Config, annotation: str
+        self, world: Environment, cluster: ScriptedCluster, config: Config, annotation: str
     ) -> None:
         made = node("m-1", "")
         if annotation:
@@ -218,7 +218,7 @@ class TestNames:
 
 
 class TestReport:
-    async def test_it_is_written_when_it_says_something_new(self, world: World, cluster: ScriptedCluster) -> None:
+    async def test_it_is_written_when_it_says_something_new(self, world: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = ApiSide(*THREE)
             side.behind(peers)
@@ -236,7 +236,7 @@ class TestReport:
             assert [one.why for one in side.report.members] == ["", "", "it is dead"]
 
     async def test_a_missing_config_map_is_named_and_stops_nothing(
-        self, world: World, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
+        self, world: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
     ) -> None:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
@@ -252,7 +252,7 @@ class TestReport:
             await asyncio.sleep(15)
             assert side.report is not None
 
-    async def test_numbers_for_the_metrics(self, world: World, cluster: ScriptedCluster) -> None:
+    async def test_numbers_for_the_metrics(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         cluster.probes[4] = cluster.probes[3] = DEAD
         module = EtcdManager(CONFIG, world)
@@ -272,7 +272,7 @@ class TestReport:
             assert module.gauges == {}
 
     async def test_each_bad_endpoint_is_named_in_one_log_line_and_in_the_report(
-        self, world: World, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
+        self, world: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
     ) -> None:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
         cluster.endpoint_troubles = {"nonsense": "nonsense is not a client URL of etcd"}

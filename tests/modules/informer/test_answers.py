@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.messages.objects import Away, Denied, Stale
-from modules.informer.answers import Reply, refusal, retry_after, sentence
+from beehive.messages.kubernetes import Away, Denied, Stale
+from modules.informer.responses import Reply, refusal, retry_after, sentence
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 FAILED_TEST = (

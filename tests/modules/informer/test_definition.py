@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from beehive.messages.objects import Denied, PatchJob, PatchJobStatus, PatchNode
-from modules.informer.answers import Reply, refusal
-from modules.informer.definition import OTHER, question
+from beehive.messages.kubernetes import Denied, PatchJob, PatchJobStatus, PatchNode
+from modules.informer.crd_check import OTHER, question
+from modules.informer.responses import Reply, refusal
 
 WRITE: dict[str, Any] = {"name": "a", "uid": "u", "resource_version": "7", "operations": ()}
 STRICT = (

@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 import msgspec
 import pytest
 
-from beehive.errors import Unavailable
-from beehive.messages.objects import LeadershipChanged
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.errors import UnavailableError
+from beehive.messages.kubernetes import LeadershipChanged
 from modules.informer.client import MERGE_PATCH
 from modules.informer.config import Lease
 from modules.informer.module import Informer
@@ -37,15 +37,15 @@ class Replica:
     async def _guard(self, method: str, path: str, carry_out: Callable[[], Awaitable[None]]) -> None:
         self.calls.append(call := f"{method} {path}")
         if self.cut in call:
-            raise Unavailable("cut off")
+            raise UnavailableError("cut off")
         await asyncio.sleep(25 if self.slow in call else 0)
         await carry_out()
         if self.lost in call:
-            raise Unavailable("the answer was lost")
+            raise UnavailableError("the answer was lost")
 
 
 @pytest.fixture
-async def theatre(world: World) -> Theatre:
+async def theatre(world: Environment) -> Theatre:
     one = Theatre(world, ("a",))
     for name in ("old", "new"):
         await Pods(one.admin).made(name)

@@ -15,7 +15,7 @@ import aiohttp
 import pytest
 import trustme
 
-from beehive.errors import Unavailable
+from beehive.errors import UnavailableError
 from modules.informer import Config
 from modules.informer.client import JSON_PATCH, Client
 from modules.informer.connection import Connection
@@ -131,7 +131,7 @@ async def test_a_whole_answer_is_read_and_its_connection_kept_where_it_may_be(wa
 async def test_a_write_without_a_whole_answer_is_not_repeated_and_spoils_no_other(way: Way, kind: str) -> None:
     async with way(script := Scripted(ok(b""), BROKEN[kind], ok(b"two"))) as client:
         await client.create("/events", b"0")
-        with pytest.raises(Unavailable, match="the API server at"):
+        with pytest.raises(UnavailableError, match="the API server at"):
             await client.create("/events", b"1", timeout=0.5)
         assert (await client.create("/events", b"2")).body == b"two"
     assert [one[-1:] for one in script.asked] == [b"0", b"1", b"2"]
@@ -141,7 +141,7 @@ async def test_a_write_without_a_whole_answer_is_not_repeated_and_spoils_no_othe
 async def test_a_control_character_never_leaves(way: Way, tmp_path: Path, token: str, path: str) -> None:
     (tmp_path / "token").write_text(token)
     async with way(script := Scripted(ok(b""))) as client:
-        with pytest.raises(Unavailable, match="control character"):
+        with pytest.raises(UnavailableError, match="control character"):
             await client.create(path, b"{}")
     assert not script.asked
 
@@ -159,7 +159,7 @@ async def test_a_grant_that_ends_while_the_connection_is_made_lets_nothing_leave
 
     monkeypatch.setattr(aiohttp.TCPConnector, "connect", deposed)
     async with way(script := Scripted(ok(b""))) as client:
-        with pytest.raises(Unavailable, match="does not lead"):
+        with pytest.raises(UnavailableError, match="does not lead"):
             await client.patch("/nodes/a", b"[]", JSON_PATCH, lambda: until[-1])
         await asyncio.sleep(0.05)
     assert not script.asked
@@ -177,7 +177,7 @@ async def test_a_write_keeps_to_the_tls_of_the_kubeconfig(tmp_path: Path, name: 
         cluster = {"server": f"https://127.0.0.1:{port}", "certificate-authority": trusted, "tls-server-name": name}
         config = kubeconfig(tmp_path, cluster, {"client-certificate": ours, "client-key": ours})
         async with Connection(config, {}) as connection:
-            with contextlib.nullcontext() if passes else pytest.raises(Unavailable, match="not trusted"):
+            with contextlib.nullcontext() if passes else pytest.raises(UnavailableError, match="not trusted"):
                 await Client(connection, 5).create("/events", b"{}")
             assert connection.direct
     assert len(script.asked) == passes

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.messages.objects import RecordEvent
-from modules.informer.events import COMBINED, Ledger, again, fitted_note
+from beehive.messages.kubernetes import RecordEvent
+from modules.informer.events import COMBINED, EventAggregator, again, fitted_note
 
 
 def said(note: str = "n", uid: str = "u", reason: str = "Started", *, warning: bool = False) -> RecordEvent:
@@ -13,21 +13,21 @@ def said(note: str = "n", uid: str = "u", reason: str = "Started", *, warning: b
 
 
 def test_equal_ones_are_counted() -> None:
-    ledger = Ledger("beehive", "host")
+    ledger = EventAggregator("beehive", "host")
     lines = [ledger.record(said(), now)[1] for now in (0.0, 5.0, 9.0)]
     assert [(one.count, one.first, one.last) for one in lines] == [(1, 0.0, 0.0), (2, 0.0, 5.0), (3, 0.0, 9.0)]
     assert again(lines[-1]) == {"count": 3, "lastTimestamp": "1970-01-01T00:00:09Z", "message": "n"}
 
 
 def test_after_ten_quiet_minutes_the_count_begins_anew() -> None:
-    ledger = Ledger("beehive", "host")
+    ledger = EventAggregator("beehive", "host")
     ledger.record(said(), 0.0)
     assert ledger.record(said(), 601.0)[1].count == 1
 
 
 @pytest.mark.parametrize("other", [said(uid="v"), said(reason="Ended"), said(warning=True), said(note="m")])
 def test_different_ones_are_not_mixed(other: RecordEvent) -> None:
-    ledger = Ledger("beehive", "host")
+    ledger = EventAggregator("beehive", "host")
     key, _ = ledger.record(said(), 0.0)
     other_key, line = ledger.record(other, 1.0)
     assert key != other_key
@@ -35,7 +35,7 @@ def test_different_ones_are_not_mixed(other: RecordEvent) -> None:
 
 
 def test_from_the_eleventh_sentence_on_they_share_one() -> None:
-    ledger = Ledger("beehive", "host")
+    ledger = EventAggregator("beehive", "host")
     keys = {ledger.record(said(f"edge-{number}"), 0.0)[0] for number in range(1000)}
     assert len(keys) == 11
     _, line = ledger.record(said("edge-last"), 1.0)
@@ -44,7 +44,7 @@ def test_from_the_eleventh_sentence_on_they_share_one() -> None:
 
 
 def test_the_body_is_an_event_of_the_object() -> None:
-    ledger = Ledger("beehive", "host")
+    ledger = EventAggregator("beehive", "host")
     _, line = ledger.record(said("5 nodes", warning=True), 1.0)
     body = ledger.body(line, "north.1")
     assert body["involvedObject"] == {
@@ -70,7 +70,7 @@ def test_a_short_note_stays_and_a_long_one_loses_its_middle() -> None:
 
 @given(st.lists(st.tuples(st.integers(0, 7000), st.floats(0, 1000)), max_size=200))
 def test_what_is_remembered_is_bounded(many: list[tuple[int, float]]) -> None:
-    ledger = Ledger("beehive", "host")
+    ledger = EventAggregator("beehive", "host")
     for number, now in many:
         _, line = ledger.record(said(uid=str(number)), now)
         assert line.count >= 1

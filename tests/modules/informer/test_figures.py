@@ -3,13 +3,13 @@
 import itertools
 
 from beehive.api.nodeupgradejob import ActionResult, JobStatus, NodeEntry
-from beehive.figures import Figures
-from beehive.world import World, rfc3339
-from modules.informer import Config, figures
+from beehive.environment import Environment, rfc3339
+from beehive.module_metrics import ModuleMetrics
+from modules.informer import Config, metrics
 from modules.informer.client import Client
 from modules.informer.connection import Connection
-from modules.informer.contest import Contest, warning
-from modules.informer.exhibit import Exhibit
+from modules.informer.foreign_writers import ForeignWriters, warning
+from modules.informer.health import Exhibit
 from modules.informer.kinds import JOBS
 from modules.informer.recorder import Recorder
 from tests.fakes.jobs import START, a_job, with_spec, with_status
@@ -20,33 +20,33 @@ def entry(name: str, phase: str, code: str = "", since: float = START, **more: o
 
 
 def test_every_phase_is_there_from_the_start() -> None:
-    phases = [phase for (phase,), count in figures.by_phase(()).items() if count == 0]
+    phases = [phase for (phase,), count in metrics.by_phase(()).items() if count == 0]
     assert phases == ["New", "Init", "InProgress", "Completed", "Failure"]
-    assert set(figures.NodeCount()(()).values()) == {0}
-    assert len(figures.NodeCount()(())) == 6
+    assert set(metrics.NodeCount()(()).values()) == {0}
+    assert len(metrics.NodeCount()(())) == 6
 
 
 def test_jobs_are_counted_by_phase() -> None:
     running = with_status(a_job("a"), JobStatus(phase="InProgress"))
     ended = with_spec(with_status(a_job("a"), JobStatus(phase="Completed")), suspend=True)
     jobs = [running, with_spec(running, suspend=True), ended, a_job("b"), with_status(a_job(), JobStatus(phase="Odd"))]
-    told = figures.by_phase(jobs)
+    told = metrics.by_phase(jobs)
     assert {phase: count for (phase,), count in told.items() if count} == {"InProgress": 2, "Completed": 1, "New": 2}
-    assert figures.suspended(jobs) == 1
+    assert metrics.suspended(jobs) == 1
 
 
 def test_nodes_are_counted_by_phase_and_by_codes_that_we_know() -> None:
     entries = (entry("a", "Failure", "RolledBack"), entry("b", "Failure", "RolledBack"), entry("c", "Successful"),
                entry("d", "Failure", "SomebodysOwnWord"), entry("e", "Nonsense"))  # fmt: skip
     job = with_status(a_job(), JobStatus(phase="InProgress", node_status=entries))
-    told = figures.NodeCount()([job, with_status(a_job(uid="2"), job.status)])
+    told = metrics.NodeCount()([job, with_status(a_job(uid="2"), job.status)])
     assert {labels: count for labels, count in told.items() if count} == {
         ("Failure", "RolledBack"): 4, ("Successful", "none"): 2, ("Failure", "Other"): 2, ("Other", "none"): 2,
     }  # fmt: skip
 
 
 def test_a_job_that_did_not_change_is_not_counted_anew() -> None:
-    count, status = figures.NodeCount(), JobStatus(phase="InProgress", node_status=(entry("a", "Pending"),))
+    count, status = metrics.NodeCount(), JobStatus(phase="InProgress", node_status=(entry("a", "Pending"),))
     assert count([with_status(a_job(), status)])["Pending", "none"] == 1
     changed = JobStatus(phase="InProgress", node_status=(entry("a", "Successful"),))
     told = count([with_status(a_job(), changed)])
@@ -59,12 +59,12 @@ def test_the_budget_is_told_of_the_twenty_oldest_open_jobs() -> None:
     jobs = [with_status(a_job(name=f"j-{n:02}", created=START + n, failure_tolerate="30%"), status) for n in range(25)]
     ended = with_status(a_job(name="old", created=START - 9), JobStatus(phase="Failure", total=10))
     unread = with_status(a_job(name="new", created=START - 9), JobStatus(phase=""))
-    told = figures.budgets([ended, unread, *reversed(jobs)])
+    told = metrics.budgets([ended, unread, *reversed(jobs)])
     assert list(told) == [(f"j-{n:02}",) for n in range(20)]
     assert set(told.values()) == {1}
-    assert figures.spent([ended, unread, *jobs]) == dict.fromkeys(told, 2)
+    assert metrics.spent([ended, unread, *jobs]) == dict.fromkeys(told, 2)
     over = with_status(a_job(failure_tolerate="0"), JobStatus(phase="InProgress", total=4, failed=2))
-    assert figures.budgets([over]) == {("north",): -2}
+    assert metrics.budgets([over]) == {("north",): -2}
 
 
 def test_a_mark_is_unanswered_until_its_node_says_a_word() -> None:
@@ -76,23 +76,29 @@ def test_a_mark_is_unanswered_until_its_node_says_a_word() -> None:
         entry("b", "InProgress", since=START - 500, revision=1),
     )
     legacy = entry("c", "InProgress", since=START - 600, action_flow=(ActionResult(action="Check", status="True"),))
-    assert figures.unanswered([job(silent, answered, legacy)], START) == 90  # type: ignore[list-item]
-    assert figures.unanswered([job(answered, legacy)], START) == 0  # type: ignore[list-item]
-    assert figures.unanswered([job(silent, phase="Failure")], START) == 0  # type: ignore[list-item]
-    assert figures.unanswered([job(entry("a", "InProgress", since=START + 90))], START) == 0  # type: ignore[list-item]
+    assert metrics.unanswered([job(silent, answered, legacy)], START) == 90  # type: ignore[list-item]
+    assert metrics.unanswered([job(answered, legacy)], START) == 0  # type: ignore[list-item]
+    assert metrics.unanswered([job(silent, phase="Failure")], START) == 0  # type: ignore[list-item]
+    assert metrics.unanswered([job(entry("a", "InProgress", since=START + 90))], START) == 0  # type: ignore[list-item]
 
 
 async def test_nothing_is_told_of_jobs_before_the_first_list() -> None:
     """From 0 to the failures of last year would be an alert."""
-    told = Figures(*figures.ALL)
+    told = ModuleMetrics(*metrics.ALL)
     client = Client(Connection(Config(server="http://127.0.0.1:1")), 1)
-    exhibit = Exhibit(told, Contest(), Recorder(client, World(), lambda: 0.0, lambda: False), World(), lambda: False)
+    exhibit = Exhibit(
+        told,
+        ForeignWriters(),
+        Recorder(client, Environment(), lambda: 0.0, lambda: False),
+        Environment(),
+        lambda: False,
+    )
     exhibit.derive(client)
-    of_jobs = (figures.JOBS, figures.SUSPENDED, figures.NODES, figures.BUDGET, figures.SPENT, figures.UNANSWERED)
+    of_jobs = (metrics.JOBS, metrics.SUSPENDED, metrics.NODES, metrics.BUDGET, metrics.SPENT, metrics.UNANSWERED)
     assert [told.numbers(one) for one in of_jobs] == [{}] * 6
     exhibit.jobs_changed((with_status(a_job(), JobStatus(phase="Failure")),), ())
-    assert told.numbers(figures.JOBS)["Failure",] == 1
-    assert told.numbers(figures.SUSPENDED) == {(): 0}
+    assert told.numbers(metrics.JOBS)["Failure",] == 1
+    assert told.numbers(metrics.SUSPENDED) == {(): 0}
 
 
 # ---- who else writes the status ------------------------------------------------------------------------------------
@@ -112,7 +118,7 @@ def written(*fields: tuple[str, str, float]) -> bytes:
 
 
 def test_who_else_writes_the_status_is_named_for_ten_minutes() -> None:
-    contest = Contest()
+    contest = ForeignWriters()
     read = contest.reading(JOBS.read)
     ours = ("beehive", "status", START)
     read(written(ours, ("kubectl", "", START)))

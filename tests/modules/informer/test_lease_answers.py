@@ -8,12 +8,12 @@ import msgspec
 import pytest
 
 from beehive.api.lease import Lease
-from beehive.world import World
+from beehive.environment import Environment
 from modules.demo.apiserver import builtin
 from modules.demo.apiserver.application import Application
 from modules.informer.config import Config
 from modules.informer.connection import Connection
-from modules.informer.leadership import Leadership
+from modules.informer.leader_election import Leadership
 from tests.fakes.memory_api import MemoryClient
 
 pytestmark = pytest.mark.virtual_time
@@ -25,7 +25,7 @@ LEASE = f"/apis/coordination.k8s.io/v1/namespaces/{CONFIG.namespace}/leases/{CON
 class Claim:
     """One process that wants the Lease, with the usual settings, on an API server in memory."""
 
-    def __init__(self, world: World, lost: Callable[[int], bool]) -> None:
+    def __init__(self, world: Environment, lost: Callable[[int], bool]) -> None:
         """`lost` says of which of the renewals, counted from 1, the answer never comes."""
         clock = lambda: datetime.fromtimestamp(world.now(), UTC)  # noqa: E731
         application = Application([*builtin.KINDS], 1000, 60.0, "", clock)
@@ -56,14 +56,16 @@ class Claim:
 
 
 @pytest.mark.parametrize("jitter", [0.0, 0.5, 0.999])
-async def test_one_lost_answer_does_not_cost_the_lead(world: World, jitter: float) -> None:
+async def test_one_lost_answer_does_not_cost_the_lead(world: Environment, jitter: float) -> None:
     claim = Claim(msgspec.structs.replace(world, random=lambda: jitter), lambda number: number % 5 == 0)
     await claim.run(300)
     assert claim.renewals > 60
     assert 0.0 not in claim.told
 
 
-async def test_who_ends_gives_the_lease_back_though_the_answer_to_its_last_renewal_is_missing(world: World) -> None:
+async def test_who_ends_gives_the_lease_back_though_the_answer_to_its_last_renewal_is_missing(
+    world: Environment,
+) -> None:
     claim = Claim(world, lambda number: number == 3)
     await claim.run(7)
     assert claim.renewals == 3

@@ -6,7 +6,7 @@ import msgspec
 from aiohttp import web
 
 from beehive.config import Duration
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     Away,
     LeadershipChanged,
     Patched,

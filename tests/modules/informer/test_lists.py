@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.messages.objects import ListNodes, NodeChanged
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.messages.kubernetes import ListNodes, NodeChanged
 from modules.informer.cache import Change
 from modules.informer.kinds import JOBS
 from modules.informer.reflector import Reflector
@@ -27,7 +27,7 @@ class Reader:
         self.turns = 0
         self.told: list[Change[NodeUpgradeJob]] = []
         kind = replace(JOBS, read=self._read)
-        self.reflector = Reflector(kind, place.client, place.config(), World(), self.told.extend)
+        self.reflector = Reflector(kind, place.client, place.config(), Environment(), self.told.extend)
 
     def _read(self, raw: bytes | msgspec.Raw) -> NodeUpgradeJob:
         job = JOBS.read(raw)

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from beehive.messages.objects import Away, GetSecret, Missing, PatchJobStatus, PatchNode
+from beehive.messages.kubernetes import Away, GetSecret, Missing, PatchJobStatus, PatchNode
 from tests.contracts.faults import Act, Proxy, answers, refuses
 from tests.contracts.informer import INIT, guards, leading, op
 from tests.contracts.place import Place

@@ -8,11 +8,11 @@ from typing import Any, cast
 
 import pytest
 
-from beehive.messages.objects import RecordEvent
-from beehive.world import World
-from modules.informer.answers import Reply
+from beehive.environment import Environment
+from beehive.messages.kubernetes import RecordEvent
 from modules.informer.client import Client
 from modules.informer.recorder import Recorder
+from modules.informer.responses import Reply
 
 pytestmark = pytest.mark.virtual_time
 
@@ -31,7 +31,7 @@ class Server:
 
 
 @asynccontextmanager
-async def recording(world: World, busy: Any) -> AsyncIterator[tuple[Recorder, Server]]:
+async def recording(world: Environment, busy: Any) -> AsyncIterator[tuple[Recorder, Server]]:
     server = Server()
     recorder = Recorder(cast("Client", server), world, lambda: math.inf, busy)
     task = asyncio.create_task(recorder.run())
@@ -43,7 +43,7 @@ def said(number: int) -> RecordEvent:
     return RecordEvent(kind="Node", name=f"n{number}", uid=f"u{number}", warning=False, reason="Started", note="x")
 
 
-async def test_events_wait_while_more_urgent_writes_are_under_way(world: World) -> None:
+async def test_events_wait_while_more_urgent_writes_are_under_way(world: Environment) -> None:
     loop = asyncio.get_running_loop()
     async with recording(world, lambda: loop.time() < 0.7) as (recorder, server):
         recorder.record(said(0))
@@ -51,7 +51,7 @@ async def test_events_wait_while_more_urgent_writes_are_under_way(world: World) 
     assert 0.7 <= server.at[0] <= 0.8
 
 
-async def test_a_server_that_is_always_busy_gets_a_few_at_a_time(world: World) -> None:
+async def test_a_server_that_is_always_busy_gets_a_few_at_a_time(world: Environment) -> None:
     async with recording(world, lambda: True) as (recorder, server):
         for number in range(100):
             recorder.record(said(number))
@@ -61,7 +61,7 @@ async def test_a_server_that_is_always_busy_gets_a_few_at_a_time(world: World) -
         assert len(server.at) == 100, "who ends does not wait"
 
 
-async def test_the_events_of_the_largest_fleet_find_room(world: World) -> None:
+async def test_the_events_of_the_largest_fleet_find_room(world: Environment) -> None:
     """Two of each of 10,000 nodes, before one of them is written."""
     async with recording(world, lambda: True) as (recorder, server):
         for number in range(20_000):

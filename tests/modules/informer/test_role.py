@@ -12,7 +12,7 @@ from modules.demo.apiserver.server import Server
 from modules.informer.client import MERGE_PATCH, Client
 from modules.informer.config import Config
 from modules.informer.connection import Connection
-from modules.informer.role import Role
+from modules.informer.leader_label import Role
 
 PODS = "/api/v1/namespaces/kubeedge/pods"
 
@@ -89,7 +89,7 @@ async def test_a_new_leader_takes_it_off_one_that_cannot_do_so_itself(server: Se
 
 
 async def test_it_tries_again_until_its_pod_is_there(server: Server, monkeypatch: Any, caplog: Any) -> None:
-    monkeypatch.setattr("modules.informer.role._AGAIN", 0.01)
+    monkeypatch.setattr("modules.informer.leader_label._AGAIN", 0.01)
     async with pods(server) as known:
         role = Role(known.client, "kubeedge", "late", lambda: math.inf)
         async with running(role):

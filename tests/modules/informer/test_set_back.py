@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from beehive.messages.objects import JobChanged, ListJobs, ListNodes, NodeChanged, StoreSetBack
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.messages.kubernetes import JobChanged, ListJobs, ListNodes, NodeChanged, StoreSetBack
 from modules.informer.client import MERGE_PATCH
 from modules.informer.module import Informer
 from tests.contracts.place import JOBS, NODES
@@ -18,7 +18,9 @@ from tests.modules.informer.test_write_faults import cordon
 pytestmark = pytest.mark.virtual_time
 
 
-async def with_backup(world: World, monkeypatch: pytest.MonkeyPatch) -> tuple[Theatre, Theatre, Callable[[], None]]:
+async def with_backup(
+    world: Environment, monkeypatch: pytest.MonkeyPatch
+) -> tuple[Theatre, Theatre, Callable[[], None]]:
     """A store, its backup, and what lets the backup answer the informer's new calls."""
     theatre, backup = Theatre(world, ("a",)), Theatre(world, ("a",))
     for one in (theatre, backup):
@@ -33,7 +35,7 @@ async def with_backup(world: World, monkeypatch: pytest.MonkeyPatch) -> tuple[Th
 
 
 @pytest.mark.parametrize("found_by", ["a fresh list", "a write"])
-async def test_every_watch_begins_anew(world: World, monkeypatch: pytest.MonkeyPatch, found_by: str) -> None:
+async def test_every_watch_begins_anew(world: Environment, monkeypatch: pytest.MonkeyPatch, found_by: str) -> None:
     theatre, backup, restore = await with_backup(world, monkeypatch)
     for number in range(20):
         await theatre.admin.patch(f"{NODES}/a", b'{"metadata":{"labels":{"lost":"%d"}}}' % number, MERGE_PATCH)
@@ -54,7 +56,7 @@ async def test_every_watch_begins_anew(world: World, monkeypatch: pytest.MonkeyP
 
 
 async def test_a_fresh_list_finds_it_though_only_bookmarks_moved_the_watch_of_jobs(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No job has changed since the backup, as on any day without an upgrade."""
     theatre, backup, restore = await with_backup(world, monkeypatch)

@@ -11,16 +11,16 @@ import trustme
 
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry
 from beehive.config import Duration, Source, load
-from beehive.errors import ConfigError, Unavailable
+from beehive.environment import Environment
+from beehive.errors import ConfigError, UnavailableError
 from beehive.journal import Journal
-from beehive.messages.objects import PatchOperation
-from beehive.world import World
+from beehive.messages.kubernetes import PatchOperation
 from modules.informer import Config, make
 from modules.informer.config import Lease, checked
 from modules.informer.connection import Connection, explain
 from modules.informer.kinds import JOBS, NODES, header, secrets_in
-from modules.informer.others import is_api_path
-from modules.informer.writes import guarded
+from modules.informer.patcher import guarded
+from modules.informer.uncached import is_api_path
 from tests.fakes.alone import alone
 from tests.fakes.jobs import a_job, with_status
 
@@ -100,10 +100,10 @@ async def test_a_kubeconfig_that_makes_no_sense_is_an_error_of_configuration(tmp
 async def test_files_that_are_not_there_yet_are_waited_for(tmp_path: Path) -> None:
     missing = str(tmp_path / "missing")
     async with Connection(Config(kubeconfig=missing), {}) as connection:
-        with pytest.raises(Unavailable, match="no such file"):
+        with pytest.raises(UnavailableError, match="no such file"):
             await connection.session()
     async with Connection(Config(server="https://a", ca_file=missing), {}) as connection:
-        with pytest.raises(Unavailable, match="CA file"):
+        with pytest.raises(UnavailableError, match="CA file"):
             await connection.session()
 
 
@@ -243,7 +243,7 @@ async def test_it_can_be_made_without_a_cluster_and_says_at_its_start_what_is_mi
     for name in ("KUBECONFIG", "KUBERNETES_SERVICE_HOST"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
-    module = make(Config(), World(), Journal(tmp_path))
+    module = make(Config(), Environment(), Journal(tmp_path))
     with pytest.raises(ExceptionGroup) as failed:
         async with alone(module):
             pass

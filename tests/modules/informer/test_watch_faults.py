@@ -7,8 +7,17 @@ import pytest
 from aiohttp import web
 
 from beehive.config import Duration
-from beehive.errors import PeerFailed
-from beehive.messages.objects import JobChanged, JobGone, ListJobs, ListNodes, NodeChanged, NodeGone, Patched, PatchNode
+from beehive.errors import PeerFailedError
+from beehive.messages.kubernetes import (
+    JobChanged,
+    JobGone,
+    ListJobs,
+    ListNodes,
+    NodeChanged,
+    NodeGone,
+    Patched,
+    PatchNode,
+)
 from modules.demo.apiserver.server import Server
 from modules.informer import Config
 from tests.contracts.faults import (
@@ -296,6 +305,6 @@ async def test_a_list_that_was_overtaken_is_not_taken_for_the_truth(place: Place
 async def test_a_fresh_list_that_cannot_be_had_is_no_answer(place: Place, proxy: Proxy) -> None:
     async with alone(place.informer()) as peers:
         proxy.fail(lists("/nodeupgradejobs"), refuses(503, "ServiceUnavailable", "starting"))
-        with pytest.raises(PeerFailed, match="starting"):
+        with pytest.raises(PeerFailedError, match="starting"):
             await peers.ask(ListJobs(fresh=True))
         assert (await peers.ask(ListJobs())).items == ()

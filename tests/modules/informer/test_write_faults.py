@@ -8,7 +8,8 @@ from aiohttp import web
 
 from beehive.api.crd import crd
 from beehive.config import Duration
-from beehive.messages.objects import (
+from beehive.environment import Environment
+from beehive.messages.kubernetes import (
     Away,
     Denied,
     GetSecret,
@@ -21,7 +22,6 @@ from beehive.messages.objects import (
     RecordEvent,
     Stale,
 )
-from beehive.world import World
 from modules.demo.apiserver.server import Config as ServerConfig
 from modules.demo.apiserver.server import Server
 from modules.informer import Config
@@ -261,7 +261,7 @@ async def test_a_failing_task_fails_the_module_with_its_own_words(place: Place) 
     def broken() -> float:
         raise ZeroDivisionError("chance is out of order")
 
-    world = World(random=broken)
+    world = Environment(random=broken)
     with pytest.raises(ExceptionGroup) as failed:
         async with alone(Informer(place.config(), world), ready=False) as peers:
             await asyncio.wait_for(peers.heard(LeadershipChanged), 20)

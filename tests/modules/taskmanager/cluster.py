@@ -11,9 +11,10 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.node import CORDON, HISTORY
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.config import Duration
+from beehive.environment import Environment, rfc3339
 from beehive.message import Request
 from beehive.messages.fleet import Answer, Heard, ListOnline, NodeOffline, NodeOnline, Online, Session, Tell
-from beehive.messages.objects import (
+from beehive.messages.kubernetes import (
     Away,
     JobChanged,
     JobGone,
@@ -31,7 +32,6 @@ from beehive.messages.objects import (
 )
 from beehive.messages.tasks import CancelTask, Hello, ReportSeen, StartTask, TaskReport
 from beehive.router import Kinds
-from beehive.world import World, rfc3339
 from modules.taskmanager.cloud import CloudTaskManager
 from modules.taskmanager.config import CloudConfig
 from tests.fakes.alone import Peers, alone
@@ -46,7 +46,7 @@ Write = PatchJobStatus | PatchJob | PatchNode
 class Cluster:
     """What outlives the planner, and hands on it."""
 
-    def __init__(self, world: World, *nodes: str) -> None:
+    def __init__(self, world: Environment, *nodes: str) -> None:
         self.world = world
         self.store = Store(world)
         for name in nodes:

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from beehive.api.nodeupgradejob import FINALIZER
+from beehive.environment import Environment
 from beehive.messages.fleet import Tell
-from beehive.messages.objects import Denied, PatchJob, PatchJobStatus, PatchNode, Stale
+from beehive.messages.kubernetes import Denied, PatchJob, PatchJobStatus, PatchNode, Stale
 from beehive.messages.tasks import Hello, StartTask
-from beehive.world import World
 from tests.fakes.jobs import NEW, OLD, a_report, phases, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, away
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def test_three_outcomes_from_apply_to_completed(world: World) -> None:
+async def test_three_outcomes_from_apply_to_completed(world: Environment) -> None:
     cluster = Cluster(world, "a", "b", "c")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -47,7 +47,7 @@ async def test_three_outcomes_from_apply_to_completed(world: World) -> None:
         ]
 
 
-async def test_too_many_failures_end_the_job_as_failure(world: World) -> None:
+async def test_too_many_failures_end_the_job_as_failure(world: Environment) -> None:
     cluster = Cluster(world, "a", "b", "c")
     cluster.connect("a", "b", "c")
     async with cluster.planner():
@@ -60,7 +60,7 @@ async def test_too_many_failures_end_the_job_as_failure(world: World) -> None:
         assert cluster.started() == ["a#1"]
 
 
-async def test_order_finalizer_init_mark_cordon_tell(world: World) -> None:
+async def test_order_finalizer_init_mark_cordon_tell(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -73,7 +73,7 @@ async def test_order_finalizer_init_mark_cordon_tell(world: World) -> None:
         assert cluster.store.jobs["north"].metadata.finalizers == (FINALIZER,)
 
 
-async def test_nobody_is_told_before_the_mark_was_answered(world: World) -> None:
+async def test_nobody_is_told_before_the_mark_was_answered(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     gate = asyncio.Event()
@@ -93,7 +93,7 @@ async def test_nobody_is_told_before_the_mark_was_answered(world: World) -> None
         await cluster.until(cluster.started, "it is told at last")
 
 
-async def test_nobody_is_told_before_its_cordon_stands(world: World) -> None:
+async def test_nobody_is_told_before_its_cordon_stands(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     gate = asyncio.Event()
@@ -117,7 +117,7 @@ async def test_nobody_is_told_before_its_cordon_stands(world: World) -> None:
         await cluster.until(lambda: cluster.started() == ["b#1", "a#1"], "then the other")
 
 
-async def test_one_loop_is_never_blocked_by_a_slow_write(world: World) -> None:
+async def test_one_loop_is_never_blocked_by_a_slow_write(world: Environment) -> None:
     """Another job goes on while a write of the first hangs."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -134,7 +134,7 @@ async def test_one_loop_is_never_blocked_by_a_slow_write(world: World) -> None:
         await cluster.until(lambda: cluster.started() == ["b#1"], "the other is told", limit=5)
 
 
-async def test_reports_of_a_wave_share_a_write_and_are_acknowledged_when_it_stands(world: World) -> None:
+async def test_reports_of_a_wave_share_a_write_and_are_acknowledged_when_it_stands(world: Environment) -> None:
     names = [f"n{number}" for number in range(50)]
     cluster = Cluster(world, *names)
     cluster.connect(*names)
@@ -155,7 +155,7 @@ async def test_reports_of_a_wave_share_a_write_and_are_acknowledged_when_it_stan
         assert cluster.writes(PatchNode) == 100
 
 
-async def test_writes_of_a_job_are_paced(world: World) -> None:
+async def test_writes_of_a_job_are_paced(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -170,7 +170,9 @@ async def test_writes_of_a_job_are_paced(world: World) -> None:
         assert len(cluster.seen()) == 100, "every one is acknowledged"
 
 
-async def test_writes_that_hung_while_the_server_was_away_do_not_slow_the_job_down_afterwards(world: World) -> None:
+async def test_writes_that_hung_while_the_server_was_away_do_not_slow_the_job_down_afterwards(
+    world: Environment,
+) -> None:
     """Three times 20 s: as a pace of a tenth of the time that would be minutes."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
@@ -190,7 +192,7 @@ async def test_writes_that_hung_while_the_server_was_away_do_not_slow_the_job_do
         await cluster.until(lambda: "a#1.6" in cluster.seen(), "it stands soon", limit=55)
 
 
-async def test_lease_is_what_is_left_and_is_renewed(world: World) -> None:
+async def test_lease_is_what_is_left_and_is_renewed(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -213,7 +215,7 @@ async def test_lease_is_what_is_left_and_is_renewed(world: World) -> None:
         assert seen.answers == "m"
 
 
-async def test_silent_node_times_out_and_is_cancelled_and_uncordoned(world: World) -> None:
+async def test_silent_node_times_out_and_is_cancelled_and_uncordoned(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -224,7 +226,7 @@ async def test_silent_node_times_out_and_is_cancelled_and_uncordoned(world: Worl
         assert cluster.cancelled() == ["a#1"]
 
 
-async def test_suspend_and_resume(world: World) -> None:
+async def test_suspend_and_resume(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -239,7 +241,7 @@ async def test_suspend_and_resume(world: World) -> None:
         await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the second is told")
 
 
-async def test_abort_tells_who_is_in_flight_once_and_ends(world: World) -> None:
+async def test_abort_tells_who_is_in_flight_once_and_ends(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -255,7 +257,7 @@ async def test_abort_tells_who_is_in_flight_once_and_ends(world: World) -> None:
         assert not cluster.is_cordoned("a")
 
 
-async def test_retry_runs_the_next_attempt(world: World) -> None:
+async def test_retry_runs_the_next_attempt(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -273,7 +275,7 @@ async def test_retry_runs_the_next_attempt(world: World) -> None:
         assert cluster.history("a") == f"{OLD}->{NEW}"
 
 
-async def test_busy_node_waits_and_is_told_again_when_it_is_free(world: World) -> None:
+async def test_busy_node_waits_and_is_told_again_when_it_is_free(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -289,7 +291,7 @@ async def test_busy_node_waits_and_is_told_again_when_it_is_free(world: World) -
         assert cluster.entry("a").phase == "InProgress"
 
 
-async def test_node_that_was_busy_for_a_moment_is_told_again(world: World) -> None:
+async def test_node_that_was_busy_for_a_moment_is_told_again(world: Environment) -> None:
     """Its refusal and the word that it is free share a write: no look ever saw it without its mark."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
@@ -307,7 +309,7 @@ async def test_node_that_was_busy_for_a_moment_is_told_again(world: World) -> No
 # ---- answers to writes -------------------------------------------------------------------------------------------
 
 
-async def test_operator_who_edits_at_the_worst_moment_loses_nothing(world: World) -> None:
+async def test_operator_who_edits_at_the_worst_moment_loses_nothing(world: Environment) -> None:
     """Between our reading and our write the spec changes: 409, read, plan again."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -331,7 +333,7 @@ async def test_operator_who_edits_at_the_worst_moment_loses_nothing(world: World
         await cluster.until(lambda: cluster.started() == ["a#1"], "it goes on")
 
 
-async def test_write_that_is_refused_for_good_is_not_repeated(world: World) -> None:
+async def test_write_that_is_refused_for_good_is_not_repeated(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     refused: list[PatchJobStatus] = []
@@ -358,7 +360,7 @@ async def test_write_that_is_refused_for_good_is_not_repeated(world: World) -> N
         assert sorted(cluster.seen()) == ["a#1.5", "b#1.4"]
 
 
-async def test_write_that_lacks_a_right_is_tried_again_and_said_meanwhile(world: World) -> None:
+async def test_write_that_lacks_a_right_is_tried_again_and_said_meanwhile(world: Environment) -> None:
     """403 is about who writes: it passes when rights are given, and what a node said must not wait for an edit."""
     cluster = Cluster(world, "a")
     cluster.connect("a")

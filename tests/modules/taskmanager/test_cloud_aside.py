@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from beehive.api.nodeupgradejob import ImageDigests, RegistryAPI
-from beehive.messages.objects import Denied, PatchJob, PatchJobStatus
-from beehive.world import World
-from modules.taskmanager.job import Round
-from modules.taskmanager.job.phases import next_status
+from beehive.environment import Environment
+from beehive.messages.kubernetes import Denied, PatchJob, PatchJobStatus
+from modules.taskmanager.cloud.plan import Planner
+from modules.taskmanager.cloud.plan.phases import next_status
 from tests.fakes.jobs import success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
 
@@ -24,7 +24,7 @@ def trip(monkeypatch: pytest.MonkeyPatch) -> None:
             raise RuntimeError("a bug")
         return next_status(job, scene)  # type: ignore[arg-type]
 
-    monkeypatch.setattr("modules.taskmanager.job.round.next_status", trips)
+    monkeypatch.setattr("modules.taskmanager.cloud.plan.planner.next_status", trips)
 
 
 def trip_on(monkeypatch: pytest.MonkeyPatch, rule: str, word: str) -> None:
@@ -39,7 +39,7 @@ def said(cluster: Cluster) -> str:
 
 
 async def test_job_whose_plan_trips_is_set_aside_and_the_others_go_on(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     trip(monkeypatch)
     cluster = Cluster(world, "a", "b")
@@ -60,7 +60,7 @@ async def test_job_whose_plan_trips_is_set_aside_and_the_others_go_on(
 
 
 async def test_nodes_that_a_job_set_aside_had_not_begun_are_left_to_others(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -76,7 +76,9 @@ async def test_nodes_that_a_job_set_aside_had_not_begun_are_left_to_others(
         assert cluster.started().count("a#1") == 1, "what may be at work is nobody else's"
 
 
-async def test_that_a_job_is_set_aside_is_said_until_it_stands(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_that_a_job_is_set_aside_is_said_until_it_stands(
+    world: Environment, monkeypatch: pytest.MonkeyPatch
+) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     lost: list[Write] = []
@@ -100,7 +102,7 @@ async def test_that_a_job_is_set_aside_is_said_until_it_stands(world: World, mon
         assert len(cluster.peers.all_of(PatchJobStatus)) == before, "once is enough"
 
 
-async def test_job_whose_status_is_refused_for_good_leaves_its_nodes_to_others(world: World) -> None:
+async def test_job_whose_status_is_refused_for_good_leaves_its_nodes_to_others(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
 
@@ -116,7 +118,7 @@ async def test_job_whose_status_is_refused_for_good_leaves_its_nodes_to_others(w
         await cluster.until(lambda: cluster.started() == ["a#1"], "the younger job has it", limit=10)
 
 
-async def test_deleted_job_that_somebody_else_keeps_has_no_nodes(world: World) -> None:
+async def test_deleted_job_that_somebody_else_keeps_has_no_nodes(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -136,14 +138,14 @@ async def test_deleted_job_that_somebody_else_keeps_has_no_nodes(world: World) -
 @pytest.mark.parametrize(
     ("rule", "stored"),
     [
-        ("fold._judged", False),
-        ("cloud.writing.status_patch", False),
-        ("cloud.narrator.events", True),
-        ("cloud.narrator.log_lines", True),
+        ("cloud.plan.reports._judged", False),
+        ("cloud.job_writer.status_patch", False),
+        ("cloud.event_recorder.events", True),
+        ("cloud.event_recorder.log_lines", True),
     ],
 )
 async def test_word_that_trips_a_rule_beside_the_plan_spoils_no_other_job(
-    world: World, monkeypatch: pytest.MonkeyPatch, rule: str, stored: bool
+    world: Environment, monkeypatch: pytest.MonkeyPatch, rule: str, stored: bool
 ) -> None:
     """Where only its story cannot be told the job itself goes on too."""
     trip_on(monkeypatch, rule, "poison")
@@ -160,9 +162,9 @@ async def test_word_that_trips_a_rule_beside_the_plan_spoils_no_other_job(
         await cluster.until(lambda: "b#1" in cluster.started(), "the other goes on", limit=10)
 
 
-@pytest.mark.parametrize("rule", ["cloud.term.start_task", "cloud.cordons.patch_of"])
+@pytest.mark.parametrize("rule", ["cloud.reconciler.start_task", "cloud.cordons.patch_of"])
 async def test_job_that_trips_what_follows_from_its_marks_spoils_no_other(
-    world: World, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, rule: str
+    world: Environment, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, rule: str
 ) -> None:
     trip_on(monkeypatch, rule, "north")
     cluster = Cluster(world, "a", "b")
@@ -180,10 +182,10 @@ async def test_job_that_trips_what_follows_from_its_marks_spoils_no_other(
 
 @pytest.mark.parametrize("rule", ["_hold", "_want", "_note_starts"])
 async def test_job_that_trips_where_all_jobs_are_looked_at_spoils_no_other(
-    world: World, monkeypatch: pytest.MonkeyPatch, rule: str
+    world: Environment, monkeypatch: pytest.MonkeyPatch, rule: str
 ) -> None:
-    sound = getattr(Round, rule)
-    monkeypatch.setattr(Round, rule, lambda one, job: 1 / 0 if job.metadata.name == "north" else sound(one, job))
+    sound = getattr(Planner, rule)
+    monkeypatch.setattr(Planner, rule, lambda one, job: 1 / 0 if job.metadata.name == "north" else sound(one, job))
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -195,23 +197,23 @@ async def test_job_that_trips_where_all_jobs_are_looked_at_spoils_no_other(
 
 
 async def test_job_that_trips_over_what_it_wants_keeps_what_it_has_in_flight(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        trip_on(monkeypatch, "job.round.begins", "north")
+        trip_on(monkeypatch, "cloud.plan.planner.begins", "north")
         cluster.apply("a", name="south", version="v1.24.0")
         await cluster.rest(30)
         assert (said(cluster), cluster.entry("a", "south").phase) == ("SetAside", "Pending")
 
 
 async def test_word_that_could_not_be_folded_in_is_not_acknowledged(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    trip_on(monkeypatch, "job.heard.fold", "Upgrade")
+    trip_on(monkeypatch, "cloud.plan.pending_reports.fold", "Upgrade")
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -223,9 +225,9 @@ async def test_word_that_could_not_be_folded_in_is_not_acknowledged(
 
 
 async def test_job_that_trips_before_its_registry_is_asked_spoils_no_other(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    trip_on(monkeypatch, "job.phases.problems", "r.io")
+    trip_on(monkeypatch, "cloud.plan.phases.problems", "r.io")
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -235,7 +237,7 @@ async def test_job_that_trips_before_its_registry_is_asked_spoils_no_other(
         assert said(cluster) == "SetAside"
 
 
-async def test_deletion_goes_on_once_the_finalizer_may_be_taken_off(world: World) -> None:
+async def test_deletion_goes_on_once_the_finalizer_may_be_taken_off(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():

@@ -8,18 +8,18 @@ from typing import Any, cast
 
 import pytest
 
-from beehive.figures import Figures
+from beehive.environment import Environment
 from beehive.messages.fleet import Heard, Tell
-from beehive.messages.objects import ListJobs, PatchJobStatus
+from beehive.messages.kubernetes import ListJobs, PatchJobStatus
 from beehive.messages.tasks import ReportSeen
 from beehive.module import Endpoint
-from beehive.world import World
-from modules.taskmanager.cloud.books import Books
-from modules.taskmanager.cloud.breath import Breath, Over
-from modules.taskmanager.cloud.telling import Telling
-from modules.taskmanager.cloud.term import Term
-from modules.taskmanager.job import Plan
-from modules.taskmanager.orders import cancel_task
+from beehive.module_metrics import ModuleMetrics
+from modules.taskmanager.cloud.cache import ClusterCache
+from modules.taskmanager.cloud.dispatcher import Dispatcher
+from modules.taskmanager.cloud.plan import Plan
+from modules.taskmanager.cloud.plan.commands import cancel_task
+from modules.taskmanager.cloud.reconciler import Reconciler
+from modules.taskmanager.cloud.yielder import LeadershipLostError, Yielder
 from tests.fakes.edges import names
 from tests.fakes.jobs import a_report, success
 from tests.fakes.virtual_time import VirtualLoop
@@ -48,7 +48,7 @@ async def stopped_until_granted_anew(cluster: Cluster, begun: Callable[[], objec
     cluster.lead()
 
 
-async def test_who_led_no_more_while_it_told_nodes_tells_no_other_before_it_has_read_anew(world: World) -> None:
+async def test_who_led_no_more_while_it_told_nodes_tells_no_other_before_it_has_read_anew(world: Environment) -> None:
     cluster = Cluster(world, *NODES)
     cluster.connect(*NODES)
     async with cluster.planner(inbox=10_000):
@@ -63,7 +63,7 @@ async def test_who_led_no_more_while_it_told_nodes_tells_no_other_before_it_has_
         assert len(cluster.cancelled()) == 600
 
 
-async def test_nor_does_it_give_time_to_nodes(world: World) -> None:
+async def test_nor_does_it_give_time_to_nodes(world: Environment) -> None:
     """An acknowledgement renews the node's lease: under it the node begins to upgrade without asking."""
     cluster = Cluster(world, *NODES)
     cluster.connect(*NODES)
@@ -87,13 +87,13 @@ async def test_nor_does_it_give_time_to_nodes(world: World) -> None:
         assert 0 < len(renewed) < 600
 
 
-async def test_nor_does_it_write_what_it_had_planned(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_nor_does_it_write_what_it_had_planned(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     turns: list[asyncio.Task[None]] = []
-    plain = Term._plan
+    plain = Reconciler._plan
 
-    async def plan(self: Term) -> Plan:
+    async def plan(self: Reconciler) -> Plan:
         found = await plain(self)
         if found.statuses and not turns:
             turns.append(asyncio.create_task(stopped_until_granted_anew(cluster, lambda: True)))
@@ -104,7 +104,7 @@ async def test_nor_does_it_write_what_it_had_planned(world: World, monkeypatch: 
         cluster.apply("a", timeout_seconds=3600)
         await cluster.until(cluster.started, "it is told")
         await cluster.rest(10)
-        monkeypatch.setattr(Term, "_plan", plan)
+        monkeypatch.setattr(Reconciler, "_plan", plan)
         await cluster.say("a", success(**MINE))
         said = len(cluster.peers.said)
         await cluster.until(lambda: turns and turns[0].done(), "others had their turn in the middle")
@@ -112,7 +112,7 @@ async def test_nor_does_it_write_what_it_had_planned(world: World, monkeypatch: 
         assert cluster.peers.said[said] == ListJobs(fresh=True), "before anything else"
 
 
-async def test_nor_does_it_tell_the_next_when_the_hub_had_no_room_for_so_long(world: World) -> None:
+async def test_nor_does_it_tell_the_next_when_the_hub_had_no_room_for_so_long(world: Environment) -> None:
     """Who speaks to a full inbox waits: the grant may end there as well."""
     leads, said = [True], []
 
@@ -122,16 +122,18 @@ async def test_nor_does_it_tell_the_next_when_the_hub_had_no_room_for_so_long(wo
             said.append(tell.node)
             leads.clear()
 
-    telling = Telling(cast(Endpoint, Hub()), Books(CONFIG), world, Figures(), Breath(lambda: bool(leads)))
+    telling = Dispatcher(
+        cast(Endpoint, Hub()), ClusterCache(CONFIG), world, ModuleMetrics(), Yielder(lambda: bool(leads))
+    )
     order = cancel_task("north", "uid-of-north", 1, "")
     assert await telling.answer(Heard(node="a", epoch=1, body=success()), order)
-    with pytest.raises(Over):
+    with pytest.raises(LeadershipLostError):
         await telling.answer(Heard(node="b", epoch=1, body=success()), order)
     assert said == ["a"]
 
 
 async def test_many_words_are_folded_in_one_turn_and_planned_in_another(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With 5,000 nodes both together held the loop for 100 ms. And of a node's snapshots the newest alone is read."""
     done: list[str] = []
@@ -155,8 +157,8 @@ async def test_many_words_are_folded_in_one_turn_and_planned_in_another(
         for node, revision in product(NODES, (1, 2, 3)):
             await cluster.say(node, a_report(revision, **MINE))
         await cluster.rest(0.01)
-        noted("modules.taskmanager.fold._in_flight")
-        noted("modules.taskmanager.job.round.next_status")
+        noted("modules.taskmanager.cloud.plan.reports._in_flight")
+        noted("modules.taskmanager.cloud.plan.planner.next_status")
         await cluster.until(lambda: len(cluster.seen()) == 1800, "all are acknowledged")
     assert done[:601] == ["_in_flight"] * 600 + ["turn"]
     assert "next_status" in done

@@ -7,9 +7,9 @@ import msgspec
 import pytest
 
 from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED
+from beehive.environment import Environment
 from beehive.messages.etcd import MembershipJudged
-from beehive.messages.objects import Denied, JobChanged, NodeGone, PatchJob, PatchNode
-from beehive.world import World
+from beehive.messages.kubernetes import Denied, JobChanged, NodeGone, PatchJob, PatchNode
 from tests.fakes.jobs import NEW, OLD, phases, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
 
@@ -29,7 +29,7 @@ async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("end", ["success", "failure", "timeout", "abort", "deletion"])
 @pytest.mark.parametrize("was", [False, True])
-async def test_flag_ends_as_it_began(world: World, end: str, was: bool) -> None:
+async def test_flag_ends_as_it_began(world: Environment, end: str, was: bool) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         cluster.change_node("a", unschedulable=was)
@@ -54,7 +54,7 @@ async def test_flag_ends_as_it_began(world: World, end: str, was: bool) -> None:
 @pytest.mark.parametrize("owner", ["left it", "had cordoned it before", "uncordons it during"])
 @pytest.mark.parametrize("how", ["leader changes", "restarts", "job is gone", "job is made again"])
 async def test_flag_ends_as_it_began_also_where_the_planner_was_away_in_the_middle(
-    world: World, how: str, owner: str
+    world: Environment, how: str, owner: str
 ) -> None:
     cluster = Cluster(world, "a")
     was = owner == "had cordoned it before"
@@ -93,7 +93,7 @@ async def end_of(cluster: Cluster, was: bool, spoken: bool = True) -> None:
     assert bool(cluster.history("a")) is spoken
 
 
-async def test_node_whose_job_went_while_the_process_was_down(world: World) -> None:
+async def test_node_whose_job_went_while_the_process_was_down(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -103,7 +103,7 @@ async def test_node_whose_job_went_while_the_process_was_down(world: World) -> N
         assert not cluster.is_cordoned("a")
 
 
-async def test_node_whose_entry_ended_while_the_process_was_down_keeps_its_history(world: World) -> None:
+async def test_node_whose_entry_ended_while_the_process_was_down_keeps_its_history(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -116,7 +116,7 @@ async def test_node_whose_entry_ended_while_the_process_was_down_keeps_its_histo
         assert (cluster.is_cordoned("a"), cluster.history("a")) == (False, f"{OLD}->{NEW}")
 
 
-async def test_uncordon_during_the_job_is_respected(world: World) -> None:
+async def test_uncordon_during_the_job_is_respected(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -129,7 +129,7 @@ async def test_uncordon_during_the_job_is_respected(world: World) -> None:
         assert cluster.writes(PatchNode) == 3, "the cordon, the note that it was lifted, the end"
 
 
-async def test_keep_cordoned(world: World) -> None:
+async def test_keep_cordoned(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -140,7 +140,7 @@ async def test_keep_cordoned(world: World) -> None:
         assert cluster.is_cordoned("a")
 
 
-async def test_annotations_of_others_survive(world: World) -> None:
+async def test_annotations_of_others_survive(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         cluster.change_node("a", annotations={"theirs": "1", HISTORY: "v1.21.0->v1.22.0"})
@@ -153,7 +153,7 @@ async def test_annotations_of_others_survive(world: World) -> None:
         }
 
 
-async def test_rubbish_in_our_annotation_is_taken_off(world: World) -> None:
+async def test_rubbish_in_our_annotation_is_taken_off(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -165,7 +165,7 @@ async def test_rubbish_in_our_annotation_is_taken_off(world: World) -> None:
 # ---- refusals ----------------------------------------------------------------------------------------------------
 
 
-async def test_node_that_changed_meanwhile_is_decided_again(world: World) -> None:
+async def test_node_that_changed_meanwhile_is_decided_again(world: Environment) -> None:
     cluster = Cluster(world, "a")
     touched: list[object] = []
 
@@ -185,7 +185,7 @@ async def test_node_that_changed_meanwhile_is_decided_again(world: World) -> Non
         assert (cluster.store.nodes["a"].metadata.labels or {})["n"] == "2"
 
 
-async def test_refused_cordon_is_tried_until_the_deadline_and_then_it_is_the_failure(world: World) -> None:
+async def test_refused_cordon_is_tried_until_the_deadline_and_then_it_is_the_failure(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     tries: list[float] = []
@@ -207,7 +207,7 @@ async def test_refused_cordon_is_tried_until_the_deadline_and_then_it_is_the_fai
         await cluster.until(lambda: cluster.status().phase == "Completed", "the job ends")
 
 
-async def test_cordon_that_comes_through_late_starts_the_node(world: World) -> None:
+async def test_cordon_that_comes_through_late_starts_the_node(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
     cluster.connect("a")
@@ -219,7 +219,7 @@ async def test_cordon_that_comes_through_late_starts_the_node(world: World) -> N
         await cluster.until(cluster.started, "it is told at last", limit=35)
 
 
-async def test_uncordon_that_is_refused_is_tried_on_after_the_job_has_ended(world: World) -> None:
+async def test_uncordon_that_is_refused_is_tried_on_after_the_job_has_ended(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -231,7 +231,7 @@ async def test_uncordon_that_is_refused_is_tried_on_after_the_job_has_ended(worl
         await cluster.until(lambda: not cluster.is_cordoned("a"), "it is undone when it can", limit=35)
 
 
-async def test_node_object_deleted_in_flight(world: World) -> None:
+async def test_node_object_deleted_in_flight(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -247,7 +247,7 @@ async def test_node_object_deleted_in_flight(world: World) -> None:
         assert len(cluster.peers.all_of(PatchNode)) == 1, "nothing is patched that is not there"
 
 
-async def test_node_object_made_again_in_flight_is_cordoned_anew(world: World) -> None:
+async def test_node_object_made_again_in_flight_is_cordoned_anew(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -260,7 +260,7 @@ async def test_node_object_made_again_in_flight_is_cordoned_anew(world: World) -
         await cluster.until(lambda: not cluster.is_cordoned("a"), "and uncordoned")
 
 
-async def test_many_cordons_are_under_way_at_once_and_no_more_than_the_setting(world: World) -> None:
+async def test_many_cordons_are_under_way_at_once_and_no_more_than_the_setting(world: Environment) -> None:
     names = [f"n{number}" for number in range(200)]
     cluster = Cluster(world, *names)
     now = most = 0
@@ -285,7 +285,7 @@ async def test_many_cordons_are_under_way_at_once_and_no_more_than_the_setting(w
 # ---- two jobs ----------------------------------------------------------------------------------------------------
 
 
-async def test_node_goes_from_one_job_to_the_next_with_one_patch_of_each_kind(world: World) -> None:
+async def test_node_goes_from_one_job_to_the_next_with_one_patch_of_each_kind(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -300,7 +300,7 @@ async def test_node_goes_from_one_job_to_the_next_with_one_patch_of_each_kind(wo
         assert cluster.history("a") == f"{OLD}->{NEW};{NEW}->v1.24.0"
 
 
-async def test_quorum_holds_a_node_back(world: World) -> None:
+async def test_quorum_holds_a_node_back(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -315,7 +315,7 @@ async def test_quorum_holds_a_node_back(world: World) -> None:
 # ---- deletion ----------------------------------------------------------------------------------------------------
 
 
-async def test_deletion_stops_nodes_undoes_cordons_and_goes(world: World) -> None:
+async def test_deletion_stops_nodes_undoes_cordons_and_goes(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a", "b")
@@ -329,7 +329,7 @@ async def test_deletion_stops_nodes_undoes_cordons_and_goes(world: World) -> Non
         assert order[-1] == "PatchJob north", "the finalizer is last"
 
 
-async def test_deletion_does_not_hang_on_a_node_that_cannot_be_patched(world: World) -> None:
+async def test_deletion_does_not_hang_on_a_node_that_cannot_be_patched(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -340,7 +340,7 @@ async def test_deletion_does_not_hang_on_a_node_that_cannot_be_patched(world: Wo
         await cluster.until(lambda: not cluster.is_cordoned("a"), "and the rule undoes it afterwards", limit=65)
 
 
-async def test_deletion_while_a_word_waits_for_its_write(world: World) -> None:
+async def test_deletion_while_a_word_waits_for_its_write(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -350,7 +350,7 @@ async def test_deletion_while_a_word_waits_for_its_write(world: World) -> None:
         await cluster.until(lambda: len(cluster.answers()) == 1, "who waits is answered")
 
 
-async def test_finished_job_is_deleted_at_once(world: World) -> None:
+async def test_finished_job_is_deleted_at_once(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -361,7 +361,7 @@ async def test_finished_job_is_deleted_at_once(world: World) -> None:
         await cluster.until(lambda: "north" not in cluster.store.jobs, "it is gone", limit=1)
 
 
-async def test_job_deleted_while_the_planner_was_down_goes_when_it_is_up(world: World) -> None:
+async def test_job_deleted_while_the_planner_was_down_goes_when_it_is_up(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -375,7 +375,7 @@ async def test_job_deleted_while_the_planner_was_down_goes_when_it_is_up(world: 
         assert cluster.cancelled() == ["a#1"]
 
 
-async def test_finalizer_that_is_refused_keeps_the_job_from_starting_and_is_tried_again(world: World) -> None:
+async def test_finalizer_that_is_refused_keeps_the_job_from_starting_and_is_tried_again(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     cluster.tampers = lambda request: Denied("no") if isinstance(request, PatchJob) else None

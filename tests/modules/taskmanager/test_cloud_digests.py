@@ -6,9 +6,9 @@ import pytest
 
 from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import ImageDigests, RegistryAPI
+from beehive.environment import Environment
 from beehive.messages.images import Digests, DigestsAnswer, LookUpDigests, NoDigests
 from beehive.messages.tasks import StartTask
-from beehive.world import World
 from tests.modules.taskmanager.cluster import Cluster
 
 pytestmark = pytest.mark.virtual_time
@@ -21,7 +21,7 @@ def sentence(cluster: Cluster) -> str:
     return accepted.message if accepted else ""
 
 
-async def test_it_is_asked_once_and_every_node_is_told_the_digests_alone(world: World) -> None:
+async def test_it_is_asked_once_and_every_node_is_told_the_digests_alone(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -36,7 +36,7 @@ async def test_it_is_asked_once_and_every_node_is_told_the_digests_alone(world: 
     assert not any(word in repr(orders) for word in ("secret", "r.io"))
 
 
-async def test_a_new_leader_keeps_what_was_found(world: World) -> None:
+async def test_a_new_leader_keeps_what_was_found(world: Environment) -> None:
     """The tag may have moved meanwhile; all nodes of a job get the same image."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -51,7 +51,7 @@ async def test_a_new_leader_keeps_what_was_found(world: World) -> None:
     assert [one.spec.digests for _, one in cluster.told if isinstance(one, StartTask)] == [FOUND, FOUND]
 
 
-async def test_what_is_refused_ends_the_job_with_the_sentence_and_starts_nobody(world: World) -> None:
+async def test_what_is_refused_ends_the_job_with_the_sentence_and_starts_nobody(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -65,7 +65,7 @@ async def test_what_is_refused_ends_the_job_with_the_sentence_and_starts_nobody(
     assert cluster.started() == []
 
 
-async def test_what_may_pass_is_asked_again_and_said_meanwhile(world: World) -> None:
+async def test_what_may_pass_is_asked_again_and_said_meanwhile(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     answers: list[DigestsAnswer] = [NoDigests("registry r.io did not answer", may_pass=True)] * 2
@@ -80,7 +80,7 @@ async def test_what_may_pass_is_asked_again_and_said_meanwhile(world: World) -> 
         )
 
 
-async def test_what_does_not_pass_ends_the_job_after_some_tries(world: World) -> None:
+async def test_what_does_not_pass_ends_the_job_after_some_tries(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -91,7 +91,7 @@ async def test_what_does_not_pass_ends_the_job_after_some_tries(world: World) ->
     assert sentence(cluster).endswith("registry r.io did not answer; asked 5 times")
 
 
-async def test_retry_begins_a_job_whose_registry_was_away(world: World) -> None:
+async def test_retry_begins_a_job_whose_registry_was_away(world: Environment) -> None:
     """It never had an entry that could be tried again."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
@@ -109,7 +109,7 @@ async def test_retry_begins_a_job_whose_registry_was_away(world: World) -> None:
         assert sentence(cluster) == "1 node selected, 0 of them closed without a start"
 
 
-async def test_a_job_that_is_deleted_while_it_waits_goes(world: World) -> None:
+async def test_a_job_that_is_deleted_while_it_waits_goes(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -123,7 +123,7 @@ async def test_a_job_that_is_deleted_while_it_waits_goes(world: World) -> None:
         assert len(cluster.peers.all_of(LookUpDigests)) == asked
 
 
-async def test_the_older_job_has_the_node_also_while_its_registry_is_asked(world: World) -> None:
+async def test_the_older_job_has_the_node_also_while_its_registry_is_asked(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from beehive.messages.objects import PatchJobStatus, Stale
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.messages.kubernetes import PatchJobStatus, Stale
 from tests.fakes.jobs import phases, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster
 
@@ -48,7 +48,7 @@ class Nodes:
         await self.cluster.rest(2)
 
 
-async def played(world: World, moment: int, told_after: float, **changes: Any) -> Person:
+async def played(world: Environment, moment: int, told_after: float, **changes: Any) -> Person:
     """The whole job, edited at this moment; a job that he suspended is resumed after half a minute."""
     cluster = Cluster(world, "a", "b", "c")
     cluster.connect("a", "b", "c")
@@ -75,7 +75,7 @@ async def played(world: World, moment: int, told_after: float, **changes: Any) -
 
 @pytest.mark.parametrize("told_after", [0.0, 0.3], ids=["the watch tells it first", "the answer tells it first"])
 @pytest.mark.parametrize("changes", [{"suspend": True}, {"suspend": False}], ids=str)
-async def test_before_every_write_in_turn(world: World, told_after: float, changes: dict[str, Any]) -> None:
+async def test_before_every_write_in_turn(world: Environment, told_after: float, changes: dict[str, Any]) -> None:
     for moment in itertools.count(1):
         person = await played(world, moment, told_after, **changes)
         if not person.answer:
@@ -84,7 +84,7 @@ async def test_before_every_write_in_turn(world: World, told_after: float, chang
         assert isinstance(person.answer, Stale)
 
 
-async def test_conflicts_that_the_watch_tells_first_cost_no_pause(world: World) -> None:
+async def test_conflicts_that_the_watch_tells_first_cost_no_pause(world: Environment) -> None:
     """Each of the first writes meets an edit. What stands is known each time, so nothing is waited for."""
     cluster = Cluster(world, "a")
     cluster.connect("a")

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from beehive.api.nodeupgradejob import JobStatus
-from beehive.world import World
+from beehive.environment import Environment
 from tests.fakes.jobs import success
 from tests.modules.taskmanager.cluster import Cluster
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def test_nothing_but_the_end_of_a_job_is_kept(world: World) -> None:
+async def test_nothing_but_the_end_of_a_job_is_kept(world: Environment) -> None:
     """What it was before its last write is as large: 3 MB for 5,000 nodes."""
     cluster = Cluster(world, "only-here")
     cluster.connect("only-here")

@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import FINALIZER
-from beehive.messages.objects import Denied, JobChanged, PatchJob, PatchNode
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.messages.kubernetes import Denied, JobChanged, PatchJob, PatchNode
 from tests.fakes.jobs import rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
 
@@ -30,7 +30,7 @@ async def start(cluster: Cluster, **spec) -> dict[str, str]:
     return {"job": "north", "uid": job.metadata.uid}
 
 
-async def test_released_after_the_last_cordon_is_undone(world: World) -> None:
+async def test_released_after_the_last_cordon_is_undone(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         job = await start(cluster)
@@ -44,7 +44,7 @@ async def test_released_after_the_last_cordon_is_undone(world: World) -> None:
         assert not cluster.is_cordoned("a")
 
 
-async def test_released_from_a_job_that_an_earlier_version_finished(world: World) -> None:
+async def test_released_from_a_job_that_an_earlier_version_finished(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await cluster.say("a", success(**await start(cluster)))
@@ -55,7 +55,7 @@ async def test_released_from_a_job_that_an_earlier_version_finished(world: World
         assert finalizers(cluster) == ("example.com/archive",)
 
 
-async def test_retry_restores_it_before_the_job_reopens(world: World) -> None:
+async def test_retry_restores_it_before_the_job_reopens(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         job = await start(cluster)
@@ -73,7 +73,7 @@ async def test_retry_restores_it_before_the_job_reopens(world: World) -> None:
         await cluster.until(lambda: not finalizers(cluster), "it is released again", limit=30)
 
 
-async def test_no_write_loop_with_a_controller_that_adds_it_back(world: World) -> None:
+async def test_no_write_loop_with_a_controller_that_adds_it_back(world: Environment) -> None:
     """KubeEdge's controller uses the same finalizer and adds it to every job that lacks it."""
     cluster = Cluster(world, "a")
     async with cluster.planner():
@@ -88,7 +88,7 @@ async def test_no_write_loop_with_a_controller_that_adds_it_back(world: World) -
         await cluster.until(lambda: not cluster.store.jobs, "a deletion still completes", limit=5)
 
 
-async def test_a_rejected_release_does_not_block_a_late_report(world: World) -> None:
+async def test_a_rejected_release_does_not_block_a_late_report(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         job = await start(cluster, timeout_seconds=10)
@@ -99,7 +99,7 @@ async def test_a_rejected_release_does_not_block_a_late_report(world: World) -> 
         await cluster.until(lambda: cluster.entry("a").phase == "Successful", "the report is stored", limit=30)
 
 
-async def test_a_release_whose_response_is_lost_leaves_no_warning(world: World) -> None:
+async def test_a_release_whose_response_is_lost_leaves_no_warning(world: Environment) -> None:
     cluster = Cluster(world, "a")
 
     def lose_the_response(request: Write) -> object:

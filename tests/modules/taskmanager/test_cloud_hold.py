@@ -6,10 +6,10 @@ from msgspec.structs import replace
 
 from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import FINALIZER, JobStatus, NodeUpgradeJobSpec
-from beehive.messages.objects import Jobs, PatchJob, PatchNode, RecordEvent
-from beehive.world import rfc3339
-from modules.console import jobs_act
-from modules.console.jobs_words import reasons
+from beehive.environment import rfc3339
+from beehive.messages.kubernetes import Jobs, PatchJob, PatchNode, RecordEvent
+from modules.console.job import actions
+from modules.console.job.explain import reasons
 from tests.fakes.jobs import phases
 from tests.modules.taskmanager.cluster import Cluster, away
 from tests.vectors import vector
@@ -75,7 +75,7 @@ async def test_the_hold_survives_a_leader_change_and_does_not_return_after_the_r
     async with cluster.planner():
         await cluster.rest(1000)
         assert (touched(cluster), cluster.events()) == (False, [])
-        cluster.edit("north", **jobs_act.resume(cluster.store.jobs["north"]))
+        cluster.edit("north", **actions.resume(cluster.store.jobs["north"]))
         await cluster.rest()
         assert (cluster.started(), cluster.is_cordoned("edge-a")) == (["edge-a#1"], True)
         assert cluster.events() == ["Released"]

@@ -11,8 +11,8 @@ import random
 import msgspec
 import pytest
 
+from beehive.environment import Environment
 from beehive.messages.tasks import CancelTask, ReportSeen, StartTask, TaskReport
-from beehive.world import World
 from tests.fakes.jobs import a_report, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
 
@@ -84,7 +84,7 @@ class Host:
 class Play:
     """Everything that goes on around one planner."""
 
-    def __init__(self, world: World, seed: int) -> None:
+    def __init__(self, world: Environment, seed: int) -> None:
         self.dice = random.Random(seed)
         self.cluster = Cluster(world, *NODES)
         self.cluster.connect(*NODES)
@@ -120,7 +120,7 @@ class Play:
 
 
 @pytest.mark.parametrize("seed", range(20))
-async def test_every_marked_node_is_told_and_both_jobs_end(world: World, seed: int) -> None:
+async def test_every_marked_node_is_told_and_both_jobs_end(world: Environment, seed: int) -> None:
     play = Play(world, seed)
     cluster = play.cluster
     async with cluster.planner():

@@ -9,7 +9,7 @@ import pytest
 
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.world import World, rfc3339
+from beehive.environment import Environment, rfc3339
 from tests.fakes.jobs import a_report, phases, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster
 
@@ -32,7 +32,7 @@ def make_again(cluster: Cluster, old: NodeUpgradeJob) -> None:
     cluster._put(msgspec.structs.replace(old, metadata=meta, status=type(old.status)(phase="")))
 
 
-async def play(world: World, order: Sequence[str]) -> None:
+async def play(world: Environment, order: Sequence[str]) -> None:
     """One order; a `restart` of the planner wherever it stands."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
@@ -79,7 +79,7 @@ async def must_be_the_new_ones(cluster: Cluster, order: Sequence[str]) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("first", STEPS)
-async def test_late_words_of_the_old_one_never_touch_the_new_one(world: World, first: str) -> None:
+async def test_late_words_of_the_old_one_never_touch_the_new_one(world: Environment, first: str) -> None:
     for order in ORDERS:
         if order[0] == first:
             await play(world, order)

@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from beehive.messages.objects import PatchJobStatus
-from beehive.world import World
-from modules.taskmanager.cloud.alarm import Alarm
-from modules.taskmanager.cloud.term import Term
+from beehive.environment import Environment
+from beehive.messages.kubernetes import PatchJobStatus
+from modules.taskmanager.cloud.plan import Plan
+from modules.taskmanager.cloud.reconciler import Reconciler
+from modules.taskmanager.cloud.requeue import RequeueTimer
 from modules.taskmanager.config import CloudConfig
-from modules.taskmanager.job import Plan
 from tests.fakes.edges import names
 from tests.fakes.jobs import a_report, success
 from tests.fakes.virtual_time import VirtualLoop
@@ -23,20 +23,20 @@ COST = 0.03
 @pytest.fixture
 def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """Plans take their time; when each began."""
-    plain, began = Term._plan, []
+    plain, began = Reconciler._plan, []
 
-    async def plan(self: Term) -> Plan:
+    async def plan(self: Reconciler) -> Plan:
         loop = asyncio.get_running_loop()
         assert isinstance(loop, VirtualLoop)
         began.append(loop.time())
         loop._leaping.now += COST
         return await plain(self)
 
-    monkeypatch.setattr(Term, "_plan", plan)
+    monkeypatch.setattr(Reconciler, "_plan", plan)
     return began
 
 
-async def test_first_node_waits_for_four_plans_and_no_pause(world: World, looks: list[float]) -> None:
+async def test_first_node_waits_for_four_plans_and_no_pause(world: Environment, looks: list[float]) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -47,7 +47,9 @@ async def test_first_node_waits_for_four_plans_and_no_pause(world: World, looks:
         assert asyncio.get_running_loop().time() - looks[0] < 5 * COST, "finalizer, Init, mark, and what follows"
 
 
-async def test_many_jobs_that_write_all_the_time_leave_most_of_it_to_others(world: World, looks: list[float]) -> None:
+async def test_many_jobs_that_write_all_the_time_leave_most_of_it_to_others(
+    world: Environment, looks: list[float]
+) -> None:
     nodes = names(40)
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
@@ -64,8 +66,8 @@ async def test_many_jobs_that_write_all_the_time_leave_most_of_it_to_others(worl
         assert len(looks) * COST < (looks[-1] - looks[0]) / 5
 
 
-async def test_a_freeze_within_a_look_is_not_paid_for_five_times(world: World) -> None:
-    alarm = Alarm(world.now)
+async def test_a_freeze_within_a_look_is_not_paid_for_five_times(world: Environment) -> None:
+    alarm = RequeueTimer(world.now)
     began = alarm.began()
     await asyncio.sleep(5)
     alarm.ended(began)
@@ -75,7 +77,7 @@ async def test_a_freeze_within_a_look_is_not_paid_for_five_times(world: World) -
 
 
 @pytest.mark.parametrize("hanging", [slice(2), slice(100, 120)])
-async def test_cordons_that_hang_hold_the_others_up_for_a_second(world: World, hanging: slice) -> None:
+async def test_cordons_that_hang_hold_the_others_up_for_a_second(world: Environment, hanging: slice) -> None:
     nodes = names(300)
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
@@ -86,7 +88,7 @@ async def test_cordons_that_hang_hold_the_others_up_for_a_second(world: World, h
         assert len(cluster.started()) == len(nodes) - len(nodes[hanging])
 
 
-async def test_events_of_a_large_jobs_end_do_not_wait_for_its_log(world: World) -> None:
+async def test_events_of_a_large_jobs_end_do_not_wait_for_its_log(world: Environment) -> None:
     """No successor would tell them."""
     nodes = names(300)
     cluster = Cluster(world, *nodes)
@@ -101,7 +103,7 @@ async def test_events_of_a_large_jobs_end_do_not_wait_for_its_log(world: World) 
     assert (cluster.events()[-1], cluster.events("Node").count("Upgraded")) == ("Completed", len(nodes))
 
 
-async def test_events_leave_the_open_connections_to_the_first_cordons(world: World) -> None:
+async def test_events_leave_the_open_connections_to_the_first_cordons(world: Environment) -> None:
     nodes = names(20)
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
@@ -115,7 +117,7 @@ async def test_events_leave_the_open_connections_to_the_first_cordons(world: Wor
 
 @pytest.mark.parametrize(("concurrency", "writes"), [(500, [(0, 0), (0, 0)]), (560, [(0, 0), (0, 0), (70, 70)])])
 async def test_an_eighth_of_a_large_wave_is_told_before_the_rest_is_marked(
-    world: World, concurrency: int, writes: list[tuple[int, int]]
+    world: Environment, concurrency: int, writes: list[tuple[int, int]]
 ) -> None:
     """`writes`: how many were marked, and how many told, when each write of the status began."""
     nodes, found = names(600), []

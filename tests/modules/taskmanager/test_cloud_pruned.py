@@ -7,10 +7,10 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
-from beehive.messages.objects import Denied, Jobs, ListJobs, PatchJob, PatchJobStatus
+from beehive.environment import Environment
+from beehive.messages.kubernetes import Denied, Jobs, ListJobs, PatchJob, PatchJobStatus
 from beehive.messages.tasks import Hello
-from beehive.world import World
-from modules.informer.definition import OTHER
+from modules.informer.crd_check import OTHER
 from tests.fakes.jobs import a_report, success
 from tests.modules.taskmanager.cluster import Cluster
 
@@ -45,7 +45,7 @@ def pruned(job: NodeUpgradeJob) -> NodeUpgradeJob:
     return replace(job, spec=spec, status=status)
 
 
-async def test_job_says_what_is_wrong_and_goes_on_when_it_is_mended(world: World) -> None:
+async def test_job_says_what_is_wrong_and_goes_on_when_it_is_mended(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     definition = OtherDefinition(cluster)
@@ -62,7 +62,7 @@ async def test_job_says_what_is_wrong_and_goes_on_when_it_is_mended(world: World
         assert cluster.manager.warning == ""
 
 
-async def test_definition_that_is_replaced_in_mid_job_loses_nothing(world: World) -> None:
+async def test_definition_that_is_replaced_in_mid_job_loses_nothing(world: Environment) -> None:
     """An upgrade of KubeEdge puts its own in the place of ours while nodes are at work."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -85,7 +85,7 @@ async def test_definition_that_is_replaced_in_mid_job_loses_nothing(world: World
         assert {one.attempt for one in cluster.status().node_status or ()} == {1}
 
 
-async def test_restart_under_another_definition_stops_nobody_and_forgets_nothing(world: World) -> None:
+async def test_restart_under_another_definition_stops_nobody_and_forgets_nothing(world: Environment) -> None:
     """What is read then has no attempts and is not suspended; the same version reads otherwise under ours again."""
     cluster = Cluster(world, "a", "b", "c")
     cluster.connect("a", "b", "c")
@@ -114,7 +114,7 @@ async def test_restart_under_another_definition_stops_nobody_and_forgets_nothing
         assert cluster.entry("c").phase == "Pending", "the job is suspended"
 
 
-async def test_late_word_for_an_ended_job_is_left_with_the_node(world: World) -> None:
+async def test_late_word_for_an_ended_job_is_left_with_the_node(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -132,7 +132,7 @@ async def test_late_word_for_an_ended_job_is_left_with_the_node(world: World) ->
         assert (cluster.seen(), cluster.entry("a").phase) == (["a#1.4"], "Successful")
 
 
-async def test_deletion_stops_the_attempt_that_runs(world: World) -> None:
+async def test_deletion_stops_the_attempt_that_runs(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():

@@ -4,8 +4,8 @@ import msgspec
 import pytest
 
 from beehive.api.node import EDGE_LABEL, ETCD_LABEL
+from beehive.environment import Environment
 from beehive.messages.etcd import MembershipJudged
-from beehive.world import World
 from tests.fakes.jobs import phases
 from tests.modules.taskmanager.cluster import Cluster
 
@@ -16,7 +16,7 @@ def judge(cluster: Cluster, *critical: str) -> None:
     cluster.peers.publish(MembershipJudged(critical_nodes=critical))
 
 
-def with_member(world: World) -> Cluster:
+def with_member(world: Environment) -> Cluster:
     """Node `a` is an etcd member, `b` is not."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -40,7 +40,7 @@ async def still_held_back_until_judged(cluster: Cluster) -> None:
     await cluster.until(cluster.started, "it may go")
 
 
-async def test_a_new_leader_holds_back_whom_the_former_one_held_back(world: World) -> None:
+async def test_a_new_leader_holds_back_whom_the_former_one_held_back(world: Environment) -> None:
     cluster = with_member(world)
     async with cluster.planner():
         await held_back(cluster)
@@ -48,7 +48,7 @@ async def test_a_new_leader_holds_back_whom_the_former_one_held_back(world: Worl
         await still_held_back_until_judged(cluster)
 
 
-async def test_so_does_a_leader_who_was_without_the_lease_for_a_moment(world: World) -> None:
+async def test_so_does_a_leader_who_was_without_the_lease_for_a_moment(world: Environment) -> None:
     cluster = with_member(world)
     async with cluster.planner():
         await held_back(cluster)
@@ -58,7 +58,9 @@ async def test_so_does_a_leader_who_was_without_the_lease_for_a_moment(world: Wo
         await still_held_back_until_judged(cluster)
 
 
-async def test_no_etcd_node_is_marked_before_the_first_verdict_and_the_others_do_not_wait_for_it(world: World) -> None:
+async def test_no_etcd_node_is_marked_before_the_first_verdict_and_the_others_do_not_wait_for_it(
+    world: Environment,
+) -> None:
     cluster = with_member(world)
     async with cluster.planner():
         cluster.apply("a", "b", concurrency=2)
@@ -70,7 +72,7 @@ async def test_no_etcd_node_is_marked_before_the_first_verdict_and_the_others_do
         await cluster.until(lambda: len(cluster.started()) == 2, "it may go")
 
 
-async def test_nobody_waits_for_a_verdict_where_etcdmanager_was_left_out(world: World) -> None:
+async def test_nobody_waits_for_a_verdict_where_etcdmanager_was_left_out(world: Environment) -> None:
     cluster = with_member(world)
     async with cluster.planner(left_out=(MembershipJudged,)):
         cluster.apply("a")

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from beehive.messages.objects import PatchJobStatus, PatchNode, StoreSetBack
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.messages.kubernetes import PatchJobStatus, PatchNode, StoreSetBack
 from modules.taskmanager.config import CloudConfig
 from tests.fakes.jobs import NEW, OLD, a_report, phases, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
@@ -15,7 +15,7 @@ UID = "uid-of-north"
 
 
 @pytest.fixture
-async def cluster(world: World) -> Cluster:
+async def cluster(world: Environment) -> Cluster:
     made = Cluster(world, "a", "b")
     made.connect("a", "b")
     return made

@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from beehive.environment import Environment
 from beehive.message import Envelope, Lagged
 from beehive.messages.fleet import Tell
-from beehive.messages.objects import Jobs, ListJobs, PatchJobStatus, PatchNode
+from beehive.messages.kubernetes import Jobs, ListJobs, PatchJobStatus, PatchNode
 from beehive.messages.tasks import CancelTask, Hello, ReportSeen, StartTask, TaskReport
-from beehive.world import World
 from tests.fakes.jobs import NEW, OLD, a_report, phases, result, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, away
 
@@ -28,7 +28,7 @@ async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
 # ---- acknowledgement ---------------------------------------------------------------------------------------------
 
 
-async def test_report_is_acknowledged_when_it_stands_and_not_before(world: World) -> None:
+async def test_report_is_acknowledged_when_it_stands_and_not_before(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -41,7 +41,7 @@ async def test_report_is_acknowledged_when_it_stands_and_not_before(world: World
         assert cluster.status().phase == "Completed"
 
 
-async def test_repetition_counts_once_and_needs_one_acknowledgement(world: World) -> None:
+async def test_repetition_counts_once_and_needs_one_acknowledgement(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a", "b")
@@ -56,7 +56,7 @@ async def test_repetition_counts_once_and_needs_one_acknowledgement(world: World
         assert (cluster.status().successful, cluster.status().in_progress) == (1, 1)
 
 
-async def test_order_does_not_matter(world: World) -> None:
+async def test_order_does_not_matter(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -67,7 +67,7 @@ async def test_order_does_not_matter(world: World) -> None:
         assert cluster.cancelled() == []
 
 
-async def test_no_more_than_so_many_words_of_one_node_are_kept(world: World) -> None:
+async def test_no_more_than_so_many_words_of_one_node_are_kept(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -83,7 +83,7 @@ async def test_no_more_than_so_many_words_of_one_node_are_kept(world: World) -> 
 # ---- posts -------------------------------------------------------------------------------------------------------
 
 
-async def test_post_is_answered_when_it_stands(world: World) -> None:
+async def test_post_is_answered_when_it_stands(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -93,7 +93,7 @@ async def test_post_is_answered_when_it_stands(world: World) -> None:
         assert cluster.seen() == []
 
 
-async def test_post_about_what_is_not_there_is_unknown(world: World) -> None:
+async def test_post_about_what_is_not_there_is_unknown(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -103,7 +103,7 @@ async def test_post_about_what_is_not_there_is_unknown(world: World) -> None:
         assert sorted(cluster.answers()) == [(1, "unknown"), (2, "unknown")]
 
 
-async def test_words_under_another_jobs_name_or_as_a_legacy_peers_with_a_uid_change_nothing(world: World) -> None:
+async def test_words_under_another_jobs_name_or_as_a_legacy_peers_with_a_uid_change_nothing(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -114,7 +114,7 @@ async def test_words_under_another_jobs_name_or_as_a_legacy_peers_with_a_uid_cha
         assert cluster.entry("a").phase == "InProgress"
 
 
-async def test_post_while_the_api_server_is_away_is_not_yet(world: World) -> None:
+async def test_post_while_the_api_server_is_away_is_not_yet(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -128,7 +128,7 @@ async def test_post_while_the_api_server_is_away_is_not_yet(world: World) -> Non
         await cluster.until(lambda: cluster.answers() == [(1, "not-yet")], "it is answered", limit=60)
 
 
-async def test_post_to_one_who_does_not_lead_is_not_yet(world: World) -> None:
+async def test_post_to_one_who_does_not_lead_is_not_yet(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner(leads=False):
         await cluster.say("a", success(0, **MINE), "", ticket=1)
@@ -140,7 +140,7 @@ async def test_post_to_one_who_does_not_lead_is_not_yet(world: World) -> None:
 # ---- jobs that are not there, not there any more, or not there yet -----------------------------------------------
 
 
-async def test_report_about_a_job_that_is_gone_is_acknowledged_and_the_node_stopped(world: World) -> None:
+async def test_report_about_a_job_that_is_gone_is_acknowledged_and_the_node_stopped(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -153,7 +153,7 @@ async def test_report_about_a_job_that_is_gone_is_acknowledged_and_the_node_stop
         assert 1 <= len(fresh) <= 2
 
 
-async def test_report_about_a_job_that_our_cache_does_not_show_yet(world: World) -> None:
+async def test_report_about_a_job_that_our_cache_does_not_show_yet(world: Environment) -> None:
     """Another leader made the mark, and the watch is behind: one reading finds it, and nothing is lost."""
     cluster = Cluster(world, "a", "b")
     async with cluster.planner():
@@ -168,7 +168,7 @@ async def test_report_about_a_job_that_our_cache_does_not_show_yet(world: World)
         assert cluster.seen() == ["a#1.4"]
 
 
-async def test_many_strangers_are_one_reading(world: World) -> None:
+async def test_many_strangers_are_one_reading(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -180,7 +180,7 @@ async def test_many_strangers_are_one_reading(world: World) -> None:
         assert len(cluster.peers.all_of(ListJobs)) - reads <= 3
 
 
-async def test_strangers_who_keep_coming_do_not_keep_us_reading(world: World) -> None:
+async def test_strangers_who_keep_coming_do_not_keep_us_reading(world: Environment) -> None:
     """Reading all jobs is dear, and one node can ask for it as fast as it can speak."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
@@ -201,7 +201,7 @@ async def test_strangers_who_keep_coming_do_not_keep_us_reading(world: World) ->
 
 
 @pytest.mark.parametrize("late", ["before", "after"])
-async def test_late_report_of_a_job_made_again_under_its_name_does_not_touch_it(world: World, late: str) -> None:
+async def test_late_report_of_a_job_made_again_under_its_name_does_not_touch_it(world: Environment, late: str) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -226,7 +226,7 @@ async def test_late_report_of_a_job_made_again_under_its_name_does_not_touch_it(
         await cluster.until(lambda: cluster.status().phase == "Completed", "the new one ends by its own word")
 
 
-async def test_node_that_the_job_does_not_have_changes_nothing(world: World) -> None:
+async def test_node_that_the_job_does_not_have_changes_nothing(world: Environment) -> None:
     cluster = Cluster(world, "a", "intruder")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -237,7 +237,7 @@ async def test_node_that_the_job_does_not_have_changes_nothing(world: World) -> 
         assert cluster.status() == before
 
 
-async def test_attempt_that_nobody_gave_is_dropped_after_a_look(world: World) -> None:
+async def test_attempt_that_nobody_gave_is_dropped_after_a_look(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -259,14 +259,14 @@ async def greeted(cluster: Cluster, node: str, **more: Any) -> object:
     return [type(body) for name, body in cluster.told[before:] if name == node]
 
 
-async def test_hello_of_a_node_in_flight_is_answered_with_a_new_lease(world: World) -> None:
+async def test_hello_of_a_node_in_flight_is_answered_with_a_new_lease(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         assert await greeted(cluster, "a") == [StartTask]
 
 
-async def test_hello_of_a_node_that_is_not_in_flight_is_answered_with_a_cancel(world: World) -> None:
+async def test_hello_of_a_node_that_is_not_in_flight_is_answered_with_a_cancel(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -279,7 +279,7 @@ async def test_hello_of_a_node_that_is_not_in_flight_is_answered_with_a_cancel(w
         assert await greeted(cluster, "b") == [CancelTask]
 
 
-async def test_hello_after_abort_is_answered_with_a_cancel(world: World) -> None:
+async def test_hello_after_abort_is_answered_with_a_cancel(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -288,7 +288,7 @@ async def test_hello_after_abort_is_answered_with_a_cancel(world: World) -> None
         assert await greeted(cluster, "a") == [CancelTask]
 
 
-async def test_hello_gets_no_lease_while_its_end_may_be_written_already(world: World) -> None:
+async def test_hello_gets_no_lease_while_its_end_may_be_written_already(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a", timeout_seconds=30)
@@ -297,7 +297,7 @@ async def test_hello_gets_no_lease_while_its_end_may_be_written_already(world: W
         assert await greeted(cluster, "a") == []
 
 
-async def test_progress_without_a_mark_is_cancelled(world: World) -> None:
+async def test_progress_without_a_mark_is_cancelled(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a", timeout_seconds=30)
@@ -312,7 +312,7 @@ async def test_progress_without_a_mark_is_cancelled(world: World) -> None:
 
 
 @pytest.mark.parametrize("policy", ["Skip", "Wait", "Fail"])
-async def test_marked_node_whose_session_drops_before_it_was_told(world: World, policy: str) -> None:
+async def test_marked_node_whose_session_drops_before_it_was_told(world: Environment, policy: str) -> None:
     """Between its mark and its cordon: it is told when it is back in time, else `onOffline` decides at its deadline."""
     for back in (True, False):
         cluster = Cluster(world, "a")
@@ -343,7 +343,7 @@ async def test_marked_node_whose_session_drops_before_it_was_told(world: World, 
             assert cluster.started() == (["a#1"] if policy == "Wait" else [])
 
 
-async def test_wait_sets_back_and_works_without_a_mark(world: World) -> None:
+async def test_wait_sets_back_and_works_without_a_mark(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a", timeout_seconds=30, on_offline="Wait")
@@ -369,7 +369,7 @@ def legacy(action: str, code: str | None = None, ok: bool = True) -> TaskReport:
     )  # fmt: skip
 
 
-async def test_edgecore_is_told_once_and_nothing_else(world: World) -> None:
+async def test_edgecore_is_told_once_and_nothing_else(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a", legacy=True)
     async with cluster.planner():
@@ -388,7 +388,7 @@ async def test_edgecore_is_told_once_and_nothing_else(world: World) -> None:
         assert phases(cluster.status()) == {"a": "Successful"}
 
 
-async def test_edgecore_is_not_told_again_by_a_new_leader(world: World) -> None:
+async def test_edgecore_is_not_told_again_by_a_new_leader(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", legacy=True)
     async with cluster.planner():
@@ -406,7 +406,7 @@ async def test_edgecore_is_not_told_again_by_a_new_leader(world: World) -> None:
 # ---- losing messages ---------------------------------------------------------------------------------------------
 
 
-async def test_lagged_reads_the_sum_again(world: World) -> None:
+async def test_lagged_reads_the_sum_again(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a")
     async with cluster.planner():
@@ -421,7 +421,7 @@ async def test_lagged_reads_the_sum_again(world: World) -> None:
         assert job.metadata.uid == "uid-of-north"
 
 
-async def test_small_inbox_loses_nothing_that_counts(world: World) -> None:
+async def test_small_inbox_loses_nothing_that_counts(world: Environment) -> None:
     names = [f"n{number}" for number in range(30)]
     cluster = Cluster(world, *names)
     cluster.connect(*names)
@@ -439,7 +439,7 @@ async def test_small_inbox_loses_nothing_that_counts(world: World) -> None:
         assert cluster.writes(PatchNode) == 60
 
 
-async def test_reports_seen_name_the_message_that_they_answer(world: World) -> None:
+async def test_reports_seen_name_the_message_that_they_answer(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
+from beehive.environment import Environment
 from beehive.messages.fleet import ListOnline, Online
-from beehive.messages.objects import Denied, JobChanged, Jobs, ListJobs, Nodes, PatchJobStatus, PatchNode
+from beehive.messages.kubernetes import Denied, JobChanged, Jobs, ListJobs, Nodes, PatchJobStatus, PatchNode
 from beehive.messages.tasks import CancelTask, StartTask, TaskReport
-from beehive.world import World
 from tests.fakes.jobs import NEW, OLD, phases, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
 
@@ -73,7 +73,7 @@ def is_over(cluster: Cluster) -> bool:
     )
 
 
-async def played(world: World, kill_at: int, when: str) -> tuple[Cluster, Hosts, int]:
+async def played(world: Environment, kill_at: int, when: str) -> tuple[Cluster, Hosts, int]:
     """A job of four nodes, the planner killed around its `kill_at`th write; then another one carries on."""
     cluster = Cluster(world, *NODES)
     cluster.connect(*NODES)
@@ -116,7 +116,7 @@ def must_be_right(cluster: Cluster, hosts: Hosts) -> None:
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-async def test_killed_at_every_write_the_next_one_ends_it_right(world: World, when: str) -> None:
+async def test_killed_at_every_write_the_next_one_ends_it_right(world: Environment, when: str) -> None:
     _, _, writes = await played(world, 0, when)
     assert writes >= 12, "finalizer, Init, marks, words, four cordons and four uncordons"
     for kill_at in range(1, writes + 1):
@@ -125,14 +125,14 @@ async def test_killed_at_every_write_the_next_one_ends_it_right(world: World, wh
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-async def test_in_flight_never_passes_the_concurrency_whatever_is_killed(world: World, when: str) -> None:
+async def test_in_flight_never_passes_the_concurrency_whatever_is_killed(world: Environment, when: str) -> None:
     for kill_at in range(1, 16, 2):
         cluster, hosts, _ = await played(world, kill_at, when)
         must_be_right(cluster, hosts)
         assert cluster.most_in_flight <= 2
 
 
-async def test_killed_before_the_history_of_a_late_success(world: World) -> None:
+async def test_killed_before_the_history_of_a_late_success(world: Environment) -> None:
     """The next leader tells it, once; what the histories tell already is not told again."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -154,7 +154,7 @@ async def test_killed_before_the_history_of_a_late_success(world: World) -> None
     assert [cluster.history(node) for node in "ab"] == [f"{OLD}->{NEW}"] * 2
 
 
-async def test_write_whose_answer_was_lost_is_found_and_not_doubled(world: World) -> None:
+async def test_write_whose_answer_was_lost_is_found_and_not_doubled(world: Environment) -> None:
     """It stood, but we were told that the API server is away; then nothing for a while."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -176,7 +176,7 @@ async def test_write_whose_answer_was_lost_is_found_and_not_doubled(world: World
         assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending"}
 
 
-async def test_words_whose_write_stood_unanswered_are_acknowledged(world: World) -> None:
+async def test_words_whose_write_stood_unanswered_are_acknowledged(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     lost: list[PatchJobStatus] = []
@@ -200,7 +200,7 @@ async def test_words_whose_write_stood_unanswered_are_acknowledged(world: World)
         await cluster.until(lambda: cluster.history("a") == f"{OLD}->{NEW}", "and the rest follows")
 
 
-async def test_watch_that_is_behind_our_own_writes_is_not_believed(world: World) -> None:
+async def test_watch_that_is_behind_our_own_writes_is_not_believed(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -213,7 +213,7 @@ async def test_watch_that_is_behind_our_own_writes_is_not_believed(world: World)
         assert len(cluster.started()) == 1
 
 
-async def test_five_minutes_without_the_api_server(world: World) -> None:
+async def test_five_minutes_without_the_api_server(world: Environment) -> None:
     cluster = Cluster(world, *NODES)
     cluster.connect(*NODES)
     hosts = Hosts(cluster)
@@ -232,7 +232,7 @@ async def test_five_minutes_without_the_api_server(world: World) -> None:
         assert cluster.status().successful == 4
 
 
-async def test_tries_while_the_api_server_is_away_become_rarer(world: World) -> None:
+async def test_tries_while_the_api_server_is_away_become_rarer(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -249,7 +249,7 @@ async def test_tries_while_the_api_server_is_away_become_rarer(world: World) -> 
 # ---- leadership --------------------------------------------------------------------------------------------------
 
 
-async def test_who_does_not_lead_does_nothing(world: World) -> None:
+async def test_who_does_not_lead_does_nothing(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner(leads=False):
@@ -261,7 +261,7 @@ async def test_who_does_not_lead_does_nothing(world: World) -> None:
         assert [one.fresh for one in cluster.peers.all_of(ListJobs)] == [True]
 
 
-async def test_grant_that_ends_in_silence_ends_everything(world: World) -> None:
+async def test_grant_that_ends_in_silence_ends_everything(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner(leads=False):
@@ -280,7 +280,7 @@ async def test_grant_that_ends_in_silence_ends_everything(world: World) -> None:
         assert cluster.started() == ["a#1", "a#1"], "who is in flight is told again"
 
 
-async def test_renewed_grant_goes_on_without_reading(world: World) -> None:
+async def test_renewed_grant_goes_on_without_reading(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner(leads=False):
@@ -290,7 +290,7 @@ async def test_renewed_grant_goes_on_without_reading(world: World) -> None:
         assert len(cluster.peers.all_of(ListJobs)) == 1
 
 
-async def test_answers_of_a_former_term_mean_nothing(world: World) -> None:
+async def test_answers_of_a_former_term_mean_nothing(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     gate = asyncio.Event()
@@ -313,7 +313,7 @@ async def test_answers_of_a_former_term_mean_nothing(world: World) -> None:
         assert "StatusRefused" not in cluster.events()
 
 
-async def test_leader_that_cannot_read_says_what_it_waits_for_and_tries_again(world: World) -> None:
+async def test_leader_that_cannot_read_says_what_it_waits_for_and_tries_again(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner(leads=False):
@@ -332,7 +332,7 @@ async def test_leader_that_cannot_read_says_what_it_waits_for_and_tries_again(wo
         assert cluster.peers.module.waits_for == ""
 
 
-async def test_report_while_nothing_was_read_yet_is_not_acknowledged(world: World) -> None:
+async def test_report_while_nothing_was_read_yet_is_not_acknowledged(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -355,7 +355,7 @@ async def test_report_while_nothing_was_read_yet_is_not_acknowledged(world: Worl
         await cluster.until(lambda: cluster.seen() == ["a#1.4"], "when it repeats itself it is")
 
 
-async def test_nobody_is_offline_before_the_hub_is_open(world: World) -> None:
+async def test_nobody_is_offline_before_the_hub_is_open(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.open_since = 0.0
     async with cluster.planner():
@@ -367,7 +367,7 @@ async def test_nobody_is_offline_before_the_hub_is_open(world: World) -> None:
         await cluster.until(cluster.started, "it came in time", limit=5)
 
 
-async def test_node_that_stays_away_is_skipped_when_its_time_is_over(world: World) -> None:
+async def test_node_that_stays_away_is_skipped_when_its_time_is_over(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.open_since = world.now()
     async with cluster.planner():
@@ -378,7 +378,7 @@ async def test_node_that_stays_away_is_skipped_when_its_time_is_over(world: Worl
         assert phases(cluster.status()) == {"a": "Skipped/NotConnected"}
 
 
-async def test_takeover_from_a_cache_that_is_behind_doubles_nothing(world: World) -> None:
+async def test_takeover_from_a_cache_that_is_behind_doubles_nothing(world: Environment) -> None:
     """The list is older than what stands: the first write is refused as stale, and what stands rules."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -401,7 +401,7 @@ async def test_takeover_from_a_cache_that_is_behind_doubles_nothing(world: World
         assert cluster.started() == ["a#1", "a#1"]
 
 
-async def test_hub_that_does_not_answer_does_not_stop_the_planner(world: World) -> None:
+async def test_hub_that_does_not_answer_does_not_stop_the_planner(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.open_since = 0.0
     cluster.connect("a")

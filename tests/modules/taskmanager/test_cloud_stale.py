@@ -6,10 +6,19 @@ from typing import Any
 import pytest
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.messages.objects import Denied, JobChanged, Missing, NodeChanged, Patched, PatchJobStatus, PatchNode, Stale
+from beehive.environment import Environment
+from beehive.messages.kubernetes import (
+    Denied,
+    JobChanged,
+    Missing,
+    NodeChanged,
+    Patched,
+    PatchJobStatus,
+    PatchNode,
+    Stale,
+)
 from beehive.messages.tasks import CancelTask
-from beehive.world import World
-from modules.taskmanager.cloud.notes import LookedUp, NodeWritten, StatusWritten
+from modules.taskmanager.cloud.results import LookedUp, NodeWritten, StatusWritten
 from tests.fakes.jobs import success
 from tests.modules.taskmanager.cluster import Cluster
 
@@ -17,7 +26,7 @@ pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def test_answer_that_a_former_term_asked_for_means_nothing_in_this_one(world: World) -> None:
+async def test_answer_that_a_former_term_asked_for_means_nothing_in_this_one(world: Environment) -> None:
     """It lay in the inbox when the next grant began: what it is about was read anew since."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
@@ -39,7 +48,7 @@ async def test_answer_that_a_former_term_asked_for_means_nothing_in_this_one(wor
         await cluster.until(lambda: cluster.status().phase == "Completed", "the job goes on", limit=10)
 
 
-async def test_watch_that_shows_an_older_object_starts_no_write(world: World) -> None:
+async def test_watch_that_shows_an_older_object_starts_no_write(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     seen: list[NodeUpgradeJob] = []
@@ -56,7 +65,7 @@ async def test_watch_that_shows_an_older_object_starts_no_write(world: World) ->
         assert cluster.started() == ["a#1"]
 
 
-async def test_node_patch_that_is_stale_without_news_is_tried_ever_more_rarely(world: World) -> None:
+async def test_node_patch_that_is_stale_without_news_is_tried_ever_more_rarely(world: Environment) -> None:
     """The API server says that it changed, and shows what we had decided on."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
@@ -78,7 +87,7 @@ async def test_node_patch_that_is_stale_without_news_is_tried_ever_more_rarely(w
         await cluster.until(lambda: cluster.started() == ["a#1"], "it stands at last", limit=40)
 
 
-async def test_node_whose_patch_is_under_way_gets_no_second_one(world: World) -> None:
+async def test_node_whose_patch_is_under_way_gets_no_second_one(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
 

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJobSpec
-from beehive.messages.objects import PatchNode
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.messages.kubernetes import PatchNode
 from tests.fakes.jobs import phases, success
 from tests.modules.taskmanager.cluster import Cluster
 from tests.vectors import vector
@@ -15,7 +15,7 @@ from tests.vectors import vector
 pytestmark = pytest.mark.virtual_time
 
 
-async def left(world: World, **more: Any) -> Cluster:
+async def left(world: Environment, **more: Any) -> Cluster:
     """Its controller is switched off; edge-a was in flight, edge-b has failed."""
     cluster = Cluster(world, "edge-a", "edge-b")
     async with cluster.planner(leads=False):
@@ -25,7 +25,7 @@ async def left(world: World, **more: Any) -> Cluster:
     return cluster
 
 
-async def test_the_node_in_flight_is_told_once_under_an_attempt_of_ours(world: World) -> None:
+async def test_the_node_in_flight_is_told_once_under_an_attempt_of_ours(world: Environment) -> None:
     cluster = await left(world)
     cluster.connect("edge-a", "edge-b")
     async with cluster.planner():
@@ -42,7 +42,7 @@ async def test_the_node_in_flight_is_told_once_under_an_attempt_of_ours(world: W
         assert not cluster.is_cordoned("edge-a")
 
 
-async def test_nor_when_its_mark_comes_while_we_lead(world: World) -> None:
+async def test_nor_when_its_mark_comes_while_we_lead(world: Environment) -> None:
     """Its own controller was switched off a moment too late."""
     cluster = Cluster(world, "edge-a", "edge-b")
     cluster.connect("edge-a", legacy=True)
@@ -58,7 +58,7 @@ async def test_nor_when_its_mark_comes_while_we_lead(world: World) -> None:
         assert cluster.started() == []
 
 
-async def test_a_real_edgecore_that_was_told_by_its_own_cloud_is_not_told_again(world: World) -> None:
+async def test_a_real_edgecore_that_was_told_by_its_own_cloud_is_not_told_again(world: Environment) -> None:
     cluster = await left(world)
     cluster.connect("edge-a", legacy=True)
     async with cluster.planner():

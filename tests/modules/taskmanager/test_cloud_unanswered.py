@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from beehive.config import Duration
-from beehive.messages.objects import Patched, PatchJobStatus
-from beehive.world import World
+from beehive.environment import Environment
+from beehive.messages.kubernetes import Patched, PatchJobStatus
 from modules.taskmanager.config import CloudConfig
 from tests.fakes.jobs import NEW, OLD, phases, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
@@ -42,7 +42,7 @@ class Deaf:
         self.numbers = (self.writes + 1,)
 
 
-async def must_go_well(world: World, first: int, watched: bool) -> int:
+async def must_go_well(world: Environment, first: int, watched: bool) -> int:
     """The whole job, the answers to this status write and the next one lost; how many of them stood."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -64,14 +64,14 @@ async def must_go_well(world: World, first: int, watched: bool) -> int:
 
 
 @pytest.mark.parametrize("watched", [True, False], ids=["the watch tells it", "a refusal tells it"])
-async def test_two_answers_in_a_row_are_lost_wherever_it_hurts(world: World, watched: bool) -> None:
+async def test_two_answers_in_a_row_are_lost_wherever_it_hurts(world: Environment, watched: bool) -> None:
     for first in itertools.count(1):
         if not await must_go_well(world, first, watched):
             assert first > 3, "Init, the first mark, its word with the second mark, the last word"
             return
 
 
-async def test_end_that_stands_unanswered_frees_the_nodes_for_other_jobs(world: World) -> None:
+async def test_end_that_stands_unanswered_frees_the_nodes_for_other_jobs(world: Environment) -> None:
     """A write before it was never carried out: nothing of it may be waited for."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -90,7 +90,7 @@ async def test_end_that_stands_unanswered_frees_the_nodes_for_other_jobs(world: 
         await cluster.until(lambda: len(cluster.started()) == 4, "the younger job has them", limit=10)
 
 
-async def test_late_success_whose_write_stands_unanswered_is_told_in_the_history(world: World) -> None:
+async def test_late_success_whose_write_stands_unanswered_is_told_in_the_history(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -104,7 +104,7 @@ async def test_late_success_whose_write_stands_unanswered_is_told_in_the_history
         assert phases(cluster.status()) == {"a": "Successful"}
 
 
-async def test_words_that_stand_are_acknowledged_though_no_write_is_due(world: World) -> None:
+async def test_words_that_stand_are_acknowledged_though_no_write_is_due(world: Environment) -> None:
     """5,000 nodes on a slow server: the next write may be a minute away, and none is needed to say so."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")

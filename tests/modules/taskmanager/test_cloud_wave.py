@@ -11,11 +11,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from beehive.messages.objects import PatchJobStatus, PatchNode
+from beehive.environment import Environment
+from beehive.messages.kubernetes import PatchJobStatus, PatchNode
 from beehive.messages.tasks import StartTask
-from beehive.world import World
-from modules.taskmanager.cloud.term import Term
-from modules.taskmanager.orders import lease, start_task
+from modules.taskmanager.cloud.plan.commands import lease, start_task
+from modules.taskmanager.cloud.reconciler import Reconciler
 from tests.fakes.edges import names
 from tests.fakes.jobs import a_report, phases, success
 from tests.modules.taskmanager.cluster import Cluster, Write
@@ -29,13 +29,13 @@ _LONGEST = 100
 def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """When the planner looked."""
     found: list[float] = []
-    plain = Term.look
+    plain = Reconciler.look
 
-    async def look(self: Term) -> None:
+    async def look(self: Reconciler) -> None:
         found.append(asyncio.get_running_loop().time())
         await plain(self)
 
-    monkeypatch.setattr(Term, "look", look)
+    monkeypatch.setattr(Reconciler, "look", look)
     return found
 
 
@@ -72,7 +72,7 @@ async def play(cluster: Cluster, seconds: float, counted: list[float]) -> None:
     await cluster.until(lambda: len(cluster.seen()) == len(nodes), "every word is acknowledged")
 
 
-async def test_looks_are_as_few_as_writes_not_as_many_as_words(world: World, looks: list[float]) -> None:
+async def test_looks_are_as_few_as_writes_not_as_many_as_words(world: Environment, looks: list[float]) -> None:
     cluster = Cluster(world, *names(200))
     async with cluster.planner():
         await play(cluster, 20, looks)
@@ -82,7 +82,7 @@ async def test_looks_are_as_few_as_writes_not_as_many_as_words(world: World, loo
 
 @pytest.mark.parametrize(("count", "marked"), [(500, 500), (600, 75)])
 async def test_no_cordon_waits_for_the_log_and_no_line_is_lost_with_the_leadership(
-    world: World, caplog: pytest.LogCaptureFixture, count: int, marked: int
+    world: Environment, caplog: pytest.LogCaptureFixture, count: int, marked: int
 ) -> None:
     caplog.set_level(logging.INFO)
     nodes, logged = names(count), list[int]()
@@ -102,7 +102,7 @@ async def test_no_cordon_waits_for_the_log_and_no_line_is_lost_with_the_leadersh
     assert caplog.messages.count("node dispatched") == marked
 
 
-async def test_cordons_begin_with_few_and_grow_up_to_the_limit(world: World) -> None:
+async def test_cordons_begin_with_few_and_grow_up_to_the_limit(world: Environment) -> None:
     nodes, begun = names(116), Counter[int]()
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
@@ -119,7 +119,7 @@ async def test_cordons_begin_with_few_and_grow_up_to_the_limit(world: World) -> 
     assert list(begun.values()) == [2, 4, 8, 14, 24, 32, 32]
 
 
-async def test_nodes_that_begin_together_are_told_the_same_and_never_too_long_a_lease(world: World) -> None:
+async def test_nodes_that_begin_together_are_told_the_same_and_never_too_long_a_lease(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -132,7 +132,7 @@ async def test_nodes_that_begin_together_are_told_the_same_and_never_too_long_a_
 
 
 @pytest.mark.long
-async def test_bytes_of_status_writes_of_600_nodes(world: World, looks: list[float]) -> None:
+async def test_bytes_of_status_writes_of_600_nodes(world: Environment, looks: list[float]) -> None:
     """Exact: what is sent, and what the API server stores anew because of it."""
     cluster = Cluster(world, *names(600))
     sent = stored = 0
@@ -154,7 +154,7 @@ async def test_bytes_of_status_writes_of_600_nodes(world: World, looks: list[flo
 
 
 @pytest.mark.long
-async def test_no_turn_of_the_loop_is_long_with_5000_nodes(world: World, turns: list[float]) -> None:
+async def test_no_turn_of_the_loop_is_long_with_5000_nodes(world: Environment, turns: list[float]) -> None:
     """The best of three, without the garbage collector, whose work grows with all that other tests left."""
     longest = []
     for _ in range(3):
@@ -184,7 +184,9 @@ def yardstick(cluster: Cluster) -> float:
     return statistics.median(took)
 
 
-async def test_word_that_a_node_is_free_counts_also_when_the_job_that_waits_is_being_written(world: World) -> None:
+async def test_word_that_a_node_is_free_counts_also_when_the_job_that_waits_is_being_written(
+    world: Environment,
+) -> None:
     """It is heard once, here by the last word about a job that is gone; who is being written has yet to hear of it."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")

@@ -11,17 +11,17 @@ import pytest
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, UPGRADE
 from beehive.config import Duration
-from beehive.errors import PeerFailed
+from beehive.environment import Environment
+from beehive.errors import PeerFailedError
 from beehive.journal import Journal
 from beehive.log import TextFormatter
 from beehive.message import Message
 from beehive.messages.host import Evidence, Inspect, RunStep, StopStep, WatchStep
 from beehive.messages.tasks import Hello, ReportSeen, TaskReport
 from beehive.messages.uplink import CloudReached, Say
-from beehive.world import World
 from modules.taskmanager.config import EdgeConfig
-from modules.taskmanager.edge import RECORD, EdgeTaskManager
-from modules.taskmanager.record import Moment, Record
+from modules.taskmanager.edge.module import RECORD, EdgeTaskManager
+from modules.taskmanager.edge.state import Moment, Record
 from tests.fakes.alone import Peers, alone
 from tests.rules.playing import done, start, start_task_cancel
 
@@ -46,7 +46,7 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def edge(tmp_path: Path, world: World, clock: Clock) -> Callable[..., EdgeTaskManager]:
+def edge(tmp_path: Path, world: Environment, clock: Clock) -> Callable[..., EdgeTaskManager]:
     """Makes the module anew, as after a restart: on the same journal."""
 
     def make(**settings: Duration) -> EdgeTaskManager:
@@ -78,7 +78,9 @@ async def to_upgrade(peers: Peers) -> None:
     peers.publish(done(BACK_UP))
 
 
-async def test_an_upgrade_from_start_to_end(edge: Callable[..., EdgeTaskManager], world: World, tmp_path: Path) -> None:
+async def test_an_upgrade_from_start_to_end(
+    edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
+) -> None:
     async with alone(edge(), world=world) as peers:
         await to_upgrade(peers)
         step = await peers.heard(RunStep)
@@ -95,7 +97,7 @@ async def test_an_upgrade_from_start_to_end(edge: Callable[..., EdgeTaskManager]
 
 
 async def test_a_restart_in_the_upgrade_watches_what_still_runs(
-    edge: Callable[..., EdgeTaskManager], world: World, tmp_path: Path
+    edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
 ) -> None:
     async with alone(edge(), world=world) as peers:
         await to_upgrade(peers)
@@ -113,7 +115,7 @@ async def test_a_restart_in_the_upgrade_watches_what_still_runs(
 
 
 async def test_a_reboot_ends_the_lease_so_it_asks_until_it_is_told(
-    edge: Callable[..., EdgeTaskManager], world: World, clock: Clock
+    edge: Callable[..., EdgeTaskManager], world: Environment, clock: Clock
 ) -> None:
     async with alone(edge(), world=world) as peers:
         await peers.send(start(lease=3600.0))
@@ -135,10 +137,12 @@ async def test_a_reboot_ends_the_lease_so_it_asks_until_it_is_told(
 
 
 async def test_a_wall_clock_that_is_set_back_by_a_year_does_not_stop_it_from_asking(
-    edge: Callable[..., EdgeTaskManager], world: World, tmp_path: Path, clock: Clock
+    edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path, clock: Clock
 ) -> None:
     loop = asyncio.get_running_loop()
-    jumping = World(now=lambda: 1.8e9 + loop.time() - (365 * 86400 if loop.time() > 50 else 0), new_id=world.new_id)
+    jumping = Environment(
+        now=lambda: 1.8e9 + loop.time() - (365 * 86400 if loop.time() > 50 else 0), new_id=world.new_id
+    )
     module = EdgeTaskManager(EdgeConfig(ask_again=Duration(30)), jumping, Journal(tmp_path / "journal"), clock)
     async with alone(module, world=jumping) as peers:
         await peers.send(start(lease=0.0))
@@ -151,7 +155,7 @@ async def test_a_wall_clock_that_is_set_back_by_a_year_does_not_stop_it_from_ask
 
 
 async def test_a_cancelled_action_is_told_to_stop_until_it_ends(
-    edge: Callable[..., EdgeTaskManager], world: World
+    edge: Callable[..., EdgeTaskManager], world: Environment
 ) -> None:
     async with alone(edge(stop_again=Duration(10)), world=world) as peers:
         await peers.send(start())
@@ -165,7 +169,9 @@ async def test_a_cancelled_action_is_told_to_stop_until_it_ends(
         assert words == ["RunStep", "StopStep", "RunStep", "StopStep", "RunStep", "StopStep"]
 
 
-async def test_missed_messages_are_found_out_from_evidence(edge: Callable[..., EdgeTaskManager], world: World) -> None:
+async def test_missed_messages_are_found_out_from_evidence(
+    edge: Callable[..., EdgeTaskManager], world: Environment
+) -> None:
     async with alone(edge(), world=world, inbox=2) as peers:
         await peers.send(start())
         await peers.heard(RunStep)
@@ -199,7 +205,7 @@ class Full(Journal):
 
 
 async def test_with_a_full_disk_nothing_is_done_and_nothing_is_lost(
-    tmp_path: Path, world: World, clock: Clock, caplog: pytest.LogCaptureFixture
+    tmp_path: Path, world: Environment, clock: Clock, caplog: pytest.LogCaptureFixture
 ) -> None:
     module = EdgeTaskManager(EdgeConfig(save_again=Duration(5)), world, Full(tmp_path / "j", 3), clock)
     async with alone(module, world=world) as peers:
@@ -218,7 +224,11 @@ async def test_with_a_full_disk_nothing_is_done_and_nothing_is_lost(
     ids=["empty", "half", "zeros", "newer schema", "another shape"],
 )
 async def test_a_record_that_cannot_be_used_is_kept_aside_told_of_and_the_next_task_is_taken(
-    edge: Callable[..., EdgeTaskManager], world: World, tmp_path: Path, caplog: pytest.LogCaptureFixture, bad: bytes
+    edge: Callable[..., EdgeTaskManager],
+    world: Environment,
+    tmp_path: Path,
+    caplog: pytest.LogCaptureFixture,
+    bad: bytes,
 ) -> None:
     (tmp_path / "journal").mkdir()
     (tmp_path / "journal" / f"{RECORD}.json").write_bytes(bad)
@@ -240,7 +250,7 @@ async def test_a_record_that_cannot_be_used_is_kept_aside_told_of_and_the_next_t
 
 
 async def test_a_record_of_a_newer_version_with_more_in_it_can_be_read(
-    edge: Callable[..., EdgeTaskManager], world: World, tmp_path: Path
+    edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
 ) -> None:
     async with alone(edge(), world=world) as peers:
         await peers.send(start())
@@ -255,7 +265,7 @@ async def test_a_record_of_a_newer_version_with_more_in_it_can_be_read(
 
 
 async def test_nothing_is_written_when_nothing_changed(
-    edge: Callable[..., EdgeTaskManager], world: World, tmp_path: Path
+    edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
 ) -> None:
     async with alone(edge(), world=world) as peers:
         await peers.send(start())
@@ -269,7 +279,7 @@ async def test_nothing_is_written_when_nothing_changed(
 
 
 async def test_it_begins_and_ends_in_the_log(
-    edge: Callable[..., EdgeTaskManager], world: World, caplog: pytest.LogCaptureFixture
+    edge: Callable[..., EdgeTaskManager], world: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
     async with alone(edge(), world=world) as peers:
@@ -285,14 +295,14 @@ async def test_it_begins_and_ends_in_the_log(
 
 
 async def test_an_upgrader_that_fails_on_the_question_fails_the_module(
-    edge: Callable[..., EdgeTaskManager], world: World
+    edge: Callable[..., EdgeTaskManager], world: Environment
 ) -> None:
     async with alone(edge(), world=world) as peers:
         await peers.send(start())
         await peers.heard(RunStep)
 
     def gone(_: Message) -> Evidence:
-        raise PeerFailed("the upgrader failed")
+        raise PeerFailedError("the upgrader failed")
 
     async def restart() -> None:
         async with alone(edge(), world=world, ready=False) as peers:
@@ -301,4 +311,4 @@ async def test_an_upgrader_that_fails_on_the_question_fails_the_module(
 
     with pytest.raises(ExceptionGroup) as failure:
         await restart()
-    assert failure.group_contains(PeerFailed)
+    assert failure.group_contains(PeerFailedError)

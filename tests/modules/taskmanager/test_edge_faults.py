@@ -8,6 +8,7 @@ import pytest
 
 from beehive.bus import Bus
 from beehive.config import Duration
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Envelope, ModuleFailed
 from beehive.messages import wire
@@ -17,10 +18,9 @@ from beehive.messages.uplink import CloudReached, Say
 from beehive.module import Endpoint
 from beehive.router import Declaration
 from beehive.supervisor import Supervisor
-from beehive.world import World
 from modules.taskmanager.config import EdgeConfig
-from modules.taskmanager.edge import EdgeTaskManager
-from modules.upgrader import confirmation, state
+from modules.taskmanager.edge.module import EdgeTaskManager
+from modules.upgrader import confirmation, status
 from modules.upgrader.module import Upgrader
 from tests.fakes.alone import alone
 from tests.fakes.edge_host import IMAGE, NEW, EdgeHost, program
@@ -118,7 +118,7 @@ async def test_a_running_keadm_is_watched_again_when_the_upgrader_restarts(edge,
 @asynccontextmanager
 async def supervised(host):
     """The real upgrader and task manager under the real supervisor; the test has the endpoint of the other modules."""
-    world = World()
+    world = Environment()
     declared = [
         Declaration("upgrader", Upgrader.accepts, Upgrader.sends, Upgrader.asks),
         Declaration("taskmanager", EdgeTaskManager.accepts, EdgeTaskManager.sends, EdgeTaskManager.asks),
@@ -170,7 +170,7 @@ async def test_a_bug_in_a_step_fails_the_attempt_and_no_module(host, monkeypatch
 
 @pytest.mark.long
 async def test_a_wait_for_confirmation_survives_a_restart_of_the_upgrader(host, monkeypatch):
-    monkeypatch.setattr(state, "state_of", bug)
+    monkeypatch.setattr(status, "state_of", bug)
     async with supervised(host) as (endpoint, keepers):
         while not (waiting := confirmation.waiting(host.layout)):  # noqa: ASYNC110
             await asyncio.sleep(0.02)

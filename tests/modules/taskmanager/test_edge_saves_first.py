@@ -13,10 +13,10 @@ from beehive.messages.host import Evidence, RunStep, StopStep, WatchStep
 from beehive.messages.tasks import TaskReport
 from beehive.messages.uplink import Say
 from modules.taskmanager.config import EdgeConfig
-from modules.taskmanager.edge import EdgeTaskManager
-from modules.taskmanager.hearing import step
-from modules.taskmanager.record import Moment, Policy, Record
-from modules.taskmanager.resume import resume
+from modules.taskmanager.edge.handlers import step
+from modules.taskmanager.edge.module import EdgeTaskManager
+from modules.taskmanager.edge.recovery import resume
+from modules.taskmanager.edge.state import Moment, Policy, Record
 from tests.fakes.virtual_time import virtual_world
 from tests.rules.test_flow_any_order import in_hand_ends, messages
 

@@ -12,18 +12,18 @@ import msgspec
 import pytest
 
 from beehive.config import Duration
+from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Command
 from beehive.messages.tasks import CancelTask, Hello, ReportSeen, SendSnapshot, StartTask, TaskReport, TaskSpec
 from beehive.messages.uplink import CloudReached, Link, LinkState, Say
 from beehive.module import Endpoint, Module
-from beehive.world import World
 from modules.control.client import asked
 from modules.control.config import Config as ControlConfig
 from modules.control.module import Control
 from modules.control.requests import Answer, Decide, Question, Status
 from modules.taskmanager.config import EdgeConfig
-from modules.taskmanager.edge import EdgeTaskManager
+from modules.taskmanager.edge.module import EdgeTaskManager
 from modules.upgrader.host import keeper
 from modules.upgrader.module import Upgrader
 from tests.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program, until
@@ -87,7 +87,7 @@ def host(tmp_path: Path) -> Iterator[EdgeHost]:
 @asynccontextmanager
 async def agent(host: EdgeHost) -> AsyncIterator[tuple[Cloud, Side]]:
     """The agent of this host; at the end it is killed."""
-    world, cloud = World(), Cloud()
+    world, cloud = Environment(), Cloud()
     modules: dict[str, Module] = {
         "upgrader": Upgrader(host.config, world),
         "taskmanager": EdgeTaskManager(EdgeConfig(), world, Journal(host.root / "agent" / "journal")),

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from beehive import log as beehive_log
-from beehive.world import World
+from beehive.environment import Environment
 from tests.fakes.jobs import rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster
 
@@ -32,7 +32,7 @@ async def upgrade(cluster: Cluster, *, bad: int) -> None:
 
 @pytest.mark.long
 async def test_a_job_of_a_thousand_nodes_writes_at_most_three_lines_a_node(
-    world: World, caplog: pytest.LogCaptureFixture
+    world: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
     cluster = Cluster(world, *NODES)
@@ -50,7 +50,7 @@ async def test_a_job_of_a_thousand_nodes_writes_at_most_three_lines_a_node(
 
 
 async def test_a_failure_is_a_warning_with_the_reason_that_the_status_has(
-    world: World, caplog: pytest.LogCaptureFixture
+    world: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
     cluster = Cluster(world, "a")
@@ -70,7 +70,7 @@ async def test_a_failure_is_a_warning_with_the_reason_that_the_status_has(
 
 
 async def test_nodes_that_have_nothing_to_do_are_counted_and_not_listed(
-    world: World, caplog: pytest.LogCaptureFixture
+    world: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
     cluster = Cluster(world, "a")

@@ -5,9 +5,9 @@ from collections.abc import Callable
 import anyio
 import msgspec
 
+from beehive.environment import Environment
 from beehive.messages.host import Evidence, Inspect, RunStep, StepDone
 from beehive.messages.tasks import TaskSpec
-from beehive.world import World
 from modules.upgrader.module import Upgrader
 from tests.fakes.alone import Peers
 from tests.fakes.edge_host import IMAGE, NEW, EdgeHost, program
@@ -18,7 +18,7 @@ CRASHING = program(NEW, suits="9")
 
 
 def upgrader(host: EdgeHost, **settings: object) -> Upgrader:
-    return Upgrader(msgspec.structs.replace(host.config, **settings), World())
+    return Upgrader(msgspec.structs.replace(host.config, **settings), Environment())
 
 
 def order(step: str, *, attempt: int = 0, uid: str = UID, **spec: object) -> RunStep:

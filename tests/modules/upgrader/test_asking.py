@@ -12,10 +12,10 @@ import msgspec
 import pytest
 
 from beehive.config import Duration
-from beehive.errors import Refused
-from beehive.local import listen
+from beehive.errors import RejectedError
+from beehive.unix_socket import listen
 from modules.upgrader.config import Config, Target
-from modules.upgrader.host.asking import version_by_word
+from modules.upgrader.host.agent_probe import version_by_word
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import Service, Status
 from modules.upgrader.tool.verify import verify
@@ -83,19 +83,19 @@ def test_its_own_word_with_the_nonce_is_believed(speaking: Callable[..., Path]) 
     ],
 )
 def test_what_is_no_answer_is_refused(speaking: Callable[..., Path], how: Answerer, why: str) -> None:
-    with pytest.raises(Refused, match=why):
+    with pytest.raises(RejectedError, match=why):
         version_by_word(speaking(how), os.getpid(), 0.3)
 
 
 def test_another_process_is_not_believed_whatever_it_says(speaking: Callable[..., Path]) -> None:
-    with pytest.raises(Refused, match=f"pid {os.getpid()} answers at .*, not the service's own pid 4711"):
+    with pytest.raises(RejectedError, match=f"pid {os.getpid()} answers at .*, not the service's own pid 4711"):
         version_by_word(speaking(), 4711, 5)
 
 
 def test_it_is_given_time_to_open_its_socket_and_no_more(tmp_path: Path) -> None:
     place = tmp_path / "control.sock"
     began = time.monotonic()
-    with pytest.raises(Refused, match="nobody answers"):
+    with pytest.raises(RejectedError, match="nobody answers"):
         version_by_word(place, os.getpid(), 0.3)
     assert time.monotonic() - began < 3
     late = threading.Timer(0.3, lambda: made.append(Speaking(place, honest)))
@@ -132,18 +132,18 @@ def test_a_new_version_is_good_when_it_says_so_at_the_beginning_and_at_the_end(
 ) -> None:
     speaking()
     verify(host(tmp_path), "v0.2.0")
-    with pytest.raises(Refused, match=r"runs v0\.2\.0, not v0\.3\.0"):
+    with pytest.raises(RejectedError, match=r"runs v0\.2\.0, not v0\.3\.0"):
         verify(host(tmp_path), "v0.3.0")
 
 
 def test_one_that_hangs_in_the_soak_is_not_good(tmp_path: Path, speaking: Callable[..., Path]) -> None:
     speaking(answers=1)
-    with pytest.raises(Refused, match="sent an incomplete response"):
+    with pytest.raises(RejectedError, match="sent an incomplete response"):
         verify(host(tmp_path), "v0.2.0")
 
 
 def test_one_that_never_opens_its_socket_is_not_good(tmp_path: Path) -> None:
-    with pytest.raises(Refused, match="nobody answers"):
+    with pytest.raises(RejectedError, match="nobody answers"):
         verify(host(tmp_path), "v0.2.0")
 
 

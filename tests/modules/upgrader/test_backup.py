@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.config import Config
 from modules.upgrader.host import files
 from modules.upgrader.host.backup import backup_digests, load_backup, make_backup, size_of_installed
@@ -73,7 +73,7 @@ def test_a_damaged_database_is_refused_and_leaves_no_backup(layout: Layout) -> N
     content = bytearray(layout.database.read_bytes())
     content[4096 : 4096 * 8] = bytes(4096 * 7)
     layout.database.write_bytes(content)
-    with pytest.raises(Refused, match=r"damaged|cannot be copied"):
+    with pytest.raises(RejectedError, match=r"damaged|cannot be copied"):
         make_backup(Files(), layout, VERSION)
     assert list(layout.backups.iterdir()) == []
 
@@ -103,7 +103,7 @@ def test_killed_at_any_step_it_is_complete_or_absent(layout: Layout, monkeypatch
             make_backup(files, layout, VERSION)
         try:
             load_backup(layout, VERSION)
-        except Refused as error:
+        except RejectedError as error:
             assert "There is no backup" in str(error)  # noqa: PT017 - whole is right too
         make_backup(Files(), layout, VERSION)
         assert [path.name for path in layout.backups.iterdir()] == [VERSION], "what was left half is gone"
@@ -130,13 +130,13 @@ def test_a_backup_that_is_not_whole_is_refused(layout: Layout, damage: object, p
     make_backup(Files(), layout, VERSION)
     assert callable(damage)
     damage(layout.backup(VERSION))
-    with pytest.raises(Refused, match=problem):
+    with pytest.raises(RejectedError, match=problem):
         load_backup(layout, VERSION)
 
 
 def test_without_a_program_there_is_nothing_to_save(layout: Layout) -> None:
     layout.executable.unlink()
-    with pytest.raises(Refused, match="There is no program"):
+    with pytest.raises(RejectedError, match="There is no program"):
         make_backup(Files(), layout, VERSION)
 
 
@@ -158,7 +158,7 @@ def test_a_full_disk_leaves_the_last_backup(layout: Layout, monkeypatch: pytest.
 )
 def test_a_version_that_is_none_names_no_folder(layout: Layout, version: str) -> None:
     for where in (layout.backup, layout.upgrade, layout.artefact):
-        with pytest.raises(Refused, match="is not a version"):
+        with pytest.raises(RejectedError, match="is not a version"):
             where(version)
 
 

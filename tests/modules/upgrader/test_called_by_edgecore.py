@@ -9,10 +9,10 @@ import pytest
 
 from modules.upgrader.tool import main
 from modules.upgrader.tool.attempts import conclude
+from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Record, load_record
 from modules.upgrader.tool.recovery import at_boot
-from modules.upgrader.tool.work import Tool
 from tests.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program
 from tests.fakes.memory_host import Killed, MemoryHost
 from tests.modules.upgrader.test_tool_commands import settings
@@ -98,7 +98,7 @@ def test_after_a_cut_it_is_there_before_the_boot_starts_the_service(
     host.files.directory(host.layout.etc)
     record = Record(order=msgspec.structs.replace(host.order(), job=""))
 
-    class Cut(Tool):
+    class Cut(UpgradeExecutor):
         def save(self) -> None:
             super().save()
             if self.record.phase is phase:
@@ -114,7 +114,7 @@ def test_after_a_cut_it_is_there_before_the_boot_starts_the_service(
     host.memory.boot()
     saved = load_record(host.layout, KEY)
     assert saved
-    assert conclude(host, Tool(host, KEY, saved)).ok
+    assert conclude(host, UpgradeExecutor(host, KEY, saved)).ok
 
 
 def test_a_disk_that_takes_no_report_does_not_stop_a_rollback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -130,7 +130,7 @@ def test_a_disk_that_takes_no_report_does_not_stop_a_rollback(tmp_path: Path, mo
 
     monkeypatch.setattr(host.files, "write", full)
     record = Record(order=msgspec.structs.replace(host.order(), job=""))
-    verdict = Tool(host, KEY, record).run()
+    verdict = UpgradeExecutor(host, KEY, record).run()
     assert (verdict.code, verdict.ok) == ("RolledBack", True)
     assert host.memory.running == OLD
 
@@ -145,11 +145,11 @@ def test_after_an_upgrade_that_had_not_begun_nothing_is_rolled_back(
     assert main(["backup", "edge", "--settings", settings(host)]) == 0
     host.install(program(OLD))
     assert main(["backup", "edge", "--settings", settings(host)]) == 0
-    monkeypatch.setattr("modules.upgrader.tool.moving._control_group", lambda: "0::/system.slice/edgecore.service\n")
+    monkeypatch.setattr("modules.upgrader.tool.reexec._control_group", lambda: "0::/system.slice/edgecore.service\n")
     assert main(["rollback", "edge", "--settings", settings(host)]) == 0
     assert f"edgecore is at {OLD}, as it was saved last; nothing to roll back." in capsys.readouterr().out
     assert (host.host.installed(), host.starts()) == (OLD, [OLD])
     assert host.report() == {"event": "Rollback", "success": True, "fromVersion": OLD, "toVersion": OLD}
-    monkeypatch.setattr("modules.upgrader.tool.moving._control_group", lambda: "0::/user.slice/session-1.scope\n")
+    monkeypatch.setattr("modules.upgrader.tool.reexec._control_group", lambda: "0::/user.slice/session-1.scope\n")
     assert main(["rollback", "edge", "--settings", settings(host)]) == 0
     assert host.host.installed() == older, "a person means the version before"

@@ -6,13 +6,13 @@ from typing import Any
 import pytest
 
 from beehive.messages.host import StepDone
-from modules.upgrader import artefact
-from modules.upgrader.host import measures
+from modules.upgrader import staging
+from modules.upgrader.host import resources
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.images import ImageRequest, fetch
 from modules.upgrader.room import rooms
 from modules.upgrader.steps import Steps
-from modules.upgrader.tool.outdated import sweep
+from modules.upgrader.tool.prune import sweep
 from tests.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.modules.upgrader.driving import order
 
@@ -44,7 +44,7 @@ async def test_the_same_image_is_not_fetched_by_the_next_check(edge: Make, monke
         fetched.append(request.version)
         return await fetch(request, *more, **options)
 
-    monkeypatch.setattr(artefact, "fetch", counted)
+    monkeypatch.setattr(staging, "fetch", counted)
     assert (await check(host, NEW)).ok
     (before,) = rooms(host.host, NEW, 5000)
     assert (await check(host, NEW)).ok
@@ -70,7 +70,7 @@ async def test_what_was_cut_off_is_gone_before_the_room_is_measured(
     for left in leftovers:
         left.parent.mkdir(parents=True, exist_ok=True)
         left.write_bytes(b"half")
-    monkeypatch.setattr(measures, "disk_percent", lambda _: 100.0 * any(left.exists() for left in leftovers))
+    monkeypatch.setattr(resources, "disk_percent", lambda _: 100.0 * any(left.exists() for left in leftovers))
     done = await check(host, NEW, "disk")
     assert done.ok, done.reason
 

@@ -9,7 +9,7 @@ import pytest
 from beehive.messages.host import Verdict
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.tool import orders
+from modules.upgrader.tool import plan
 from modules.upgrader.tool.attempts import carry_out, settle
 from modules.upgrader.tool.record import Order
 from tests.fakes.memory_host import NEW, OLD, MemoryHost
@@ -41,7 +41,7 @@ def run(host: MemoryHost, order: Order) -> Verdict:
 
 
 def rolled_back(host: MemoryHost, uid: str = "by-hand") -> Verdict:
-    return run(host, orders.rollback(host, uid, host.installed(), OLD))
+    return run(host, plan.rollback(host, uid, host.installed(), OLD))
 
 
 def typed(host: MemoryHost, failed: Verdict) -> Verdict | None:
@@ -81,7 +81,7 @@ def left(host: MemoryHost, monkeypatch: pytest.MonkeyPatch) -> Verdict:
 def again(host: MemoryHost, uid: str) -> Verdict:
     """A person tries the same version once more."""
     digest = host.program.digest_of(host.layout.artefact(NEW))
-    return run(host, orders.upgrade_by_hand(host, uid, OLD, NEW, digest))
+    return run(host, plan.upgrade_by_hand(host, uid, OLD, NEW, digest))
 
 
 def data(host: MemoryHost) -> str:
@@ -175,7 +175,7 @@ def test_a_rollback_to_the_version_that_runs_keeps_what_it_replaces(tmp_path: Pa
     kept = load_backup(host.layout, OLD, host.layout.replaced).file("database")
     assert kept
     assert (host.layout.replaced / kept.name).read_text() == TODAY
-    assert orders.is_as_saved(host, OLD), "it is offered to nobody"
+    assert plan.is_as_saved(host, OLD), "it is offered to nobody"
 
 
 def test_a_rollback_to_the_version_that_runs_comes_back_to_it(tmp_path: Path) -> None:

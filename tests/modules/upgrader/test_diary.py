@@ -26,7 +26,7 @@ def test_it_tells_each_phase_and_the_end_and_no_secret(edge: Make) -> None:
 
 
 def test_it_goes_on_with_the_next_attempt_and_stays_small(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("modules.upgrader.tool.diary.LARGEST", 2000)
+    monkeypatch.setattr("modules.upgrader.tool.logfile.LARGEST", 2000)
     host = edge()
     for _ in range(3):
         assert keadm(host, *UPGRADE) == 0

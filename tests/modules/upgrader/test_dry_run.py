@@ -126,7 +126,7 @@ def test_a_full_disk_is_told_with_its_numbers(
     edge: Make, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, rehearsed: bool
 ) -> None:
     """By hand as from a job: what has no room is not begun. The database is copied three times."""
-    monkeypatch.setattr("modules.upgrader.host.measures.disk_free", lambda _: 10 * 1024 * 1024)
+    monkeypatch.setattr("modules.upgrader.host.resources.disk_free", lambda _: 10 * 1024 * 1024)
     host = edge(program(NEW))
     assert host.layout.database
     host.layout.database.write_text("7".ljust(3 << 20))

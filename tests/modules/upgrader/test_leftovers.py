@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.config import Duration
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.config import Provider
 from modules.upgrader.host import leftovers
 from modules.upgrader.host.leftovers import end_leftovers, mark, unmarked
@@ -79,7 +79,7 @@ def test_nothing_goes_on_between_the_end_of_one_and_that_of_the_next(
 def test_who_does_not_end_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(leftovers, "_send", lambda _pid, _key, _signal: None)
     with sleeper(f"{RUN}-three-0") as stuck:
-        with pytest.raises(Refused, match=rf"still runs and does not end: pid {stuck.pid}; end it"):
+        with pytest.raises(RejectedError, match=rf"still runs and does not end: pid {stuck.pid}; end it"):
             end_leftovers(f"{RUN}-three-0", 0.1)
         stuck.kill()
 
@@ -201,4 +201,4 @@ def test_a_command_that_cannot_be_ended_is_the_reason_of_a_rollback(
 
 
 def refuse(_key: str) -> int:
-    raise Refused("it still runs: pid 7; end it")
+    raise RejectedError("it still runs: pid 7; end it")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from beehive.messages.host import StepDone
 from modules.upgrader.config import Config
 from modules.upgrader.host.layout import Layout
@@ -77,12 +77,12 @@ def test_no_hostile_name_becomes_a_path(name: str) -> None:
     layout = Layout(Config(root="/nonexistent"))
     makers: list[Callable[[str], object]] = [checked_name, layout.record, layout.request, layout.saved_database]
     for make in [*makers, checked_version, layout.backup, layout.upgrade, layout.artefact]:
-        with pytest.raises(Refused):
+        with pytest.raises(RejectedError):
             make(name)
     for key in (attempt_key, unit_key):
         try:
             made = key(name, 0)
-        except Refused:
+        except RejectedError:
             continue
         assert "/" not in made, made
         assert made.isascii(), made

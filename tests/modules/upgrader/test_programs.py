@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.config import Target
-from modules.upgrader.host import ending, programs
-from modules.upgrader.host.programs import runs_from, version_in, version_of, version_of_running
+from modules.upgrader.host import kill, version_probe
+from modules.upgrader.host.version_probe import runs_from, version_in, version_of, version_of_running
 from modules.upgrader.images import manifest
 
 
@@ -81,14 +81,14 @@ def test_who_is_not_root_does_not_try_to_become_somebody_else(
 )
 def test_one_that_does_not_answer_is_refused_in_time(program: Callable[[str], Path], text: str, problem: str) -> None:
     began = time.monotonic()
-    with pytest.raises(Refused, match=problem):
+    with pytest.raises(RejectedError, match=problem):
         version_of(program(text), 0.3)
     assert time.monotonic() - began < 5
 
 
 def test_endless_output_is_read_to_a_bound_and_its_children_are_ended(program: Callable[[str], Path]) -> None:
     marker = "31.4159"
-    with pytest.raises(Refused):
+    with pytest.raises(RejectedError):
         version_of(program(f"sleep {marker} &\nexec yes nonsense"), 5)
     assert not subprocess.run(["pgrep", "-f", f"sleep {marker}"], capture_output=True, check=False).stdout
 
@@ -96,9 +96,9 @@ def test_endless_output_is_read_to_a_bound_and_its_children_are_ended(program: C
 def test_what_is_no_program_is_refused(tmp_path: Path) -> None:
     (tmp_path / "text").write_text("just words")
     (tmp_path / "text").chmod(0o755)
-    with pytest.raises(Refused, match="cannot be run: Exec format error"):
+    with pytest.raises(RejectedError, match="cannot be run: Exec format error"):
         version_of(tmp_path / "text", 5)
-    with pytest.raises(Refused, match="cannot be opened: No such file"):
+    with pytest.raises(RejectedError, match="cannot be opened: No such file"):
         version_of(tmp_path / "absent", 5)
 
 
@@ -118,13 +118,13 @@ def test_an_elf_program_is_known_by_its_inode_not_by_its_name(tmp_path: Path) ->
         child.kill()
         child.communicate()
     assert not runs_from(child.pid, Target(), placed)
-    with pytest.raises(Refused, match="is gone"):
+    with pytest.raises(RejectedError, match="is gone"):
         version_of_running(child.pid, Target(), placed, 10)
 
 
 def test_programs_of_all_machines_that_images_are_built_for_can_be_ended() -> None:
     of_32_bits = {"armv7l", "armv6l", "i686"}
-    assert set(manifest._KERNEL_NAMES) - of_32_bits <= set(ending._SETRESUID)
+    assert set(manifest._KERNEL_NAMES) - of_32_bits <= set(kill._SETRESUID)
 
 
 def test_one_that_may_not_be_ended_is_refused_and_not_waited_for(
@@ -135,10 +135,10 @@ def test_one_that_may_not_be_ended_is_refused_and_not_waited_for(
     def refuse(_group: int, _user: int | None) -> None:
         raise PermissionError("only with CAP_KILL")
 
-    monkeypatch.setattr(programs, "end_group", refuse)
+    monkeypatch.setattr(version_probe, "end_group", refuse)
     try:
-        with pytest.raises(Refused, match=r"edgecore --version cannot be ended: only with CAP_KILL"):
-            programs._end(child, "edgecore --version", 65534)
+        with pytest.raises(RejectedError, match=r"edgecore --version cannot be ended: only with CAP_KILL"):
+            version_probe._end(child, "edgecore --version", 65534)
         assert child.poll() is None
     finally:
         child.kill()

@@ -9,20 +9,20 @@ import msgspec
 import pytest
 
 from beehive.config import Duration
-from modules.upgrader import artefact
+from modules.upgrader import staging
 from modules.upgrader.checks import judge_tool
 from modules.upgrader.config import Provider, from_json
-from modules.upgrader.evidence import is_complete
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.lock import Busy, Holder, held, lent, who_holds
 from modules.upgrader.host.names import unit_key
+from modules.upgrader.inspection import is_complete
 from modules.upgrader.tool import main
+from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.providers import argv_of
 from modules.upgrader.tool.record import Order, Record, load_record
 from modules.upgrader.tool.recovery import at_boot
 from modules.upgrader.tool.request import Request, settings_of, write_request
-from modules.upgrader.tool.work import Tool
 from tests.fakes.alone import alone
 from tests.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program, until
 from tests.fakes.memory_host import Killed, MemoryHost
@@ -52,8 +52,8 @@ def offered(edge: Make, manner: str = ":", new: bytes = program(NEW), **settings
     return host
 
 
-def bring(host: EdgeHost) -> artefact.Extracted:
-    return asyncio.run(artefact.bring(host.host, artefact.image_request(IMAGE, NEW, None)))
+def bring(host: EdgeHost) -> staging.Extracted:
+    return asyncio.run(staging.bring(host.host, staging.image_request(IMAGE, NEW, None)))
 
 
 def upgrade(host: EdgeHost, tool: str, digest: str, image: str = IMAGE) -> Record:
@@ -256,7 +256,7 @@ def interrupted(root: Path, lies: str) -> tuple[MemoryHost, Path]:
     """A power cut while that command replaces the program, of which this lies there; where it tells."""
     host, order = owned(root)
 
-    class Cut(Tool):
+    class Cut(UpgradeExecutor):
         def save(self) -> None:
             super().save()
             if self.record.phase is Phase.SWAP:
@@ -283,7 +283,7 @@ def test_a_power_cut_while_it_works_leaves_no_half_program_to_the_boot(
     record = load_record(host.layout, KEY)
     assert record
     with held(host.layout.lock, Holder()):
-        verdict = Tool(host, KEY, record).run()
+        verdict = UpgradeExecutor(host, KEY, record).run()
     assert (verdict.step, verdict.ok) == (step, True)
     assert told.exists() == (step == "Upgrade")
     assert host.memory.running == (NEW if step == "Upgrade" else OLD)
@@ -302,7 +302,7 @@ def test_what_a_command_wrote_is_made_durable_before_the_record_says_so(
     monkeypatch.setattr("os.fsync", lambda _: None)
     host, order = owned(tmp_path)
     with held(host.layout.lock, Holder()):
-        verdict = Tool(host, KEY, Record(order=order)).run()
+        verdict = UpgradeExecutor(host, KEY, Record(order=order)).run()
     assert (verdict.step, verdict.ok) == ("Upgrade", True), verdict
     assert_durable_before_it_counts(host)
 
@@ -314,7 +314,7 @@ def test_also_by_a_tool_that_comes_after_a_killed_one(tmp_path: Path, monkeypatc
     assert record
     order = msgspec.structs.replace(record.order, new_digest=host.program.digest())
     host.disk.steps.clear()
-    verdict = Tool(host, KEY, msgspec.structs.replace(record, order=order)).run()
+    verdict = UpgradeExecutor(host, KEY, msgspec.structs.replace(record, order=order)).run()
     assert (verdict.step, verdict.ok) == ("Upgrade", True), verdict
     assert_durable_before_it_counts(host)
 

@@ -12,13 +12,13 @@ from modules.upgrader.host.backup import make_backup
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.service import Service
-from modules.upgrader.tool import main, orders, work
+from modules.upgrader.tool import executor, main, plan
 from modules.upgrader.tool.attempts import conclude
+from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Found, Phase
 from modules.upgrader.tool.record import Order, Record, load_record, open_records, save_record
 from modules.upgrader.tool.recovery import Occasion, at_boot, occasion
 from modules.upgrader.tool.request import read_request
-from modules.upgrader.tool.work import Tool
 from tests.fakes.edge_host import EdgeHost
 from tests.fakes.memory_host import NEW, OLD, Killed, MemoryHost
 
@@ -39,7 +39,7 @@ def cut(host: MemoryHost, step: int) -> bool:
     host.files.directory(host.layout.etc)
     host.disk.kill_before = len(host.disk.steps) + step
     try:
-        conclude(host, Tool(host, KEY, load_record(host.layout, KEY) or host.record()))
+        conclude(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or host.record()))
     except Killed:
         return True
     return False
@@ -65,7 +65,7 @@ def finish(host: MemoryHost) -> Verdict | None:
         return None
     if record.verdict is None:
         assert host.memory.launched[-1:] == [UNIT], "somebody is left to act"
-        return conclude(host, Tool(host, KEY, record))
+        return conclude(host, UpgradeExecutor(host, KEY, record))
     return record.verdict
 
 
@@ -105,7 +105,7 @@ def test_cut_again_in_the_recovery_itself(tmp_path: Path, phase_at: int) -> None
         assert_good(host, finish(host), CRASHING)
 
 
-class Stopping(Tool):
+class Stopping(UpgradeExecutor):
     """A tool whose host loses its power as soon as the record says that a phase begins."""
 
     phase = Phase.SWAP
@@ -170,7 +170,7 @@ def test_on_a_full_disk_the_boot_after_a_first_interruption_puts_the_data_back(
     host.layout.executable.write_text(f"{OLD} good")
     assert host.memory.database.read_text() == f"data of {NEW}"
     with monkeypatch.context() as patch:
-        patch.setattr(work, "save_record", full)
+        patch.setattr(executor, "save_record", full)
         boot(host)
     assert (host.memory.running, host.memory.database.read_text()) == (OLD, "data of the owner")
     assert_good(host, finish(host), CRASHING)
@@ -182,14 +182,14 @@ def test_an_attempt_that_cannot_be_looked_at_keeps_no_other_from_its_turn(
     host = MemoryHost(tmp_path, GOOD)
     before = stopped_at(host, Phase.SWAP)
     save_record(host.files, host.layout, "6a-0", msgspec.structs.replace(before, number=0))
-    look = Tool._look
+    look = UpgradeExecutor._look
 
-    def broken(tool: Tool) -> Found:
+    def broken(tool: UpgradeExecutor) -> Found:
         if tool.key == "6a-0":
             raise OSError(5, "Input/output error")
         return look(tool)
 
-    monkeypatch.setattr(Tool, "_look", broken)
+    monkeypatch.setattr(UpgradeExecutor, "_look", broken)
     assert at_boot(host) == 1
     assert "Input/output error: left to the tool" in capsys.readouterr().err
     assert host.layout.executable.read_text() == GOOD
@@ -218,7 +218,7 @@ def test_the_third_boot_leaves_a_version_that_was_asked_back_and_takes_the_host_
 
     monkeypatch.setattr(host.memory, "boot", panic)
     with pytest.raises(Panic):
-        conclude(host, Tool(host, KEY, Record(order=orders.rollback(host, "6b1f", there, OLD))))
+        conclude(host, UpgradeExecutor(host, KEY, Record(order=plan.rollback(host, "6b1f", there, OLD))))
     for _ in range(2):
         with pytest.raises(Panic):
             boot(host)

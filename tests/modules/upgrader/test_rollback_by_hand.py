@@ -10,12 +10,12 @@ from beehive.messages.host import Verdict
 from modules.upgrader.config import Target
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.tool import orders
-from modules.upgrader.tool.asked import turned_round
+from modules.upgrader.tool import plan
 from modules.upgrader.tool.attempts import carry_out, settle
+from modules.upgrader.tool.executor import UpgradeExecutor
+from modules.upgrader.tool.manual_rollback import turned_round
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Record
-from modules.upgrader.tool.work import Tool
 from tests.fakes.edge_host import EdgeHost, program
 from tests.fakes.memory_host import FILE, NEW, OLD, TREE, Killed, MemoryHost
 from tests.modules.upgrader.test_tool_commands import keadm
@@ -43,7 +43,7 @@ def upgraded(root: Path, old: str = f"{OLD} good") -> MemoryHost:
 def rolled_back(host: MemoryHost) -> Verdict:
     with held(host.layout.lock, Holder()):
         settle(host)
-        return carry_out(host, orders.rollback(host, "by-hand", NEW, OLD))
+        return carry_out(host, plan.rollback(host, "by-hand", NEW, OLD))
 
 
 def there(host: MemoryHost) -> tuple[str, str, str]:
@@ -67,7 +67,7 @@ def test_after_an_upgrade_by_hand_brings_back_the_data_of_that_day(tmp_path: Pat
     host.memory.database.write_text(MONTHS)
     digest = host.program.digest_of(host.layout.artefact(NEW))
     with held(host.layout.lock, Holder()):
-        assert carry_out(host, orders.upgrade_by_hand(host, "up", OLD, NEW, digest)).step == "Upgrade"
+        assert carry_out(host, plan.upgrade_by_hand(host, "up", OLD, NEW, digest)).step == "Upgrade"
     assert rolled_back(host).ok
     assert there(host) == (OLD, OLD, MONTHS)
 
@@ -97,7 +97,7 @@ def test_the_program_is_saved_while_it_still_runs(tmp_path: Path, target: Target
     host.files.directory(host.layout.etc)
     host.back_up(OLD)
     host.disk.steps.clear()
-    assert carry_out(host, orders.rollback(host, "by-hand", OLD, OLD)).ok
+    assert carry_out(host, plan.rollback(host, "by-hand", OLD, OLD)).ok
     steps = host.disk.steps
     down = steps[steps.index("stop edgecore") : steps.index("start edgecore")]
     assert "copy edgecore" in steps
@@ -163,13 +163,13 @@ def test_killed_before_it_has_begun_it_is_still_carried_out(
     host = upgraded(tmp_path)
     host.layout.executable.write_text(f"{there} good")
     host.memory.running = there
-    order = orders.rollback(host, "by-hand", there, OLD)
+    order = plan.rollback(host, "by-hand", there, OLD)
 
-    def killed(_: Tool) -> None:
+    def killed(_: UpgradeExecutor) -> None:
         raise Killed
 
     with monkeypatch.context() as patch:
-        patch.setattr(Tool, "_prepare", killed)
+        patch.setattr(UpgradeExecutor, "_prepare", killed)
         for _ in range(times):
             with pytest.raises(Killed):
                 carry_out(host, order, undo=True)
@@ -182,7 +182,7 @@ def test_one_that_an_older_build_had_turned_round_still_goes_back(tmp_path: Path
     """Its record says so by its versions alone."""
     host = upgraded(tmp_path, f"{OLD} crash")
     host.back_up(NEW, replaced=True)
-    record = Record(order=orders.rollback(host, "by-hand", NEW, OLD), kept=True, phase=Phase.UNDO_STOP)
+    record = Record(order=plan.rollback(host, "by-hand", NEW, OLD), kept=True, phase=Phase.UNDO_STOP)
     fields = msgspec.to_builtins(turned_round(record, f"{OLD} exited with code 1"))
     del fields["order"]["turned"]
     host.layout.executable.write_text(f"{OLD} crash")
@@ -199,9 +199,9 @@ def test_what_it_replaced_is_kept_for_who_names_it(tmp_path: Path) -> None:
     host = upgraded(tmp_path)
     assert rolled_back(host).ok
     assert there(host) == (OLD, OLD, "data of the owner")
-    assert orders.is_as_saved(host, OLD)
+    assert plan.is_as_saved(host, OLD)
     with pytest.raises(Exception, match="no backup of another version"):
-        orders.last_backup(host, OLD)
+        plan.last_backup(host, OLD)
     database = load_backup(host.layout, NEW).file("database")
     assert database
     assert (host.layout.backup(NEW) / database.name).read_text() == MONTHS

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.config import Target
 from modules.upgrader.host import sandbox
-from modules.upgrader.host.programs import version_of, version_of_running
+from modules.upgrader.host.version_probe import version_of, version_of_running
 
 
 @pytest.fixture(params=["root", "same user"])
@@ -91,13 +91,13 @@ def test_the_running_program_is_confined_too(monkeypatch):
 def test_without_a_sandbox_the_program_is_not_run(tmp_path, shared, monkeypatch):
     monkeypatch.setattr(sandbox, "_LIBRARY", "libabsent.so.2")
     sandbox._compile.cache_clear()
-    with pytest.raises(Refused, match="install the package libseccomp2"):
+    with pytest.raises(RejectedError, match="install the package libseccomp2"):
         version_of(script(tmp_path, f"rm {shared}/file"), 20)
     assert (shared / "file").exists()
 
 
 def test_a_filter_that_the_kernel_rejects_keeps_the_program_from_running(tmp_path, shared, monkeypatch):
     monkeypatch.setattr(sandbox, "_compile", lambda **_: b"")
-    with pytest.raises(Refused, match="was not run: its sandbox needs a kernel with seccomp filters"):
+    with pytest.raises(RejectedError, match="was not run: its sandbox needs a kernel with seccomp filters"):
         version_of(script(tmp_path, f"rm {shared}/file"), 20)
     assert (shared / "file").exists()

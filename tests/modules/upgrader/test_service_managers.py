@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.errors import Unavailable
+from beehive.errors import UnavailableError
 from modules.upgrader.host import keeper
 from modules.upgrader.host.process import ProcessServices
 from modules.upgrader.host.service import Service, ServiceManager, ended
@@ -98,7 +98,7 @@ class Contract:
         manager.stop(service)
 
     def test_what_cannot_be_started_says_why(self, manager: ServiceManager, tmp_path: Path) -> None:
-        with pytest.raises(Unavailable, match="No such file or directory"):
+        with pytest.raises(UnavailableError, match="No such file or directory"):
             manager.start(Service("absent", (str(tmp_path / "absent"),)))
         assert not manager.status(Service("absent")).active
 

@@ -10,11 +10,11 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.tool.attempts import settle
-from modules.upgrader.tool.moving import request_of
+from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.record import Record, load_record, save_record
 from modules.upgrader.tool.recovery import at_boot
+from modules.upgrader.tool.reexec import request_of
 from modules.upgrader.tool.request import write_request
-from modules.upgrader.tool.work import Tool
 from tests.fakes.memory_host import FILE, NEW, OLD, TREE, MemoryHost
 
 KEY = "6b1f-0"
@@ -30,7 +30,7 @@ def untold(root: Path) -> MemoryHost:
     host = MemoryHost(root, target=TREE)
     host.files.directory(host.layout.etc)
     write_request(host.files, host.layout, request_of(host.order(), host.config))
-    tool = Tool(host, KEY, Record(order=host.order()))
+    tool = UpgradeExecutor(host, KEY, Record(order=host.order()))
     assert tool.run().ok
     assert host.layout.link
     assert host.layout.tool_link

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.errors import Unavailable
+from beehive.errors import UnavailableError
 from modules.upgrader.host import systemd
 from modules.upgrader.host.service import Service
 from modules.upgrader.host.systemd import SystemdServices
@@ -55,7 +55,7 @@ def test_its_status_is_asked_for_again(losing: Callable[..., SystemdServices]) -
 
 def test_one_that_stays_silent_is_told(losing: Callable[..., SystemdServices], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(systemd, "_SILENCE", 0.3)
-    with pytest.raises(Unavailable, match="Connection reset by peer"):
+    with pytest.raises(UnavailableError, match="Connection reset by peer"):
         losing("active", *["show"] * 1000).status(EDGECORE)
 
 

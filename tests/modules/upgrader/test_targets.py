@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.program import program_of
-from modules.upgrader.host.programs import runs_from, version_of
 from modules.upgrader.host.service import Service, Unit
+from modules.upgrader.host.target import program_of
+from modules.upgrader.host.version_probe import runs_from, version_of
 from tests.fakes.edge_host import NEW
 from tests.fakes.memory_host import KillableFiles, MemoryServices
 
@@ -51,7 +51,9 @@ def test_what_is_configured_is_not_looked_for_but_held_against_the_unit(tmp_path
     mine = Target(executable="/usr/local/bin/edgecore")
     host = Host(Config(root=str(tmp_path), target=mine), services=Starting("/usr/bin/edgecore"))
     assert host.layout.executable == tmp_path / "usr/local/bin/edgecore"
-    with pytest.raises(Refused, match=r"edgecore\.service starts /usr/bin/edgecore, not .*/usr/local/bin/edgecore"):
+    with pytest.raises(
+        RejectedError, match=r"edgecore\.service starts /usr/bin/edgecore, not .*/usr/local/bin/edgecore"
+    ):
         host.check_unit()
 
 
@@ -126,5 +128,5 @@ def test_a_program_that_somebody_holds_open_for_a_moment_is_asked_again(edgecore
 
 
 def test_one_that_stays_open_is_refused_in_time(edgecore: Path) -> None:
-    with edgecore.open("ab"), pytest.raises(Refused, match="cannot be run: Text file busy"):
+    with edgecore.open("ab"), pytest.raises(RejectedError, match="cannot be run: Text file busy"):
         version_of(edgecore, 0.3)

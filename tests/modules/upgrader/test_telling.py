@@ -21,14 +21,14 @@ from beehive.messages import wire
 from beehive.messages.fleet import Answer, Heard
 from beehive.messages.host import Verdict
 from beehive.messages.tasks import TaskReport
-from modules.taskmanager.fold import fold
+from modules.taskmanager.cloud.plan.reports import fold
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import attempt_key, unit_key
 from modules.upgrader.tool import main
+from modules.upgrader.tool.cloud_report import Identity, is_final, load_identity, post, tell, word_of
 from modules.upgrader.tool.record import Order, load_record
 from modules.upgrader.tool.request import Request, settings_of, write_request
-from modules.upgrader.tool.telling import Identity, is_final, load_identity, post, tell, word_of
 from tests.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.fakes.jobs import a_job
 from tests.fakes.memory_host import MemoryHost

@@ -14,7 +14,7 @@ from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import Answer, Heard
 from modules.upgrader.host.names import attempt_key, unit_key
-from modules.upgrader.state import state_of
+from modules.upgrader.status import state_of
 from modules.upgrader.tool import main
 from modules.upgrader.tool.record import Record, load_record, save_record, unanswered
 from modules.upgrader.tool.recovery import at_boot

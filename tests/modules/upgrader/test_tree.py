@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from beehive.messages.host import Verdict
 from modules.upgrader.host.backup import load_backup, make_backup
 from modules.upgrader.host.tree import digest_of_tree
 from modules.upgrader.tool.attempts import conclude
-from modules.upgrader.tool.outdated import forget_outdated
+from modules.upgrader.tool.executor import UpgradeExecutor
+from modules.upgrader.tool.prune import forget_outdated
 from modules.upgrader.tool.record import load_record, open_records, save_record
 from modules.upgrader.tool.recovery import at_boot
-from modules.upgrader.tool.work import Tool
 from tests.fakes.memory_host import NEW, OLD, TREE, Killed, MemoryHost, lay_tree
 
 GOOD, CRASHING = f"{NEW} good", f"{NEW} crash"
@@ -36,7 +36,7 @@ def tree_host(root: Path, new: str = GOOD) -> MemoryHost:
 
 
 def run(host: MemoryHost) -> Verdict:
-    return conclude(host, Tool(host, KEY, load_record(host.layout, KEY) or host.record()))
+    return conclude(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or host.record()))
 
 
 def linked(host: MemoryHost, link: Path | None) -> str:
@@ -133,7 +133,7 @@ def test_every_change_in_a_saved_folder_is_noticed(tmp_path: Path, damage: str) 
         case _:
             (lib / "same").unlink()
             (lib / "same").symlink_to("deep/part")
-    with pytest.raises(Refused, match="is damaged: edgecore has not the digest"):
+    with pytest.raises(RejectedError, match="is damaged: edgecore has not the digest"):
         load_backup(host.layout, OLD)
 
 

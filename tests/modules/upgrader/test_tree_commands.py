@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from beehive.errors import Refused
-from modules.upgrader import artefact
+from beehive.errors import RejectedError
+from modules.upgrader import staging
 from modules.upgrader.config import Target
 from modules.upgrader.tool import main
 from tests.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program
@@ -81,21 +81,21 @@ def test_a_crashing_version_is_taken_back(edge: EdgeHost, capsys: pytest.Capture
 
 
 def test_another_image_of_the_same_version_leaves_nothing_of_the_first(edge: EdgeHost) -> None:
-    request = artefact.image_request(IMAGE, NEW, None)
+    request = staging.image_request(IMAGE, NEW, None)
     offer(edge, program(NEW), {f"{FOLDER}/stale": b"of the first"})
-    first = asyncio.run(artefact.bring(edge.host, request))
+    first = asyncio.run(staging.bring(edge.host, request))
     offer(edge, program(NEW))
-    second = asyncio.run(artefact.bring(edge.host, request))
+    second = asyncio.run(staging.bring(edge.host, request))
     assert first.program != second.program
     assert not (edge.layout.artefact(NEW) / "stale").exists()
-    assert artefact.load_extracted(edge.layout, NEW) == second
+    assert staging.load_extracted(edge.layout, NEW) == second
     (edge.layout.artefact(NEW) / "lib" / "part").write_bytes(b"damage")
-    assert artefact.load_extracted(edge.layout, NEW) is None
+    assert staging.load_extracted(edge.layout, NEW) is None
 
 
 def test_it_can_be_entered_by_who_is_asked_for_its_version(edge: EdgeHost) -> None:
     offer(edge, program(NEW))
-    asyncio.run(artefact.bring(edge.host, artefact.image_request(IMAGE, NEW, None)))
+    asyncio.run(staging.bring(edge.host, staging.image_request(IMAGE, NEW, None)))
     folder = edge.layout.artefact(NEW)
     assert {path.stat().st_mode & 0o777 for path in (folder, folder / "bin", folder / "lib")} == {0o755}
     assert {path.stat().st_mode & 0o777 for path in (folder.parent, folder.parent.parent)} == {0o711}
@@ -111,9 +111,9 @@ def test_it_can_be_entered_by_who_is_asked_for_its_version(edge: EdgeHost) -> No
 )
 def test_layers_count_as_for_a_file(edge: EdgeHost, layer: Files, problem: str) -> None:
     offer(edge, program(NEW), layer)
-    bring = artefact.bring(edge.host, artefact.image_request(IMAGE, NEW, None))
+    bring = staging.bring(edge.host, staging.image_request(IMAGE, NEW, None))
     if problem:
-        with pytest.raises(Refused, match=problem):
+        with pytest.raises(RejectedError, match=problem):
             asyncio.run(bring)
         assert not edge.layout.artefact(NEW).exists()
         return

@@ -11,11 +11,11 @@ from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.systemd import read_unit
 from modules.upgrader.tool.attempts import conclude
-from modules.upgrader.tool.orders import rollback
+from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
+from modules.upgrader.tool.plan import rollback
 from modules.upgrader.tool.record import Record, load_record
 from modules.upgrader.tool.recovery import at_boot
-from modules.upgrader.tool.work import Tool
 from tests.fakes.memory_host import NEW, OLD, Killed, MemoryHost
 
 GOOD, CRASHING = f"{NEW} good", f"{NEW} crash"
@@ -63,7 +63,7 @@ def assert_as_before(host: MemoryHost, root: Path) -> None:
 
 
 def run(host: MemoryHost, record: Record | None = None) -> str:
-    verdict = conclude(host, Tool(host, KEY, load_record(host.layout, KEY) or record or host.record()))
+    verdict = conclude(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or record or host.record()))
     assert verdict.ok, verdict
     return verdict.step
 
@@ -133,7 +133,7 @@ def test_a_backup_cannot_write_a_unit_elsewhere(tmp_path: Path, origin: str) -> 
     (unit,) = [file for file in text["files"] if file["name"] == "edgecore.service"]
     unit["origin"] = origin
     manifest.write_text(json.dumps(text))
-    verdict = conclude(host, Tool(host, KEY, Record(order=rollback(host, "6b1f", NEW, OLD))))
+    verdict = conclude(host, UpgradeExecutor(host, KEY, Record(order=rollback(host, "6b1f", NEW, OLD))))
     assert not verdict.ok
     assert "where no unit belongs" in verdict.reason
     assert not (tmp_path / "etc/passwd").exists()
@@ -178,7 +178,7 @@ def test_the_boot_puts_the_unit_back_too(tmp_path: Path) -> None:
     host = host_with_unit(tmp_path, CRASHING)
     meddling(host, tmp_path)
 
-    class Cut(Tool):
+    class Cut(UpgradeExecutor):
         def save(self) -> None:
             super().save()
             if self.record.phase is Phase.UNDO_RESTORE:

@@ -9,13 +9,13 @@ import anyio.to_thread
 import msgspec
 import pytest
 
-from beehive.errors import Unavailable
+from beehive.errors import UnavailableError
 from beehive.messages.host import OwnerSaid, StepDone, StopStep, WatchStep
 from modules.upgrader import confirmation
 from modules.upgrader.host import keeper
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.service import Service
-from modules.upgrader.tool import orders
+from modules.upgrader.tool import plan
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Record, save_record
 from tests.fakes.alone import alone
@@ -84,7 +84,7 @@ async def test_a_tool_that_was_killed_at_each_of_its_starts_is_asked_to_roll_bac
 async def test_a_tool_that_cannot_even_roll_back_is_told_with_what_to_type(edge: Make, tmp_path: Path) -> None:
     """It dies each time, but not before it has written its record: in place of the tool a line of shell."""
     host = edge()
-    record = Record(order=orders.upgrade_by_hand(host.host, UID, OLD, NEW, "0" * 64), phase=Phase.VERIFY)
+    record = Record(order=plan.upgrade_by_hand(host.host, UID, OLD, NEW, "0" * 64), phase=Phase.VERIFY)
     save_record(host.host.files, host.layout, f"{UID}-0", record)
     asked = tmp_path / "asked"
     tool = ("/bin/sh", "-c", f'cat "$5" >> {asked}; echo >> {asked}; exit 1', "tool")
@@ -137,7 +137,7 @@ async def test_a_start_that_fails_is_tried_again(
     def start(service: Service) -> None:
         if left[0]:
             left[0] -= 1
-            raise Unavailable("its keeper failed")
+            raise UnavailableError("its keeper failed")
         begin(service)
 
     monkeypatch.setattr(services, "start", start)

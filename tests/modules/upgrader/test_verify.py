@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from beehive.config import Duration
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import Service, Status
@@ -55,5 +55,5 @@ def test_one_that_is_on_its_way_to_its_program_is_waited_for(forked: Callable[[s
 
 
 def test_one_that_never_gets_there_is_not_good(forked: Callable[[str], Host]) -> None:
-    with pytest.raises(Refused, match=r"does not run .*/edgecore"):
+    with pytest.raises(RejectedError, match=r"does not run .*/edgecore"):
         verify(forked("read nothing"), _VERSION)

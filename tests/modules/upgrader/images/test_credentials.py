@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from beehive.errors import Refused
-from modules.upgrader import artefact
+from beehive.errors import RejectedError
+from modules.upgrader import staging
 from modules.upgrader.host.host import Host
 from modules.upgrader.images import architecture_of
 from modules.upgrader.images.credentials import credentials_for, parse
@@ -62,7 +62,7 @@ def test_a_file_that_cannot_be_used_is_named_and_not_quoted(tmp_path: Path, cont
     file = tmp_path / "registries.json"
     if content is not None:
         file.write_bytes(content)
-    with pytest.raises(Refused, match=reason) as caught:
+    with pytest.raises(RejectedError, match=reason) as caught:
         credentials_for("r.example", file)
     assert str(file) in caught.value.reason
     assert "upgrader.images.authFile" in caught.value.reason
@@ -82,8 +82,8 @@ async def test_a_host_uses_the_file_that_its_settings_name(edge: Callable[..., E
         file.write_text(json.dumps({"auths": {registry.address: {"auth": AUTH}}}))
         config, image = edge().config, f"{registry.address}/{REPOSITORY}"
         images = replace(config.images, layout="", registry=True, insecure_hosts=(registry.address,))
-        request = artefact.image_request(image, NEW, None)
-        with pytest.raises(Refused, match=r"name a file with a login for it in upgrader.images.authFile"):
-            await artefact.look_up(Host(replace(config, images=images)), request)
+        request = staging.image_request(image, NEW, None)
+        with pytest.raises(RejectedError, match=r"name a file with a login for it in upgrader.images.authFile"):
+            await staging.look_up(Host(replace(config, images=images)), request)
         private = Host(replace(config, images=replace(images, auth_file=str(file))))
-        assert (await artefact.look_up(private, request)).reference == f"{image}:{NEW}"
+        assert (await staging.look_up(private, request)).reference == f"{image}:{NEW}"

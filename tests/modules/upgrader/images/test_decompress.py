@@ -9,7 +9,7 @@ import zstandard
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.decompress import Measured, unpacked
 from tests.modules.upgrader.images.test_tar import slowly
 
@@ -59,7 +59,7 @@ def test_a_skippable_zstd_frame_in_front_is_skipped() -> None:
 
 @pytest.mark.parametrize("length", [2, 5, 11, 40, -1, -8])
 def test_cut_gzip_is_refused(length: int) -> None:
-    with pytest.raises(Refused, match=r"is cut off|broken gzip"):
+    with pytest.raises(RejectedError, match=r"is cut off|broken gzip"):
         unpack(gzip.compress(TEXT)[:length])
 
 
@@ -73,13 +73,13 @@ def test_cut_gzip_is_refused(length: int) -> None:
     ],
 )
 def test_broken_gzip_is_refused(data: bytes) -> None:
-    with pytest.raises(Refused, match="broken gzip"):
+    with pytest.raises(RejectedError, match="broken gzip"):
         unpack(data)
 
 
 @pytest.mark.parametrize("data", [zstandard.compress(TEXT) + b"trailing", b"\x28\xb5\x2f\xfd" + b"\xff" * 100])
 def test_broken_zstd_is_refused(data: bytes) -> None:
-    with pytest.raises(Refused, match="broken zstd"):
+    with pytest.raises(RejectedError, match="broken zstd"):
         unpack(data)
 
 
@@ -88,7 +88,7 @@ def test_zstd_may_not_take_all_memory() -> None:
     parameters = zstandard.ZstdCompressionParameters(window_log=31, enable_ldm=True, compression_level=1)
     packer = zstandard.ZstdCompressor(compression_params=parameters).compressobj()
     data = packer.compress(b"x" * 100_000) + packer.flush()
-    with pytest.raises(Refused, match="broken zstd"):
+    with pytest.raises(RejectedError, match="broken zstd"):
         unpack(data)
 
 
@@ -102,14 +102,14 @@ def test_digest_and_size_are_those_of_what_went_through() -> None:
     stream.drain()
     assert stream.size == 300
     stream.check(f"sha256:{hashlib.sha256(b'abc' * 100).hexdigest()}")
-    with pytest.raises(Refused, match=r"The layer has the digest sha256:.*, not sha256:0"):
+    with pytest.raises(RejectedError, match=r"The layer has the digest sha256:.*, not sha256:0"):
         stream.check("sha256:0")
 
 
 def test_a_bomb_ends_at_the_limit() -> None:
     bomb = unpacked(io.BytesIO(gzip.compress(bytes(50 << 20))).read)
     stream = Measured(bomb, 1 << 20, "The layer", lambda: None)
-    with pytest.raises(Refused, match="more than the 1,048,576 bytes"):
+    with pytest.raises(RejectedError, match="more than the 1,048,576 bytes"):
         stream.drain()
     assert stream.size < 2 << 20
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.elf import HEADER_SIZE, check_elf, machine
 from tests.modules.upgrader.images.building import MACHINES, program
 
@@ -21,7 +21,7 @@ def test_a_program_runs_on_its_own_architecture_only(architecture: str, host: st
     if architecture == host:
         check_elf(head, "/keadm", host)
         return
-    with pytest.raises(Refused, match=f"/keadm in the image is built for {architecture}, this host is {host}"):
+    with pytest.raises(RejectedError, match=f"/keadm in the image is built for {architecture}, this host is {host}"):
         check_elf(head, "/keadm", host)
 
 
@@ -48,7 +48,7 @@ def test_the_interpreter_that_runs_this_is_known() -> None:
     ],
 )
 def test_text_objects_and_cores_are_no_programs(head: bytes) -> None:
-    with pytest.raises(Refused, match="is not an ELF executable"):
+    with pytest.raises(RejectedError, match="is not an ELF executable"):
         check_elf(head, "/keadm", "amd64")
 
 
@@ -57,12 +57,12 @@ def test_word_size_and_byte_order_count_too(bits: int, order: Literal["little", 
     """x32 has the machine number of amd64; only the word size tells."""
     ends = (2).to_bytes(2, order) + (62).to_bytes(2, order)
     head = b"\x7fELF" + bytes([bits, {"little": 1, "big": 2}[order], 1]) + bytes(9) + ends
-    with pytest.raises(Refused, match=r"is built for ELF machine 62 \("):
+    with pytest.raises(RejectedError, match=r"is built for ELF machine 62 \("):
         check_elf(head, "/keadm", "amd64")
 
 
 def test_an_unknown_architecture_is_said() -> None:
-    with pytest.raises(Refused, match="Programs for mips64 cannot be told"):
+    with pytest.raises(RejectedError, match="Programs for mips64 cannot be told"):
         check_elf(program(), "/keadm", "mips64")
 
 

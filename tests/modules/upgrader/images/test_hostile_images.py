@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.images import LayoutSource, Limits, RegistrySource, WantedFile, fetch
 from tests.modules.upgrader.images.building import (
     CONFIG,
@@ -46,7 +46,7 @@ async def refusal(tmp_path: Path, limits: Limits | None = None, **changes: str) 
     (host / "bin" / "keadm").write_bytes(b"the old one")
     before = tree(tmp_path)
     files = [wanted(host / "bin" / "keadm"), wanted(host / "new" / "deep" / "other")]
-    with pytest.raises(Refused) as caught:
+    with pytest.raises(RejectedError) as caught:
         await fetch(
             request(**changes), files, [LayoutSource(directory=tmp_path / "layout")], tmp_path / "work",
             limits=limits or Limits(),
@@ -128,7 +128,7 @@ async def test_links_that_would_become_more_than_the_image_holds(tmp_path: Path,
     before = tree(tmp_path)
     files = [WantedFile(path="/lib/bee", to=tmp_path / "host", policy="any", folder=True)]
     sources = [LayoutSource(directory=tmp_path / "layout")]
-    with pytest.raises(Refused, match=r"take 200,000 bytes, more than the 199,999 that are allowed"):
+    with pytest.raises(RejectedError, match=r"take 200,000 bytes, more than the 199,999 that are allowed"):
         await fetch(request(), files, sources, tmp_path / "work", limits=Limits(unpacked=199_999))
     assert tree(tmp_path) == before
     await fetch(request(), files, sources, tmp_path / "work", limits=Limits(unpacked=200_000))
@@ -139,7 +139,7 @@ async def test_what_must_stay_free_stays_free(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(tar(GOOD))
     before = tree(tmp_path)
     sources = [LayoutSource(directory=tmp_path / "layout")]
-    with pytest.raises(Unavailable, match=r" has room for 0 bytes of the image's files, and 25 are needed"):
+    with pytest.raises(UnavailableError, match=r" has room for 0 bytes of the image's files, and 25 are needed"):
         await fetch(request(), [wanted(tmp_path / "host")], sources, tmp_path / "work", limits=Limits(reserve=1 << 60))
     assert tree(tmp_path) == before
 
@@ -366,7 +366,7 @@ async def test_one_good_file_is_not_placed_when_another_is_bad(tmp_path: Path) -
     Layout(tmp_path / "layout").add(tar(GOOD, file("bin/script", b"#!/bin/sh\n")))
     before = tree(tmp_path)
     files = [wanted(tmp_path / "a" / "keadm"), wanted(tmp_path / "b" / "script", "/bin/script")]
-    with pytest.raises(Refused, match="/bin/script in the image is not an ELF"):
+    with pytest.raises(RejectedError, match="/bin/script in the image is not an ELF"):
         await fetch(request(), files, [LayoutSource(directory=tmp_path / "layout")], tmp_path / "work")
     assert tree(tmp_path) == before
 
@@ -383,7 +383,7 @@ async def test_one_good_file_is_not_placed_when_another_is_bad(tmp_path: Path) -
 async def test_impossible_orders_are_refused_before_anything_is_read(
     tmp_path: Path, files: list[WantedFile], reason: str
 ) -> None:
-    with pytest.raises(Refused, match=reason):
+    with pytest.raises(RejectedError, match=reason):
         await fetch(request(), files, [LayoutSource(directory=tmp_path / "none")], tmp_path / "work")
 
 
@@ -396,7 +396,7 @@ async def test_impossible_orders_are_refused_before_anything_is_read(
     ],
 )
 async def test_impossible_requests_are_refused(tmp_path: Path, changes: dict[str, str], reason: str) -> None:
-    with pytest.raises(Refused, match=reason):
+    with pytest.raises(RejectedError, match=reason):
         await fetch(
             request(**changes), [wanted(tmp_path / "x")], [LayoutSource(directory=tmp_path / "none")], tmp_path / "work"
         )
@@ -406,6 +406,6 @@ async def test_a_host_without_sources_says_so(tmp_path: Path) -> None:
     mirror = RegistrySource(host="mirror.example", mirrors="quay.io")
     for sources in ([], [mirror]):
         with pytest.raises(
-            Refused, match=r"no source for images of docker.io; set upgrader.images.registry, or a mirror"
+            RejectedError, match=r"no source for images of docker.io; set upgrader.images.registry, or a mirror"
         ):
             await fetch(request(), [wanted(tmp_path / "x")], sources, tmp_path / "work")

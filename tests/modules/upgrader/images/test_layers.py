@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.layers import Tree
 from modules.upgrader.images.request import Limits
 from modules.upgrader.images.tar import Member
@@ -69,7 +69,7 @@ FOUND = [
 def test_which_entry_is_at_a(layers: list[list[Entry]], place: tuple[int, int] | None) -> None:
     tree = lay(*layers)
     if place is None:
-        with pytest.raises(Refused, match="has no /a"):
+        with pytest.raises(RejectedError, match="has no /a"):
             tree.find("/a")
         return
     assert tree.find("/a").place == place
@@ -108,7 +108,7 @@ GONE = [
 
 @pytest.mark.parametrize("layers", [case[1] for case in GONE], ids=[case[0] for case in GONE])
 def test_nothing_is_at_a_path(layers: list[list[Entry]]) -> None:
-    with pytest.raises(Refused, match="has no /d/p"):
+    with pytest.raises(RejectedError, match="has no /d/p"):
         lay(*layers).find("/d/p")
 
 
@@ -131,7 +131,7 @@ NOT_A_FILE = [
 
 @pytest.mark.parametrize(("entries", "reason"), NOT_A_FILE)
 def test_only_a_regular_file_is_taken(entries: list[Entry], reason: str) -> None:
-    with pytest.raises(Refused, match=reason):
+    with pytest.raises(RejectedError, match=reason):
         lay(entries).find("/p")
 
 
@@ -155,7 +155,7 @@ CONTESTED = [
 
 @pytest.mark.parametrize(("layers", "path"), [case[1:] for case in CONTESTED], ids=[case[0] for case in CONTESTED])
 def test_what_unpackers_disagree_about_is_refused(layers: list[list[Entry]], path: str) -> None:
-    with pytest.raises(Refused, match="cannot be told for certain"):
+    with pytest.raises(RejectedError, match="cannot be told for certain"):
         lay(*layers).find(path)
 
 
@@ -184,7 +184,7 @@ HOSTILE = [
 
 @pytest.mark.parametrize(("entry", "reason"), HOSTILE)
 def test_hostile_names_refuse_the_whole_image(entry: Entry, reason: str) -> None:
-    with pytest.raises(Refused, match=reason) as caught:
+    with pytest.raises(RejectedError, match=reason) as caught:
         lay([F("p"), entry])
     assert len(caught.value.reason) < 300
 
@@ -194,7 +194,7 @@ def test_the_root_folder_itself_is_harmless() -> None:
 
 
 def test_a_name_with_a_zero_byte_is_refused() -> None:
-    with pytest.raises(Refused, match="leads elsewhere"):
+    with pytest.raises(RejectedError, match="leads elsewhere"):
         Tree(LIMITS).apply([Member("a\0b", "file", "", 0)])
 
 
@@ -211,21 +211,21 @@ BOUNDS = [
 @pytest.mark.parametrize(("limits", "entries", "reason"), BOUNDS)
 def test_bounds_hold_over_all_layers(limits: Limits, entries: list[Entry], reason: str) -> None:
     for layers in ([entries], [[entry] for entry in entries]):
-        with pytest.raises(Refused, match=reason):
+        with pytest.raises(RejectedError, match=reason):
             lay(*layers, limits=limits)
     half = lay(entries[: len(entries) // 2], limits=limits)
-    with pytest.raises(Refused, match="has no"):
+    with pytest.raises(RejectedError, match="has no"):
         half.find("/none")
 
 
 def test_a_wanted_file_has_a_largest_size() -> None:
     tree = lay([F("p", b"x" * 11)], limits=Limits(file=10))
-    with pytest.raises(Refused, match=r"/p in the image has 11 bytes, more than the 10"):
+    with pytest.raises(RejectedError, match=r"/p in the image has 11 bytes, more than the 10"):
         tree.find("/p")
 
 
 def test_a_sparse_giant_is_refused_by_its_header() -> None:
-    with pytest.raises(Refused, match="unpacks to more"):
+    with pytest.raises(RejectedError, match="unpacks to more"):
         Tree(LIMITS).apply([Member("p", "sparse", "", 10 << 30)])
 
 
@@ -234,7 +234,7 @@ def test_links_cannot_be_made_to_cost_more_than_they_say() -> None:
     start = time.monotonic()
     entries = [D("d"), *(S(f"l{n}", "d/../" * 600 + f"l{n + 1}") for n in range(39)), F("l39")]
     entries += [H(f"h{n}", "l0/x") for n in range(5000)]
-    with pytest.raises(Refused, match="lead through too many"):
+    with pytest.raises(RejectedError, match="lead through too many"):
         lay(entries)
     assert time.monotonic() - start < 10
 
@@ -289,7 +289,7 @@ def test_laying_layers_is_what_the_slow_model_says(layers: list[list[tuple[str, 
     for path in {path for layer in layers for path, _ in layer}:
         try:
             found = tree.find(path).place
-        except Refused as refused:
+        except RejectedError as refused:
             assert path not in model or "cannot be told" in refused.reason  # noqa: PT017 - refusing is one outcome
             continue
         assert found == model[path]
@@ -308,7 +308,7 @@ ANY = st.one_of(
 def test_whatever_an_image_holds_a_found_file_is_an_entry_of_it(layers: list[list[Entry]], path: str) -> None:
     try:
         layer, number = lay(*layers).find(path).place
-    except Refused:
+    except RejectedError:
         return
     assert layers[layer][number].info.isreg()
 
@@ -327,7 +327,7 @@ def test_all_below_a_folder_is_listed_and_nothing_beside_it() -> None:
     assert tree.below("/a") == ["bin/run", "link", "text"]
     assert [tree.find(f"/a/{name}").executable for name in ("bin/run", "link", "text")] == [True, False, False]
     tree.apply([Member("a/.wh.text", "file", "", 0), Member("a/more", "file", "", 0), Member("a/most", "file", "", 0)])
-    with pytest.raises(Refused, match="more than the 3 files"):
+    with pytest.raises(RejectedError, match="more than the 3 files"):
         tree.below("/a")
-    with pytest.raises(Refused, match="no folder /a/more"):
+    with pytest.raises(RejectedError, match="no folder /a/more"):
         tree.below("/a/more")

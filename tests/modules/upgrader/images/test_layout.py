@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.demo.images import Files, write_layout
 from modules.upgrader.images import ArchiveSource, Fetched, LayoutSource, Source, WantedFile, fetch, resolve
-from modules.upgrader.images import place as place_module
+from modules.upgrader.images import install as place_module
 from tests.modules.upgrader.images.building import (
     KEADM,
     REPOSITORY,
@@ -109,7 +109,7 @@ async def test_a_folder_in_the_way_is_said(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(GOOD)
     (tmp_path / "out" / "keadm" / "full").mkdir(parents=True)
     before = tree(tmp_path)
-    with pytest.raises(Refused, match=r"out/keadm is a folder; /usr/local/bin/keadm cannot be placed there"):
+    with pytest.raises(RejectedError, match=r"out/keadm is a folder; /usr/local/bin/keadm cannot be placed there"):
         await take(tmp_path)
     assert tree(tmp_path) == before
 
@@ -117,7 +117,7 @@ async def test_a_folder_in_the_way_is_said(tmp_path: Path) -> None:
 async def test_a_file_in_place_of_a_folder_may_be_moved_away(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(GOOD)
     (tmp_path / "out").write_bytes(b"")
-    with pytest.raises(Unavailable, match=r"Files of this host cannot be used .*out"):
+    with pytest.raises(UnavailableError, match=r"Files of this host cannot be used .*out"):
         await take(tmp_path)
 
 
@@ -155,7 +155,7 @@ async def test_a_full_disk_leaves_it_as_it_was(tmp_path: Path, monkeypatch: pyte
 
     target = {"write": (place_module.Staged, "write"), "fsync": (os, "fsync"), "rename": (Path, "rename")}
     monkeypatch.setattr(*target[failing], full)
-    with pytest.raises(Unavailable, match=r"The disk is full \(/some/disk\); make room and try again"):
+    with pytest.raises(UnavailableError, match=r"The disk is full \(/some/disk\); make room and try again"):
         await take(tmp_path)
     assert tree(tmp_path) == before
 
@@ -176,7 +176,7 @@ async def test_names_in_a_layout(tmp_path: Path, name: str) -> None:
 async def test_other_names_in_a_layout_do_not_count(tmp_path: Path, name: str) -> None:
     layout = Layout(tmp_path / "layout")
     layout.name(layout.index(layout.manifest([GOOD])), name)
-    with pytest.raises(Refused, match=f"has no docker.io/{REPOSITORY}:v1.23.0"):
+    with pytest.raises(RejectedError, match=f"has no docker.io/{REPOSITORY}:v1.23.0"):
         await take(tmp_path)
 
 
@@ -203,12 +203,12 @@ async def test_a_pin_of_another_machines_manifest_is_refused(tmp_path: Path) -> 
     layout = Layout(tmp_path / "layout")
     other = layout.manifest([tar(file(NAME, program("arm64")))], "arm64")
     layout.name(layout.index(layout.manifest([GOOD]), other))
-    with pytest.raises(Refused, match="is built for linux/arm64; this host is linux/amd64"):
+    with pytest.raises(RejectedError, match="is built for linux/arm64; this host is linux/amd64"):
         await take(tmp_path, pin=str(other["digest"]))
 
 
 async def test_a_layout_that_is_not_there_is_named(tmp_path: Path) -> None:
-    with pytest.raises(Unavailable, match=f"There is no {tmp_path}/layout/index.json"):
+    with pytest.raises(UnavailableError, match=f"There is no {tmp_path}/layout/index.json"):
         await take(tmp_path)
 
 
@@ -244,7 +244,7 @@ async def test_a_docker_archive(tmp_path: Path) -> None:
     done = await take(tmp_path, source)
     assert done.image.manifest_digest is None
     assert (tmp_path / "out" / "keadm").read_bytes() == program()
-    with pytest.raises(Refused, match="keeps no digest"):
+    with pytest.raises(RejectedError, match="keeps no digest"):
         await take(tmp_path, source, pin="sha256:" + "0" * 64)
 
 
@@ -263,7 +263,7 @@ async def test_a_docker_archive(tmp_path: Path) -> None:
 async def test_broken_docker_archives(tmp_path: Path, changes: dict[str, object], reason: str) -> None:
     source = docker_archive(tmp_path / "saved.tar", [tar(file(NAME, program(text=b"old"))), GOOD], **changes)
     before = tree(tmp_path)
-    with pytest.raises(Refused, match=reason):
+    with pytest.raises(RejectedError, match=reason):
         await take(tmp_path, source)
     assert tree(tmp_path) == before
 
@@ -271,16 +271,16 @@ async def test_broken_docker_archives(tmp_path: Path, changes: dict[str, object]
 async def test_archives_that_are_none(tmp_path: Path) -> None:
     place = tmp_path / "images.tar"
     source = ArchiveSource(file=place)
-    with pytest.raises(Unavailable, match=f"There is no {place}"):
+    with pytest.raises(UnavailableError, match=f"There is no {place}"):
         await take(tmp_path, source)
     looping = io.BytesIO(tar(symlink("index.json", "index.json"), file("x", b"y")))
     for content in (b"", b"\x1f\x8b compressed", tar(file("x", b"y")), looping.getvalue()):
         place.write_bytes(content)
-        with pytest.raises(Refused, match=r"neither an OCI archive nor|is no tar archive|cut off"):
+        with pytest.raises(RejectedError, match=r"neither an OCI archive nor|is no tar archive|cut off"):
             await take(tmp_path, source)
     place.unlink()
     os.mkfifo(place)
-    with pytest.raises(Refused, match="is not a regular file"):
+    with pytest.raises(RejectedError, match="is not a regular file"):
         await take(tmp_path, source)
 
 

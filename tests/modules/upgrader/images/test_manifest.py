@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.manifest import (
     INDEX_TYPES,
     MANIFEST_TYPES,
@@ -56,7 +56,7 @@ def test_the_most_fitting_platform_is_chosen(architecture: str, there: str, chos
     for entries in (there.split(" "), there.split(" ")[::-1]):
         index = Index(tuple(entry(platform) for platform in entries))
         if chosen is None:
-            with pytest.raises(Refused, match=f"is not built for {architecture}, only for "):
+            with pytest.raises(RejectedError, match=f"is not built for {architecture}, only for "):
                 choose(index, architecture)
         else:
             assert choose(index, architecture).digest == chosen
@@ -88,7 +88,7 @@ def test_the_kernels_names(kernel: str, architecture: str) -> None:
 
 
 def test_a_machine_without_images_is_refused() -> None:
-    with pytest.raises(Refused, match="Machine 'vax' is none that images are built for"):
+    with pytest.raises(RejectedError, match="Machine 'vax' is none that images are built for"):
         architecture_of("vax")
 
 
@@ -99,10 +99,10 @@ def test_indexes_of_both_families(declared: str) -> None:
 
 @pytest.mark.parametrize("declared", MANIFEST_TYPES)
 def test_a_document_under_the_other_kinds_name_is_refused(declared: str) -> None:
-    with pytest.raises(Refused, match="not what its media type says"):
+    with pytest.raises(RejectedError, match="not what its media type says"):
         read_document(b'{"manifests": []}', declared)
     body = f'{{"manifests": [], "mediaType": "{declared}"}}'.encode()
-    with pytest.raises(Refused, match="not what its media type says"):
+    with pytest.raises(RejectedError, match="not what its media type says"):
         read_document(body)
 
 
@@ -110,7 +110,7 @@ def test_a_document_under_the_other_kinds_name_is_refused(declared: str) -> None
 def test_any_bytes_are_a_document_or_refused(body: bytes) -> None:
     try:
         read_document(body)
-    except Refused as refused:
+    except RejectedError as refused:
         assert refused.reason.startswith("The image")  # noqa: PT017 - both outcomes are right
 
 

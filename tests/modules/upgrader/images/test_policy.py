@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.policy import KUBEEDGE_ONLY, check_image
 
 PIN = "sha256:" + "a" * 64
@@ -37,16 +37,16 @@ def test_patterns(image: str, allow: tuple[str, ...], allowed: bool) -> None:
     if allowed:
         assert check_image(image, "", allow=allow, require_digest=False).name.endswith(image.partition(":v")[0])
         return
-    with pytest.raises(Refused, match=r"This host does not allow images from .*; allowed: .*images.allow"):
+    with pytest.raises(RejectedError, match=r"This host does not allow images from .*; allowed: .*images.allow"):
         check_image(image, PIN, allow=allow, require_digest=False)
 
 
 def test_a_host_may_insist_on_a_digest() -> None:
-    with pytest.raises(Refused, match=r"only by digest .*imageDigestGatter"):
+    with pytest.raises(RejectedError, match=r"only by digest .*imageDigestGatter"):
         check_image("", "", allow=KUBEEDGE_ONLY, require_digest=True)
     assert check_image("", PIN, allow=KUBEEDGE_ONLY, require_digest=True).host == "docker.io"
 
 
 def test_what_is_no_image_is_not_allowed_by_any_pattern() -> None:
-    with pytest.raises(Refused, match="is not the name of an image"):
+    with pytest.raises(RejectedError, match="is not the name of an image"):
         check_image("a/../b", PIN, allow=("**/**",), require_digest=False)

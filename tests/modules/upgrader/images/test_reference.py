@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.reference import check_digest, parse_repository, tag_of, without_tag
 
 DIGEST = "sha256:" + "a" * 64
@@ -42,7 +42,7 @@ def test_images_are_normalised_as_docker_does(image: str, name: str) -> None:
     ],
 )  # fmt: skip
 def test_what_is_no_image_is_refused_in_a_sentence(image: str) -> None:
-    with pytest.raises(Refused, match="is not the name of an image; write one like") as caught:
+    with pytest.raises(RejectedError, match="is not the name of an image; write one like") as caught:
         parse_repository(image)
     assert "\n" not in caught.value.reason
     assert len(caught.value.reason) < 400
@@ -73,7 +73,7 @@ def test_a_version_has_one_tag(version: str, tag: str) -> None:
     ["", "latest", "v1", "v1.2", "v1.2.3/../x", "v1.2.3\n", "v1.2.3 ", "v١.2.3", "v1.2.3-" + "a" * 130, "vv1.2.3"],
 )
 def test_what_is_no_version_has_no_tag(version: str) -> None:
-    with pytest.raises(Refused):
+    with pytest.raises(RejectedError):
         tag_of(version)
 
 
@@ -81,7 +81,7 @@ def test_what_is_no_version_has_no_tag(version: str) -> None:
     "digest", ["", "sha256:", "a" * 64, "sha256:" + "a" * 63, "sha256:" + "g" * 64, "md5:" + "a" * 32, DIGEST + "\n"]
 )
 def test_only_sha256_digests_are_taken(digest: str) -> None:
-    with pytest.raises(Refused, match="is not a digest"):
+    with pytest.raises(RejectedError, match="is not a digest"):
         check_digest(digest)
     assert check_digest(DIGEST.upper().replace("SHA", "sha")) == DIGEST
 
@@ -105,7 +105,7 @@ def test_tag_and_digest_never_matter(host: str, parts: list[str], suffix: str) -
 def test_any_text_is_parsed_or_refused(text: str) -> None:
     try:
         repository = parse_repository(text)
-    except Refused:
+    except RejectedError:
         return
     assert ".." not in repository.path.split("/")
     assert not set(repository.path) & set("?#%@ \\\n\0:")

@@ -15,7 +15,7 @@ import msgspec
 import pytest
 import trustme
 
-from beehive.errors import Refused, Unavailable
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.images import (
     Access,
     Fetched,
@@ -58,7 +58,7 @@ async def pull(tmp_path: Path, registry: FakeRegistry, how: Access | None = None
 async def refusal(tmp_path: Path, registry: FakeRegistry, how: Access | None = None, **changes: str) -> str:
     """Why it is refused; fails unless nothing was left."""
     before = tree(tmp_path)
-    with pytest.raises(Refused) as caught:
+    with pytest.raises(RejectedError) as caught:
         await pull(tmp_path, registry, how, **changes)
     assert tree(tmp_path) == before
     assert "\n" not in caught.value.reason
@@ -323,7 +323,7 @@ async def test_redirects_that_are_not_followed(layout: Layout, tmp_path: Path, l
 
 async def test_plain_http_is_never_spoken_to_a_registry_that_is_not_listed(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
-        with pytest.raises(Unavailable, match="cannot be reached"):
+        with pytest.raises(UnavailableError, match="cannot be reached"):
             await pull(tmp_path, registry, access(connect_timeout=0.2))
     assert registry.asked == [], "a TLS handshake is all that it saw"
 
@@ -386,7 +386,7 @@ async def test_a_later_call_goes_on_where_an_earlier_one_gave_up(layout: Layout,
             return answer
 
         registry.change = blobs_only(dying)
-        with pytest.raises(Unavailable, match=r"cannot be reached|ended a layer"):
+        with pytest.raises(UnavailableError, match=r"cannot be reached|ended a layer"):
             await pull(tmp_path, registry)
         kept = list((tmp_path / "work").iterdir())
         assert [file.stat().st_size for file in kept] == [2_000_000]
@@ -427,7 +427,7 @@ async def test_damage_in_what_was_kept_is_noticed_and_mended(layout: Layout, tmp
             return answer
 
         registry.change = blobs_only(dying)
-        with pytest.raises(Unavailable):
+        with pytest.raises(UnavailableError):
             await pull(tmp_path, registry)
         (kept,) = (tmp_path / "work").iterdir()
         kept.write_bytes(bytes(2_000_000))
@@ -454,7 +454,7 @@ async def test_a_symlink_in_the_work_directory_is_not_followed(layout: Layout, t
     for digest in digests:
         (tmp_path / "work" / f"{digest.replace(':', '-')}.part").symlink_to(precious)
     async with FakeRegistry(layout.directory).running() as registry:
-        with pytest.raises(Unavailable, match="cannot be used"):
+        with pytest.raises(UnavailableError, match="cannot be used"):
             await pull(tmp_path, registry)
     assert precious.read_bytes() == b"x" * 10
 
@@ -484,7 +484,7 @@ async def test_a_server_that_answers_another_range_is_not_believed(layout: Layou
 
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = blobs_only(change)
-        with pytest.raises(Unavailable, match="another part of a layer"):
+        with pytest.raises(UnavailableError, match="another part of a layer"):
             await pull(tmp_path, registry)
 
 
@@ -588,7 +588,7 @@ async def test_a_manifest_without_end_is_cut_short(layout: Layout, tmp_path: Pat
 async def test_what_may_pass_is_tried_again_and_then_said(layout: Layout, tmp_path: Path, status: int) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = lambda *_: Answer(status, {"Retry-After": "0"})
-        with pytest.raises(Unavailable, match=f"not able to answer now .HTTP {status}.") as caught:
+        with pytest.raises(UnavailableError, match=f"not able to answer now .HTTP {status}.") as caught:
             await pull(tmp_path, registry)
         assert caught.value.retry_after == 0
         assert len(registry.asked) == 3
@@ -609,7 +609,7 @@ async def test_what_does_not_pass_is_asked_once(layout: Layout, tmp_path: Path, 
 async def test_no_registry_at_all_may_pass(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         pass
-    with pytest.raises(Unavailable, match=f"Registry {registry.address} cannot be reached"):
+    with pytest.raises(UnavailableError, match=f"Registry {registry.address} cannot be reached"):
         await pull(tmp_path, registry)
 
 
@@ -663,7 +663,7 @@ async def test_mirrors_come_first_and_all_failures_are_told(layout: Layout, tmp_
             RegistrySource(host=mirror.address, prefix="hub/", mirrors="docker.io"),
             RegistrySource(host=registry.address),
         ]
-        with pytest.raises(Unavailable) as caught:
+        with pytest.raises(UnavailableError) as caught:
             await take(tmp_path, access(mirror, registry), *sources)
         layout._entries.clear()
         layout.name(
@@ -680,7 +680,7 @@ async def test_mirrors_come_first_and_all_failures_are_told(layout: Layout, tmp_
 async def test_one_source_that_may_recover_makes_the_failure_pass(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = lambda *_: Answer(503)
-        with pytest.raises(Unavailable, match=r"There is no .*HTTP 503"):
+        with pytest.raises(UnavailableError, match=r"There is no .*HTTP 503"):
             await take(
                 tmp_path,
                 access(registry),

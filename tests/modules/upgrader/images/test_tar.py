@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.tar import BLOCK, TarReader
 from tests.modules.upgrader.images.building import Entry, file, folder, header, link, special, symlink, tar
 
@@ -87,7 +87,7 @@ def test_any_bytes_are_read_or_refused(data: bytes) -> None:
     for one in with_end:
         try:
             read(one)
-        except Refused as refused:
+        except RejectedError as refused:
             assert refused.reason.startswith("A layer of the image")  # noqa: PT017 - both outcomes are right
 
 
@@ -95,7 +95,7 @@ def test_any_bytes_are_read_or_refused(data: bytes) -> None:
 def test_an_archive_cut_inside_an_entry_is_refused(length: int) -> None:
     data = tar(file("a", b"x" * 700))
     assert data[BLOCK : BLOCK + 700] == b"x" * 700
-    with pytest.raises(Refused, match="is cut off"):
+    with pytest.raises(RejectedError, match="is cut off"):
         read(data[:length] if length % BLOCK else data[: length + 1])
 
 
@@ -149,7 +149,7 @@ LONG = header("././@LongLink", 4, b"L") + b"name" + bytes(508)
     ],
 )
 def test_what_can_be_read_in_two_ways_is_refused(data: bytes, reason: str) -> None:
-    with pytest.raises(Refused, match=reason):
+    with pytest.raises(RejectedError, match=reason):
         read(data)
 
 
@@ -159,7 +159,7 @@ def test_negative_and_huge_binary_sizes_are_refused() -> None:
         block[124:136] = first + b"\xff" * 11
         block[148:156] = b" " * 8
         block[148:156] = b"%06o\0 " % sum(block)
-        with pytest.raises(Refused, match="impossible size"):
+        with pytest.raises(RejectedError, match="impossible size"):
             read(bytes(block) + END)
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.errors import Refused
+from beehive.errors import RejectedError
 from modules.upgrader.images.request import Limits
 from modules.upgrader.images.unpack import Extent, Layer, extract
 from tests.modules.upgrader.images.building import KEADM, file, packed, program, tar, tree, wanted
@@ -34,7 +34,7 @@ def test_a_layer_that_changed_after_its_download_is_refused(tmp_path: Path, how:
     changed = packed(PLAIN, how) if how else packed(PLAIN, "+zstd")
     one = layer(tmp_path, changed, b"what was downloaded")
     before = tree(tmp_path)
-    with pytest.raises(Refused, match="has the digest"):
+    with pytest.raises(RejectedError, match="has the digest"):
         extract([one], [wanted(tmp_path / "keadm")], "amd64", Limits(), lambda: None)
     assert tree(tmp_path) == before
 
@@ -50,7 +50,7 @@ def test_a_layer_that_changes_between_the_two_readings_is_refused(tmp_path: Path
         if next(reads) == 2:
             one.extent.file.write_bytes(b"before" + evil + b"after")
 
-    with pytest.raises(Refused, match="has the digest"):
+    with pytest.raises(RejectedError, match="has the digest"):
         extract([one], [wanted(tmp_path / "keadm")], "amd64", Limits(), swap)
     assert next(reads) > 3, "the second reading was reached"
     one.extent.file.write_bytes(b"before" + PLAIN + b"after")
@@ -61,5 +61,5 @@ def test_an_extent_that_is_shorter_than_said_is_refused(tmp_path: Path) -> None:
     one = layer(tmp_path, PLAIN, PLAIN)
     with one.extent.file.open("r+b") as handle:
         handle.truncate(700)
-    with pytest.raises(Refused, match="cut off"):
+    with pytest.raises(RejectedError, match="cut off"):
         extract([one], [wanted(tmp_path / "keadm")], "amd64", Limits(), lambda: None)

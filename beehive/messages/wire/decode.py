@@ -1,0 +1,169 @@
+"""Frames -> typed messages. Everything here raises RejectedError and nothing else, whatever the bytes are."""
+
+import math
+import re
+from functools import lru_cache
+from typing import Any, TypeAlias
+
+import msgspec
+from msgspec import UNSET, Raw, Struct, UnsetType
+
+from beehive.api.nodeupgradejob import CHECK
+from beehive.errors import RejectedError
+from beehive.messages.tasks import Downstream, Hello, ReportSeen, StartTask, TaskReport, Upstream
+from beehive.messages.wire.encode import HELLO, OPERATIONS
+from beehive.messages.wire.frame import (
+    MOST_BYTES,
+    MOST_SAID_BACK,
+    REPORT,
+    Frame,
+    Header,
+    Other,
+    Read,
+    Route,
+    decode,
+    decoded,
+)
+from beehive.messages.wire.kubeedge import (
+    LEGACY_ATTEMPT,
+    LEGACY_UID,
+    Task,
+    is_name,
+    legacy_report,
+    legacy_task,
+    resource_of,
+    task_of,
+)
+
+FromEdge: TypeAlias = Read[Upstream | Other]
+FromCloud: TypeAlias = Read[Downstream | Other]
+
+MOST_RESULTS = 64
+
+
+class Own(Struct, frozen=True, gc=False):
+    """A report of one of our own edges, in one pass of the decoder; KubeEdge's content beside it is not looked at."""
+
+    header: Header
+    route: Route
+    beehive: TaskReport | None = None
+
+
+def from_edge(data: bytes, sender: str = "") -> FromEdge:
+    """A frame that a node sent. Raises RejectedError.
+
+    With `sender`, the name of that node (`is_name`), the same is found in half the time where it is the usual: a
+    sound report about itself. Anything else `in_parts` looks at, and perhaps refuses.
+    """
+    if not sender or len(data) > MOST_BYTES:
+        return in_parts(data)
+    try:
+        own = _OWN.decode(data)
+        body, route, header = own.beehive, own.route, own.header
+        if (
+            body is not None
+            and route.operation == REPORT
+            and route.resource == _resource_before_node(body.job, body.uid, body.attempt) + sender
+            and len(body.results) <= MOST_RESULTS
+            and body.revision >= 0
+            and 0.0 <= body.wait_seconds < math.inf
+        ):
+            return Read(header.msg_id[:MOST_SAID_BACK], header.parent_msg_id or "", sender, body)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        pass
+    return in_parts(data)
+
+
+@lru_cache(256)
+def _resource_before_node(job: str, uid: str, attempt: int) -> str:
+    """All nodes of a job name the same attempt. Raises ValueError for one that cannot be, which is not remembered."""
+    if not (is_name(job) and _UID.fullmatch(uid) and attempt in _ATTEMPTS):
+        raise ValueError("no attempt can be called so")
+    return resource_of(job, "")
+
+
+def in_parts(data: bytes) -> FromEdge:
+    """Whatever it is: the frame first, then what is in it. Raises RejectedError."""
+    frame, header, route = decode(data)
+    task = task_of(route.resource)
+    if task is None or route.operation not in (REPORT, HELLO):
+        return _other(frame, header, route)
+    body: Upstream
+    if route.operation == HELLO:
+        body = _own(frame.beehive, _HELLO)
+    elif frame.beehive is UNSET:
+        body = legacy_report(frame.content, task)
+    else:
+        body = _own(frame.beehive, _REPORT)
+    _check(body, task, route)
+    return Read(header.msg_id[:MOST_SAID_BACK], header.parent_msg_id or "", task.node, body)
+
+
+def from_cloud(data: bytes) -> FromCloud:
+    """A frame that the cloud sent. Raises RejectedError."""
+    frame, header, route = decode(data)
+    task = task_of(route.resource)
+    decoder = _DOWN.get(route.operation)
+    if task is None or decoder is None or (frame.beehive is UNSET and route.operation != CHECK):
+        return _other(frame, header, route)
+    body: Downstream
+    legacy = frame.beehive is UNSET
+    body = legacy_task(frame.content, header.msg_id, task) if legacy else _own(frame.beehive, decoder)
+    _check(body, task, route)
+    return Read(header.msg_id[:MOST_SAID_BACK], header.parent_msg_id or "", task.node, body)
+
+
+def ca_in(news: Other) -> str:
+    """The digest that a `CA_CHANGED` carries; empty when it carries none."""
+    try:
+        return _TEXT.decode(news.frame.content)
+    except (msgspec.MsgspecError, ValueError):
+        return ""
+
+
+def is_legacy(message: TaskReport | StartTask) -> bool:
+    """It came from a peer that knows neither uid nor attempt."""
+    return message.attempt == LEGACY_ATTEMPT
+
+
+def _other(frame: Frame, header: Header, route: Route) -> Read[Any]:
+    return Read(
+        header.msg_id[:MOST_SAID_BACK], header.parent_msg_id or "", "", Other(route.operation, route.resource, frame)
+    )
+
+
+def _own(part: Raw | UnsetType, decoder: "msgspec.json.Decoder[Any]") -> Any:
+    if isinstance(part, UnsetType):
+        raise RejectedError("a message of our own kind came without its `beehive` part")
+    return decoded(part, decoder, "the `beehive` part of a message")
+
+
+def _check(body: Upstream | Downstream, task: Task, route: Route) -> None:
+    """Everything from outside that may later reach a path, a key or a log line has the shape that it must have."""
+    what = route.operation
+    if not task.possible:
+        raise RejectedError(f"{what} names a job or a node that cannot exist")
+    if body.job != task.job:
+        raise RejectedError(f"{what} is about another job than its resource")
+    seconds = 0.0
+    legacy = False
+    if isinstance(body, TaskReport):
+        legacy = body.attempt == LEGACY_ATTEMPT and body.uid == LEGACY_UID
+        seconds = body.wait_seconds
+        if len(body.results) > MOST_RESULTS or body.revision < 0:
+            raise RejectedError(f"{what} carries more than {MOST_RESULTS} results, or a negative revision")
+    elif isinstance(body, StartTask | ReportSeen):
+        seconds = body.lease_seconds
+    if not (legacy or _UID.fullmatch(body.uid)) or body.attempt not in _ATTEMPTS:
+        raise RejectedError(f"{what} carries a uid or an attempt that cannot be")
+    if not 0.0 <= seconds < math.inf:
+        raise RejectedError(f"{what} carries a duration that cannot be")
+
+
+_ATTEMPTS = range(LEGACY_ATTEMPT, 1 << 31)
+_UID = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,63}")
+_TEXT = msgspec.json.Decoder(str)
+_OWN = msgspec.json.Decoder(Own)
+_REPORT = msgspec.json.Decoder(TaskReport)
+_HELLO = msgspec.json.Decoder(Hello)
+_DOWN: dict[str, msgspec.json.Decoder[Any]] = {name: msgspec.json.Decoder(kind) for kind, name in OPERATIONS.items()}

@@ -1,0 +1,172 @@
+"""Records messages while tracing is on, and shows the causes and effects of one message.
+
+The number of entries, the text of each and the length of the output are all bounded. Bytes, and strings in fields with
+a name such as `token`, are redacted before they are stored.
+"""
+
+import re
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from beehive.bus import Bus
+from beehive.message import Envelope, kind
+
+_MAX_TEXT = 1000
+_MAX_LIST = 20
+_MAX_LINES = 500
+_MAX_ANCESTORS = 20
+_MAX_INDENT = 30
+_SECRET = re.compile(r"token|password|secret|authorization|private", re.IGNORECASE)
+
+
+class Entry(NamedTuple):
+    """One step in the life of a traced message."""
+
+    what: str
+    """One of `posted`, `delivered` and `answered`."""
+    at: float
+    """The time in seconds, on the buffer's clock."""
+    id: int
+    cause: int
+    source: str
+    receiver: str
+    text: str
+    """The type and content of the message or response, such as `JobChanged {…}`."""
+
+
+class TraceBuffer:
+    """A tracer that keeps the latest `most` entries."""
+
+    def __init__(self, most: int = 10_000, clock: Callable[[], float] = time.monotonic) -> None:
+        self.entries: deque[Entry] = deque(maxlen=most)
+        self._clock = clock
+
+    def posted(self, receiver: str, envelope: Envelope) -> None:
+        self._add("posted", receiver, envelope, _named(envelope.body))
+
+    def delivered(self, receiver: str, envelope: Envelope) -> None:
+        self._add("delivered", receiver, envelope, "")
+
+    def answered(self, envelope: Envelope, answer: object) -> None:
+        self._add("answered", envelope.source, envelope, _named(answer))
+
+    def _add(self, what: str, receiver: str, envelope: Envelope, text: str) -> None:
+        self.entries.append(
+            Entry(what, self._clock(), envelope.id, envelope.cause, envelope.source, receiver, text[:_MAX_TEXT])
+        )
+
+    def story(self, message_id: int) -> list[str]:
+        """Return the causes and effects of one buffered message, as lines of text."""
+        return story(list(self.entries), message_id)
+
+
+class Tracing:
+    """Turns tracing on and off. Use it only on the event loop's thread."""
+
+    def __init__(self, bus: Bus, most: int = 10_000) -> None:
+        self.record: TraceBuffer | None = None
+        """The buffer of the current or most recent trace."""
+        self.is_on = False
+        self._bus, self._most = bus, most
+
+    def on(self) -> TraceBuffer:
+        """Start a new trace, or continue the one that is running, and return its buffer."""
+        if self.record is None or not self.is_on:
+            self.record, self.is_on = TraceBuffer(self._most), True
+            self._bus.trace(self.record)
+        return self.record
+
+    def off(self) -> None:
+        """Stop tracing. The buffer can still be read."""
+        self.is_on = False
+        self._bus.trace(None)
+
+
+class _Index:
+    """An index of trace entries by message ID."""
+
+    def __init__(self, entries: Sequence[Entry]) -> None:
+        self.posted = {entry.id: entry for entry in entries if entry.what == "posted"}
+        self.taken = {entry.id for entry in entries if entry.what == "delivered"}
+        self.answers = {entry.id: entry for entry in entries if entry.what == "answered"}
+        self.caused: dict[int, list[int]] = {}
+        for entry in self.posted.values():
+            self.caused.setdefault(entry.cause, []).append(entry.id)
+
+    def ancestors(self, message_id: int) -> list[int]:
+        """Return the IDs of the messages that led to this one, oldest first. The oldest may have left the buffer."""
+        chain: list[int] = []
+        while message_id in self.posted and len(chain) < _MAX_ANCESTORS:
+            message_id = self.posted[message_id].cause
+            if not message_id:
+                break
+            chain.insert(0, message_id)
+        return chain
+
+    def lines(self, message_id: int, depth: int, begun: float) -> list[str]:
+        indent = "  " * min(depth, _MAX_INDENT)
+        entry = self.posted.get(message_id)
+        if entry is None:
+            return [f"{indent}#{message_id} (no longer in the buffer)"]
+        after = "" if message_id in self.taken else "  (not taken)"
+        whom = f"{entry.source} -> {entry.receiver}"
+        rendered = [f"{indent}#{message_id} +{entry.at - begun:.3f}s {whom}  {entry.text}{after}"]
+        answer = self.answers.get(message_id)
+        if answer:
+            rendered.append(f"{indent}  = +{answer.at - begun:.3f}s {answer.text}")
+        return rendered
+
+
+def story(entries: Sequence[Entry], message_id: int) -> list[str]:
+    """Render a message with its causes and all its effects as an indented tree, with times relative to the root."""
+    index = _Index(entries)
+    chain = index.ancestors(message_id)
+    first = next((index.posted[one] for one in (*chain, message_id) if one in index.posted), None)
+    begun = first.at if first else 0.0
+    lines: list[str] = []
+    for depth, one in enumerate(chain):
+        lines += index.lines(one, depth, begun)
+    stack = [(message_id, len(chain))]
+    while stack:
+        if len(lines) >= _MAX_LINES:
+            lines.append(f"… and at least {len(stack)} more")
+            break
+        one, depth = stack.pop()
+        lines += index.lines(one, depth, begun)
+        stack += [(other, depth + 1) for other in reversed(index.caused.get(one, ()))]
+    return lines
+
+
+def heard(entries: Sequence[Entry], most: int = 100) -> list[str]:
+    """Return the latest messages of a trace, one per line."""
+    posted = [entry for entry in entries if entry.what == "posted"][-most:]
+    return [f"#{entry.id} {entry.source} -> {entry.receiver}  {entry.text}" for entry in posted]
+
+
+def _named(body: object) -> str:
+    return f"{kind(body)} {told(body)}"
+
+
+def told(body: object) -> str:
+    """Render a message or response as compact JSON, without default values and secrets, and with long lists cut."""
+    return msgspec.json.encode(_slim(msgspec.to_builtins(body, builtin_types=(bytes,)))).decode()
+
+
+def _slim(value: Any, name: str = "") -> Any:
+    if isinstance(value, dict):
+        return {key: _slim(below, str(key)) for key, below in value.items() if below not in _DEFAULTS}
+    if isinstance(value, list | tuple):
+        more = [f"… {len(value) - _MAX_LIST} more"] if len(value) > _MAX_LIST else []
+        return [_slim(below, name) for below in value[:_MAX_LIST]] + more
+    if isinstance(value, bytes):
+        return f"({len(value)} bytes)"
+    if isinstance(value, str) and _SECRET.search(name):
+        return "(redacted)"
+    return value
+
+
+_DEFAULTS: tuple[object, ...] = ("", None, [], {}, (), 0, False, b"")

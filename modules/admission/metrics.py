@@ -1,0 +1,5 @@
+"""What an operator watches of the webhook."""
+
+from beehive.module_metrics import CERTIFICATE_EXPIRY
+
+ALL = (CERTIFICATE_EXPIRY,)

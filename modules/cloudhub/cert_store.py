@@ -1,0 +1,89 @@
+"""The hub's certificates of the hour, and which of the nodes' count no more."""
+
+import hashlib
+import logging
+import ssl
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec import Struct
+
+from beehive.environment import Environment
+from beehive.errors import RejectedError
+from modules.cloudhub import identity, pki
+from modules.cloudhub.config import Config
+from modules.cloudhub.pki import Authority
+from modules.cloudhub.revocations import Revocations
+from modules.cloudhub.secret_store import SecretStore
+from modules.cloudhub.tls import Contexts
+
+log = logging.getLogger(__name__)
+
+
+class Holder(Struct, frozen=True):
+    """A node, and from when to when its certificate is good, in seconds since the epoch."""
+
+    node: str
+    begins: float
+    ends: float
+
+
+class CertStore:
+    """What the Secrets say; `load` and `load_revocations` read them again."""
+
+    def __init__(self, vault: SecretStore, config: Config, world: Environment) -> None:
+        self.authority: Authority | None = None
+        self.revocations = Revocations()
+        self.websocket = Contexts(ssl.CERT_REQUIRED)
+        self.https = Contexts(ssl.CERT_OPTIONAL)
+        self._vault, self._config, self._world = vault, config, world
+        self._server: bytes = b""
+        self.ends: dict[str, float] = {}
+        """Until when the CA (`hub_ca`) and the hub's own certificate (`hub`) are good, in seconds since the epoch."""
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The Secrets that it is made of."""
+        secrets = self._config.secrets
+        return secrets.ca, secrets.server, secrets.revoked
+
+    def generation(self) -> str:
+        """Names the CA that signs now, so that nodes learn of another one."""
+        return hashlib.sha256(self.authority.ca.certificate).hexdigest() if self.authority else ""
+
+    def holder(self, certificate: Mapping[str, Any]) -> Holder:
+        """Whose a certificate is that TLS once verified, if it still counts. Raises RejectedError."""
+        found = Holder(identity.node_of(certificate), *identity.lifetime_of(certificate))
+        if self._world.now() > found.ends:
+            raise RejectedError(identity.EXPIRED)
+        self.revocations.check(found.node, found.begins)
+        return found
+
+    async def load_revocations(self) -> Revocations:
+        """Read the list. Raises as `load` does."""
+        self.revocations = await self._vault.revocations()
+        return self.revocations
+
+    async def load(self) -> bool:
+        """Read the certificates; renew the hub's when it is due. True: a CA that was believed is believed no more.
+
+        Raises Unavailable, or RejectedError for Secrets that cannot be used; then everything stays as it was.
+        """
+        now = self._world.now()
+        authority = await self._vault.authority(now)
+        server = await self._vault.server(authority.ca, self._config.advertise, now)
+        before = self.authority
+        if authority == before and server.certificate == self._server:
+            return False
+        retired = before is not None and not _believed(before) <= _believed(authority)
+        for contexts in (self.websocket, self.https):
+            contexts.use(authority, server, retired=retired)
+        self.authority, self._server = authority, server.certificate
+        self.ends = {"hub_ca": pki.end_of(authority.ca.certificate), "hub": pki.end_of(server.certificate)}
+        if before is not None:
+            log.info("the hub has a new certificate, or trusts other CAs than before")
+        return retired
+
+
+def _believed(authority: Authority) -> set[bytes]:
+    return {authority.ca.certificate, *authority.trusted}

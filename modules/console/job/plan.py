@@ -1,0 +1,175 @@
+"""`beehive job plan`: what a job would do, told by the controller's own rules before anything is asked of it. Pure."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+import msgspec
+from msgspec import Struct
+
+from beehive.api.limits import MOST_AT_ONCE
+from beehive.api.meta import condition
+from beehive.api.node import ETCD_LABEL, Node, is_etcd, is_ready
+from beehive.api.nodeupgradejob import (
+    COMPLETED,
+    FAILURE,
+    IN_PROGRESS,
+    PENDING,
+    SKIPPED,
+    JobStatus,
+    NodeEntry,
+    NodeUpgradeJob,
+)  # fmt: skip
+from beehive.api.selection import selected
+from beehive.api.tolerance import tolerance
+from beehive.environment import rfc3339
+from beehive.errors import RejectedError
+from modules.console.job.explain import tolerates
+from modules.console.table import WIDTH, beside, cut, folded
+from modules.console.times import nodes as nodes_word
+from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, begins, plan
+from modules.taskmanager.cloud.plan.summary import ACCEPTED
+
+_UID = "~ planned"
+"""Sorts after every real uid of the same second: a new job is the youngest."""
+_NAMED = 3
+
+
+class Group(Struct, frozen=True):
+    """Nodes to which the same would happen."""
+
+    phase: str
+    why: str
+    nodes: tuple[str, ...]
+
+
+class Preview(Struct, frozen=True):
+    """What would happen."""
+
+    job: NodeUpgradeJob
+    selected: int
+    groups: tuple[Group, ...]
+    remarks: tuple[str, ...] = ()
+
+    @property
+    def upgraded(self) -> int:
+        """How many nodes would be told to start."""
+        return sum(len(group.nodes) for group in self.groups if group.phase == IN_PROGRESS)
+
+
+def preview(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], now: float) -> Preview:
+    """By the rules of the planner, as if every node were connected, which nobody but the hub knows.
+
+    Raises RejectedError where the planner would refuse the job.
+    """
+    rivals = [one for one in others if one.metadata.name != job.metadata.name]
+    status = _all_at_once(job, rivals, nodes, now)
+    verdict = condition(status.conditions or (), ACCEPTED)
+    if verdict and verdict.status == "False":
+        raise RejectedError(f"The job would be refused: {verdict.message}")
+    remarks = tuple(_remarks(job, exists=len(rivals) < len(others)))
+    return Preview(job, status.total, _grouped(status, job, rivals, nodes), remarks)
+
+
+def _all_at_once(
+    job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], now: float
+) -> JobStatus:
+    """What the status would come to if no node had to wait for its turn."""
+    meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
+    spec = msgspec.structs.replace(job.spec, concurrency=MOST_AT_ONCE, suspend=False)
+    jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec))}
+    fleet = Fleet(online=dict.fromkeys(nodes, False), open_since=1.0)
+    news = PendingUpdates(digests={_UID: {}})  # as if its registry had answered; no registry is asked for a preview
+    while status := plan(jobs, nodes, fleet, news, now).statuses.get(_UID):
+        jobs[_UID] = msgspec.structs.replace(jobs[_UID], status=status)
+        nodes = {name: _without_etcd(node) for name, node in nodes.items()}  # after Init, which may select by it
+    return jobs[_UID].status
+
+
+def _without_etcd(node: Node) -> Node:
+    labels = {key: value for key, value in (node.metadata.labels or {}).items() if key != ETCD_LABEL}
+    return msgspec.structs.replace(node, metadata=msgspec.structs.replace(node.metadata, labels=labels))
+
+
+def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
+    if job.spec.suspend:
+        yield "It is suspended: no node starts before it is resumed."
+    if exists:
+        yield f"Job {job.metadata.name} exists already: this is what a new one in its place would do."
+
+
+def _grouped(
+    status: JobStatus, job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]
+) -> tuple[Group, ...]:
+    before = _owners(others, nodes)
+    groups: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for entry in status.node_status or ():
+        groups[entry.phase, _why(entry, job, before, nodes)].append(entry.node_name)
+    order = (IN_PROGRESS, PENDING, SKIPPED, FAILURE)
+    listed = sorted(groups.items(), key=lambda item: order.index(item[0][0]))
+    return tuple(Group(phase, why, tuple(names)) for (phase, why), names in listed)
+
+
+def _owners(others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]) -> dict[str, str]:
+    """Node -> the open job that has it or wants it."""
+    return {name: job.metadata.name for job in others for name in _open_nodes(job, nodes)}
+
+
+def _open_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> Sequence[str]:
+    if begins(job):
+        return selected(job.spec, nodes)
+    entries = () if job.status.phase in (COMPLETED, FAILURE) else job.status.node_status or ()
+    return [entry.node_name for entry in entries if entry.phase in (PENDING, IN_PROGRESS)]
+
+
+def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
+    if entry.phase == IN_PROGRESS:
+        return "one at a time, when etcd can spare it" if is_etcd(nodes[entry.node_name]) else ""
+    if entry.phase != PENDING:
+        return entry.reason
+    name = entry.node_name
+    if name in before:
+        return f"job {before[name]} comes first"
+    ready = name not in nodes or is_ready(nodes[name])
+    return entry.reason if ready else f"NotReady (onOffline: {job.spec.on_offline})"
+
+
+_WORDS = {IN_PROGRESS: "will be upgraded", PENDING: "will wait", SKIPPED: "skipped", FAILURE: "will fail"}
+
+
+def lines(seen: Preview, *, everything: bool = False, screen: int | None = None) -> list[str]:
+    """For people; `everything`: every node's name, every sentence whole; `screen`: columns of the terminal, where there
+    is one."""
+    spec = seen.job.spec
+    if not seen.selected:
+        return ["Would upgrade nothing: no node is selected. Look at the labels: kubectl get nodes --show-labels"]
+    most = tolerance(spec.failure_tolerate).most(seen.selected)
+    pace = f"{spec.concurrency:,} at a time"
+    told = [
+        f"Would upgrade {seen.upgraded:,} of {nodes_word(seen.selected)} selected to {spec.version}, {pace}.",
+        f"{tolerates(most)}.",
+    ]
+    for group in seen.groups:
+        why = f": {group.why}" if group.why else ""
+        names = ", ".join(group.nodes) if everything else _some(group.nodes)
+        start = f"  {len(group.nodes):>5,}  {_WORDS[group.phase]:<17}  "
+        width = None if everything else WIDTH
+        told += beside(start, f"{names}{why}", screen) if screen else [cut(f"{start}{names}{why}", width)]
+    if any(group.phase == PENDING for group in seen.groups):
+        told.append("Nodes that wait have no end of their own: the job stays open until they come, or it is aborted.")
+    return [*folded([*told, *seen.remarks], screen)]
+
+
+def _some(names: Sequence[str]) -> str:
+    shown = ", ".join(names[:_NAMED])
+    return shown if len(names) <= _NAMED else f"{shown} and {len(names) - _NAMED:,} more"
+
+
+def plain(seen: Preview) -> dict[str, object]:
+    """For programs."""
+    return {
+        "version": seen.job.spec.version,
+        "selected": seen.selected,
+        "upgraded": seen.upgraded,
+        "groups": [{"outcome": _WORDS[one.phase], "reason": one.why, "nodes": list(one.nodes)} for one in seen.groups],
+        "remarks": list(seen.remarks),
+    }

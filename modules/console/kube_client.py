@@ -1,0 +1,24 @@
+"""The way from a command to the API server."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from beehive.errors import UnavailableError
+from modules.informer.client import Client
+from modules.informer.config import Config
+from modules.informer.connection import Connection
+
+
+@asynccontextmanager
+async def reached(api: Config) -> AsyncIterator[Client]:
+    """The API server that the configuration names. Where it answers nothing at all, the error says what to do."""
+    async with Connection(api) as connection:
+        client = Client(connection, float(api.request_timeout))
+        try:
+            yield client
+        except UnavailableError as error:
+            if {code for _, code in client.calls} != {"none"}:
+                raise
+            text = f"{error.reason[:1].upper()}{error.reason[1:]}"
+            hint = "Is it up, and the one that you mean? The kubeconfig says which it is, or --config FILE."
+            raise UnavailableError(f"{text}. {hint}") from None

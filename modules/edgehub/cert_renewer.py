@@ -1,0 +1,131 @@
+"""Keeps the identity of this host good: renews it, or joins again with a token after it has expired."""
+
+import asyncio
+import contextlib
+import logging
+from collections import Counter
+from collections.abc import Callable
+from itertools import product
+from pathlib import Path
+
+from beehive.backoff import doubling
+from beehive.environment import Environment, rfc3339
+from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from modules.edgehub import identity, renewal
+from modules.edgehub.config import Config
+from modules.edgehub.identity import About
+from modules.edgehub.renewal import OtherCa, What
+
+log = logging.getLogger(__name__)
+
+_LOOK = 60.0
+"""Seconds: the wall clock may jump, so nobody sleeps for months."""
+_FIRST_DELAY, _LONGEST_DELAY = 30.0, 3600.0
+
+
+class CertificateRenewer:
+    """`renewed` is called when a new certificate lies on the disk."""
+
+    def __init__(self, config: Config, world: Environment, counters: Counter[str], renewed: Callable[[], None]) -> None:
+        self.trouble = ""
+        """What is wrong with the identity, as a phrase; empty when nothing is."""
+        self._config, self._world, self._counters, self._renewed = config, world, counters, renewed
+        self._directory = Path(config.identity)
+        self._draw = world.random()
+        self._other: OtherCa | None = None
+        self._news = asyncio.Event()
+        self._offset: float | None = None
+        """From the loop's clock to the cloud's, when the last new certificate showed that the wall clock is wrong."""
+
+    def _now(self) -> float:
+        return self._world.now() if self._offset is None else _steady() + self._offset
+
+    def cloud_has(self, ca: str) -> None:
+        """The cloud said which CA it has; empty when it did not say."""
+        if ca and (self._other is None or self._other.digest != ca):
+            self._other = OtherCa(ca, self._now())
+            self._news.set()
+
+    async def run(self) -> None:
+        """For ever."""
+        delays = doubling(_FIRST_DELAY, _LONGEST_DELAY)
+        began = _steady()
+        while True:
+            try:
+                about = identity.read(self._directory)
+                what = renewal.decide(about, self._now(), self._draw, self._other, _steady() - began)
+                if what is not What.WAIT:
+                    await self._do(what, about)
+                self.trouble = ""
+                pause = self._until_due()
+                delays = doubling(_FIRST_DELAY, _LONGEST_DELAY)
+            except BeehiveError as trouble:
+                self._complain(str(trouble))
+                pause = next(delays) * (0.5 + self._world.random() / 2)
+            await self._sleep(pause)
+
+    def _until_due(self) -> float:
+        about = identity.read(self._directory)
+        left = renewal.due(about, self._draw, self._other) - self._now()
+        return min(_LOOK, max(0.05, left)) if about.ends else _LOOK
+
+    async def _sleep(self, seconds: float) -> None:
+        self._news.clear()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._news.wait()
+
+    def _complain(self, trouble: str) -> None:
+        if not trouble.startswith("there is no"):  # who has not joined yet is told so where it is dialled
+            if trouble != self.trouble:
+                log.warning("%s", trouble)
+            self.trouble = trouble
+            self._counters["renewal_failures"] += 1
+
+    async def _do(self, what: What, about: About) -> None:
+        troubles = []
+        ways = [what]
+        if what is What.EITHER:
+            ways = [What.RENEW, What.JOIN] if self._config.token_file else [What.RENEW]
+        for way, url in product(ways, renewal.places(self._config.cloud or about.cloud, self._config.servers)):
+            try:
+                await self._ask(way, url, about)
+            except (RejectedError, UnavailableError) as trouble:
+                troubles.append(str(trouble))
+            else:
+                self._got(identity.read(self._directory))
+                return
+        why = "; ".join(dict.fromkeys(troubles))
+        raise UnavailableError(f"its certificate ends at {rfc3339(about.ends)} and cannot be renewed: {why}")
+
+    def _got(self, new: About) -> None:
+        self._counters["renewals"] += 1
+        log.info("%s has a new certificate", new.node)
+        self._offset, self._other = None, None  # the next link says again which CA the cloud has
+        if renewal.is_wrong(self._world.now(), new):
+            self._offset = renewal.made_at(new) - _steady()
+            log.warning("the clock of this host is wrong: in the cloud it is about %s", rfc3339(self._now()))
+        self._renewed()
+
+    async def _ask(self, what: What, url: str, about: About) -> None:
+        from modules.edgehub import join  # noqa: PLC0415 - certificates only when they are made
+
+        config = self._config
+        if what is What.RENEW:
+            _, context = identity.load(self._directory, self._world.now(), config.ca_file)
+            await join.renew(self._directory, url, join.Through(context, proxy=config.proxy))
+        else:
+            token = self._token(about)
+            await join.join(url, token, about.node, self._directory, proxy=config.proxy, ca_file=config.ca_file)
+
+    def _token(self, about: About) -> str:
+        if not self._config.token_file:
+            raise RejectedError("it has expired; run `beehive edge join` on this host, or set edgehub.tokenFile")
+        try:
+            return Path(self._config.token_file).read_text(encoding="utf-8").strip()
+        except (OSError, UnicodeDecodeError) as error:
+            raise RejectedError(f"the token for {about.node} cannot be read: {error}") from None
+
+
+def _steady() -> float:
+    return asyncio.get_running_loop().time()

@@ -1,0 +1,175 @@
+"""Guarded patches of what the cache holds: jobs and Nodes (product.md 3.4.4, libraries.md trap 23).
+
+Each begins with a test of the uid and a replacement of the resourceVersion, so that it applies to the very object that
+the decision was made on, or not at all. The cache holds the object as answered before anybody hears of the answer.
+"""
+
+import asyncio
+from collections.abc import Callable
+from itertools import takewhile
+from typing import Generic, TypeVar
+from urllib.parse import quote
+
+import msgspec
+
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.errors import UnavailableError
+from beehive.messages.kubernetes import (
+    Away,
+    Missing,
+    Patched,
+    PatchJob,
+    PatchJobStatus,
+    PatchNode,
+    PatchNodeCondition,
+    PatchOperation,
+    Stale,
+    WriteAnswer,
+)
+from modules.informer.cache import Cache, Change
+from modules.informer.client import JSON_PATCH, STRATEGIC_PATCH, Client
+from modules.informer.crd_check import PATH, STRICT, question
+from modules.informer.deadline import Grant
+from modules.informer.kinds import Kind
+from modules.informer.reflector import Reflector
+from modules.informer.responses import Reply, is_missing, refusal, sentence, succeeded
+
+T = TypeVar("T", NodeUpgradeJob, Node)
+Guarded = PatchJobStatus | PatchJob | PatchNode
+
+_JOBS_AT_ONCE = 16
+_TRIES = 3
+_MOST_PATIENCE = 3.0
+"""Times the usual timeout that a write is waited for; longer than that nobody waits for the answer."""
+
+
+class Writer(Generic[T]):
+    """Writes to one kind. `grant` is asked at each write; `tell` hears of what a write changed."""
+
+    def __init__(
+        self,
+        reflector: Reflector[T],
+        client: Client,
+        grant: Grant,
+        tell: Callable[[list[Change[T]]], None],
+        at_once: int = _JOBS_AT_ONCE,
+    ) -> None:
+        self._kind: Kind[T] = reflector.kind
+        self._cache: Cache[T] = reflector.cache
+        self._start_over = reflector.start_over
+        self._tell: Callable[[list[Change[T]]], None] = tell
+        self._client = client
+        self._grant = grant
+        self._lane = asyncio.Semaphore(at_once)
+        self._most, self._under_way = at_once, 0
+        self._patience: dict[str, float] = {}
+        """By name, for what was not answered in time: a server drops a write that nobody waits for any more, so a large
+        object could never be written on a slow one."""
+
+    def is_busy(self) -> bool:
+        """A good part of what may be under way at once is."""
+        return self._under_way > self._most / 4
+
+    async def patch(self, request: Guarded, subresource: str, wanted: Callable[[], bool]) -> WriteAnswer:
+        """Write it if it is still `wanted` when its turn comes."""
+        async with self._lane:
+            if not wanted():
+                return Away("nobody waits for this write any more")
+            self._under_way += 1
+            try:
+                answer = await self._guarded(request, subresource)
+                self._patience.pop(request.name, None)
+                return answer
+            except UnavailableError as error:
+                self._patience[request.name] = min(_MOST_PATIENCE, self._patience.get(request.name, 1.0) + 1.0)
+                return Away(error.reason)
+            finally:
+                self._under_way -= 1
+
+    async def condition(self, request: PatchNodeCondition, wanted: Callable[[], bool]) -> WriteAnswer:
+        """Write one condition of a Node; the others stay as they are."""
+        body = msgspec.json.encode({"status": {"conditions": [request.condition]}})
+        async with self._lane:
+            if not wanted():
+                return Away("nobody waits for this write any more")
+            try:
+                reply = await self._client.patch(
+                    f"{self._address(request.name)}/status", body, STRATEGIC_PATCH, self._grant
+                )
+                refused = refusal(reply)
+                if isinstance(refused, Stale):
+                    return await self._as_it_is(request.name, "")
+                return refused or self._stands(reply)
+            except UnavailableError as error:
+                return Away(error.reason)
+
+    async def _guarded(self, request: Guarded, subresource: str) -> WriteAnswer:
+        name, uid, decided = request.name, request.uid, request.resource_version
+        version = self._cache.guard(name, uid, decided)
+        known = self._cache.get(name)
+        asked: tuple[PatchOperation, ...] = question(
+            request, deleting=bool(known and known.metadata.deletion_timestamp)
+        )
+        address, query = f"{self._address(name)}{subresource}", STRICT if asked else None
+        # The CRD check overwrites part of the object, so the request's leading tests must run before it.
+        tests: tuple[PatchOperation, ...] = tuple(takewhile(lambda one: one.op == "test", request.operations))
+        operations = (*tests, *asked, *request.operations[len(tests) :])
+        answer: WriteAnswer = Stale()
+        for _ in range(_TRIES):
+            body = guarded(operations, uid, version)
+            patience = self._patience.get(name, 1.0)
+            reply = await self._client.patch(address, body, JSON_PATCH, self._grant, patience, query)
+            if reply.status == 404 and not isinstance(request, PatchNode):
+                return Missing() if await self._is_job_gone(name, uid) else Away(sentence(reply))
+            refused = refusal(reply)
+            if not isinstance(refused, Stale):
+                return refused or self._stands(reply)
+            answer = await self._as_it_is(name, uid)
+            newer = self._cache.guard(name, uid, decided)
+            if not isinstance(answer, Stale) or reply.status != 409 or newer == version:
+                return answer
+            version = newer  # only a heartbeat came between: the decision holds
+        return answer
+
+    async def _is_job_gone(self, name: str, uid: str) -> bool:
+        """A 404 names the job also where only its status is not served, and none once the definition is deleted."""
+        now = await self._as_it_is(name, uid)
+        return is_missing(await self._client.get(PATH)) if isinstance(now, Away) else isinstance(now, Missing)
+
+    async def _as_it_is(self, name: str, uid: str) -> WriteAnswer:
+        """The object now, read from the API server; Missing when another one stands under its name."""
+        known = self._cache.get(name)
+        reply = await self._client.get(self._address(name))
+        if is_missing(reply):
+            return Missing()
+        if not succeeded(reply):
+            return Away(sentence(reply))
+        now = self._learn(reply)
+        if known and int(now.metadata.resource_version) < int(known.metadata.resource_version):
+            self._start_over()  # the store was restored, and only a list may take the cache back
+        return Missing() if uid and now.metadata.uid != uid else Stale(now)
+
+    def _stands(self, reply: Reply) -> Patched:
+        return Patched(self._learn(reply), reply.took)
+
+    def _learn(self, reply: Reply) -> T:
+        try:
+            one = self._kind.read(reply.body)
+        except (msgspec.MsgspecError, ValueError) as error:
+            raise UnavailableError(f"the answer about one of the {self._kind.title} cannot be read: {error}") from None
+        changes = self._cache.learn(one)
+        if changes:
+            self._tell(changes)
+        return one
+
+    def _address(self, name: str) -> str:
+        return f"{self._kind.path}/{quote(name, safe='')}"
+
+
+def guarded(operations: tuple[PatchOperation, ...], uid: str, version: str) -> bytes:
+    """The JSON Patch with its guards in front; an empty version guards the uid alone."""
+    guards = [PatchOperation("test", "/metadata/uid", uid)]
+    if version:
+        guards.append(PatchOperation("replace", "/metadata/resourceVersion", version))
+    return msgspec.json.encode([*guards, *operations])

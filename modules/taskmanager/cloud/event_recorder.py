@@ -1,0 +1,65 @@
+"""Tells the story of what was written, in the log and as Events, beside the work: no node waits for a line."""
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Iterable, Iterator
+from itertools import chain, islice
+
+from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
+from modules.taskmanager.cloud.cache import ClusterCache
+from modules.taskmanager.cloud.plan.events import Line, events, log_lines
+from modules.taskmanager.cloud.requests import AsyncRequests
+
+log = logging.getLogger(__name__)
+_WAVE = 8
+"""The Events of so many marks would take the open connections from the first cordons."""
+_TURN, _PAUSE = 128, 0.04
+"""So many lines are written at once, each time after so many seconds in which cordons and nodes have the CPU."""
+
+
+class EventRecorder:
+    """Of one term. A bug here costs the rest of one write's story, and the job goes on (promise 11)."""
+
+    def __init__(self, books: ClusterCache, background: AsyncRequests, world: Environment) -> None:
+        self._books, self._background = books, background
+        self._seam = ErrorBoundary("the story of a job", world, log)
+        self._untold: deque[Iterator[Line]] = deque()
+        self._in_order = asyncio.Lock()
+
+    def tell(self, before: JobStatus, job: NodeUpgradeJob) -> None:
+        """This job stands where that status stood. Writes are told in their order."""
+        self._background.start(self._tell_events(before, job))
+        self._untold.append(self._lines(before, job))
+        if len(self._untold) == 1:
+            self._background.start(self._log_all())
+
+    async def _tell_events(self, before: JobStatus, job: NodeUpgradeJob) -> None:
+        """At once, for no successor tells them; only the first cordons of a wave go ahead."""
+        async with self._in_order:
+            if job.status.in_progress - before.in_progress >= _WAVE:
+                await asyncio.sleep(_PAUSE)
+            with self._seam.guarding(job=job.metadata.name):
+                self._background.tell(events(before, job, self._books.nodes))
+
+    async def _log_all(self) -> None:
+        some: list[Line] = []
+        try:
+            while self._untold:
+                while some := list(islice(self._untold[0], _TURN)):
+                    await asyncio.sleep(_PAUSE if len(some) > _TURN // 4 else 0)
+                    _log(some)
+                self._untold.popleft()
+        finally:  # the term is over: the log is still ours to write
+            _log(chain(some, *self._untold))
+
+    def _lines(self, before: JobStatus, job: NodeUpgradeJob) -> Iterator[Line]:
+        with self._seam.guarding(job=job.metadata.name):
+            yield from log_lines(before, job)
+
+
+def _log(lines: Iterable[Line]) -> None:
+    for line in lines:
+        log.log(logging.WARNING if line.warning else logging.INFO, line.text, extra=line.about)

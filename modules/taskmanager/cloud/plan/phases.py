@@ -1,0 +1,256 @@
+"""What a job's status becomes, by its phase. The table:
+
+| phase | what happens |
+|---|---|
+| (new) | judged again; invalid: Failure. digests of a registry are waited for. Then Init: all verdicts at once |
+| Init, InProgress | reports, retry, deadlines, stop (abort, budget), marks, stop again, end |
+| Completed, Failure | late words change entries and counters; `retry` opens it again, as new if it was Invalid |
+| | any other edit is observed, and changes nothing else |
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+
+import msgspec
+
+from beehive.api.limits import MOST_NODES
+from beehive.api.nodeupgradejob import (
+    COMPLETED,
+    FAILURE,
+    IN_PROGRESS,
+    INIT,
+    NEW,
+    PENDING,
+    SKIPPED,
+    UNKNOWN,
+    JobStatus,
+    NodeEntry,
+    NodeUpgradeJob,
+    RegistryAPI,
+)
+from beehive.api.selection import selected
+from beehive.api.size import beside, fits
+from beehive.api.validate import problems
+from beehive.environment import rfc3339
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.deadline import expire
+from modules.taskmanager.cloud.plan.eligibility import first_entries
+from modules.taskmanager.cloud.plan.entries import OPEN, Budget, attempt_of, entries_of, moved
+from modules.taskmanager.cloud.plan.hold import is_on_hold
+from modules.taskmanager.cloud.plan.model import PlanContext
+from modules.taskmanager.cloud.plan.scheduler import mark
+from modules.taskmanager.cloud.plan.size import all_fitted
+from modules.taskmanager.cloud.plan.summary import Note, accepted, conditions, counted, waiting
+
+_replace = msgspec.structs.replace
+Phase = Callable[[NodeUpgradeJob, PlanContext], JobStatus]
+
+
+def next_status(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
+    """What the status becomes now; equal to what stands when there is nothing to do."""
+    return _new(job, scene) if begins(job) else PHASES[job.status.phase](job, scene)
+
+
+# ---- new ---------------------------------------------------------------------------------------------------------
+
+
+def _new(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
+    digests = scene.news.digests.get(job.metadata.uid)
+    if registry_to_ask(job) and digests is None:
+        return job.status
+    wrong = problems(job.spec) or (
+        [f"spec.imageDigestGatter.registryAPI: {digests}"] if isinstance(digests, str) else []
+    )
+    names = () if wrong else selected(job.spec, scene.nodes)
+    if len(names) > MOST_NODES:
+        wrong = [f"spec.labelSelector: {len(names)} nodes; a job has at most {MOST_NODES}, so make several jobs"]
+    elif not fits(beside(job.spec, job.metadata), names, job.spec.require_confirmation):
+        wrong = [f"the status of {len(names)} nodes would not fit into one object; make several jobs"]
+    begun = JobStatus(
+        phase=INIT,
+        observed_generation=job.metadata.generation,
+        observed_retry=job.spec.retry,
+        conditions=job.status.conditions,
+        start_time=rfc3339(scene.now),
+        digests=None if isinstance(digests, str) or not digests else dict(digests),
+    )
+    if wrong:
+        return _refused(job, begun, wrong, scene.now)
+    entries = first_entries(names, job.spec, scene)
+    status = counted(begun, all_fitted(entries, (), job))
+    status = _replace(status, conditions=accepted(job, status, (), scene.now))
+    return _replace(status, conditions=conditions(job, status, scene.now))
+
+
+def registry_to_ask(job: NodeUpgradeJob) -> RegistryAPI | None:
+    """Of a job that begins and is sound, and names a registry in place of digests: a pin must not turn into no pin."""
+    pins = job.spec.image_digest_gatter
+    if not begins(job) or pins is None or pins.by_architecture():
+        return None
+    return None if job.metadata.deletion_timestamp or problems(job.spec) else pins.registry_api
+
+
+def begins(job: NodeUpgradeJob) -> bool:
+    """No node was chosen yet: it is new, or it was refused, which may have passed, and is tried again."""
+    return job.status.phase == NEW or (job.status.reason == codes.INVALID and is_retried(job))
+
+
+def _refused(job: NodeUpgradeJob, status: JobStatus, wrong: Sequence[str], now: float) -> JobStatus:
+    status = _replace(status, phase=FAILURE, reason=codes.INVALID, completion_time=rfc3339(now), done="0/0")
+    status = _replace(status, conditions=accepted(job, status, wrong, now))
+    return _replace(status, conditions=conditions(job, status, now))
+
+
+# ---- open --------------------------------------------------------------------------------------------------------
+
+
+def _open(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
+    if is_on_hold(job):
+        return _on_hold(job, scene)
+    old = entries_of(job.status)
+    entries = list(scene.heard[job.metadata.uid])
+    _adopt(job, entries, scene.now)
+    if is_retried(job):
+        _try_again(job, entries, scene.now)
+    expire(job, entries, scene)
+    _settle(entries, scene)
+    _stop(job, entries, scene.now)
+    notes = [] if job.spec.suspend or job.spec.abort else mark(job, entries, scene)
+    _stop(job, entries, scene.now)
+    status = counted(job.status, all_fitted(entries, old, job))
+    return _headed(job, status, [*_held_up(entries, scene), *notes], scene.now)
+
+
+def _on_hold(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
+    """Entries are not taken over and do not time out. An abort closes all open ones, since we started none of them."""
+    entries = list(scene.heard[job.metadata.uid])
+    if job.spec.abort:
+        why = codes.explain(SKIPPED, codes.ABORTED, job.spec.version)
+        entries = [moved(one, scene.now, SKIPPED, codes.ABORTED, why) if one.phase in OPEN else one for one in entries]
+    status = counted(job.status, all_fitted(entries, entries_of(job.status), job))
+    return _headed(job, status, (), scene.now)
+
+
+def _held_up(entries: Sequence[NodeEntry], scene: PlanContext) -> list[Note]:
+    """Who is marked, and waits for its cordon."""
+    why = scene.news.held_up
+    untold = (one.node_name for one in entries if one.phase == IN_PROGRESS and not one.revision)
+    return [Note(node, f"not cordoned, so not started: {why[node]}") for node in untold if node in why] if why else []
+
+
+def _adopt(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
+    """Take over what another controller left in the middle: KubeEdge writes no attempt and no time (product.md 3.2).
+
+    The node has its whole time from now on, and is told under an attempt of ours when that is written.
+    """
+    for index, entry in enumerate(entries):
+        if entry.phase in OPEN and not entry.attempt:
+            entries[index] = _replace(entry, attempt=attempt_of(entry, job.status), since=entry.since or rfc3339(now))
+
+
+def is_retried(job: NodeUpgradeJob) -> bool:
+    """Return whether spec.retry was raised and the status does not reflect that yet."""
+    return job.spec.retry > job.status.observed_retry and not job.spec.abort
+
+
+def _try_again(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
+    """Who stood in flight is not meant, whatever it has said since (product.md 3.1)."""
+    for index, (entry, stood) in enumerate(zip(entries, entries_of(job.status), strict=True)):
+        if stood.phase == IN_PROGRESS:
+            continue
+        again = entry.phase in (FAILURE, UNKNOWN) or (entry.phase == SKIPPED and entry.reason_code in codes.RETRIED)
+        if again:
+            entries[index] = NodeEntry(
+                node_name=entry.node_name, phase=PENDING, attempt=job.spec.retry + 1, since=rfc3339(now)
+            )
+        elif entry.phase == PENDING:
+            entries[index] = _replace(entry, attempt=job.spec.retry + 1, revision=0, reason_code="", reason="")
+
+
+def _settle(entries: list[NodeEntry], scene: PlanContext) -> None:
+    """A node that is no longer critical waits for nothing but its turn."""
+    critical = scene.news.critical
+    if critical is None:
+        return
+    for index, entry in enumerate(entries):
+        if entry.reason_code == codes.QUORUM_AT_RISK and entry.node_name not in critical:
+            entries[index] = moved(entry, scene.now, PENDING)
+
+
+def _stop(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
+    """After `abort`, and while the budget is spent, no entry is or becomes Pending."""
+    if job.spec.abort:
+        code = codes.ABORTED
+    elif Budget(job.spec.failure_tolerate, entries).exceeded:
+        code = codes.BUDGET_EXCEEDED
+    else:
+        return
+    for index, entry in enumerate(entries):
+        if entry.phase == PENDING:
+            entries[index] = moved(entry, now, SKIPPED, code, codes.explain(SKIPPED, code, job.spec.version))
+
+
+def _headed(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note], now: float) -> JobStatus:
+    """The head that follows from the entries."""
+    phase, reason = _end(job, entries_of(status))
+    ended = phase != IN_PROGRESS
+    status = _replace(
+        status,
+        phase=phase,
+        reason=reason,
+        observed_generation=job.metadata.generation,
+        observed_retry=max(job.spec.retry, status.observed_retry),
+        completion_time=rfc3339(now) if ended else None,
+        waiting="" if ended else waiting(job, entries_of(status), notes),
+    )
+    return _replace(status, conditions=conditions(job, status, now))
+
+
+def _end(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> tuple[str, str]:
+    if any(entry.phase in OPEN for entry in entries):
+        return IN_PROGRESS, ""
+    if job.spec.abort:
+        return FAILURE, codes.ABORTED
+    if Budget(job.spec.failure_tolerate, entries).exceeded:
+        return FAILURE, codes.BUDGET_EXCEEDED
+    return COMPLETED, "" if entries else codes.NOTHING_SELECTED
+
+
+# ---- ended -------------------------------------------------------------------------------------------------------
+
+
+def _ended(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
+    if is_retried(job):
+        return _reopened(job, scene)
+    status = _observed(job, job.status, scene.now)
+    if job.metadata.uid not in scene.news.reports:
+        return status
+    old = entries_of(status)
+    entries = list(scene.heard[job.metadata.uid])
+    if all(new is entry for new, entry in zip(entries, old, strict=True)):
+        return status
+    return counted(status, all_fitted(entries, old, job))
+
+
+def _observed(job: NodeUpgradeJob, status: JobStatus, now: float) -> JobStatus:
+    """The end stands, whatever was edited since, but `kubectl wait` believes no condition of an older generation.
+
+    Where none was ever observed another controller ended the job, or its definition drops what we would write.
+    """
+    if not 0 < status.observed_generation < job.metadata.generation:
+        return status
+    status = _replace(status, observed_generation=job.metadata.generation)
+    return _replace(status, conditions=conditions(job, status, now))
+
+
+def _reopened(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
+    old = entries_of(job.status)
+    entries = list(scene.heard[job.metadata.uid])
+    _adopt(job, entries, scene.now)
+    _try_again(job, entries, scene.now)
+    status = counted(job.status, all_fitted(entries, old, job))
+    if not status.pending:
+        return _observed(job, _replace(status, observed_retry=job.spec.retry), scene.now)
+    return _headed(job, status, (), scene.now)
+
+
+PHASES: Mapping[str, Phase] = {NEW: _new, INIT: _open, IN_PROGRESS: _open, COMPLETED: _ended, FAILURE: _ended}

@@ -1,0 +1,117 @@
+"""One look at all jobs: the older first, each leaving to the others what it took."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import product
+
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import COMPLETED, FAILURE, FINALIZER, IN_PROGRESS, PENDING, JobStatus, NodeUpgradeJob
+from beehive.api.selection import selected
+from modules.taskmanager.cloud.plan.entries import entries_of
+from modules.taskmanager.cloud.plan.model import Fleet, Holder, PendingUpdates, Plan, PlanContext, Start
+from modules.taskmanager.cloud.plan.pending_reports import heard
+from modules.taskmanager.cloud.plan.phases import begins, next_status
+
+
+def plan(
+    jobs: Mapping[str, NodeUpgradeJob], nodes: Mapping[str, Node], online: Fleet, news: PendingUpdates, now: float
+) -> Plan:
+    """What follows from all that is known; `jobs` are the objects as they stand, by uid.
+
+    Raises whatever a job trips; who wants the others to go on takes the steps of a `Planner` one by one.
+    """
+    one = Planner(jobs, nodes, online, news, now)
+    for step, job in one.steps():
+        step(job)
+    return one.result()
+
+
+class Planner:
+    """A look in progress: each of `steps`, then `result`."""
+
+    def __init__(
+        self,
+        jobs: Mapping[str, NodeUpgradeJob],
+        nodes: Mapping[str, Node],
+        online: Fleet,
+        news: PendingUpdates,
+        now: float,
+    ) -> None:
+        self._order = sorted(jobs.values(), key=lambda job: (job.metadata.uid in news.stuck, *age(job)))
+        self._news = news
+        self._scene = PlanContext(nodes, online, news, now)
+        self._statuses: dict[str, JobStatus] = {}
+        self._start: list[Start] = []
+
+    def steps(self) -> Iterator[tuple[Callable[[NodeUpgradeJob], None], NodeUpgradeJob]]:
+        """What is to be done, and with which job. All have claimed their nodes before the first is planned."""
+        return product((self._hold, self._want, self._hear, self._take, self._note_starts), self._order)
+
+    def result(self) -> Plan:
+        """What the steps came to."""
+        return Plan(self._statuses, tuple(self._start), min(self._scene.alarms, default=None))
+
+    def _hear(self, job: NodeUpgradeJob) -> None:
+        """Fold in what its nodes said, unless it may not be written now or is being deleted."""
+        uid = job.metadata.uid
+        if uid not in self._news.held and not job.metadata.deletion_timestamp:
+            self._scene.heard[uid] = heard(job, self._news.reports.get(uid, {}), self._scene.now)
+
+    def _take(self, job: NodeUpgradeJob) -> None:
+        """Plan this one, if it was heard: its write acknowledges every word."""
+        uid = job.metadata.uid
+        if uid not in self._scene.heard:
+            return
+        status = next_status(job, self._scene)
+        if status != job.status:
+            self._statuses[uid] = status
+
+    def _hold(self, job: NodeUpgradeJob) -> None:
+        """What this job has in flight, surely or perhaps.
+
+        Nothing once our finalizer is off: then we are done with it, however long others keep it.
+        """
+        if not job.metadata.deletion_timestamp or FINALIZER in (job.metadata.finalizers or ()):
+            _claim(self._scene.taken, self._nodes_in(IN_PROGRESS, job), job)
+
+    def _want(self, job: NodeUpgradeJob) -> None:
+        """What it would start; before its Init, what it would select."""
+        if not (job.spec.suspend or job.spec.abort or job.metadata.deletion_timestamp):
+            names = selected(job.spec, self._scene.nodes) if begins(job) else self._nodes_in(PENDING, job)
+            _claim(self._scene.wanted, names, job)
+
+    def _nodes_in(self, phase: str, job: NodeUpgradeJob) -> list[str]:
+        """By the status that stands, and by those that may."""
+        statuses = (job.status, *self._news.unanswered.get(job.metadata.uid, ()))
+        still_open = (status for status in statuses if status.phase not in (COMPLETED, FAILURE))
+        return [entry.node_name for status in still_open for entry in entries_of(status) if entry.phase == phase]
+
+    def _note_starts(self, job: NodeUpgradeJob) -> None:
+        """Marks that stand, unless they are taken back now or may have been taken back already."""
+        uid = job.metadata.uid
+        if job.spec.abort or job.metadata.deletion_timestamp or job.status.phase != IN_PROGRESS:
+            return
+        later = [*self._news.unanswered.get(uid, ())]
+        if uid in self._statuses:
+            later.append(self._statuses[uid])
+        closed = {
+            (entry.node_name, entry.attempt)
+            for status in later
+            for entry in entries_of(status)
+            if entry.phase != IN_PROGRESS
+        }
+        for entry in entries_of(job.status):
+            ours = entry.attempt > 0  # else the mark is another controller's, and is taken over first
+            if entry.phase == IN_PROGRESS and ours and (entry.node_name, entry.attempt) not in closed:
+                self._start.append(Start(uid, entry.node_name, entry.attempt))
+
+
+def _claim(holders: dict[str, Holder], names: Iterable[str], job: NodeUpgradeJob) -> None:
+    """These nodes are the job's, where no job before it has them."""
+    holder = Holder(job.metadata.uid, job.metadata.name)
+    for name in names:
+        holders.setdefault(name, holder)
+
+
+def age(job: NodeUpgradeJob) -> tuple[str, str]:
+    """The older of two jobs sorts first: creationTimestamp, then uid (product.md 3.4.3)."""
+    return job.metadata.creation_timestamp or "", job.metadata.uid

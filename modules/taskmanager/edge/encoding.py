@@ -1,0 +1,34 @@
+"""Keeps a value that cannot be encoded out of the journal and off the wire. It fails its attempt, not the agent."""
+
+import msgspec
+
+from modules.taskmanager import codes
+from modules.taskmanager.edge.recovery import stop
+from modules.taskmanager.edge.state import Decision, Moment, Record
+from modules.taskmanager.edge.state_machine import SWAPS, end, with_result
+
+
+def encoding_problem(value: object) -> str:
+    """Why the value cannot be encoded as JSON; empty if it can."""
+    try:
+        msgspec.json.encode(value)
+    except (TypeError, ValueError, OverflowError, msgspec.EncodeError) as error:
+        return str(error) or type(error).__name__
+    return ""
+
+
+def without_unencodable(before: Record, decision: Decision, problem: str, now: Moment) -> Decision:
+    """What to do instead of a decision that cannot be encoded. `before` is the last record, which could be.
+
+    The attempt fails, unless its upgrade or rollback is still in progress. That must reach its end, so only the values
+    that cannot be encoded are dropped.
+    """
+    attempt, following = before.attempt, decision.record.attempt
+    if attempt is None or (attempt.step in SWAPS and attempt.begun and following is not None):
+        record = before if encoding_problem(decision.record) else decision.record
+        effects = tuple(effect for effect in decision.effects if not encoding_problem(effect))
+        # A new attempt that cannot be saved must not begin.
+        return Decision(record, effects if record.attempt else ())
+    reason = f"internal error: its report cannot be encoded: {problem}"
+    code = codes.UNEXPLAINED if attempt.step in SWAPS else f"{attempt.step}Failed"
+    return end(before, with_result(attempt, attempt.step, False, reason, now), code, reason, stop(attempt))

@@ -1,0 +1,207 @@
+"""Determines a program's version: from its build information if possible, otherwise by running it in a sandbox.
+
+EdgeCore accepts `--version` and starts. Outside a sandbox that takes over the node's session and its sockets.
+"""
+
+import contextlib
+import errno
+import fcntl
+import os
+import re
+import selectors
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Sequence
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import NamedTuple
+
+from beehive.errors import RejectedError
+from modules.upgrader.config import Target
+from modules.upgrader.host import buildinfo
+from modules.upgrader.host.kill import end_group
+
+_NOBODY = 64321
+"""A user id that owns nothing: below those that systemd gives away, above those of people."""
+_MOST = 64 * 1024
+_BUSY_PAUSE = 0.05
+_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8", "HOME": "/"}
+_FOUND = re.compile(
+    r"(?<![\w.])(?![0-9]+(?:\.[0-9]+){3})"  # an IPv4 address in a warning is not a version
+    r"v?[0-9]+\.[0-9]+\.[0-9]+(?:-[0-9A-Za-z_.-]*[0-9A-Za-z_])?(?:\+[0-9A-Za-z_.-]*[0-9A-Za-z_])?"
+)
+
+
+class _Query(NamedTuple):
+    """The argument that makes a program print its version, and the part of the output that holds it."""
+
+    argument: str
+    pattern: re.Pattern[str]
+    config: bytes = b""
+    """Content of a read-only file that is passed as `--config`."""
+
+
+_VERSION_FLAG = _Query("--version", re.compile(r".+", re.DOTALL))
+_INERT_EDGECORE = b"""
+database: {dataSource: /dev/null}
+modules:
+  deviceTwin: {enable: false}
+  edgeHub: {enable: false}
+  edged: {enable: false}
+  eventBus: {enable: false}
+  metaManager: {enable: false}
+"""
+_QUERIES = {
+    # For a build with -trimpath. EdgeCore logs its version once it has read a valid configuration, and the sandbox's
+    # user may be unable to read the host's. It then exits because it cannot write its version into that file.
+    buildinfo.EDGECORE: _Query("--version", re.compile(r"(?:\] Version:|^KubeEdge) .*", re.MULTILINE), _INERT_EDGECORE),
+    buildinfo.KEADM: _Query("version", re.compile(r'GitVersion:"[^"]*"')),
+}
+
+
+def version_in(output: str) -> str:
+    """The first version that a program's answer names (`KubeEdge v1.23.0` → `v1.23.0`); empty: none. Pure."""
+    found = _FOUND.search(output)
+    if found is None:
+        return ""
+    return found[0] if found[0].startswith("v") else f"v{found[0]}"
+
+
+def version_of(program: Path, timeout: float) -> str:
+    """Return the version of the program at this path. Raises RejectedError with the reason if it cannot be
+    determined.
+    """
+    try:
+        descriptor = os.open(program, os.O_RDONLY | os.O_CLOEXEC)
+    except OSError as error:
+        raise RejectedError(f"{program} cannot be opened: {error.strerror}") from error
+    return _version(descriptor, program.name, timeout)
+
+
+def version_of_running(pid: int, target: Target, executable: Path, timeout: float) -> str:
+    """Return the version of the *running* program: an ELF file by its `/proc/PID/exe`, a script by its path."""
+    if target.format != "elf":
+        return version_of(executable, timeout)
+    try:
+        descriptor = os.open(f"/proc/{pid}/exe", os.O_RDONLY | os.O_CLOEXEC)
+    except (FileNotFoundError, ProcessLookupError) as error:
+        raise RejectedError(f"{executable.name} (pid {pid}) is gone") from error
+    except OSError as error:
+        raise RejectedError(f"{executable.name} (pid {pid}) cannot be inspected: {error.strerror}") from error
+    return _version(descriptor, executable.name, timeout)
+
+
+def runs_from(pid: int, target: Target, executable: Path, copies: Sequence[str] = ()) -> bool:
+    """Does this process run the file that lies at the target's place now, or a copy of a program at one of `copies`?"""
+    try:
+        if target.format == "elf":
+            running, placed = os.stat(f"/proc/{pid}/exe"), executable.stat()  # noqa: PTH116
+            same_file = (running.st_dev, running.st_ino) == (placed.st_dev, placed.st_ino)
+            return same_file or any(fnmatchcase(os.readlink(f"/proc/{pid}/exe"), one) for one in copies)  # noqa: PTH115
+        return os.fsencode(executable) in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+    except OSError:
+        return False
+
+
+def _version(descriptor: int, name: str, timeout: float) -> str:
+    """Takes ownership of the descriptor, so the file that is inspected is also the one that is run."""
+    try:
+        info = buildinfo.read_build_info(descriptor)
+        return version_in(info.kubeedge_version()) or _ask(
+            descriptor, name, _QUERIES.get(info.package, _VERSION_FLAG), timeout
+        )
+    except OSError as error:
+        raise RejectedError(f"{name} cannot be read: {error.strerror}") from error
+    finally:
+        os.close(descriptor)
+
+
+def _ask(descriptor: int, name: str, query: _Query, timeout: float) -> str:
+    from modules.upgrader.host.sandbox import confinement  # noqa: PLC0415 - a release of EdgeCore needs no ctypes
+
+    user, command = _NOBODY if os.geteuid() == 0 else None, f"{name} {query.argument}"
+    argv, descriptors = [name, query.argument], [descriptor]
+    with confinement() as confine, contextlib.ExitStack() as opened:
+        if query.config:
+            descriptors.append(opened.enter_context(_sealed_file(query.config)))
+            argv += ["--config", f"/proc/self/fd/{descriptors[-1]}"]
+        child = _started(descriptors, argv, timeout, user, confine)
+    try:
+        output, in_time = _read(child, time.monotonic() + timeout)
+    finally:
+        _end(child, command, user)
+    part = query.pattern.search(output)
+    found = version_in(part[0]) if part else ""
+    if not found and not in_time:
+        raise RejectedError(f"{command} gave no answer within {timeout:g} s")
+    if not found:
+        raise RejectedError(f"{command} ended with code {child.returncode} and named no version")
+    return found
+
+
+@contextlib.contextmanager
+def _sealed_file(content: bytes) -> Iterator[int]:
+    """Yield the descriptor of a file in memory that every user can read and none can change."""
+    with os.fdopen(os.memfd_create("config", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING), "wb", buffering=0) as file:
+        file.write(content)
+        fcntl.fcntl(file, fcntl.F_ADD_SEALS, fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW)
+        yield file.fileno()
+
+
+def _end(child: "subprocess.Popen[bytes]", command: str, user: int | None) -> None:
+    """Raises RejectedError where it may not be ended: then nobody waits for it either."""
+    assert child.stdout is not None
+    child.stdout.close()
+    try:
+        end_group(child.pid, user)
+    except PermissionError as error:
+        raise RejectedError(f"{command} cannot be ended: {error}") from error
+    child.wait()
+
+
+def _started(
+    descriptors: list[int], argv: list[str], timeout: float, user: int | None, confine: Callable[[], None]
+) -> "subprocess.Popen[bytes]":
+    """Between its fork and its exec, a child of another thread holds what we were writing a moment ago: ETXTBSY."""
+    deadline = time.monotonic() + timeout
+    while True:
+        try:
+            return subprocess.Popen(
+                argv,
+                executable=f"/proc/self/fd/{descriptors[0]}",
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                cwd="/",
+                env=_ENVIRONMENT,
+                pass_fds=descriptors,
+                start_new_session=True,
+                user=user,
+                group=user,
+                extra_groups=None if user is None else [],
+                preexec_fn=confine,  # noqa: PLW1509 - it takes no lock
+            )
+        except subprocess.SubprocessError as error:
+            raise RejectedError(f"{argv[0]} was not run: its sandbox needs a kernel with seccomp filters") from error
+        except OSError as error:
+            if error.errno != errno.ETXTBSY or time.monotonic() > deadline:
+                raise RejectedError(f"{argv[0]} cannot be run: {error.strerror}") from error
+        time.sleep(_BUSY_PAUSE)
+
+
+def _read(child: "subprocess.Popen[bytes]", deadline: float) -> tuple[str, bool]:
+    """What it says until it ends, says enough, or has no time left; and whether it was in time."""
+    assert child.stdout is not None
+    said = b""
+    with selectors.DefaultSelector() as selector:
+        selector.register(child.stdout, selectors.EVENT_READ)
+        while len(said) < _MOST:
+            if not selector.select(max(0.0, deadline - time.monotonic())):
+                return said.decode("utf-8", "replace"), False
+            piece = os.read(child.stdout.fileno(), _MOST)
+            if not piece:
+                break
+            said += piece
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        child.wait(max(0.01, deadline - time.monotonic()))
+    return said.decode("utf-8", "replace"), True
