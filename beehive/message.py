@@ -32,21 +32,23 @@ class Lagged(Event, frozen=True, kw_only=True, gc=False, tag="runtime.lagged"):
     """Tells one subscriber that `missed` events were dropped because its inbox was full.
 
     The subscriber should request a full snapshot, as it does at start-up. Every further dropped event causes another
-    `Lagged`, so losing this one does no additional harm.
+    `Lagged`, so a lost one does no additional harm.
     """
 
     missed: int
 
 
 class ModuleFailed(Event, frozen=True, kw_only=True, gc=False, tag="runtime.module-failed"):
-    """Published by the supervisor when a module raised or returned early. The log and the metrics record it too."""
+    """Published by the supervisor when a module raised or returned early. If it is lost, the log still has it."""
 
     module: str
     reason: str
 
 
 class Draining(Event, frozen=True, kw_only=True, gc=False, tag="runtime.draining"):
-    """Published by the supervisor when shutdown begins: accept no new work. The inboxes are closed next."""
+    """Published by the supervisor when shutdown begins: accept no new work. If it is lost, closing the inbox
+    follows.
+    """
 
 
 class Envelope(Struct, frozen=True, eq=False, gc=False):

@@ -7,6 +7,9 @@ from typing import Any
 from tests.compat.released import MARK
 
 MOVED: dict[str, str] = {
+    "modules.etcdmanager.records:OwnRecord": "modules.etcdmanager.progress:OwnRecord",
+    "modules.taskmanager.record:Record": "modules.taskmanager.edge.state:Record",
+    "modules.upgrader.artefact:Extracted": "modules.upgrader.staging:Extracted",
     "modules.admission.keys:keys": "modules.admission.cert_source:keys",
     "modules.cloudhub.vault:Vault": "modules.cloudhub.secret_store:SecretStore",
     "modules.console.papers:declared": "modules.console.docgen:declared",

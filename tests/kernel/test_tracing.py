@@ -143,7 +143,7 @@ async def test_a_loop_that_hangs_is_told_and_the_switch_does_not_hang(
     house: House, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await house.request("POST", "/trace?on")
-    monkeypatch.setattr(admin_module, "_PATIENCE", 0.1)
+    monkeypatch.setattr(admin_module, "_LOOP_TIMEOUT", 0.1)
     with ThreadPoolExecutor() as pool:  # whose results are waited for by the loop's own thread: the loop hangs
         asking = [pool.submit(house.fetch, *asked, {}) for asked in (("GET", "/trace"), ("GET", "/story?id=1"))]
         assert [one.result() for one in asking] == [(503, "the event loop did not respond for 0.1 s\n")] * 2

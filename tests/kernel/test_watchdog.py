@@ -47,7 +47,7 @@ class Noting(Watchdog):
 
     longest = 0.0
 
-    def _say_that_it_turns(self) -> None:
+    def _send_keepalive(self) -> None:
         self.longest = max(self.longest, self.delay)
 
 
