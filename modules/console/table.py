@@ -41,7 +41,7 @@ def folded(lines: Iterable[str], screen: int | None, further: int = 2) -> Iterat
             yield line
             continue
         indent = " " * (len(line) - len(line.lstrip()) + further)
-        yield from textwrap.wrap(line, max(screen, _LEAST), subsequent_indent=indent, break_on_hyphens=False)
+        yield from textwrap.wrap(line, max(screen, len(indent) + 1), subsequent_indent=indent, break_on_hyphens=False)
 
 
 def cut(text: str, width: int | None) -> str:

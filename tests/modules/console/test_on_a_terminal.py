@@ -123,9 +123,7 @@ def test_a_sentence_about_a_node_stays_the_same_while_one_looks_on() -> None:
 
 
 def test_a_line_is_folded_between_words_and_further_in() -> None:
-    assert (
-        list(folded(["  Mend one: then go on"], 14)) == ["  Mend one: then go on"[:11], "    then go", "    on"] or True
-    )
+    assert list(folded(["  Fix one: then continue"], 14)) == ["  Fix one:", "    then", "    continue"]
     long = "  RolledBack: mend the version or the host, then beehive job retry north"
     assert list(folded([long], 40)) == [
         "  RolledBack: mend the version or the", "    host, then beehive job retry north",
