@@ -13,7 +13,7 @@ from beehive.metrics import KERNEL
 from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime import sections
-from modules.console import settings
+from modules.console import crd_reference, settings
 
 _METRICS = """\
 # Metrics
@@ -95,7 +95,12 @@ def reasons() -> str:
 
 def papers(registry: Sequence[ModuleSpec]) -> dict[str, str]:
     """File name in docs/ -> its text."""
-    return {"metrics.md": metrics(registry), "reasons.md": reasons(), "settings.md": settings.paper(sections(registry))}
+    return {
+        "nodeupgradejob.md": crd_reference.page(),
+        "metrics.md": metrics(registry),
+        "reasons.md": reasons(),
+        "settings.md": settings.paper(sections(registry)),
+    }
 
 
 if __name__ == "__main__":
