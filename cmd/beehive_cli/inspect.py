@@ -27,9 +27,9 @@ def routes(diagram: bool, mode: str | None) -> None:
 @click.command()
 def crd() -> None:
     """Print the CustomResourceDefinition: beehive crd | kubectl apply -f -"""
-    from beehive.api.crd import crd as definition  # noqa: PLC0415
+    from beehive.api.crd import crd_yaml  # noqa: PLC0415
 
-    click.echo(yaml.safe_dump(definition(), sort_keys=False, width=120), nl=False)
+    click.echo(crd_yaml(), nl=False)
 
 
 @click.group()

@@ -16,7 +16,7 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     group: str = ""
     """A group whose members may speak beside root; empty: nobody else."""
     http: str = ""
-    """KubeEdge's own way to confirm, `POST /api/v1/taskupgrade/confirm-upgrade` (spec/kubeedge.md 7.6): a loopback
+    """KubeEdge's own way to confirm, `POST /api/v1/taskupgrade/confirm-upgrade`: a loopback
     address, such as `127.0.0.1:10550`. It knows nobody who asks: any user of this host can confirm. Empty: off."""
     patience: Duration = Duration(5)
     """How long one who connects may take to ask, and a module to answer; default 5s."""

@@ -18,23 +18,14 @@ from tests.hosts.running.shipped import AGENT, Bare, tools_at_work
 from tests.real.running.build import KUBECTL, build
 from tests.real.running.images import installation_package
 from tests.real.running.registry import Registry
-from tests.real.running.shipped import TOP, tarball
+from tests.real.running.shipped import tarball
 from tests.real.running.standins import edgecore
+from tests.support.docs import blocks
 
 pytestmark = pytest.mark.timeout(900)  # the first test of a new state of the source builds it
 ADDRESS = "127.77.0.1"
 """Where `hub.example` is: the documented ports, at an address of the loopback that nobody else takes."""
 IN_THE_POD = "kubectl -n kubeedge exec deploy/beehive -- beehive "
-
-
-def blocks(title: str) -> list[str]:
-    """What is to be typed below a heading of docs/install.md."""
-    text = (TOP / "docs/install.md").read_text(encoding="utf-8")
-    (section,) = re.findall(rf"^## {title}\n(.*?)(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
-    return [
-        re.sub(r"^    ", "", block, flags=re.MULTILINE)
-        for block in re.findall(r"(?:^    .*\n)+", section, re.MULTILINE)
-    ]
 
 
 @pytest.fixture
@@ -81,7 +72,7 @@ def typed(host: Bare, block: str) -> str:
 
 
 def test_what_the_papers_tell_to_type_works(host: Bare, cluster: Cluster, registry: Registry) -> None:
-    make_token, join, leave = blocks("Edge hosts")
+    make_token, join, leave = blocks("install.md", "Edge hosts")
     assert make_token.startswith(IN_THE_POD)
     here = make_token.replace(IN_THE_POD, f"{sys.executable} -m beehive_cli ")
     here = here.replace("/etc/beehive/cloud.yaml", str(cluster.cloud.config))
@@ -97,7 +88,7 @@ def test_what_the_papers_tell_to_type_works(host: Bare, cluster: Cluster, regist
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
     cluster.add_node("edge-7", OLD)
     sit_down(host, cluster)
-    (first,) = blocks("The first job")
+    (first,) = blocks("install.md", "The first job")
     said = typed(host, first)
     assert f"Would upgrade 1 of 1 node selected to {NEW}" in said
     assert re.search(r"^Job first is Completed after \d+s: 1 upgraded\.$", said, re.MULTILINE)

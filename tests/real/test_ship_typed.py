@@ -15,18 +15,16 @@ from beehive.api.crd import NAME as CRD
 from tests.real.running.apiserver import ApiServer
 from tests.real.running.build import HELM, KUBECTL
 from tests.real.running.shipped import TOP
+from tests.support import docs
 
 NEEDS_A_CLUSTER = ("rollout status", " exec ")
 
 
 def blocks(paper: str, title: str) -> list[str]:
     """What is to be typed below a heading, but for the lines that need a whole cluster."""
-    text = (TOP / "docs" / paper).read_text(encoding="utf-8")
-    (section,) = re.findall(rf"^## {re.escape(title)}\n(.*?)(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
-    found = re.findall(r"(?:^    .*\n)+", section, re.MULTILINE)
     return [
-        "".join(line[4:] for line in one.splitlines(keepends=True) if not any(word in line for word in NEEDS_A_CLUSTER))
-        for one in found
+        "".join(line for line in block.splitlines(keepends=True) if not any(word in line for word in NEEDS_A_CLUSTER))
+        for block in docs.blocks(paper, title)
     ]
 
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from click.testing import CliRunner
 
 from beehive.api import limits
 from beehive.api.crd import crd, crd_yaml, schema
@@ -15,6 +16,7 @@ from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob, NodeUpgradeJob
 from beehive.api.openapi import Converter, docstrings, merged
 from beehive.api.schema_rules import OF_FIELDS, OF_OBJECTS
 from beehive.api.validate import problems
+from beehive_cli import inspect
 
 ROOT = Path(__file__).parents[2]
 COMMITTED = ROOT / "configs/crd/nodeupgradejobs.yaml"
@@ -23,6 +25,10 @@ EXAMPLES = sorted((ROOT / "configs/examples").glob("*.yaml"))
 
 def test_the_committed_file_is_what_the_structs_make() -> None:
     assert COMMITTED.read_text() == crd_yaml(), "the Structs changed; write `beehive crd` to configs/crd/ again"
+
+
+def test_the_crd_command_prints_the_committed_file():
+    assert CliRunner().invoke(inspect.crd).output == COMMITTED.read_text()
 
 
 def test_the_file_is_the_definition() -> None:

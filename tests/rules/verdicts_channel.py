@@ -88,7 +88,7 @@ def _word(action: str, good: bool, ends: bool) -> str:
 def posts() -> list[Row]:
     """What a host's tool posts, and the answer when the report is in the API server."""
     names = sorted(path.stem for path in KUBEEDGE.glob("http_*.json"))
-    swapped = "KubeEdge takes each of the two for the other (spec/kubeedge.md 5.8)"
+    swapped = "KubeEdge takes each of the two for the other"
     return with_reasons(((name, *_answers(vector(name))) for name in names), {
         "http_post_nodeupgrade_4_anything-else": "KubeEdge takes whatever is no verdict for a success",
         "http_post_nodeupgrade_2_upgrade_failed_rollback_success": swapped,
