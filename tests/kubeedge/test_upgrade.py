@@ -1,12 +1,14 @@
 """Beehive, installed as the quick start says, upgrades a real EdgeCore and takes it back. No setting is changed."""
 
 import filecmp
+import json
 import socket
 import sqlite3
 from contextlib import closing
 
 import pytest
 
+from tests.real.running.build import ETCDCTL, build
 from tests.support.cluster import kubeedge
 from tests.support.cluster.kubeedge import NEW, OLD, CloudCore
 from tests.support.cluster.quickstart import build_and_load, install_agent, install_cloud
@@ -23,6 +25,19 @@ def assert_runs(cluster, edge, version):
         dmi.connect(str(edge.machine.path("/etc/kubeedge/dmi.sock")))
 
 
+def store_v1alpha1_job(cluster):
+    """Leave a job as KubeEdge 1.20 stored it. Listing it needs the webhook of a Pod that is not ready yet."""
+    crd = cluster.api.get("crd", "nodeupgradejobs.operations.kubeedge.io")
+    for version in crd["spec"]["versions"]:
+        version["storage"] = version["name"] == "v1alpha1"
+    cluster.api.kubectl("replace", "-f", "-", stdin=json.dumps(crd))
+    kind = {"apiVersion": "operations.kubeedge.io/v1alpha1", "kind": "NodeUpgradeJob"}
+    cluster.api.apply({**kind, "metadata": {"name": "left"}, "spec": {"version": "v1.20.0", "nodeNames": ["gone"]}})
+    key = "/registry/operations.kubeedge.io/nodeupgradejobs/left"
+    stored = cluster.network.run(build(ETCDCTL), "get", key, "--print-value-only").stdout
+    assert json.loads(stored)["apiVersion"] == kind["apiVersion"]
+
+
 @pytest.mark.timeout(2400)
 def test_real_edgecore_is_upgraded_and_taken_back(cluster, workstation, record_property):
     cloud, edge = cluster.add_node("cloud-1", "1.34.3"), cluster.add_node("edge-7")
@@ -35,10 +50,12 @@ def test_real_edgecore_is_upgraded_and_taken_back(cluster, workstation, record_p
     containers = edge.containers()
     assert len(containers) == 2, "the Pod's sandbox and its container"
 
+    store_v1alpha1_job(cluster)
     build_and_load(workstation, cloud)
     workstation.type(blocks("beside-kubeedge.md", "Beehive instead of KubeEdge's upgrades")[0])
     install_cloud(workstation)
     assert {pod["spec"]["nodeName"] for pod in cluster.api.get("pods", "-n", "kubeedge")["items"]} == {"cloud-1"}
+    assert cluster.api.get("nodeupgradejob", "left")["spec"]["version"] == "v1.20.0"
     install_agent(workstation, edge)
     displaced = cloudcore.displaced_sessions("edge-7")
 
