@@ -1,8 +1,9 @@
-"""informer: the module that owns kube-apiserver.
+"""The informer module, which handles all communication with kube-apiserver.
 
-List and watch, guarded patches, Events, the Lease, our own Secrets. Its rules: `watch.py` (when to list, watch and
-wait), `cache.py` (what is a real change), `answers.py` (what an HTTP answer means), `lease.py` (who leads),
-`events.py` (which Events are one). Its port: `connection.py` and `client.py`.
+It lists and watches objects, applies guarded patches, writes Events, holds the Lease and accesses Beehive's Secrets.
+The pure logic is in `watch.py` (when to list, watch and back off), `cache.py` (which updates are changes),
+`responses.py` (what an HTTP response means), `lease.py` (leader election) and `events.py` (Event aggregation).
+`connection.py` and `client.py` perform the I/O.
 """
 
 from beehive.environment import Environment
@@ -14,7 +15,7 @@ __all__ = ["Config", "make"]
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
-    """Make the module; the Kubernetes client is imported only now."""
-    from modules.informer.module import Informer  # noqa: PLC0415 - costs a second and 70 MB
+    """Create the module. The Kubernetes client library is not imported before this call."""
+    from modules.informer.module import Informer  # noqa: PLC0415 - the import costs a second and 70 MB
 
     return Informer(config, world)

@@ -1,7 +1,7 @@
-"""What is true in the API server, as far as we know, and which news about it is a change. No clock, no network.
+"""The last known state of objects in the API server, and which updates count as changes. No clock or I/O is used.
 
-Versions are compared as the numbers that they are (etcd's revisions), so that nothing ever goes back to an older
-object, in whatever order the answers to our writes, lists, reads and the watch arrive.
+Resource versions are compared as numbers (they are etcd revisions). An object therefore never reverts to an older
+state, regardless of the order in which write responses, lists, reads and watch events arrive.
 """
 
 from collections.abc import Callable, Sequence
@@ -25,13 +25,13 @@ _MOST_DELETED = 10_000
 
 
 class Changed(Struct, Generic[T], frozen=True):
-    """It is new, or differs from before in something that rules look at."""
+    """An object is new, or differs from its previous state in a field that the controllers use."""
 
     object: T
 
 
 class Gone(Struct, frozen=True):
-    """It is no longer there."""
+    """An object has been deleted."""
 
     name: str
     uid: str
@@ -44,7 +44,7 @@ class _Entry(Struct, Generic[T]):
     object: T
     version: int
     since: int
-    """The version at which it began to look as it does: what was decided on any version since then still holds."""
+    """The version of the last relevant change. A decision based on this version or a later one is still valid."""
 
 
 class Cache(Generic[T]):
@@ -52,30 +52,33 @@ class Cache(Generic[T]):
 
     def __init__(self, alike: Callable[[T, T], bool]) -> None:
         self._alike = alike
-        """Are two states of one object the same to every rule?"""
+        """Returns whether two states of an object are equal in all fields that the controllers use."""
         self._entries: dict[str, _Entry[T]] = {}
         self._deleted: dict[str, int] = {}
-        """When objects were deleted, since the last list: a list that was read earlier must not revive them."""
+        """The versions of deletions since the last list, so that a list read earlier does not restore those objects."""
         self.floor = 0
-        """Version of the newest complete list: news up to it are old."""
+        """The version of the newest complete list. Watch events up to this version are ignored."""
         self.newest = 0
-        """The highest version seen: no list that is asked for from now on is older, unless the store is set back."""
+        """The highest version seen. A list requested from now on can be older only if etcd was restored."""
 
     def __len__(self) -> int:
         return len(self._entries)
 
     def objects(self) -> tuple[T, ...]:
-        """All of them."""
+        """Return all cached objects."""
         return tuple(entry.object for entry in self._entries.values())
 
     def get(self, name: str) -> T | None:
-        """One of them."""
+        """Return the named object, or None if it is not cached."""
         entry = self._entries.get(name)
         return entry.object if entry else None
 
     def is_set_back(self, objects: Sequence[T], version: str) -> bool:
-        """This complete list is of a store that was restored: it is older than the last, or, where the restore raised
-        the revision, it lacks a change that was made before its version."""
+        """Return whether this complete list shows that etcd was restored from a backup.
+
+        Such a list is older than the previous one or, if the restore raised the revision, lacks a change that was made
+        before the list's version.
+        """
         number = int(version)
         return number < self.floor or any(
             int(one.metadata.resource_version) < self._changed_at(one.metadata.name) <= number for one in objects
@@ -86,7 +89,7 @@ class Cache(Generic[T]):
         return entry.version if entry else self._deleted.get(name, 0)
 
     def replace(self, objects: Sequence[T], version: str) -> list[Change[T]]:
-        """A complete list came. That of a store which was set back rules, whatever is known."""
+        """Apply a complete list and return the changes. A list from a restored etcd overrides newer entries."""
         number, set_back = int(version), self.is_set_back(objects, version)
         if set_back:
             self._deleted.clear()
@@ -103,20 +106,20 @@ class Cache(Generic[T]):
         return changes
 
     def put(self, one: T) -> list[Change[T]]:
-        """The watch says that it is new or changed."""
+        """Apply an ADDED or MODIFIED watch event and return the changes."""
         return self._take(one) if int(one.metadata.resource_version) > self.floor else []
 
     def learn(self, one: T) -> list[Change[T]]:
-        """A write or a read was answered with it. It adds nothing: the object may have been deleted meanwhile."""
+        """Update an object from a write or read response. Never add one, as it may have been deleted since."""
         return self._take(one) if one.metadata.name in self._entries else []
 
     def passed(self, version: str) -> None:
-        """The watch has come this far, be it by a bookmark: where nothing changes, only that shows a later restore."""
+        """Record the watch's progress, including bookmarks, so that a restore is detected even if no object changes."""
         if version.isdecimal():
             self.newest = max(self.newest, int(version))
 
     def remove(self, name: str, version: str) -> list[Change[T]]:
-        """The watch says that it was deleted at this version."""
+        """Apply a DELETED watch event with this version and return the changes."""
         entry, number = self._entries.get(name), int(version)
         if entry is None or number <= self.floor or number < entry.version:
             return []
@@ -130,9 +133,9 @@ class Cache(Generic[T]):
         return int(one.metadata.resource_version) <= self._deleted.get(one.metadata.name, -1)
 
     def guard(self, name: str, uid: str, version: str) -> str:
-        """The version by which to guard a write that was decided on `version`.
+        """Return the resource version to use as the precondition of a write that was decided on `version`.
 
-        It is the newest that looks the same to every rule, so that a heartbeat does not spoil a decision.
+        This is the newest version without a relevant change, so that a Node heartbeat does not cause a conflict.
         """
         entry = self._entries.get(name)
         if entry is None or entry.object.metadata.uid != uid or not version.isdecimal():

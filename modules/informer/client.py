@@ -1,6 +1,6 @@
-"""Calls to the Kubernetes API as raw bytes, each with a timeout, each status looked at (libraries.md traps 1-6).
+"""A Kubernetes API client that exchanges raw bytes. Every call has a timeout and returns its HTTP status.
 
-The reflector, the writers and the Lease stand on it, and so does the operator's console.
+The reflectors, the writers, leader election and the operator commands all use this client.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete
 
 
 class Stream:
-    """An open watch, or the refusal of one."""
+    """An open watch. If the server rejected the watch, `refused` holds its response."""
 
     def __init__(self, response: aiohttp.ClientResponse, refused: Reply | None, where: str) -> None:
         self._response = response
@@ -40,7 +40,7 @@ class Stream:
         self._where = where
 
     async def lines(self) -> AsyncIterator[list[bytes]]:
-        """Whole lines as they come, those of one read together. Raises UnavailableError when the connection breaks."""
+        """Yield the complete lines of each read as one batch. Raise UnavailableError if the connection breaks."""
         parts: list[bytes] = []
         size = 0
         try:
@@ -59,37 +59,37 @@ class Stream:
 
 
 class Client:
-    """One API server. Every call answers with a Reply, or raises UnavailableError when nothing was answered."""
+    """A client for one API server. Each call returns a Reply, or raises UnavailableError if there is no response."""
 
     def __init__(self, connection: Connection, timeout: float, now: Callable[[], datetime] | None = None) -> None:
         self._connection = connection
         self._timeout = timeout
         self._now = now or (lambda: datetime.now(UTC))
         self.calls: Counter[tuple[str, ...]] = Counter()
-        """How often each verb was answered with each status; `none`: nothing was answered."""
+        """The number of calls by verb and HTTP status. The status `none` means that there was no response."""
 
     @property
     def where(self) -> str:
-        """The server, for people."""
+        """A description of the server for use in messages."""
         return f"the API server at {self._connection.url}"
 
     async def get(self, path: str, timeout: float | None = None) -> Reply:
-        """Read one object, as it is now."""
+        """Read the current state of one object."""
         return await self._call("GET", path, timeout=timeout)
 
     async def list(
         self, path: str, limit: int = 0, token: str = "", selector: str = "", timeout: float | None = None
     ) -> Reply:
-        """Read a list, or one page of at most `limit` objects of it; `token` is the `continue` of the page before."""
+        """Read a list, or a page of at most `limit` objects. `token` is the previous page's `continue` value."""
         query = {"limit": str(limit) if limit else "", "continue": token, "labelSelector": selector}
         return await self._call("GET", path, query, timeout=timeout)
 
     async def create(self, path: str, body: bytes, timeout: float | None = None, grant: Grant | None = None) -> Reply:
-        """Create an object in the list at `path`; `grant` as in `patch`."""
+        """Create an object in the collection at `path`. `grant` works as in `patch`."""
         return await self._call("POST", path, body=body, timeout=timeout, grant=grant)
 
     async def replace(self, path: str, body: bytes, timeout: float | None = None) -> Reply:
-        """Replace an object; the `resourceVersion` in the body makes it compare and swap."""
+        """Replace an object. A `resourceVersion` in the body makes the call a compare-and-swap."""
         return await self._call("PUT", path, body=body, timeout=timeout)
 
     async def patch(
@@ -101,23 +101,24 @@ class Client:
         patience: float = 1.0,
         query: Mapping[str, str] | None = None,
     ) -> Reply:
-        """Patch an object; `kind` is the content type. With `grant`, never sent and not waited for after its end.
+        """Patch an object, with `kind` as the content type.
 
-        `patience` is how many times the usual timeout it may take.
+        With `grant`, the request is neither sent nor awaited once leadership has expired. `patience` is a multiplier
+        for the default timeout.
         """
         return await self._call("PATCH", path, query, body, kind, patience * self._timeout, grant)
 
     async def delete(self, path: str, body: bytes = b"") -> Reply:
-        """Delete an object; the body may hold DeleteOptions."""
+        """Delete an object. The body may contain DeleteOptions."""
         return await self._call("DELETE", path, body=body)
 
     @asynccontextmanager
     async def watch(
         self, path: str, version: str, seconds: float, selector: str = "", name: str = ""
     ) -> AsyncIterator[Stream]:
-        """Open a watch that the server ends after `seconds`; half of that more without a byte breaks it.
+        """Open a watch that the server ends after `seconds`. It fails after 1.5 times that long without data.
 
-        With `name`, of the object with this name alone.
+        With `name`, only the object of that name is watched.
         """
         query = {
             "watch": "true",
@@ -150,7 +151,7 @@ class Client:
         timeout: float | None = None,
         grant: Grant | None = None,
     ) -> Reply:
-        """A server that is too busy (429) is asked again when it said, as long as that fits into the timeout."""
+        """Send a request. Retry once after a 401, and honor the Retry-After of a 429 while the timeout allows."""
         loop = asyncio.get_running_loop()
         limit = Limit(loop, loop.time() + (self._timeout if timeout is None else timeout), grant)
         renewed = False
@@ -175,7 +176,10 @@ class Client:
             await asyncio.sleep(pause)
 
     async def _log_in(self, clock: Callable[[], float]) -> float:
-        """Read the credentials if need be. The seconds for it are no part of a call: a plugin may wait for a person."""
+        """Load the credentials if necessary and return the seconds spent.
+
+        That time does not count against the call's timeout, because a credential plugin may wait for user input.
+        """
         began = clock()
         try:
             await self._connection.session()
@@ -257,9 +261,9 @@ def _verb(method: str, query: Mapping[str, str]) -> str:
 
 
 def _abandon(response: aiohttp.ClientResponse) -> None:
-    """End a watch at once and without an await, so that nothing comes between a cancelled watch and its end.
+    """Close a watch synchronously, so that nothing can interrupt the cleanup of a cancelled watch.
 
-    A TLS connection is not taken leave of: a peer that hangs would keep the socket open for half a minute.
+    The TLS shutdown is skipped, because an unresponsive peer would keep the socket open for 30 seconds.
     """
     transport = response.connection.transport if response.connection else None
     response.close()

@@ -1,7 +1,7 @@
-"""Keeps ended jobs small: nobody writes in them any more, but they stay until somebody deletes them. Pure.
+"""Reduce the memory use of finished jobs, which no longer change but stay cached until they are deleted.
 
-A decoder makes a string anew wherever it finds one, so a job of 5,000 nodes has `Successful` 5,000 times, and each name
-twice.
+The decoder allocates a new string for every occurrence, so a job of 5,000 nodes would hold `Successful` 5,000 times and
+each node name twice.
 """
 
 from msgspec.structs import force_setattr
@@ -12,7 +12,7 @@ _TEXTS = ("node_name", "phase", "since", "historic_version", "current_version", 
 
 
 def shared(job: NodeUpgradeJob) -> NodeUpgradeJob:
-    """The same job, which must be newly read. Once it has ended, equal strings of its entries are one string."""
+    """Deduplicate the strings in a finished job's node entries. The job is mutated, so it must be newly decoded."""
     if job.status.phase in (COMPLETED, FAILURE):
         texts = {name: name for name in job.spec.node_names or ()}
         for entry in job.status.node_status or ():

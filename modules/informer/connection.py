@@ -1,7 +1,7 @@
-"""The way to kube-apiserver: address, credentials, TLS, and how its failures read.
+"""The connection to kube-apiserver: address, credentials, TLS and error messages.
 
-Credentials are read again when the server no longer takes them (401) or its certificate is no longer trusted, because
-the library reads files once and never runs a kubeconfig's plugin again (libraries.md 1).
+Credentials are reloaded when the server rejects them (401) or its certificate is no longer trusted, because the client
+library reads files only once and never reruns a kubeconfig's credential plugin.
 """
 
 import asyncio
@@ -29,16 +29,16 @@ from modules.informer.direct import Direct
 
 _POD = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _CONNECTIONS = 160
-"""More than Node patches, job writes, Events and watches take together: the Lease never waits for one."""
+"""The pool size. It exceeds what Node patches, job writes, Events and watches use, so Lease calls never wait."""
 _RETIRED = 4
 _TOKEN_FRESH = 0.25
-"""Seconds between two looks at the token's file, unless the token is refused."""
+"""Seconds between checks of the token file. A rejected token is reread immediately."""
 _LACKS = re.compile(r"Expected object with name (?P<name>.*) in .*/(?P<kind>context|cluster|user)s list$")
-"""How the library says that a kubeconfig names what it does not have."""
+"""Matches the client library's error for a context, cluster or user that is missing from a kubeconfig."""
 
 
 class Connection:
-    """A session with the API server that `config` names; `async with` closes it."""
+    """An HTTP session with the API server that `config` specifies. Use `async with` to close it."""
 
     def __init__(self, config: Config, environment: Mapping[str, str] = os.environ) -> None:
         self._config = _located(config, environment)
@@ -48,13 +48,13 @@ class Connection:
         self._environment_proxy: str | None = None
         self._token = _TokenFile(self._config.token_file)
         self._retired: list[ApiClient] = []
-        """Their calls may still be in flight, and a session that is closed under a call fails in strange ways."""
+        """Replaced clients. They stay open because closing a session makes its in-flight calls fail obscurely."""
         self._made_of: tuple[object, ...] = ()
         self._outdated = True
         self.direct: Direct | None = None
-        """The short way on the pool of the last `session`; none through a proxy, or with a user in the address."""
+        """The fast path on the current session's pool. None if a proxy is used or the URL contains a user name."""
         self.generation = 0
-        """Counts how often the credentials were read."""
+        """The number of times that the credentials have been loaded."""
 
     async def __aenter__(self) -> "Connection":
         return self
@@ -62,17 +62,18 @@ class Connection:
     async def __aexit__(self, *_: object) -> None:
         for client in (*self._retired, *([self._client] if self._client else ())):
             await client.close()
-        await asyncio.sleep(0)  # the sockets of abandoned watches are closed in the loop's next turn
+        await asyncio.sleep(0)  # the sockets of aborted watches close in the next loop iteration
 
     @property
     def url(self) -> str:
-        """The server, for people and as the start of every address."""
+        """The server's base URL. Until the kubeconfig has been loaded, this is the kubeconfig's path."""
         known = self._settings.host if self._settings else None
         return known or self._config.server or self._config.kubeconfig
 
     async def session(self) -> aiohttp.ClientSession:
-        """Raises UnavailableError while a file that it needs is not there, ConfigError when a kubeconfig makes no
-        sense.
+        """Return the HTTP session, reloading the credentials if necessary.
+
+        Raise UnavailableError if a required file is missing, and ConfigError if the kubeconfig is invalid.
         """
         if self._client is None or self._outdated:
             self._client = await self._renewed()
@@ -80,7 +81,7 @@ class Connection:
         return session
 
     async def _renewed(self) -> ApiClient:
-        """A new client only where something that it is made of has changed."""
+        """Reload the settings. Create a new client only if the address, proxy or TLS configuration has changed."""
         settings = await self._read()
         made_of, old = _ingredients(settings), self._client
         client = old if old and made_of == self._made_of else _client(settings)
@@ -100,11 +101,11 @@ class Connection:
             url = yarl.URL(self.url, encoded=True)
             plain = url.scheme in ("http", "https") and "@" not in url.raw_authority and not self.proxy
             return Direct(pool, url, self.tls_name) if plain and pool else None
-        except ValueError:  # the session says what is wrong with it
+        except ValueError:  # a request through the session will report the invalid URL
             return None
 
     def headers(self) -> dict[str, str]:
-        """Who we are."""
+        """Return the Authorization header, if there is a token."""
         if self._config.token_file:
             return {"Authorization": f"Bearer {self._token.read()}"}
         key = self._settings.api_key.get("BearerToken") if self._settings else None
@@ -112,16 +113,16 @@ class Connection:
 
     @property
     def tls_name(self) -> str | None:
-        """The name that the server's certificate must have, where the kubeconfig gives one."""
+        """The name to verify in the server's certificate, if the kubeconfig specifies one."""
         return self._settings.tls_server_name if self._settings else None
 
     @property
     def proxy(self) -> str | None:
-        """A proxy that the kubeconfig or else the environment names."""
+        """The proxy URL from the kubeconfig or, failing that, from the environment."""
         return (self._settings.proxy if self._settings else None) or self._environment_proxy
 
     def renew(self, generation: int) -> None:
-        """The credentials of this generation were refused: the next call reads them again."""
+        """Make the next call reload the credentials, unless they were already reloaded after `generation`."""
         if generation == self.generation:
             self._token.forget()
             self._outdated = True
@@ -153,7 +154,7 @@ def _present(kubeconfig: str) -> str:
 
 
 class _TokenFile:
-    """A token that is replaced from time to time, as kubelet does with a projected one."""
+    """A token file that may be rotated, as kubelet does with a projected token."""
 
     def __init__(self, path: str) -> None:
         self._path = Path(path)
@@ -180,7 +181,7 @@ class _TokenFile:
 
 
 def _located(config: Config, environment: Mapping[str, str]) -> Config:
-    """The same, with one of `server` and `kubeconfig` set."""
+    """Return the connection settings with `server` or `kubeconfig` set, from the environment if necessary."""
     if config.server or config.kubeconfig:
         return config
     host, port = environment.get("KUBERNETES_SERVICE_HOST"), environment.get("KUBERNETES_SERVICE_PORT", "443")
@@ -210,7 +211,7 @@ def _ingredients(settings: Configuration) -> tuple[object, ...]:
 
 
 def _state(path: str | None) -> tuple[str, int, int] | None:
-    """Which file this is, and in which state."""
+    """Return the file's path, modification time and inode, or None if the file is not accessible."""
     try:
         found = Path(path).stat() if path else None
     except OSError:
@@ -226,8 +227,11 @@ def _client(settings: Configuration) -> ApiClient:
 
 
 def _without_environment(client: ApiClient) -> ApiClient:
-    """The library's session looks for a netrc file and a proxy in two threads at each request, and breaks where a netrc
-    file has credentials beside our token. Ours takes its connector over."""
+    """Replace the library's session with one that keeps its connector but ignores the environment.
+
+    On each request, the library's session looks for a netrc file and a proxy in two threads. It also fails if a netrc
+    file has credentials in addition to the bearer token.
+    """
     library: aiohttp.ClientSession = client.rest_client.pool_manager
     hooks = aiohttp.TraceConfig()
     hooks.on_request_headers_sent.append(_before_sending)
@@ -239,13 +243,13 @@ def _without_environment(client: ApiClient) -> ApiClient:
 
 
 async def _before_sending(_session: object, context: SimpleNamespace, _request: object) -> None:
-    """The call's `Check`: despite its name the hook comes when there is a connection, and nothing is sent yet."""
+    """Run the call's `Check`. Despite its name, aiohttp's hook runs after connecting and before anything is sent."""
     if check := (context.trace_request_ctx or {}).get("check"):
         check()
 
 
 def _proxy_of(url: str, environment: Mapping[str, str]) -> str | None:
-    """`https_proxy` and the like, unless `no_proxy` names the host."""
+    """Return the proxy from `https_proxy` or `http_proxy`, unless `no_proxy` matches the host."""
     parts = urlsplit(url)
     named = {key.lower(): value for key, value in environment.items() if value}
     if proxy_bypass_environment(parts.hostname or "", {"no": named.get("no_proxy", "")}):
@@ -254,12 +258,12 @@ def _proxy_of(url: str, environment: Mapping[str, str]) -> str | None:
 
 
 def untrusted(error: BaseException) -> bool:
-    """Is it that we do not trust the server's certificate?"""
+    """Return whether verification of the server's certificate failed."""
     return isinstance(error, aiohttp.ClientConnectorCertificateError)
 
 
 def explain(error: BaseException) -> str:
-    """Why a call was not answered, in a few words."""
+    """Return a short explanation of why a call got no response."""
     if isinstance(error, TimeoutError):
         return "no answer in time"
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
@@ -272,7 +276,7 @@ def explain(error: BaseException) -> str:
 
 
 def _words(error: BaseException) -> str:
-    """The system's own words for an error number, else the error's own; never empty, one line."""
+    """Return the OS message for an errno, or else the error's own text, as one non-empty line."""
     if isinstance(error, OSError) and error.errno and error.errno > 0:
         text = os.strerror(error.errno)
         return text[:1].lower() + text[1:]

@@ -1,9 +1,9 @@
-"""Is the installed CustomResourceDefinition of jobs Beehive's? Each write of a job asks it (product.md 3.4.4). Pure.
+"""Verify with each write to a job that the installed CustomResourceDefinition (CRD) is Beehive's.
 
-Another one, such as KubeEdge's, lacks fields, and the API server drops them already when it reads the stored job: any
-write, of whatever field, deletes them for good, spec.suspend and the nodes' attempts among them. So each write also
-sets a field that only Beehive's definition has, in the part of the job that this write cannot change. With
-fieldValidation=Strict another definition refuses the whole; with Beehive's nothing comes of it.
+Another CRD, such as KubeEdge's, lacks some fields, and the API server prunes those when it reads the stored job. Any
+write would then delete them permanently, including spec.suspend and the nodes' attempts. Each write therefore also sets
+a field that only Beehive's CRD has, in the part of the job that the write cannot change. With fieldValidation=Strict,
+another CRD rejects the whole write. With Beehive's CRD, the extra operation has no effect.
 """
 
 from beehive.api.crd import NAME
@@ -12,7 +12,7 @@ from beehive.messages.kubernetes import Denied, PatchJob, PatchJobStatus, PatchN
 PATH = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{NAME}"
 STRICT = {"fieldValidation": "Strict"}
 REFUSED = "strict decoding error"
-"""Stands in the answer to a write that names a field which the definition lacks."""
+"""Appears in the response to a write that sets a field which the CRD lacks."""
 _OF_A_STATUS = PatchOperation("add", "/spec/onOffline", "Skip")
 _OF_THE_REST = PatchOperation("add", "/status", {"observedGeneration": 0})
 
@@ -24,7 +24,7 @@ OTHER = Denied(
 
 
 def question(request: PatchJobStatus | PatchJob | PatchNode, deleting: bool) -> tuple[PatchOperation, ...]:
-    """What asks it; nothing for a Node, and for a job that is on its way out and has nothing to lose."""
+    """Return the patch operations for the CRD check. Nodes need none, nor do non-status writes to a deleted job."""
     match request:
         case PatchJobStatus():
             return (_OF_A_STATUS,)

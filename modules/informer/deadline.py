@@ -1,4 +1,4 @@
-"""How long a call may last: to its deadline, and never beyond the grant of leadership (product.md 3.4)."""
+"""Limit an API call to its deadline and to the time for which this process is the leader."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -7,29 +7,29 @@ from beehive.errors import UnavailableError
 from modules.informer.responses import Reply
 
 Grant = Callable[[], float]
-"""Until when, on the loop's clock, it is ours to write; asked at the moment of each write, and while it lasts."""
+"""Returns the event loop time at which leadership expires. It is called before and during each write."""
 Check = Callable[[], None]
-"""Raises UnavailableError where a call that has its connection may not be sent any more."""
+"""Runs when a call has obtained its connection. Raises UnavailableError if the request may no longer be sent."""
 _LEADS_NOT = "this process does not lead now"
 
 
 class Limit:
-    """Ends a call at its deadline, or with the grant, which may be renewed meanwhile: one timer for both."""
+    """One timer that ends a call at its deadline or when leadership expires. Leadership may be renewed meanwhile."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, deadline: float, grant: Grant | None) -> None:
         self._loop, self.deadline, self._grant = loop, deadline, grant
 
     def end(self) -> float:
-        """On the loop's clock, as it stands now."""
+        """Return the event loop time at which the call must end, given the current leadership expiry."""
         return min(self.deadline, self._grant()) if self._grant else self.deadline
 
     def check_grant(self) -> None:
-        """Raises UnavailableError when it has ended."""
+        """Raise UnavailableError if leadership has expired."""
         if self._grant and self._grant() <= self._loop.time():
             raise UnavailableError(_LEADS_NOT) from None
 
     async def around(self, call: Awaitable[Reply]) -> Reply:
-        """Raises TimeoutError."""
+        """Await `call`. Raise TimeoutError if the limit is reached first."""
         async with asyncio.timeout(None) as scope:
             self._timer = self._loop.call_at(self.end(), self._look, scope)
             try:

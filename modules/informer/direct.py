@@ -1,8 +1,9 @@
-"""Patches and creations, of which a job makes four for each node, straight on a connection of aiohttp's pool.
+"""A fast path that sends PATCH and POST requests directly on a connection from aiohttp's pool.
 
-Pool, TLS and the parser of answers are the library's. Left out is what its session builds anew for each request (URL,
-headers, payload, a task to send it), which was a sixth of a job's CPU (DECISIONS.md). The session repeats neither verb,
-so both ways behave alike: `tests/modules/informer/test_direct.py` holds them to that.
+A job makes four such requests per node. The pool, TLS and the response parser are still aiohttp's. The fast path skips
+what a session builds for each request (URL, headers, payload and a sending task), which took a sixth of a job's CPU
+time (DECISIONS.md). A session does not retry either method, so both paths behave the same.
+`tests/modules/informer/test_direct.py` verifies that.
 """
 
 import asyncio
@@ -22,7 +23,7 @@ _PRINTABLE = bytes((*range(0x20, 0x7F), *range(0x80, 0x100)))
 
 
 class Response(NamedTuple):
-    """A whole answer."""
+    """A complete HTTP response."""
 
     status: int
     headers: Mapping[str, str]
@@ -30,7 +31,7 @@ class Response(NamedTuple):
 
 
 class Direct:
-    """The server at `url`, reached without a proxy; `tls_name` is the name that its certificate must have."""
+    """A client for the server at `url`, without a proxy. `tls_name` is the name to verify in its certificate."""
 
     def __init__(self, pool: aiohttp.BaseConnector, url: yarl.URL, tls_name: str | None) -> None:
         self._pool = pool
@@ -40,9 +41,9 @@ class Direct:
     async def request(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes, check: Check
     ) -> Response:
-        """`target` is path and query, encoded; `check` is the last thing before it is sent.
+        """Send a request to `target`, the encoded path and query. Call `check` immediately before sending.
 
-        Raises what `check` or a session raises.
+        Raise the same errors as an aiohttp session, or the error that `check` raises.
         """
         message = self._head(method, target, headers, len(body)) + body
         connection = await self._pool.connect(self._where, [], CONNECTING)
@@ -52,13 +53,13 @@ class Direct:
             connection.release()
             return response
         finally:
-            connection.close()  # unless it was released: what is still on its way must reach no other call
+            connection.close()  # no effect after release; a late response must not reach another call
 
     def _head(self, method: str, target: str, headers: Mapping[str, str], length: int) -> bytes:
         lines = [f"{method} {self._prefix}{target} HTTP/1.1", f"Host: {self._host}", f"Content-Length: {length}"]
         lines += map(": ".join, headers.items())
         head = "\r\n".join((*lines, "", "")).encode()
-        if len(head.translate(None, _PRINTABLE)) != 2 * len(lines) + 2:  # nothing but the ends of lines is left
+        if len(head.translate(None, _PRINTABLE)) != 2 * len(lines) + 2:  # only the line endings may remain
             raise ValueError("the address or the token holds a control character")
         return head
 

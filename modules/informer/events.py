@@ -1,7 +1,8 @@
-"""Which Kubernetes Events are one, and what is written of them. Pure.
+"""Aggregate Kubernetes Events and build their request bodies. No I/O is performed.
 
-Equal ones within the window become one with a count; from the eleventh different sentence of one object and reason
-on, they share one Event whose sentence is the latest. So a story stays a dozen lines however many nodes tell it.
+Identical Events within ten minutes become one Event with a count. After ten different messages for the same object and
+reason, further messages share one Event that shows the latest. The number of Events on a job therefore does not grow
+with its number of nodes.
 """
 
 from itertools import count
@@ -15,7 +16,7 @@ from beehive.messages.kubernetes import RecordEvent
 from beehive.text import shortened, utf8_size
 
 NAMESPACE = "default"
-"""Events about objects without a namespace belong here."""
+"""The namespace of Events about cluster-scoped objects."""
 COMBINED = "(combined from similar events) "
 _WINDOW = 600.0
 _MOST_SENTENCES = 10
@@ -28,7 +29,7 @@ _Story = tuple[str, str, str, bool]
 
 
 class Line(Struct, frozen=True):
-    """One Event, with how often it happened."""
+    """One Event and its number of occurrences."""
 
     said: RecordEvent
     note: str
@@ -36,11 +37,11 @@ class Line(Struct, frozen=True):
     last: float
     count: int
     number: int
-    """Its own within one ledger: the Event is named by it, so a write may be repeated."""
+    """Unique within one aggregator. It is part of the Event's name, which makes a write safe to retry."""
 
 
 class EventAggregator:
-    """What was said lately."""
+    """The recent Events, kept for deduplication and aggregation."""
 
     def __init__(self, component: str, host: str) -> None:
         self._source = {"component": component, "host": host}
@@ -49,7 +50,7 @@ class EventAggregator:
         self._stories: dict[_Story, tuple[float, set[str]]] = {}
 
     def record(self, said: RecordEvent, now: float) -> tuple[Key, Line]:
-        """It was said: the line that it belongs to, and its key."""
+        """Count an occurrence. Return the key and the updated state of the Event that it belongs to."""
         note = fitted_note(said.note)
         story = (said.kind, said.uid, said.reason, said.warning)
         combined = self._is_one_too_many(story, note, now)
@@ -76,7 +77,7 @@ class EventAggregator:
         return combined
 
     def body(self, line: Line, name: str) -> dict[str, Any]:
-        """The Event to create."""
+        """Return the Event object to create."""
         said = line.said
         return {
             "apiVersion": "v1",
@@ -98,7 +99,7 @@ class EventAggregator:
 
 
 def again(line: Line) -> dict[str, Any]:
-    """What changes in an Event when it happens again; a merge patch."""
+    """Return the merge patch that updates an Event after another occurrence."""
     return {"count": line.count, "lastTimestamp": rfc3339(line.last), "message": line.note}
 
 

@@ -1,4 +1,4 @@
-"""Does somebody else write what only we should write? The API server says who wrote a status (managedFields). Pure."""
+"""Detect another controller that writes job statuses, using the managedFields that the API server records."""
 
 from collections.abc import Callable, Mapping
 
@@ -9,11 +9,11 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import from_rfc3339
 
 OURS = "beehive"
-"""Our name there: the User-Agent of our calls."""
+"""Beehive's field manager name, which the API server takes from the User-Agent."""
 ANOTHER = "AnotherController"
-"""Reason of the Event on a job that somebody else writes."""
+"""The reason of the Event on a job whose status another controller writes."""
 RECENT = 600.0
-"""Seconds for which a foreign write counts: who was switched off is not complained of for ever."""
+"""Seconds for which another controller's write counts, so that the warning ends after it is disabled."""
 
 
 class _Field(Struct, frozen=True, rename="camel", gc=False):
@@ -35,41 +35,41 @@ Read = Callable[[bytes | msgspec.Raw], NodeUpgradeJob]
 
 
 class Foreign(Struct, frozen=True):
-    """Who wrote a job's status beside us, and when."""
+    """Another field manager that wrote a job's status, and the time of its write."""
 
     manager: str
     at: float
 
 
 class ForeignWriters:
-    """Remembers the last foreign writer of each job's status."""
+    """The most recent other writer of each job's status."""
 
     def __init__(self) -> None:
         self._last: dict[str, Foreign] = {}
 
     def reading(self, read: Read) -> Read:
-        """`read`, and a look at who wrote what is read."""
+        """Wrap the decoder `read` so that it also records other writers of each job."""
 
         def noting(raw: bytes | msgspec.Raw) -> NodeUpgradeJob:
             job = read(raw)
             found = foreign(raw)
-            if found is not None:  # our next write takes their fields over, and the API server forgets them
+            if found is not None:  # managedFields loses this entry when Beehive's next write takes over its fields
                 self._last[job.metadata.name] = found
             return job
 
         return noting
 
     def forget(self, name: str) -> None:
-        """The job is gone."""
+        """Drop the record of a deleted job."""
         self._last.pop(name, None)
 
     def standing(self, now: float) -> Mapping[str, str]:
-        """Name of a job -> who wrote its status within the last ten minutes."""
+        """Return the other managers that wrote a status within the last ten minutes, by job name."""
         return {name: one.manager for name, one in list(self._last.items()) if now - one.at < RECENT}
 
 
 def foreign(raw: bytes | msgspec.Raw) -> Foreign | None:
-    """The last who wrote the status and is not us."""
+    """Return the most recent writer of the job's status other than Beehive, if any."""
     found = [
         Foreign(one.manager, _moment(one.time))
         for one in _headed(raw).metadata.managed_fields or ()
@@ -86,7 +86,7 @@ def _moment(text: str) -> float:
 
 
 def warning(standing: Mapping[str, str]) -> str:
-    """The sentence for people; empty where nobody does."""
+    """Return the warning about other writers, or an empty string if there are none."""
     if not standing:
         return ""
     name = min(standing)

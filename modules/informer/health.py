@@ -1,4 +1,4 @@
-"""What the informer shows to operators beside its answers: numbers, and a word where somebody else writes our jobs."""
+"""Expose the informer's metrics, and warn when another controller writes a job's status."""
 
 import functools
 import logging
@@ -18,7 +18,7 @@ log = logging.getLogger("beehive.informer")
 
 
 class Exhibit:
-    """Of one run. A scrape reads it from another thread, so what it reads is replaced, never changed."""
+    """The metrics and warnings of one run. Scrapes run in another thread, so data is replaced, never mutated."""
 
     def __init__(
         self,
@@ -31,12 +31,14 @@ class Exhibit:
         self._figures, self._contest, self._recorder = figures, contest, recorder
         self._world, self._leads = world, leads
         self._jobs: tuple[NodeUpgradeJob, ...] | None = None
-        """None before the first list: a number shown then would be a wrong one, and its correction look like news."""
+        """None before the first list. A value exported earlier would be wrong, and its correction look like a
+        change.
+        """
         self._complained: set[str] = set()
-        """Uids of jobs whose foreign writer was told of."""
+        """The UIDs of jobs for which another writer has already been reported."""
 
     def derive(self, client: Client) -> None:
-        """Set up what a scrape finds out by itself."""
+        """Register the metrics that are computed at scrape time."""
         derived, count = self._figures.derived, shown.NodeCount()
         of_jobs: dict[Metric, Callable[[tuple[NodeUpgradeJob, ...]], Values | float]] = {
             shown.JOBS: shown.by_phase,
@@ -57,7 +59,7 @@ class Exhibit:
         return {} if jobs is None else read(jobs)
 
     def jobs_changed(self, jobs: tuple[NodeUpgradeJob, ...], changes: Iterable[Change[NodeUpgradeJob]]) -> None:
-        """All jobs as they are, and which of them are news."""
+        """Store the current jobs and, on the leader, check the changed ones for other writers."""
         self._jobs = jobs
         for change in changes:
             if isinstance(change, Gone):
@@ -67,7 +69,7 @@ class Exhibit:
                 self._complain(change.object)
 
     def _complain(self, job: NodeUpgradeJob) -> None:
-        """Say on a job, once, that somebody else writes its status."""
+        """Log a warning and emit an Event if another controller writes the job's status, once per job."""
         meta, others = job.metadata, self._contest.standing(self._world.now())
         if meta.name not in others or meta.uid in self._complained:
             return

@@ -1,4 +1,4 @@
-"""The kinds that the informer keeps: where they are, how they are read, when two of them are the same to rules."""
+"""The resource kinds that the informer caches: their API paths, decoders and equality checks."""
 
 import hashlib
 from collections.abc import Callable
@@ -22,7 +22,7 @@ class ListMeta(Struct, frozen=True, rename="camel"):
 
 
 class ListBody(Struct, frozen=True):
-    """A page; each item is read by itself, so that one that cannot be read spoils only itself."""
+    """One page of a list. Items are decoded separately, so that an invalid item does not affect the others."""
 
     metadata: ListMeta
     items: list[msgspec.Raw] | None = None
@@ -44,7 +44,7 @@ _headed = msgspec.json.Decoder(_Headed).decode
 
 
 class SecretMark(Struct, frozen=True):
-    """What is kept of a Secret: enough to see that it changed, nothing that is secret."""
+    """The cached form of a Secret. It holds a hash of the data, which reveals changes but not the content."""
 
     metadata: ObjectMeta
     digest: bytes
@@ -56,23 +56,23 @@ class _SecretBody(Struct, frozen=True):
 
 
 class Kind(Struct, Generic[T], frozen=True):
-    """One kind in the API."""
+    """A resource kind in the Kubernetes API."""
 
     title: str
-    """In the plural, for people."""
+    """The plural name, for use in messages."""
     path: str
-    """Of its list."""
+    """The API path of the collection."""
     read: Callable[[bytes | msgspec.Raw], T]
-    """Raises msgspec.MsgspecError for what cannot be read, and ValueError for a version that is no number."""
+    """Decodes an object. Raises msgspec.MsgspecError if it is invalid, or ValueError if its version is not numeric."""
     alike: Callable[[T, T], bool]
     page: int
-    """Objects asked for at once."""
+    """The number of objects to request per page."""
     absent: str = ""
-    """What to do when the API server does not know the kind."""
+    """The advice to show when the API server does not serve this kind."""
 
 
 def header(raw: bytes | msgspec.Raw) -> ObjectMeta:
-    """The metadata of anything; empty where even that cannot be read."""
+    """Decode only the metadata of an object. Return empty metadata if that fails."""
     try:
         return _headed(raw).metadata
     except msgspec.MsgspecError:
@@ -80,12 +80,12 @@ def header(raw: bytes | msgspec.Raw) -> ObjectMeta:
 
 
 def same_job(one: NodeUpgradeJob, other: NodeUpgradeJob) -> bool:
-    """Equal but for the version."""
+    """Return whether two states of a job are equal, ignoring the resource version."""
     return _same_meta(one.metadata, other.metadata) and one.spec == other.spec and one.status == other.status
 
 
 def same_node(one: Node, other: Node) -> bool:
-    """Equal but for the version and the heartbeats."""
+    """Return whether two states of a Node are equal, ignoring the resource version and heartbeat times."""
     return (
         _same_meta(one.metadata, other.metadata)
         and one.spec == other.spec
@@ -103,7 +103,7 @@ def _standing(one: NodeCondition) -> tuple[str, str, str, str, str | None]:
 
 
 def same_secret(one: SecretMark, other: SecretMark) -> bool:
-    """Equal in their data."""
+    """Return whether two states of a Secret have the same UID and data."""
     return one.metadata.uid == other.metadata.uid and one.digest == other.digest
 
 
@@ -140,7 +140,7 @@ JOBS: Kind[NodeUpgradeJob] = Kind(
     path=f"/apis/{API_VERSION}/{PLURAL}",
     read=lambda raw: shared(_numbered(_job(raw))),
     alike=same_job,
-    page=20,  # a job may be 1 MiB
+    page=20,  # a job can be as large as 1 MiB
     absent="its definition is not installed: kubectl apply -f configs/crd, or beehive crd | kubectl apply -f -",
 )
 NODES: Kind[Node] = Kind(
@@ -153,6 +153,6 @@ NODES: Kind[Node] = Kind(
 
 
 def secrets_in(namespace: str) -> Kind[SecretMark]:
-    """The Secrets of one namespace."""
+    """Return the Kind for the Secrets in one namespace."""
     path = f"/api/v1/namespaces/{namespace}/secrets"
     return Kind(title="Secrets", path=path, read=_read_secret, alike=same_secret, page=100)

@@ -1,4 +1,4 @@
-"""Takes, renews and releases the Lease, as `lease.py` decides; the grant is read synchronously by every writer."""
+"""Acquire, renew and release the Lease as `lease.py` decides. Writers read the expiry time synchronously."""
 
 import asyncio
 import logging
@@ -23,13 +23,13 @@ _read = msgspec.json.Decoder(Lease).decode
 
 
 class Leadership:
-    """This process's claim. `grant` is the end of its leadership on the loop's clock, 0.0 without one."""
+    """This process's participation in leader election."""
 
     def __init__(self, client: Client, config: Config, world: Environment, tell: Callable[[float], None]) -> None:
         self.candidate = True
-        """False: take the Lease no more (the process ends), but keep it while it is ours."""
+        """False during shutdown: the Lease is no longer acquired, but it is still renewed while held."""
         self.trouble = ""
-        """Why the Lease can't be read or written; empty when it can."""
+        """Why the Lease cannot be read or written. Empty if there is no error."""
         self._client = client
         self._world = world
         self._tell = tell
@@ -47,11 +47,11 @@ class Leadership:
         self._path = f"/apis/coordination.k8s.io/v1/namespaces/{config.namespace}/leases"
 
     def grant(self) -> float:
-        """Until when it is ours to write, on the loop's clock."""
+        """Return the event loop time at which leadership expires, or 0.0 if this process is not the leader."""
         return self._standing.grant
 
     async def run(self, on_trouble: Callable[[], None]) -> None:
-        """For ever."""
+        """Take part in the election until cancelled. Call `on_trouble` whenever `trouble` changes."""
         while True:
             before = self.trouble
             await (self._turn() if self._elect else self._lead_alone())
@@ -61,7 +61,7 @@ class Leadership:
             await asyncio.sleep(self._pause())
 
     async def release(self) -> None:
-        """Give it up at the end, so that another can lead at once; a second at most."""
+        """Release the Lease at shutdown so that another process can lead at once. Wait for at most one second."""
         leading = self._standing.grant > 0
         self._lose("this process ends", logging.INFO)
         if leading and self._elect:
@@ -73,7 +73,7 @@ class Leadership:
                 _log.warning("the Lease could not be released and will run out: %s", why)
 
     async def _give_back(self) -> None:
-        """A conflict may come from a renewal of ours that was cut off; whoever holds it now keeps it."""
+        """Clear the Lease's holder if it is this process. Retry a conflict, which an interrupted renewal can cause."""
         while (lease := self._standing.lease) and lease.spec.holder_identity == self._terms.identity:
             body = msgspec.json.encode(rules.released(lease, self._world.now()))
             if (await self._client.replace(f"{self._path}/{self._terms.name}", body)).status != 409:
@@ -126,12 +126,13 @@ class Leadership:
             self.trouble = ""
             self._lead(_decoded(reply), sent)
             return
-        await self._look()  # it may have been changed, taken or deleted; the next turn acts on what is true
+        await self._look()  # the Lease may have been changed, taken over or deleted
         decision = rules.decide(self._standing, self._terms, _clock(), self._world.now())
         if isinstance(decision, rules.Lost):
             self._lose(decision.why)
         elif isinstance(decision, rules.Renew) and reply.status == 409 and again:
-            # An earlier renewal stands whose answer was lost: that took most of the grant, and a pause takes the rest.
+            # An earlier renewal was applied but its response was lost. Retry now, because that timeout used most of the
+            # leadership period and a delay would use the rest.
             await self._write(decision.lease, again=False)
             return
         if reply.status != 409 and self._standing.lease == lease_before:
@@ -158,7 +159,7 @@ class Leadership:
         self._tell(self._standing.grant)
 
     def _patience(self) -> float:
-        """A call must leave time for another one before the grant ends, and never outlast the grant."""
+        """Return a Lease call's timeout, which leaves time for a retry and never extends past the leadership expiry."""
         terms = self._terms
         patience = max(1.0, terms.deadline * 0.4)
         return max(0.01, min(patience, self._standing.grant - _clock())) if self._standing.grant else patience

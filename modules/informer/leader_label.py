@@ -1,4 +1,4 @@
-"""The label by which the hub's Service finds the Pod that leads (product.md 3.4)."""
+"""Maintain the Pod label with which the CloudHub Service selects the leader."""
 
 import asyncio
 import contextlib
@@ -15,9 +15,9 @@ from modules.informer.responses import Reply, sentence, succeeded
 
 LABEL, LEADER = "beehive/role", "leader"
 _AGAIN = 2.0
-"""Seconds until the next try after the API server did not answer or refused."""
+"""Seconds before a retry after the API server failed to respond or rejected a request."""
 _CHECK = 10.0
-"""Seconds between two looks of the leader at the labels: a person, a restore or a late write may change them."""
+"""Seconds between the leader's label checks. A user, an etcd restore or a delayed write can change the labels."""
 _log = logging.getLogger("beehive.informer")
 
 
@@ -30,7 +30,11 @@ class _Pods(Struct, frozen=True):
 
 
 class Role:
-    """Keeps the label right: off our own Pod at the start; a new leader takes it off all others, then sets its own."""
+    """The reconciler of the leader label.
+
+    A process removes the label from its own Pod at startup and when it loses leadership. The leader removes it from all
+    other Pods and then labels its own.
+    """
 
     def __init__(self, client: Client, namespace: str, pod: str, grant: Grant) -> None:
         self._client, self._pod, self._grant = client, pod, grant
@@ -40,13 +44,13 @@ class Role:
         self._changed.set()
 
     def tell(self, leads: bool) -> None:
-        """Whether this process leads now."""
+        """Record whether this process is the leader."""
         if leads != self._leads:
             self._leads = leads
             self._changed.set()
 
     async def run(self) -> None:
-        """For ever."""
+        """Reconcile the label until cancelled."""
         trouble = ""
         while True:
             with contextlib.suppress(TimeoutError):
@@ -84,7 +88,7 @@ class Role:
     async def _label(self, pod: str, value: str | None, grant: Grant | None) -> None:
         body = msgspec.json.encode({"metadata": {"labels": {LABEL: value}}})
         reply = await self._client.patch(f"{self._pods}/{pod}", body, MERGE_PATCH, grant)
-        if reply.status != 404 or pod == self._pod:  # another that is gone needs no label taken off
+        if reply.status != 404 or pod == self._pod:  # another Pod that no longer exists has no label to remove
             _good(reply)
 
 

@@ -1,9 +1,12 @@
-"""Who leads: the rules of the Lease (libraries.md 1c says why they are our own). Pure.
+"""The pure logic of leader election with a Lease.
 
-A holder counts as silent only by what *we* saw and when, on our monotonic clock; the times in the Lease are for people
-and for other programs. The grant ends `deadline` after a renewal was *sent*, others wait `duration` from when they
-*saw* it, and deadline < duration: so no two grants ever overlap, nor do two of one process that were interrupted.
-A deleted Lease is waited out like a silent one; only who never saw it cannot know that somebody may still lead.
+Expiry is measured on the local monotonic clock from when this process saw the Lease change. The timestamps in the Lease
+are only for users and other programs. Leadership ends `deadline` seconds after a renewal was *sent*, other candidates
+wait `duration` seconds after they *saw* it, and deadline < duration. Two leader terms therefore never overlap, even if
+both belong to the same process.
+
+A deleted Lease is treated like one that is no longer renewed. Only a process that never saw the Lease cannot know that
+there may still be a leader.
 """
 
 import math
@@ -17,7 +20,7 @@ from beehive.api.meta import ObjectMeta
 
 
 class Terms(Struct, frozen=True):
-    """Durations in seconds; retry < deadline < duration."""
+    """The election settings. Durations are in seconds, and retry < deadline < duration."""
 
     name: str
     namespace: str
@@ -28,42 +31,43 @@ class Terms(Struct, frozen=True):
 
 
 class Standing(Struct, frozen=True):
-    """What this process knows."""
+    """This process's view of the election."""
 
     lease: Lease | None = None
-    """As last seen; None where there is none."""
+    """The Lease as last seen, or None if there is none."""
     since: float = 0.0
-    """When it was first seen in this state."""
+    """When the Lease was first seen in this state."""
     grant: float = 0.0
-    """Until when we lead; 0.0 when we don't."""
+    """When leadership expires, or 0.0 if this process is not the leader."""
     told: float = 0.0
-    """End of the last grant, as everybody here was told: who still goes by it would take another one, begun before
-    that, for the same, and what happened in between would be lost on him."""
+    """The last expiry time that was announced to the other modules. No new term starts before it, because a module that
+    still relies on it would mistake both terms for one and miss what happened between them.
+    """
     vanished: bool = False
-    """There was one before `since`, and is none now."""
+    """True if the Lease existed before `since` and has been deleted."""
 
 
 class Acquire(Struct, frozen=True):
-    """Write this: a new Lease where it has no version, else compare and swap."""
+    """The decision to acquire the Lease: create it if it has no resource version, otherwise compare and swap."""
 
     lease: Lease
 
 
 class Renew(Struct, frozen=True):
-    """Write this: compare and swap."""
+    """The decision to renew the Lease by compare-and-swap."""
 
     lease: Lease
 
 
 class Wait(Struct, frozen=True):
-    """Somebody else holds it; nothing changes before `until` unless he releases it."""
+    """The decision to wait. The Lease cannot be acquired before `until` unless its holder releases it."""
 
     holder: str
     until: float
 
 
 class Lost(Struct, frozen=True):
-    """We led and do so no more."""
+    """The decision that this process has lost leadership."""
 
     why: str
 
@@ -72,24 +76,24 @@ Decision: TypeAlias = Acquire | Renew | Wait | Lost
 
 
 def seen(standing: Standing, lease: Lease | None, now: float) -> Standing:
-    """The Lease was read at `now`. The time of the first sight moves only when something in it has changed."""
+    """Record a read of the Lease at `now`. `since` advances only if the Lease has changed."""
     if lease == standing.lease:
         return standing
     return Standing(lease, now, standing.grant, standing.told, vanished=lease is None)
 
 
 def granted(standing: Standing, lease: Lease, sent: float, now: float, terms: Terms) -> Standing:
-    """Our write, sent at `sent`, was answered with this Lease."""
+    """Record that the write sent at `sent` succeeded and returned `lease`."""
     return Standing(lease, now, sent + terms.deadline, sent + terms.deadline)
 
 
 def lost(standing: Standing) -> Standing:
-    """We lead no more, also where that is before the grant's end."""
+    """Record the loss of leadership, which may happen before it expires."""
     return Standing(standing.lease, standing.since, 0.0, standing.told, standing.vanished)
 
 
 def decide(standing: Standing, terms: Terms, now: float, wall: float) -> Decision:
-    """What to do now; `wall` is the time for people."""
+    """Decide the next step. `now` is monotonic time, and `wall` is used only for the Lease's timestamps."""
     lease = standing.lease
     holder = (lease.spec.holder_identity or "") if lease else ""
     if standing.grant:
@@ -118,7 +122,7 @@ def _claim(standing: Standing, holder: str, terms: Terms, now: float, wall: floa
 
 
 def released(lease: Lease, wall: float) -> Lease:
-    """The Lease without a holder, so that the next one need not wait."""
+    """Return the Lease without a holder, so that the next candidate does not have to wait."""
     spec = LeaseSpec(
         holder_identity="",
         lease_duration_seconds=1,
@@ -152,5 +156,5 @@ def _written(metadata: ObjectMeta, terms: Terms, wall: float, transitions: int) 
 
 
 def micro_time(wall: float) -> str:
-    """metav1.MicroTime: RFC3339, UTC, six digits."""
+    """Format a time as metav1.MicroTime: RFC 3339 in UTC with six fractional digits."""
     return datetime.fromtimestamp(wall, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")

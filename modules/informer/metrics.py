@@ -1,4 +1,4 @@
-"""What an operator watches of jobs, nodes and the API server. Pure."""
+"""The metrics for jobs, nodes and API calls, and the pure functions that compute them."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -55,23 +55,23 @@ _MOST_JOBS = 20
 
 
 def is_open(job: NodeUpgradeJob) -> bool:
-    """Its phase is not its last."""
+    """Return whether the job has not reached a terminal phase."""
     return job.status.phase not in (COMPLETED, FAILURE)
 
 
 def by_phase(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
-    """Every phase, 0 where there is none."""
+    """Count jobs by phase, including phases that have no jobs."""
     counted = Counter(_JOB_PHASES.get(job.status.phase, "New") for job in jobs)
     return {(phase,): counted[phase] for phase in _JOB_PHASES.values()}
 
 
 def suspended(jobs: Iterable[NodeUpgradeJob]) -> float:
-    """How many open ones are."""
+    """Count the unfinished jobs that are suspended."""
     return sum(job.spec.suspend and is_open(job) for job in jobs)
 
 
 class NodeCount:
-    """Nodes by phase and reason; a job whose entries are the same objects as before is not counted anew."""
+    """A counter of nodes by phase and reason. It reuses a job's counts while its entries are the same object."""
 
     def __init__(self) -> None:
         self._known: Mapping[str, tuple[object, Counter[Labels]]] = {}
@@ -95,7 +95,7 @@ def _counted(job: NodeUpgradeJob) -> Counter[Labels]:
 
 
 def budgets(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
-    """Name of the job -> how many more may fail; below 0 it is spent."""
+    """Return how many more failures each of the oldest open jobs tolerates. Below 0, the budget is exceeded."""
     told: dict[Labels, float] = {}
     for job in _oldest_open(jobs):
         try:
@@ -107,7 +107,7 @@ def budgets(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
 
 
 def spent(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
-    """Name of the job -> how many have failed."""
+    """Return the number of failed and unknown nodes in each of the oldest open jobs."""
     return {(job.metadata.name,): _lost(job) for job in _oldest_open(jobs)}
 
 
@@ -121,7 +121,7 @@ def _oldest_open(jobs: Iterable[NodeUpgradeJob]) -> Sequence[NodeUpgradeJob]:
 
 
 def unanswered(jobs: Iterable[NodeUpgradeJob], now: float) -> float:
-    """Seconds since the oldest mark that its node has not answered; `now` by the wall clock."""
+    """Return the age in seconds of the oldest InProgress entry that has no report. `now` is wall-clock time."""
     marks = [
         entry.since
         for job in jobs

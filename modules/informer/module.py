@@ -1,4 +1,4 @@
-"""The shell: takes requests and answers them beside each other, while reflectors, Lease and Events run on."""
+"""The informer's I/O layer. It serves requests concurrently with the reflectors, leader election and Event writes."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -57,7 +57,7 @@ _SIGN_OF_LIFE = 5.0
 
 
 class Informer:
-    """See `beehive.messages.kubernetes` for what it says and answers."""
+    """The informer module. `beehive.messages.kubernetes` defines its requests and events."""
 
     accepts = (
         ListJobs,
@@ -87,13 +87,13 @@ class Informer:
 
     @property
     def warning(self) -> str:
-        """What an operator should know although all works; empty when there is nothing."""
+        """A warning for operators that does not affect readiness. Empty if there is none."""
         return warning(self._contest.standing(self._world.now()))
 
     async def run(self, endpoint: Endpoint) -> None:
-        """Work until the messages end; then finish the writes in flight and release the Lease.
+        """Serve requests until the inbox closes, then finish in-flight writes and release the Lease.
 
-        Raises ConfigError where nothing says which API server.
+        Raise ConfigError if no API server is configured or can be discovered.
         """
         async with Connection(self._config) as connection:
             client = self._make_client(connection, self._config.request_timeout)
@@ -106,13 +106,13 @@ class Informer:
 
 
 def _first(failures: BaseExceptionGroup[BaseException]) -> BaseException:
-    """The one failure that people should read."""
+    """Return the first exception in a possibly nested group, which is the one to report."""
     inner = failures.exceptions[0]
     return _first(inner) if isinstance(inner, BaseExceptionGroup) else inner
 
 
 class _Work:
-    """One run of the informer."""
+    """The state and tasks of one run of the informer."""
 
     def __init__(
         self,
@@ -167,7 +167,7 @@ class _Work:
         await self._leadership.release()
 
     async def _lead(self) -> None:
-        """Who can't see the objects must not hold the Lease, so the claim begins after the first lists."""
+        """Join the election after the first lists. A process that cannot read the objects must not hold the Lease."""
         await self._synced()
         await self._leadership.run(self._look)
 
@@ -176,13 +176,13 @@ class _Work:
         await self._nodes.synced.wait()
 
     async def _say_until_synced(self) -> None:
-        """A start that waits is not hung, and says so: every call has its timeout, and the next try follows."""
+        """Report progress until the caches are synced, so that a startup that keeps retrying is not considered hung."""
         while not (self._jobs.synced.is_set() and self._nodes.synced.is_set()):
             self._look()
             await asyncio.sleep(_SIGN_OF_LIFE)
 
     def _look(self) -> None:
-        """Say what we wait for, or that we are ready."""
+        """Report readiness, or what the module is waiting for."""
         troubles = (self._nodes.trouble, self._jobs.trouble, self._leadership.trouble)
         trouble = next((one for one in troubles if one), "")
         synced = self._jobs.synced.is_set() and self._nodes.synced.is_set()
@@ -194,7 +194,7 @@ class _Work:
             missing = [one.kind.title for one in (self._nodes, self._jobs) if not one.synced.is_set()]
             self._endpoint.waiting_for(f"the first list of {' and '.join(missing)} from {self._client.where}")
 
-    # ---- answering ---------------------------------------------------------------------------------------------
+    # ---- requests ---------------------------------------------------------------------------------------------------
 
     def _take(self, envelope: Envelope, group: asyncio.TaskGroup) -> None:
         body = envelope.body
@@ -208,7 +208,7 @@ class _Work:
             task.add_done_callback(self._answering.discard)
 
     async def _answer(self, envelope: Envelope) -> None:
-        """Each in a task of its own, so that a slow one holds up nobody; who asked always hears something."""
+        """Serve one request in its own task, so that it delays no other. The requester always gets a reply or error."""
         waiting = envelope.answer_to
         if waiting is None:
             raise ValueError(f"{type(envelope.body).__name__} from {envelope.source} is not a request")
@@ -241,7 +241,7 @@ class _Work:
         except TimeoutError:
             pass
 
-    # ---- telling -----------------------------------------------------------------------------------------------
+    # ---- published events -------------------------------------------------------------------------------------------
 
     def _tell_jobs(self, changes: list[Change[NodeUpgradeJob]]) -> None:
         self._exhibit.jobs_changed(self._jobs.cache.objects(), changes)

@@ -1,7 +1,7 @@
-"""Guarded patches of what the cache holds: jobs and Nodes (product.md 3.4.4, libraries.md trap 23).
+"""Patch cached objects (jobs and Nodes) with preconditions.
 
-Each begins with a test of the uid and a replacement of the resourceVersion, so that it applies to the very object that
-the decision was made on, or not at all. The cache holds the object as answered before anybody hears of the answer.
+Each patch starts by testing the UID and replacing the resourceVersion, so it applies only to the object state on which
+the decision was based. The cache is updated from the response before the requester receives the result.
 """
 
 import asyncio
@@ -41,11 +41,11 @@ Guarded = PatchJobStatus | PatchJob | PatchNode
 _JOBS_AT_ONCE = 16
 _TRIES = 3
 _MOST_PATIENCE = 3.0
-"""Times the usual timeout that a write is waited for; longer than that nobody waits for the answer."""
+"""The largest multiplier for a write's timeout. No requester waits longer than that."""
 
 
 class Writer(Generic[T]):
-    """Writes to one kind. `grant` is asked at each write; `tell` hears of what a write changed."""
+    """The writer for one kind. It calls `grant` before each write and passes the resulting changes to `tell`."""
 
     def __init__(
         self,
@@ -64,15 +64,16 @@ class Writer(Generic[T]):
         self._lane = asyncio.Semaphore(at_once)
         self._most, self._under_way = at_once, 0
         self._patience: dict[str, float] = {}
-        """By name, for what was not answered in time: a server drops a write that nobody waits for any more, so a large
-        object could never be written on a slow one."""
+        """Timeout multipliers by object name, raised after a write gets no response. The server abandons a write when
+        the client stops waiting, so a fixed timeout could prevent a slow server from ever storing a large object.
+        """
 
     def is_busy(self) -> bool:
-        """A good part of what may be under way at once is."""
+        """Return whether more than a quarter of the concurrent write slots are in use."""
         return self._under_way > self._most / 4
 
     async def patch(self, request: Guarded, subresource: str, wanted: Callable[[], bool]) -> WriteAnswer:
-        """Write it if it is still `wanted` when its turn comes."""
+        """Wait for a write slot, then apply the patch if `wanted` still returns True."""
         async with self._lane:
             if not wanted():
                 return Away("nobody waits for this write any more")
@@ -88,7 +89,7 @@ class Writer(Generic[T]):
                 self._under_way -= 1
 
     async def condition(self, request: PatchNodeCondition, wanted: Callable[[], bool]) -> WriteAnswer:
-        """Write one condition of a Node; the others stay as they are."""
+        """Write one condition of a Node and leave its other conditions unchanged."""
         body = msgspec.json.encode({"status": {"conditions": [request.condition]}})
         async with self._lane:
             if not wanted():
@@ -129,16 +130,19 @@ class Writer(Generic[T]):
             newer = self._cache.guard(name, uid, decided)
             if not isinstance(answer, Stale) or reply.status != 409 or newer == version:
                 return answer
-            version = newer  # only a heartbeat came between: the decision holds
+            version = newer  # only a heartbeat changed the object, so the decision is still valid
         return answer
 
     async def _is_job_gone(self, name: str, uid: str) -> bool:
-        """A 404 names the job also where only its status is not served, and none once the definition is deleted."""
+        """Return whether the job has been deleted, which the 404 response to a patch does not prove.
+
+        A 404 also names the job when only the status subresource is missing, and names no object after CRD deletion.
+        """
         now = await self._as_it_is(name, uid)
         return is_missing(await self._client.get(PATH)) if isinstance(now, Away) else isinstance(now, Missing)
 
     async def _as_it_is(self, name: str, uid: str) -> WriteAnswer:
-        """The object now, read from the API server; Missing when another one stands under its name."""
+        """Read the object from the API server and return it as Stale. Return Missing if it is gone or was recreated."""
         known = self._cache.get(name)
         reply = await self._client.get(self._address(name))
         if is_missing(reply):
@@ -147,7 +151,7 @@ class Writer(Generic[T]):
             return Away(sentence(reply))
         now = self._learn(reply)
         if known and int(now.metadata.resource_version) < int(known.metadata.resource_version):
-            self._start_over()  # the store was restored, and only a list may take the cache back
+            self._start_over()  # etcd was restored, and only a list may move the cache to older versions
         return Missing() if uid and now.metadata.uid != uid else Stale(now)
 
     def _stands(self, reply: Reply) -> Patched:
@@ -168,7 +172,7 @@ class Writer(Generic[T]):
 
 
 def guarded(operations: tuple[PatchOperation, ...], uid: str, version: str) -> bytes:
-    """The JSON Patch with its guards in front; an empty version guards the uid alone."""
+    """Encode the JSON Patch with its preconditions first. If `version` is empty, only the UID is checked."""
     guards = [PatchOperation("test", "/metadata/uid", uid)]
     if version:
         guards.append(PatchOperation("replace", "/metadata/resourceVersion", version))

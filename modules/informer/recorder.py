@@ -1,5 +1,8 @@
-"""Writes Kubernetes Events, never in anybody's way: behind what must be written, and what is too much is dropped and
-counted. Like every write they need the grant; what is left at its end waits for the next."""
+"""Write Kubernetes Events in the background, at a lower priority than other writes.
+
+Events that do not fit in the queue are dropped and counted. Only the leader writes Events. Those still queued when
+leadership ends are written in this process's next term.
+"""
 
 import asyncio
 import logging
@@ -19,19 +22,21 @@ from modules.informer.responses import Reply, sentence, succeeded
 
 _PATH = f"/api/v1/namespaces/{NAMESPACE}/events"
 _MOST_WAITING = 24_000
-"""Two for each node of the largest fleet, 10,000."""
+"""The queue limit, which allows two Events per node in the largest supported fleet of 10,000 nodes."""
 _GLANCE, _GLANCES = 0.05, 20
-"""A batch waits so long for more urgent writes, in seconds and times; then it goes, for busy must not mean silent."""
+"""The interval in seconds and the number of times that a batch waits for more urgent writes. It is then written
+regardless, so that Events still appear under load.
+"""
 _AT_ONCE, _WHILE_BUSY = 16, 8
 _TRIES = 3
 _log = logging.getLogger("beehive.informer")
 
 
 class Recorder:
-    """`record` takes an Event in without waiting; `run` writes them, equal ones in one write."""
+    """The Event queue. `record` enqueues without blocking, and `run` writes, merging identical Events."""
 
     def __init__(self, client: Client, world: Environment, grant: Grant, busy: Callable[[], bool]) -> None:
-        """`busy`: are there more urgent writes now?"""
+        """Create a recorder. `busy` returns whether more urgent writes are in flight."""
         self.dropped = 0
         self._grant = grant
         self._busy = busy
@@ -43,7 +48,7 @@ class Recorder:
         self._news = asyncio.Event()
 
     def record(self, said: RecordEvent) -> None:
-        """Take it in, or drop it when too many wait already."""
+        """Queue an Event, or drop it if the queue is full."""
         key, line = self._ledger.record(said, self._world.now())
         if key not in self._waiting and len(self._waiting) >= _MOST_WAITING:
             self.dropped += 1
@@ -54,11 +59,11 @@ class Recorder:
         self._news.set()
 
     def granted(self) -> None:
-        """The grant has changed."""
+        """Wake the write loop after a leadership change."""
         self._news.set()
 
     async def run(self) -> None:
-        """For ever."""
+        """Write queued Events until cancelled."""
         while True:
             await self._news.wait()
             self._news.clear()
@@ -67,7 +72,7 @@ class Recorder:
                 await self._write_some()
 
     async def flush(self) -> None:
-        """Write what waits, now."""
+        """Write the queued Events now, if this process is the leader."""
         while self._waiting and self._leads():
             await self._write_some()
 
@@ -98,7 +103,7 @@ class Recorder:
                 why = error.reason
                 await asyncio.sleep((attempt + 1) * (0.5 + self._world.random()))
                 continue
-            if succeeded(reply) or reply.status == 409:  # an earlier try stands, and its answer was lost
+            if succeeded(reply) or reply.status == 409:  # 409: an earlier attempt succeeded, but its response was lost
                 return
             why = sentence(reply)
             break

@@ -1,4 +1,4 @@
-"""Keeps one kind's cache true: does what `watch.py` says, and tells what `cache.py` calls a change."""
+"""Keep the cache of one kind in sync by running the state machine in `watch.py`, and report the changes."""
 
 import asyncio
 import logging
@@ -21,15 +21,15 @@ T = TypeVar("T", bound=Kept)
 
 _log = logging.getLogger("beehive.informer")
 _BREATH = 200_000
-"""Bytes of a list, each 1,000 with some 10 µs of work, after which others have their turn: a job may have 1 MiB."""
+"""Bytes of a list to decode before yielding to the event loop. 1,000 bytes take about 10 µs; a job can be 1 MiB."""
 
 
 class Reflector(Generic[T]):
-    """The list-watch of one kind.
+    """The list-and-watch loop of one kind.
 
-    `tell` gets each list of changes, and the objects that changed them are in `cache` by then. `synced` is set after
-    the first complete list. `trouble` says why news do not come; empty when they do. `on_set_back` is called before
-    `tell` where the list is of a store that was restored.
+    `tell` receives each batch of changes after `cache` has been updated. `synced` is set after the first complete list.
+    `trouble` says why no updates arrive, and is otherwise empty. `on_set_back` is called before `tell` when a list
+    shows that etcd was restored.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class Reflector(Generic[T]):
         self._unreadable: dict[str, str] = {}
 
     async def run(self, on_trouble: Callable[[], None]) -> None:
-        """For ever. `on_trouble` is called when `trouble` or `synced` has changed."""
+        """List and watch until cancelled. Call `on_trouble` when `trouble` or `synced` changes."""
         given: watch.Input | None = watch.Begin()
         while given:
             self._doing = anyio.CancelScope()
@@ -69,7 +69,7 @@ class Reflector(Generic[T]):
                 given = watch.SetBack()
 
     def start_over(self) -> None:
-        """The store was restored: end the watch and list anew."""
+        """End the watch and list again, because etcd was restored."""
         if not watch.will_list(self._state):
             self._doing.cancel()
 
@@ -96,7 +96,7 @@ class Reflector(Generic[T]):
         return effects
 
     def _look(self, given: watch.Input, on_trouble: Callable[[], None]) -> None:
-        """A first failure after the first list is a hiccup; the next is trouble, until something works again."""
+        """Update `trouble`. Once synced, a single failure is not reported. The next success clears the error."""
         before = self.trouble
         state = self._state
         if isinstance(given, watch.Page | watch.Opened):
@@ -112,7 +112,9 @@ class Reflector(Generic[T]):
     # ---- lists -------------------------------------------------------------------------------------------------
 
     async def fresh(self) -> None:
-        """Read everything anew, as it is now. Raises UnavailableError when the API server can't be asked."""
+        """List all objects again now. Raise UnavailableError if the API server is unreachable or rejects the
+        request.
+        """
         began, token, version, collected = self._swaps, "", "", list[T]()
         while True:
             reply = await self._page(token, self.kind.page)
@@ -137,7 +139,7 @@ class Reflector(Generic[T]):
         return self._not_done(reply, "list")
 
     async def _page(self, token: str, limit: int) -> Reply:
-        """A first page that is older than what was known raises the cache's floor above it: then its list rules."""
+        """Request one page. If a first page is older than the cache, raise the cache's floor to flag the restore."""
         known, began = self.cache.newest, self._swaps
         reply = await self._client.list(self.kind.path, limit, token, timeout=self._config.list_timeout)
         if known and not token and began == self._swaps:
@@ -155,7 +157,7 @@ class Reflector(Generic[T]):
 
     def _swap(self, collected: list[T], version: str, began: int) -> None:
         if int(version) < self.cache.floor and began != self._swaps:
-            return  # another list, begun later, was complete sooner
+            return  # a list that started later has already been applied
         if self.cache.is_set_back(collected, version):
             _log.warning("%s are older than they were, as after a restore of etcd; what stands rules", self.kind.title)
             self._on_set_back()
@@ -164,7 +166,7 @@ class Reflector(Generic[T]):
         self.synced.set()
 
     async def _readable(self, items: Iterable[msgspec.Raw], version: str) -> list[T]:
-        """What can be read of a list of this version; what cannot is left as it was last known."""
+        """Decode the items of a list. For an item that cannot be decoded, keep the cached object, if any."""
         found, size = list[T](), 0
         for raw in items:
             one = self._known(raw, version) or self._read(raw) or self.cache.get(header(raw).name)
@@ -177,8 +179,10 @@ class Reflector(Generic[T]):
         return found
 
     def _known(self, raw: msgspec.Raw, version: str) -> T | None:
-        """What we have already, so that it is not read again. Nothing where the store was set back: then the same
-        version may be another object."""
+        """Return the cached object if it has the item's UID and version, to avoid decoding it again.
+
+        Return None after an etcd restore, because the same version may then have different content.
+        """
         head = header(raw)
         known = self.cache.get(head.name)
         if known is None or int(version) < self.cache.floor:
@@ -187,7 +191,7 @@ class Reflector(Generic[T]):
         return known if same else None
 
     def _read(self, raw: msgspec.Raw) -> T | None:
-        """The object; None for one that cannot be read, which is said once."""
+        """Decode an object, or return None if it is invalid. The same error is logged only once per object."""
         try:
             return self.kind.read(raw)
         except (msgspec.MsgspecError, ValueError) as error:
@@ -197,7 +201,7 @@ class Reflector(Generic[T]):
                 _log.warning("%s %s cannot be read and is set aside: %s", self.kind.title, name or "?", error)
             return None
 
-    # ---- the watch ---------------------------------------------------------------------------------------------
+    # ---- watches ----------------------------------------------------------------------------------------------------
 
     async def _watch(self, version: str, on_trouble: Callable[[], None]) -> watch.Input:
         seconds = self._config.watch_timeout * (0.8 + 0.2 * self._world.random())
@@ -233,7 +237,7 @@ class Reflector(Generic[T]):
         return None
 
     def _event(self, event: WatchLine, changes: list[Change[T]]) -> str:
-        """Take one event in; answers with the version that it brings."""
+        """Apply one watch event, add its changes to `changes` and return its resource version."""
         one = self._read(event.object) if event.type in {"ADDED", "MODIFIED"} else None
         if one is not None:
             changes += self.cache.put(one)
@@ -243,7 +247,7 @@ class Reflector(Generic[T]):
             changes += self.cache.remove(head.name, head.resource_version)
         return head.resource_version
 
-    # ---- what went wrong ---------------------------------------------------------------------------------------
+    # ---- errors -----------------------------------------------------------------------------------------------------
 
     def _failed(self, error: Exception) -> watch.Failed:
         text = (

@@ -1,4 +1,4 @@
-"""What an HTTP answer of the API server means for who asked (libraries.md traps 2 and 23). Pure."""
+"""Map the API server's HTTP responses to results for the requester. No I/O is performed."""
 
 from datetime import datetime
 from email.utils import parsedate_to_datetime
@@ -17,23 +17,23 @@ _status = msgspec.json.Decoder(Status)
 
 
 class Reply(Struct, frozen=True, gc=False):
-    """An answer as it came."""
+    """An HTTP response from the API server."""
 
     status: int
     body: bytes = b""
     retry_after: float | None = None
-    """Seconds that the server asks us to wait."""
+    """The delay in seconds that the server requested in Retry-After."""
     took: float = 0.0
-    """Seconds from the request to the end of the answer."""
+    """Seconds from the start of the request to the end of the response."""
 
 
 def succeeded(reply: Reply) -> bool:
-    """It is a 2xx."""
+    """Return whether the status is 2xx."""
     return 200 <= reply.status <= 299
 
 
 def is_missing(reply: Reply) -> bool:
-    """The API server says that the object is not there. The 404 of a proxy, or of a path not served, names none."""
+    """Return whether the object does not exist. A 404 from a proxy or for an unserved path names no object."""
     if reply.status != 404:
         return False
     told = status_of(reply.body)
@@ -41,7 +41,7 @@ def is_missing(reply: Reply) -> bool:
 
 
 def refusal(reply: Reply) -> Stale | Missing | Denied | Away | None:
-    """What to tell who asked for a write; None when it was done."""
+    """Return the result of a failed write, or None if the write succeeded."""
     if succeeded(reply):
         return None
     if reply.status == 409:
@@ -58,7 +58,7 @@ def refusal(reply: Reply) -> Stale | Missing | Denied | Away | None:
 
 
 def sentence(reply: Reply) -> str:
-    """Why the server refused, in its own words where it has any; one line."""
+    """Return the server's error message as one line, or the HTTP status if there is no message."""
     told = status_of(reply.body)
     plain = "" if told is not _UNTOLD else shortened(reply.body.decode("utf-8", "replace").strip(), 200)
     words = " ".join((told.message or plain).split())
@@ -66,7 +66,7 @@ def sentence(reply: Reply) -> str:
 
 
 def status_of(body: bytes) -> Status:
-    """The Status in a body; an empty one where there is none."""
+    """Decode the Status object in a body. Return an empty Status if there is none."""
     try:
         return _status.decode(body)
     except msgspec.MsgspecError:
@@ -74,7 +74,11 @@ def status_of(body: bytes) -> Status:
 
 
 def _invalid(reply: Reply) -> Stale | Denied:
-    """A failed test has no causes, the schema's name a field, and an admission policy's, which may be lifted, none."""
+    """Classify a 422 response by its causes.
+
+    A failed JSON Patch test has no causes and is a conflict. A schema violation names a field and is permanent. An
+    admission policy's causes name no field, and the rejection is transient because the policy may be lifted.
+    """
     details = status_of(reply.body).details
     if not details or not details.causes:
         return Stale()
@@ -82,7 +86,7 @@ def _invalid(reply: Reply) -> Stale | Denied:
 
 
 def retry_after(header: str | None, now: datetime) -> float | None:
-    """Seconds that a Retry-After header asks for, at most a minute; None for none and for nonsense."""
+    """Return the Retry-After delay in seconds, capped at 60. Return None if the header is missing or invalid."""
     if not header:
         return None
     if header.isascii() and header.isdigit():

@@ -1,4 +1,4 @@
-"""Writes to what the cache does not hold: our Secrets, and single objects of ours that no rule reads."""
+"""Access objects whose content is not cached: Beehive's Secrets, and single objects that no controller reads."""
 
 import base64
 import binascii
@@ -33,7 +33,7 @@ _read_secret = msgspec.json.Decoder(_SecretBody).decode
 
 
 class Others:
-    """They need no leadership: each is compare and swap, or about this process itself."""
+    """Requests for uncached objects. None needs leadership: each write is a compare-and-swap or about this process."""
 
     def __init__(self, client: Client, namespace: str) -> None:
         self._client = client
@@ -41,7 +41,7 @@ class Others:
         self._secrets = f"/api/v1/namespaces/{namespace}/secrets"
 
     async def get_secret(self, request: GetSecret) -> Secret | Away:
-        """Read it; one that does not exist has no data and no version."""
+        """Read a Secret. A Secret that does not exist is returned with no data and no version."""
         try:
             reply = await self._client.get(f"{self._secrets}/{quote(request.name, safe='')}")
             if is_missing(reply):
@@ -58,7 +58,7 @@ class Others:
             return Away(f"Secret {self._namespace}/{request.name} cannot be read: {error}")
 
     async def put_secret(self, request: PutSecret) -> WriteAnswer:
-        """Create it, or replace its data if it is still of that version; its labels and type stay."""
+        """Create a Secret, or replace its data if the version still matches. Its labels and type are preserved."""
         try:
             if request.resource_version:
                 return await self._replace(request)
@@ -89,7 +89,7 @@ class Others:
         return refusal(reply) or Patched()
 
     async def patch_object(self, request: PatchObject) -> WriteAnswer:
-        """Merge-patch it."""
+        """Apply a merge patch to the object at the request's path."""
         if not is_api_path(request.path):
             return Denied(f"{request.path!r} is no path of an object in the API")
         try:
@@ -100,7 +100,7 @@ class Others:
 
 
 def is_api_path(path: str) -> bool:
-    """A plain path below /api or /apis, without anything that would lead elsewhere."""
+    """Return whether the path is below /api or /apis and has no query, escapes, or empty or dot segments."""
     plain = path.isascii() and path.isprintable() and not set(path) & set("?#%\\ ")
     return plain and path.startswith(("/api/", "/apis/")) and not {"", ".", ".."} & set(path[1:].split("/"))
 

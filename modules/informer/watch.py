@@ -1,11 +1,11 @@
-"""When to list, when to watch, when to wait: one kind's list-watch as a pure machine (architecture.md 6).
+"""The pure state machine that decides when to list, watch and back off for one kind.
 
     Empty -> Listing -> Listed -> Watching
-               ^  ^---------|---------|---- Waiting (after every error; growing, capped, jittered)
+               ^  ^---------|---------|---- Waiting (after every error; exponential backoff with a cap and jitter)
 
-`step` takes the state, what has happened, and the time; it answers with the new state and what to do. Versions are
-those of the API server and stay uninterpreted. An expired version (410) can come in three places: instead of a page,
-instead of a watch, and inside one. After each the list is read anew.
+`step` takes the state, an input and the time, and returns the new state and the effects to perform. Resource versions
+are treated as opaque. An expired version (410) can be the response to a page request, the response to a watch request,
+or an event inside a watch. Each case starts a new list.
 """
 
 from typing import TypeAlias
@@ -16,27 +16,27 @@ from msgspec import Struct
 
 
 class Empty(Struct, frozen=True):
-    """Nothing was done yet."""
+    """The initial state."""
 
 
 class Listing(Struct, frozen=True):
-    """A page was asked for."""
+    """A page has been requested."""
 
     version: str = ""
-    """Of the list, from its first page."""
+    """The list's resource version, taken from its first page."""
     paged: bool = True
     failures: int = 0
 
 
 class Listed(Struct, frozen=True):
-    """Everything up to `version` is known; a watch from there was asked for."""
+    """The cache is current up to `version`, and a watch from that version has been requested."""
 
     version: str
     failures: int = 0
 
 
 class Watching(Struct, frozen=True):
-    """The watch is open; everything up to `version` is known."""
+    """The watch is open, and the cache is current up to `version`."""
 
     version: str
     opened: float
@@ -44,99 +44,99 @@ class Watching(Struct, frozen=True):
 
 
 class Waiting(Struct, frozen=True):
-    """Something went wrong; go on at `until`, with a watch from `version`, or with a list where it is empty."""
+    """Backing off after an error. At `until`, watch from `version`, or list if `version` is empty."""
 
     until: float
     reason: str
     version: str = ""
     paged: bool = True
     failures: int = 1
-    """In a row, this one included."""
+    """The number of consecutive failures, including this one."""
 
 
 State: TypeAlias = Empty | Listing | Listed | Watching | Waiting
 
-# ---- what happens ------------------------------------------------------------------------------------------------
+# ---- inputs ---------------------------------------------------------------------------------------------------------
 
 
 class Begin(Struct, frozen=True):
-    """The start."""
+    """The input that starts the state machine."""
 
 
 class Page(Struct, frozen=True):
-    """A page came; `token` asks for the next one, and is empty on the last."""
+    """A page has arrived. `token` requests the next page and is empty on the last one."""
 
     version: str
     token: str = ""
 
 
 class Opened(Struct, frozen=True):
-    """The watch was accepted."""
+    """The server has accepted the watch."""
 
 
 class Progress(Struct, frozen=True):
-    """An event or a bookmark of this version was taken in."""
+    """An event or bookmark with this version has been applied."""
 
     version: str
 
 
 class Ended(Struct, frozen=True):
-    """The server ended the watch in good order."""
+    """The server has ended the watch normally."""
 
     chance: float = 0.5
 
 
 class Expired(Struct, frozen=True):
-    """410: the server no longer knows the version or the token."""
+    """The server responded with 410, because the version or the continue token has expired."""
 
     chance: float = 0.5
 
 
 class Failed(Struct, frozen=True):
-    """Anything else went wrong."""
+    """A list or watch has failed for a reason other than expiry."""
 
     reason: str
     retry_after: float = 0.0
     chance: float = 0.5
-    """Evenly from [0, 1): decides the jitter."""
+    """A uniformly distributed value in [0, 1) that determines the jitter."""
     unanswered: bool = False
-    """Nobody answered at all."""
+    """True if the server did not respond at all."""
 
 
 class SetBack(Struct, frozen=True):
-    """Somebody else found that the store was restored: a watch from a version of before would stay silent."""
+    """An etcd restore was detected elsewhere. A watch from a version before the restore would deliver no events."""
 
 
 class Due(Struct, frozen=True):
-    """Time has passed."""
+    """The backoff delay has elapsed."""
 
 
 Input: TypeAlias = Begin | Page | Opened | Progress | Ended | Expired | Failed | SetBack | Due
 
-# ---- what to do --------------------------------------------------------------------------------------------------
+# ---- effects --------------------------------------------------------------------------------------------------------
 
 
 class List(Struct, frozen=True):
-    """Ask for a page; an empty `token` begins a new list, and what was collected is forgotten."""
+    """The effect of requesting a page. An empty `token` starts a new list and discards the collected items."""
 
     token: str = ""
     paged: bool = True
 
 
 class Swap(Struct, frozen=True):
-    """The list is complete: what was collected is what there is, as of `version`."""
+    """The effect of replacing the cache's content with the completed list, which is current as of `version`."""
 
     version: str
 
 
 class Watch(Struct, frozen=True):
-    """Open a watch from `version` on."""
+    """The effect of opening a watch from `version`."""
 
     version: str
 
 
 class Sleep(Struct, frozen=True):
-    """Wait until then, and say Due."""
+    """The effect of sleeping until the given time and then passing Due to the state machine."""
 
     until: float
 
@@ -146,18 +146,18 @@ Step: TypeAlias = tuple[State, tuple[Effect, ...]]
 
 
 class Delays(Struct, frozen=True):
-    """How long to wait after errors, in seconds."""
+    """The backoff settings. Times are in seconds."""
 
     first: float = 0.25
     cap: float = 5.0
     quiet: float = 5.0
-    """A watch that lived this long was a good one: the count of failures begins anew."""
+    """A watch that stayed open this long counts as healthy and resets the failure count."""
     stubborn: int = 3
-    """After so many failures in a row a version is given up and the list is read anew."""
+    """After this many consecutive failures, the version is discarded and a new list is started."""
 
 
 def step(state: State, given: Input, now: float, delays: Delays = Delays()) -> Step:  # noqa: B008 - frozen
-    """The next state and what to do; what does not fit the state changes nothing."""
+    """Return the next state and its effects. An input that does not apply to the state is ignored."""
     match state, given:
         case Empty(), Begin():
             return Listing(), (List(),)
@@ -179,7 +179,7 @@ def step(state: State, given: Input, now: float, delays: Delays = Delays()) -> S
 
 
 def will_list(state: State) -> bool:
-    """A list comes before the next watch."""
+    """Return whether a list will complete before the next watch is opened."""
     return isinstance(state, Empty | Listing) or (isinstance(state, Waiting) and not state.version)
 
 
@@ -194,14 +194,14 @@ def _wait(state: Listing | Listed | Watching, given: Ended | Expired | Failed, n
     healthy = isinstance(state, Watching) and now - state.opened >= delays.quiet
     failures = 1 if healthy else state.failures + 1
     expired = isinstance(given, Expired)
-    # A server that was away may be back on a restored store, which only a list shows.
+    # A server that was unreachable may come back with a restored etcd, which only a list reveals.
     away = isinstance(state, Listed) and isinstance(given, Failed) and given.unanswered
     keep = not (isinstance(state, Listing) or away or expired or failures >= delays.stubborn)
     waiting = Waiting(
         until=now + _pause(failures, given, delays),
         reason=_why(given),
         version=state.version if keep else "",
-        # A token that expires while pages are read would expire again: the next list comes in one piece.
+        # A continue token that expired during paging would expire again, so the next list is not paginated.
         paged=not (expired and isinstance(state, Listing)),
         failures=failures,
     )
