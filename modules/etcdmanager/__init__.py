@@ -1,7 +1,7 @@
-"""Tells the truth about etcd members on their Node objects: the condition `EtcdIsVoter`, as K3s means it.
+"""Publish the state of etcd members on their Node objects, in the condition `EtcdIsVoter` as K3s defines it.
 
-What belongs here: members, probes, standings, quorum (spec/k3s-etcd.md 14). What does not: Nodes other than their
-condition, and any upgrade; who asks whether a node may go hears `MembershipJudged`.
+This module probes the members, evaluates their state and the quorum, and changes the membership. It takes no part in
+upgrades. A module that needs to know whether a node may go down subscribes to `MembershipJudged`.
 """
 
 from beehive.environment import Environment
@@ -14,9 +14,9 @@ __all__ = ["Config", "make"]
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
-    """The observer; it keeps no record, for the conditions are on the Nodes. Without endpoints it rests."""
+    """Create the module, or an idle one if no endpoints are set. The journal is unused, as state is on the Nodes."""
     if not checked(config).endpoints:
         return Resting()
-    from modules.etcdmanager.module import EtcdManager  # noqa: PLC0415 - grpc only where it runs
+    from modules.etcdmanager.module import EtcdManager  # noqa: PLC0415 - grpc is imported only when it is needed
 
     return EtcdManager(config, world)

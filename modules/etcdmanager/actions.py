@@ -1,7 +1,7 @@
-"""What may be ordered of etcd in this pass: one membership change at most, and only what this look allows. Pure.
+"""Choose at most one membership change per cycle from the current snapshot. No I/O is performed.
 
-Two changes at once leave all but one without an answer (spec/k3s-etcd.md 12b.3), so there is never a second one while
-the outcome of a first is unknown.
+When etcd receives concurrent changes, it responds to only one of them. No change is therefore chosen while the outcome
+of an earlier removal is unknown.
 """
 
 from typing import TypeAlias
@@ -14,21 +14,21 @@ from modules.etcdmanager.snapshot import ANSWERED, ClusterSnapshot, Facts, Membe
 
 
 class Promote(Struct, frozen=True, tag=True):
-    """Make this learner a voter."""
+    """The action of promoting a learner to a voter."""
 
     id: int
     name: str
 
 
 class Evict(Struct, frozen=True, tag=True):
-    """Remove this learner: it does not move."""
+    """The action of removing a learner that makes no progress."""
 
     id: int
     name: str
 
 
 class Remove(Struct, frozen=True, tag=True):
-    """Remove this member, as its Node's annotation asks."""
+    """The action of removing a member, as requested by an annotation on its Node."""
 
     id: int
     name: str
@@ -36,10 +36,10 @@ class Remove(Struct, frozen=True, tag=True):
 
 
 class MoveLeader(Struct, frozen=True, tag=True):
-    """Let another member lead, for the one that leads is to be removed in a later pass."""
+    """The action of transferring leadership, so that the current leader can be removed in a later cycle."""
 
     id: int
-    """The one that shall lead."""
+    """The ID of the new leader."""
     name: str
 
 
@@ -47,13 +47,13 @@ Order: TypeAlias = Promote | Evict | Remove | MoveLeader
 
 
 class Requested(Struct, frozen=True):
-    """What becomes of the removals that Nodes ask for."""
+    """The evaluation of the removals that Node annotations request."""
 
     order: Order | None
     refused: dict[str, str]
-    """Node -> why its member is not removed now."""
+    """Why the member is not removed now, by Node name."""
     fulfilled: dict[str, str]
-    """Node -> the member name that is in the list no more."""
+    """The name of the member that has left the member list, by Node name."""
 
 
 def order(
@@ -64,7 +64,7 @@ def order(
     now: float,
     patience: Patience,
 ) -> tuple[Order | None, Requested]:
-    """The one change of this pass; promotions first, for they make the cluster stronger."""
+    """Choose this cycle's change and evaluate removal requests. Promotions come first, as they add a voter."""
     wished = wishes(seen, known)
     if leaving or not known.has_quorum:
         return None, wished
@@ -80,7 +80,7 @@ def order(
 
 
 def wishes(seen: ClusterSnapshot, known: Facts) -> Requested:
-    """Judge every removal that is asked for; at most one is ordered."""
+    """Evaluate every requested removal, and choose an action for at most one of them."""
     refused: dict[str, str] = {}
     fulfilled: dict[str, str] = {}
     first: Order | None = None
@@ -93,7 +93,7 @@ def wishes(seen: ClusterSnapshot, known: Facts) -> Requested:
         elif len(claims[name]) > 1 or len(named) > 1:
             refused[node] = f"{name} is not one Node and one member: {', '.join(claims[name])} claim it"
         elif not named:
-            # A list that no majority confirmed may be old: it is not proof that the member is gone.
+            # A list that no majority confirmed may be stale, so it does not prove that the member is gone.
             if known.has_quorum and seen.fenced:
                 fulfilled[node] = name
         elif why := why_not_remove(named[0], seen, known):

@@ -1,8 +1,8 @@
-"""The port to etcd, its writing half: one membership change with a deadline, and the progress records.
+"""Write to etcd: membership changes, each with a deadline, and the learner progress records.
 
-etcd itself has no time limit for a removal, and an order whose deadline passed may still be carried out when a dead
-member comes back (spec/k3s-etcd.md 12b.3). So a change that was not answered is `unknown`, never sent again; who
-ordered it lists the members anew. MemberUpdate is not used at all: it can kill every other member.
+etcd has no time limit for a removal, and a change that timed out may still be applied when a dead member returns. A
+change without a response therefore has the outcome `unknown` and is not resent. The caller must list the members again.
+MemberUpdate is never used, because it can crash every other member.
 """
 
 from collections.abc import Callable, Mapping
@@ -21,13 +21,13 @@ from modules.etcdmanager.progress import key, write_k3s, write_own
 from modules.etcdmanager.snapshot import Member
 
 DEADLINE = 5.0
-"""Seconds for one change."""
+"""The timeout of one change, in seconds."""
 
 DONE = "done"
 
 
 class Outcome(Struct, frozen=True):
-    """What became of an order."""
+    """The result of a membership change."""
 
     kind: str
     """DONE, `wait`, `refused` or `unknown`."""
@@ -35,14 +35,14 @@ class Outcome(Struct, frozen=True):
 
 
 class Changes:
-    """Of one cluster."""
+    """The write operations on one etcd cluster."""
 
     def __init__(self, config: Config, channels: Channels) -> None:
         self._config = config
         self._channels = channels
 
     async def carry_out(self, order: Order, leader: Member) -> Outcome:
-        """Send it to the leader, once; the leader's further addresses only where the first did not take it."""
+        """Send the change to the leader once. Try another of its URLs only if the previous one did not accept it."""
         stub, method, request = _request(order)
         last = Outcome("refused", "the leader has no address")
         for url in leader.client_urls:
@@ -57,10 +57,10 @@ class Changes:
         return last
 
     async def keep(self, clocks: Mapping[int, Clock], listing: Listing, leader: Member) -> str:
-        """Write the records; why not, else empty.
+        """Write the progress records. Return the error, or an empty string on success.
 
-        Never leave it out while there is a learner: an idle learner of etcd 3.6 that joined by a snapshot hangs until
-        something is committed (spec/k3s-etcd.md 12b.3).
+        Do not skip this write while there is a learner. In etcd 3.6, an idle learner that joined from a snapshot hangs
+        until a new entry is committed.
         """
         oldest = min(clocks, key=lambda one: (clocks[one].since, one), default=0)
         puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key(one).encode(), value=write_own(clock)))

@@ -1,8 +1,8 @@
-"""gRPC channels to etcd with mutual TLS: one for each address, made anew when a certificate file changes.
+"""gRPC channels to etcd with mutual TLS, one per address, recreated when a certificate file changes.
 
-aetcd 1.0.0 itself opens only plain channels to one host (libraries.md, blocking gap 1), so only its stubs are used.
-gRPC's defaults would let a channel wait up to two minutes before it tries again, and it never reads a file twice
-(trap 24). Its own complaints on stderr are silenced; ours carry their text.
+aetcd 1.0.0 can only open a plaintext channel to a single host, so only its stubs are used. By default, gRPC waits up to
+two minutes before it reconnects, and it never reloads certificates. gRPC's own logging to stderr is disabled, because
+EtcdError includes the error text.
 """
 
 import os
@@ -32,21 +32,21 @@ _OPTIONS = (
 
 
 class EtcdError(Exception):
-    """A call that etcd, or the way to it, did not answer as asked."""
+    """A call that etcd rejected or that failed in transit."""
 
     def __init__(self, url: str, means: str, words: str, *, timed_out: bool = False, ours: bool = False) -> None:
         super().__init__(f"{url}: {words}")
         self.url = url
         self.means = means
-        """One of the words of `answers`."""
+        """The error class, which is one of the constants in `errors.py`."""
         self.words = words
         self.timed_out = timed_out
         self.ours = ours
-        """Nothing was sent: the address or the files are wrong."""
+        """True if nothing was sent because the address or the certificate files are invalid."""
 
 
 class Channels:
-    """By client URL."""
+    """The open channels, keyed by client URL."""
 
     def __init__(self, config: Config) -> None:
         self._config = config
@@ -56,7 +56,7 @@ class Channels:
         self.reloads = 0
 
     async def refresh(self) -> None:
-        """At the start of a pass: forget channels whose certificates were replaced."""
+        """Close all channels if a certificate file has changed. This is called at the start of each probe."""
         now = stamp(self._config)
         if now != self._stamp:
             self._stamp, self._credentials = now, None
@@ -64,19 +64,19 @@ class Channels:
             await self.close()
 
     async def keep_only(self, urls: frozenset[str]) -> None:
-        """Close the channels to members that are gone."""
+        """Close the channels to all URLs other than `urls`."""
         for url in self._open.keys() - urls:
             await self._open.pop(url).close()
 
     async def close(self) -> None:
-        """Close all."""
+        """Close all channels."""
         while self._open:
             await self._open.popitem()[1].close()
 
     async def call(
         self, url: str, stub: Callable[[grpc.aio.Channel], Any], method: str, request: Any, seconds: float
     ) -> Any:  # fmt: skip
-        """Call a method of a stub at this address, with a deadline. Raises EtcdError."""
+        """Call a stub method at `url` with a timeout. Raise EtcdError if the call fails."""
         try:
             return await _within(getattr(stub(self._channel(url)), method)(request, timeout=seconds))
         except RejectedError as error:

@@ -1,8 +1,8 @@
-"""The port to etcd: what a cluster shows in one look, and the few orders that it is given.
+"""Read the state of an etcd cluster: its member list and the status of each member.
 
-A look asks every configured endpoint for the member list, the first good answer counts, and then every member at its
-own addresses, all at once. `Status` makes a member panic whose removal was just applied (spec/k3s-etcd.md 12b.3), so
-only members of the list of this very look are asked, and none that is being removed.
+A probe requests the member list from every endpoint and uses the first good response. It then queries all members
+concurrently at their own client URLs. A `Status` call makes a member panic if its removal was just applied, so only
+members in the current list are queried, and none whose removal is pending.
 """
 
 import asyncio
@@ -23,27 +23,27 @@ from modules.etcdmanager.tls_diagnosis import OPEN_AND_SILENT, explain
 
 
 class Listing(Struct, frozen=True):
-    """A member list, and what lay beside it in the store."""
+    """A member list, with the progress records that were read together with it."""
 
     members: tuple[Member, ...]
     cluster_id: int
     fenced: bool
-    """A majority confirmed it: a linearizable read came just before, from the same member."""
+    """True if a majority confirmed the list: the same member served a linearizable read just before it."""
     k3s: bytes | None = None
     k3s_revision: int = 0
-    """Of its last change; 0: there is no record."""
+    """The revision at which the K3s record last changed, or 0 if there is no record."""
     own: Mapping[str, bytes] = {}
 
 
 class Look(Struct, frozen=True):
-    """All of it."""
+    """The result of probing the cluster."""
 
     seen: ClusterSnapshot
     listing: Listing
 
 
 class Etcd:
-    """One cluster."""
+    """A read-only client for one etcd cluster."""
 
     def __init__(self, config: Config) -> None:
         self._config = config
@@ -56,20 +56,20 @@ class Etcd:
         await self.channels.close()
 
     async def look(self, nodes: Mapping[str, str], wishes: frozenset[str], leaving: frozenset[int]) -> Look:
-        """Raises UnavailableError, naming every endpoint's trouble, when no endpoint has a member list."""
+        """Probe the cluster. Raise UnavailableError with each endpoint's error if none returns a member list."""
         await self.channels.refresh()
         troubles: dict[str, str] = {}
         asked = self._ask_all(troubles)
         try:
             listing = await self._first(asked) or await self._unconfirmed(troubles)
-            # What a majority confirmed holds no member whose removal is done; whoever is still there stays.
+            # A confirmed list contains no removed member, so every member in it is safe to probe.
             members = [one for one in listing.members if one.client_urls and (listing.fenced or one.id not in leaving)]
             probes = dict(
                 zip((one.id for one in members), await asyncio.gather(*map(self.probe, members)), strict=True)
             )
             await asyncio.wait(asked)
             if not listing.fenced:
-                # Without a quorum no list is confirmed by anybody: that is no fault of an endpoint that answers.
+                # Without a quorum no endpoint can confirm a list, so do not report those that respond.
                 answer = {url for one in members if not probes[one.id].trouble for url in one.client_urls}
                 troubles = {url: why for url, why in troubles.items() if url not in answer}
         finally:
@@ -95,7 +95,7 @@ class Etcd:
         return None
 
     async def _listing(self, url: str, troubles: dict[str, str]) -> Listing | None:
-        """A confirmed one from this endpoint, or None with its trouble noted."""
+        """Return a confirmed member list from this endpoint, or record the error and return None."""
         try:
             return await self._confirmed(url)
         except EtcdError as error:
@@ -124,7 +124,7 @@ class Etcd:
         )  # fmt: skip
 
     async def _unconfirmed(self, troubles: dict[str, str]) -> Listing:
-        """Without a quorum a voter still tells what it last knew."""
+        """Return a voter's last known member list, which is available even without a quorum."""
         urls = dict.fromkeys((*self._config.endpoints, *self._known))
         for done in asyncio.as_completed([self._last_known(url) for url in urls]):
             if listing := await done:
@@ -141,7 +141,10 @@ class Etcd:
         return Listing(_members(answer), answer.header.cluster_id, fenced=False)
 
     async def local_member(self) -> int:
-        """Id of the member at `localEndpoint`; 0: it does not tell. No `Status`: it may just have been removed."""
+        """Return the ID of the member at `localEndpoint`, or 0 if the call fails.
+
+        `Status` is not used, because it would crash a member that has just been removed.
+        """
         try:
             request = rpc.MemberListRequest(linearizable=False)
             answer = await self._call(self._config.local_endpoint, rpc.ClusterStub, "MemberList", request)
@@ -152,7 +155,7 @@ class Etcd:
     # ---- probes ------------------------------------------------------------------------------------------------
 
     async def probe(self, member: Member) -> Probe:
-        """Ask the member itself how it is, at all its addresses at once; never raises."""
+        """Request the member's status at all its client URLs concurrently. Errors are returned in the Probe."""
         answers = await asyncio.gather(*(self._probe(member, url) for url in member.client_urls))
         good = [one for one in answers if not one.trouble]
         own = [one for one in good if one.member_id == member.id]
@@ -161,7 +164,7 @@ class Etcd:
     async def _probe(self, member: Member, url: str) -> Probe:
         status = asyncio.create_task(self._status(url))
         done, _ = await asyncio.wait((status,), timeout=self._seconds / 2)
-        # In the second half lesser questions go beside the first: a hung member costs no more than its time.
+        # Run the fallback checks during the second half of the timeout, so that a hung member adds no extra delay.
         beside = None if done else asyncio.create_task(self._lesser(url))
         try:
             return await status
@@ -183,7 +186,7 @@ class Etcd:
         )  # fmt: skip
 
     async def _lesser(self, url: str) -> tuple[str, str]:
-        """State and words for a member that does not answer `Status`."""
+        """Return the state and an explanation for a member that does not respond to `Status`."""
         rest = self._seconds / 2
         late = f"did not answer in {self._seconds:g} s"
         try:
@@ -195,7 +198,7 @@ class Etcd:
         return BUSY, f"{late}, but answers other questions: it is busy"
 
     async def _why(self, url: str, error: EtcdError) -> str:
-        """TLS faults by their names: gRPC has one text for three of them."""
+        """Describe the error. Use a TLS handshake to distinguish three causes that gRPC reports with the same text."""
         if error.ours or error.timed_out or error.words == "connection refused":
             return error.words
         try:
@@ -210,7 +213,7 @@ class Etcd:
             return seen
         told, why = await debugvars.progress(found, self._config)
         troubles = seen.endpoint_troubles
-        if why and self._config.http_url:  # where nobody set it, members need not tell
+        if why and self._config.http_url:  # without httpUrl, /debug/vars is optional
             troubles = {**troubles, "etcdmanager.httpUrl": why}
         return ClusterSnapshot(
             seen.members, seen.probes, seen.nodes, told, seen.wishes, seen.cluster_id, troubles, seen.fenced

@@ -1,9 +1,9 @@
-"""When is a condition written, by whom, and what does its age tell? Pure.
+"""Decide when the Node condition is written, whether another controller owns it, and when it is stale.
 
-Theory. A Node is written to when its standing changed, and as a heartbeat. K3s writes the same condition; two writers
-would undo each other's work, so who finds one that another wrote within `FOREIGN` seconds only observes. A condition
-does not say who wrote it, so each Node that we write to bears a mark (an annotation); with the mark, and as long as
-nobody changes behind our back what we wrote, the condition is ours.
+The condition is written when the member's state changes, and periodically as a heartbeat. K3s writes the same
+condition, and two writers would overwrite each other. Beehive therefore only observes if another controller wrote the
+condition within the last `FOREIGN` seconds. A condition does not record its writer, so Beehive annotates each Node that
+it writes to. The condition counts as Beehive's while the annotation is present and no other writer has changed it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,23 +16,23 @@ from modules.etcdmanager.members import MemberState
 
 CONDITION = "EtcdIsVoter"
 MARK = "beehive/etcd-observer"
-"""Annotation on the Nodes whose condition we write."""
+"""The annotation on Nodes whose condition Beehive writes."""
 FOREIGN = 600.0
-"""Seconds for which somebody else's condition makes us mere observers."""
+"""Seconds for which another controller's write keeps Beehive in observe-only mode."""
 PERIODS_UNTIL_STALE = 3
 SKEW = 5.0
-"""Seconds by which another host's clock may be ahead."""
+"""The tolerance in seconds for another host's clock being ahead."""
 
 
 class Found(Struct, frozen=True):
-    """What stands on a Node."""
+    """A Node's current condition, and whether the Node has Beehive's annotation."""
 
     condition: NodeCondition | None
     marked: bool
 
     @property
     def heartbeat(self) -> float:
-        """When it was last written; 0.0: never, or nobody can read the time."""
+        """The time of the condition's last write, or 0.0 if it is missing or cannot be parsed."""
         try:
             return from_rfc3339(self.condition.last_heartbeat_time or "") if self.condition else 0.0
         except ValueError:
@@ -40,16 +40,16 @@ class Found(Struct, frozen=True):
 
 
 def found(node: Node) -> Found:
-    """The condition and the mark of a Node."""
+    """Read the condition and Beehive's annotation from a Node."""
     conditions = node.status.conditions or ()
     mine = next((one for one in conditions if one.type == CONDITION), None)
     return Found(mine, bool((node.metadata.annotations or {}).get(MARK)))
 
 
 def due(standing: MemberState, old: NodeCondition | None, now: float, heartbeat: float) -> NodeCondition | None:
-    """The condition to write, or None: only on a change or when the last writing is `heartbeat` seconds old.
+    """Return the condition to write, or None if it is unchanged and less than `heartbeat` seconds old.
 
-    The transition time moves only when the status flips (spec/k3s-etcd.md 14).
+    The transition time changes only when the status does.
     """
     moment = rfc3339(now)
     same = old is not None and _standing(old) == standing
@@ -64,9 +64,9 @@ def due(standing: MemberState, old: NodeCondition | None, now: float, heartbeat:
 
 
 def foreigner(nodes: Mapping[str, Found], written: Mapping[str, NodeCondition], now: float) -> str:
-    """The Node whose condition somebody else wrote within `FOREIGN` seconds; empty: we are the only writer."""
+    """Return a Node whose condition another controller wrote within `FOREIGN` seconds, or an empty string."""
     for name, one in sorted(nodes.items()):
-        # K3s never writes Unknown (spec/k3s-etcd.md 6): that was another process of ours.
+        # K3s never writes Unknown, so that status comes from another Beehive process.
         if one.condition is None or one.condition.status == "Unknown" or now - one.heartbeat > FOREIGN:
             continue
         ours = written.get(name)
@@ -79,13 +79,13 @@ def foreigner(nodes: Mapping[str, Found], written: Mapping[str, NodeCondition], 
 
 
 def is_stale(conditions: Iterable[Found], now: float, heartbeat: float, period: float) -> bool:
-    """Who ought to write them has been silent for three periods beyond the heartbeat."""
+    """Return whether even the newest condition is more than three periods overdue for its heartbeat."""
     latest = max((one.heartbeat for one in conditions if one.condition), default=0.0)
     return 0.0 < latest < now - heartbeat - PERIODS_UNTIL_STALE * period
 
 
 def standings(nodes: Mapping[str, Found]) -> dict[str, MemberState]:
-    """What the Nodes say now."""
+    """Return the member state that each Node's condition currently shows."""
     return {name: _standing(one.condition) for name, one in nodes.items() if one.condition}
 
 

@@ -1,5 +1,7 @@
-"""What the leader knows of its followers: `GET /debug/vars`, the only place where etcd tells how far a learner is
-without an attempt to promote it (spec/k3s-etcd.md 12b.6)."""
+"""Read the followers' replication progress from the leader's `/debug/vars`.
+
+This is the only way to get a learner's progress from etcd without attempting to promote it.
+"""
 
 import asyncio
 from urllib.parse import urlsplit
@@ -32,7 +34,7 @@ _vars = msgspec.json.Decoder(_Vars)
 
 
 def read(body: bytes) -> Progress | None:
-    """The progress in an answer; None when it holds none (followers and learners say nothing)."""
+    """Parse the progress from a response body. Return None if it has none, as on followers and learners."""
     try:
         raft = _vars.decode(body).raft
         followers = {int(name, 16): one for name, one in ((raft.progress if raft else None) or {}).items()}
@@ -45,7 +47,7 @@ def read(body: bytes) -> Progress | None:
 
 
 def urls(leader: Member, config: Config) -> list[str]:
-    """Where to ask."""
+    """Return the base URLs at which to request the leader's `/debug/vars`."""
     if not config.http_url:
         return list(leader.client_urls)
     hosts = [urlsplit(url).hostname or "" for url in leader.client_urls[:1]]
@@ -53,7 +55,7 @@ def urls(leader: Member, config: Config) -> list[str]:
 
 
 async def progress(leader: Member, config: Config) -> tuple[Progress | None, str]:
-    """Ask the leader: what it knows, or None and why it does not tell."""
+    """Fetch the progress from the leader. On failure, return None and the reason."""
     why = "the leader has no client URL"
     for url in urls(leader, config):
         try:
@@ -86,7 +88,7 @@ async def _get(url: str, config: Config) -> bytes:
 
 
 async def _all(reader: asyncio.StreamReader) -> bytes:
-    """To the end, or to what no etcd would say."""
+    """Read until the end of the stream. Return no data if the response exceeds 4 MiB."""
     parts = bytearray()
     while chunk := await reader.read(65536):
         parts += chunk

@@ -1,4 +1,4 @@
-"""etcdmanager where no endpoint is configured: the same conversation, nothing looked at, and gRPC never imported."""
+"""The etcdmanager for a configuration without endpoints. It declares the same messages but never imports gRPC."""
 
 from beehive.message import Lagged
 from beehive.messages.etcd import MembershipJudged
@@ -18,14 +18,14 @@ ASKS = (ListNodes, PatchNodeCondition, PatchNode, PatchObject)
 
 
 class Resting:
-    """Ready, and ignorant: it holds nobody back, and says so, for a new leader waits for the verdict."""
+    """An idle module. It publishes that no node is critical, because a new leader waits for that evaluation."""
 
     accepts = ACCEPTS
     sends = SENDS
     asks = ASKS
 
     async def run(self, endpoint: Endpoint) -> None:
-        """Until the messages end."""
+        """Publish an empty evaluation whenever leadership is acquired or renewed, until the inbox closes."""
         endpoint.ready()
         async for envelope in endpoint.messages():
             if isinstance(envelope.body, LeadershipChanged) and envelope.body.until:

@@ -1,11 +1,17 @@
-"""What does an error of etcd mean? Pure. By its text first, then by its code: UNKNOWN and UNAVAILABLE each mean
-several things (spec/k3s-etcd.md 12.2)."""
+"""Classify etcd errors by text first and gRPC code second, because UNKNOWN and UNAVAILABLE each have several causes."""
 
 from beehive.text import shortened
 
 NEXT, UNKNOWN, REFUSED, GONE, WAIT, AGAIN = "next", "unknown", "refused", "gone", "wait", "again"
-"""Ask another member, for this one did not take it; taken perhaps, with an open outcome; refused for this state of the
-cluster; the member is in the list no more; not yet, the learner lags; ask once more, the leader just changed."""
+"""The error classes.
+
+NEXT: the member did not accept the request, so try another.
+UNKNOWN: the request may have been applied.
+REFUSED: the request was rejected in the cluster's current state.
+GONE: the member is no longer in the member list.
+WAIT: the learner has not caught up yet.
+AGAIN: the leader has just changed, so retry once.
+"""
 
 _TEXTS = (
     ("rpc not supported for learner", NEXT),
@@ -39,7 +45,7 @@ _CODES = {
 
 
 def meaning(code: str, details: str) -> str:
-    """`code` is gRPC's name of it. Whatever is not known to have been refused may have been done."""
+    """Return the error class for a gRPC code name and text. An unrecognized error is UNKNOWN: it may have applied."""
     for text, means in _TEXTS:
         if text in details:
             return means
@@ -47,7 +53,7 @@ def meaning(code: str, details: str) -> str:
 
 
 def in_words(code: str, details: str) -> str:
-    """One short line without what differs from call to call."""
+    """Return a short one-line description, omitting the details that vary between calls where possible."""
     plain = " ".join(details.split())
     if "Connection refused" in plain:
         return "connection refused"

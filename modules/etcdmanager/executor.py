@@ -1,7 +1,7 @@
-"""Beside the leader: look, judge, look again, order once, look again.
+"""Apply at most one membership change per cycle: probe, evaluate, probe again, apply, and probe once more.
 
-The second look is the fresh probe, and its member list, which a majority confirmed, is the fence: what is not wanted
-any more by then is not done. The third shows what came of it in the same pass, also when the order got no answer.
+The change is applied only if the second probe, with a member list confirmed by a majority, leads to the same decision.
+The third probe shows the result in the same cycle, even if the change got no response.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ _log = logging.getLogger("beehive.etcdmanager")
 
 
 class Result(Struct, frozen=True):
-    """What a pass saw, judged, and did."""
+    """The snapshot, evaluation and action of one cycle."""
 
     seen: ClusterSnapshot
     verdict: Evaluation
@@ -37,7 +37,7 @@ class Result(Struct, frozen=True):
 
 
 class Executor:
-    """One cluster, seen pass by pass."""
+    """The executor for one cluster. It keeps the state that carries over between cycles."""
 
     def __init__(self, config: Config, world: Environment, etcd: Etcd) -> None:
         self._config = config
@@ -48,7 +48,7 @@ class Executor:
         self.memory = Memory()
 
     async def look(self, nodes: Mapping[str, str], wishes: frozenset[str]) -> tuple[Look, Evaluation, tuple[str, ...]]:
-        """Look and judge. Nothing is remembered yet. Raises Unavailable."""
+        """Probe and evaluate the cluster without updating `memory`. Raise UnavailableError if it is unreachable."""
         look = await self._etcd.look(nodes, wishes, self.memory.leaving)
         now, listing = self._world.now(), look.listing
         k3s, damaged = read_k3s(listing.k3s, now) if listing.k3s is not None else ({}, "")
@@ -59,12 +59,12 @@ class Executor:
         )  # fmt: skip
 
     async def observe(self, look: Look, verdict: Evaluation, troubles: tuple[str, ...]) -> Result:
-        """Only remember."""
+        """Store the evaluation's state without changing the cluster."""
         self.memory = verdict.memory
         return Result(look.seen, verdict, troubles=troubles)
 
     async def act(self, look: Look, verdict: Evaluation, troubles: tuple[str, ...], may: Callable[[], bool]) -> Result:
-        """Keep the records, and carry out at most one order. `may` is asked just before."""
+        """Write the progress records and apply at most one change. Call `may` for permission just before the change."""
         if kept := await self._keep(look, verdict):
             troubles = (*troubles, f"progress record not written: {kept}")
         if verdict.order is None:
@@ -105,7 +105,7 @@ class Executor:
 
 
 def _votes(member_id: int, seen: ClusterSnapshot) -> bool:
-    """List and member agree that it is a voter."""
+    """Return whether both the list and the member's own status show it as a voter, or the member is gone."""
     member = next((one for one in seen.members if one.id == member_id), None)
     return member is None or (
         not member.is_learner and not trouble_of(member, seen) and not seen.probes[member_id].is_learner
@@ -113,7 +113,7 @@ def _votes(member_id: int, seen: ClusterSnapshot) -> bool:
 
 
 def spoken(order: Order) -> str:
-    """For people."""
+    """Describe the action for logs and reports."""
     match order:
         case Promote(name=name):
             return f"promote learner {name} to voter"

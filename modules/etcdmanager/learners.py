@@ -1,9 +1,12 @@
-"""When does a learner become a voter, and when is it thrown out? Pure.
+"""Decide when a learner is promoted and when it is removed. No I/O is performed.
 
-Theory. etcd promotes whoever holds nine tenths of the log, alive or not (spec/k3s-etcd.md 12b.3), so we ask more: it
-answered in this very look, it lags by a bounded number of entries, it has no alarm, and with it counted as a voter a
-majority still lives. One that does not move for `stall` is removed; moving is: the leader knows more of its log, it
-applied more, or a snapshot is on its way to it (during one neither number moves). Each learner has a clock of its own.
+etcd promotes any learner that has 90% of the log, even a dead one, so Beehive requires more: the learner responded to
+the current probe, its lag is within the limit, it has no alarm, and a majority is still alive when it is counted as a
+voter.
+
+A learner that makes no progress for `stall` seconds is removed. Progress means that its match index on the leader or
+its applied index has grown, or that a snapshot is being sent to it (neither index changes during the transfer). Each
+learner is timed separately.
 """
 
 from collections.abc import Mapping
@@ -23,32 +26,32 @@ from modules.etcdmanager.snapshot import (
 )
 
 LONGEST_SNAPSHOT = 3600.0
-"""Seconds for which a snapshot on its way counts as moving; a receiver that hangs holds one for ever."""
+"""Seconds for which a snapshot transfer counts as progress. A hung receiver can keep one open indefinitely."""
 
 
 class Patience(Struct, frozen=True):
-    """How long and how far."""
+    """The limits on a learner's stall time and lag."""
 
     stall: float = 300.0
     """Seconds without progress after which a learner is removed."""
     lag: int = 1000
-    """Entries that a learner may lag behind and still be promoted."""
+    """The number of log entries by which a learner may lag and still be promoted."""
 
 
 class Clock(Struct, frozen=True):
-    """How far a learner came, and when it last moved."""
+    """A learner's replication progress and when it last advanced."""
 
     name: str
     match: int = 0
     applied: int = 0
     since: float = 0.0
-    """When it last made progress, by the wall clock."""
+    """The wall-clock time of the last progress."""
     snapshot: float = 0.0
-    """Since when a snapshot is on its way; 0.0: none is."""
+    """When the current snapshot transfer was first seen, or 0.0 if there is none."""
 
 
 def clocks(seen: ClusterSnapshot, before: Mapping[int, Clock], now: float) -> dict[int, Clock]:
-    """One for each learner of the list; those of members that are gone or vote are forgotten."""
+    """Return the updated progress of each learner. Members that were promoted or removed are dropped."""
     return {one.id: _clock(one, seen, before.get(one.id), now) for one in seen.members if one.is_learner}
 
 
@@ -66,7 +69,7 @@ def _clock(member: Member, seen: ClusterSnapshot, old: Clock | None, now: float)
 
 
 def lag(member: Member, seen: ClusterSnapshot, known: Facts) -> int | None:
-    """Entries that it lacks; None: nobody can say."""
+    """Return the number of log entries by which the member lags, or None if that is unknown."""
     if seen.progress and member.id in seen.progress.match and known.leader in seen.progress.match:
         return max(0, seen.progress.match[known.leader] - seen.progress.match[member.id])
     if state_of(member, seen) == ANSWERED:
@@ -75,7 +78,7 @@ def lag(member: Member, seen: ClusterSnapshot, known: Facts) -> int | None:
 
 
 def why_not_promoted(member: Member, seen: ClusterSnapshot, known: Facts, patience: Patience) -> str:
-    """Empty: it may be promoted now."""
+    """Return why the learner cannot be promoted now, or an empty string if it can."""
     if not known.has_quorum:
         return "the cluster has no live majority"
     if state_of(member, seen) != ANSWERED:
@@ -95,7 +98,7 @@ def why_not_promoted(member: Member, seen: ClusterSnapshot, known: Facts, patien
 def why_not_evicted(
     member: Member, seen: ClusterSnapshot, known: Facts, clock: Clock, now: float, patience: Patience
 ) -> str:  # fmt: skip
-    """Empty: it has not moved for longer than the patience, and it may be removed now."""
+    """Return why the learner cannot be removed now, or an empty string if it has stalled and can be."""
     idle = now - clock.since
     if idle <= patience.stall:
         return f"last moved {idle:.0f} s ago"

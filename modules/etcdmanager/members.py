@@ -1,10 +1,9 @@
-"""What is the standing of each member, and what follows? Pure: what was seen, what is remembered -> a verdict.
+"""Evaluate each member's state from a cluster snapshot and the previous cycle's state. No I/O is performed.
 
-Theory. A pass reads the member list and probes every member at its own address. Where no majority of the voters names
-one leader nobody can know who votes, so every standing is `Unknown`, never a stale `True`, and nothing is ordered. A
-member that is silent for the first time keeps its standing; the second time in a row it is `Unhealthy` with the
-probe's text. One that is busy or starting is told from a dead one. Alarms are the whole cluster's list, repeated by
-every member: each belongs to the member that it names.
+If no majority of the voters agrees on a leader, the membership is uncertain. Every condition then becomes `Unknown`
+instead of remaining `True`, and no change is made. A member keeps its state after one failed probe. After the second
+consecutive failure it is `Unhealthy`, with the probe's error as the message. A busy or starting member is distinguished
+from a dead one. Every member reports all alarms of the cluster, so an alarm is attributed to the member that it names.
 """
 
 from collections.abc import Mapping
@@ -29,7 +28,7 @@ from modules.etcdmanager.snapshot import (
 
 
 class MemberState(Struct, frozen=True):
-    """The condition of one Node."""
+    """The status, reason and message of one Node's condition."""
 
     status: str
     reason: str
@@ -37,41 +36,42 @@ class MemberState(Struct, frozen=True):
 
 
 class Silence(Struct, frozen=True):
-    """A member that does not answer."""
+    """The history of a member that does not respond."""
 
     passes: int
-    """In a row."""
+    """The number of consecutive cycles without a response."""
     last_seen: float = 0.0
-    """When it last answered, by the wall clock; 0.0: not since we look."""
+    """The wall-clock time of the last response, or 0.0 if this process has not seen one."""
 
 
 class Memory(Struct, frozen=True):
-    """What one pass leaves to the next."""
+    """The state that carries over from one cycle to the next."""
 
     silent: Mapping[int, Silence] = {}
     last_seen: Mapping[int, float] = {}
     clocks: Mapping[int, Clock] = {}
     standings: Mapping[str, MemberState] = {}
     leaving: frozenset[int] = frozenset()
-    """Members whose removal was ordered and whose end is not known: a `Status` could make them panic, so none is
-    sent, and nothing else is ordered (spec/k3s-etcd.md 12b.3)."""
+    """Members whose removal was requested but is not yet confirmed. They are not probed, because a `Status` call could
+    make them panic, and no other change is made.
+    """
     term: int = 0
-    """The highest at which a leader was known; a fall means that the cluster was rebuilt."""
+    """The Raft term in which a leader was last seen. A lower term means that the cluster was rebuilt."""
 
 
 class Evaluation(Struct, frozen=True):
-    """What follows from a pass."""
+    """The result of evaluating one snapshot."""
 
     standings: Mapping[str, MemberState]
-    """One for each Node of the pass."""
+    """The state of each etcd Node, by Node name."""
     order: Order | None
-    """What may be done now, by whom may act."""
+    """The change that the acting process may apply now, if any."""
     memory: Memory
     quorum: Quorum
     facts: Facts
     wishes: Requested
     rebuilt: bool = False
-    """The term fell: another cluster answers under the old names."""
+    """True if the term decreased, which means that a new cluster is running under the old names."""
 
 
 VOTER = MemberState("True", "MemberNotLearner", "Node is a voting member of the etcd cluster")
@@ -83,7 +83,7 @@ OBSERVER_STALE = MemberState("Unknown", "ObserverStale", "nobody has seen the et
 
 
 def judge(seen: ClusterSnapshot, memory: Memory, now: float, patience: Patience) -> Evaluation:
-    """`now` by the wall clock."""
+    """Evaluate a snapshot. `now` is wall-clock time."""
     known = facts(seen)
     rebuilt = 0 < known.term < memory.term and bool(known.leader)
     before = Memory() if rebuilt else memory
@@ -154,7 +154,7 @@ def _mismatch(message: str) -> MemberState:
 
 
 def recall(memory: Memory, standings: Mapping[str, MemberState]) -> Memory:
-    """The memory of a new process, with the standings that its predecessor wrote."""
+    """Add the states that an earlier process wrote to the Nodes. States already in `memory` take precedence."""
     return Memory(
         memory.silent, memory.last_seen, memory.clocks, {**standings, **memory.standings}, memory.leaving, memory.term
     )

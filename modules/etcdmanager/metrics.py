@@ -1,4 +1,4 @@
-"""The verdict as numbers, for `/metrics`. Pure."""
+"""The Prometheus gauges that are computed from an evaluation."""
 
 from beehive.module_metrics import GAUGE, Metric
 from modules.etcdmanager.learners import lag
@@ -23,12 +23,12 @@ _SAID = {
     "etcd_last_success_timestamp_seconds": "When the members were last seen, since the epoch",
 }
 METRICS = {name: Metric(f"beehive_{name}", GAUGE, text) for name, text in _SAID.items()}
-"""By the name that `figures` gives; shown by the process that looks at etcd and leads, else absent."""
+"""The gauges, keyed as in the result of `figures`. Only the leader exports them, and only if it probes etcd."""
 ALL = tuple(METRICS.values())
 
 
 def figures(seen: ClusterSnapshot, verdict: Evaluation, now: float) -> dict[str, float]:
-    """Gauges of one pass; times in seconds."""
+    """Return the gauge values of one cycle. Times are in seconds."""
     learners = [one for one in seen.members if one.is_learner]
     lags = [found for one in learners if (found := lag(one, seen, verdict.facts)) is not None]
     return {

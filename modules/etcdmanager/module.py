@@ -1,4 +1,4 @@
-"""The shell of etcdmanager: a pass every period, and only what changed is written."""
+"""The etcdmanager's I/O layer. It runs one cycle per period and writes only what has changed."""
 
 import asyncio
 import functools
@@ -29,7 +29,7 @@ _log = logging.getLogger("beehive.etcdmanager")
 
 
 class EtcdManager:
-    """Probes members, judges, orders, writes conditions."""
+    """The module that probes and evaluates etcd members, changes the membership and writes Node conditions."""
 
     accepts = ACCEPTS
     sends = SENDS
@@ -40,7 +40,7 @@ class EtcdManager:
         self.counters: dict[str, int] = dict.fromkeys(("passes", "passes_failed", "conditions_written",
                                                        "reports_written"), 0)  # fmt: skip
         self.gauges: dict[str, float] = {}
-        """What the last pass came to, by the names of `figures`; empty while this process does not look."""
+        """The gauge values of the last cycle. Empty while this process is not the leader."""
         self.figures = ModuleMetrics(*METRICS.values())
         for name, metric in METRICS.items():
             self.figures.derived(metric, functools.partial(self._gauge, name))
@@ -51,7 +51,7 @@ class EtcdManager:
         self._next = world.now()
         self._leads_until = 0.0
         self._seen_at: float | None = None
-        """When we last saw the cluster, or began to look, on the loop's clock; None while we do not lead."""
+        """The event loop time of the last successful probe, or of the first attempt. None while not the leader."""
         self._leaderless = 0
         self._said: frozenset[str] = frozenset()
 
@@ -60,7 +60,7 @@ class EtcdManager:
         return {} if found is None else {(): found}
 
     async def run(self, endpoint: Endpoint) -> None:
-        """Until the messages end."""
+        """Run cycles until the inbox closes."""
         endpoint.ready()
         try:
             async for envelope in endpoint.messages(until=self._alarm):
@@ -69,8 +69,8 @@ class EtcdManager:
                     await self._pass(endpoint)
                 elif isinstance(envelope.body, LeadershipChanged):
                     if not self._leads():
-                        self._writer.forget()  # meanwhile another process of ours may have written
-                        self._next = self._world.now()  # no etcd member is upgraded before the first verdict
+                        self._writer.forget()  # another Beehive process may have written in the meantime
+                        self._next = self._world.now()  # upgrades of etcd nodes wait for this evaluation
                     self._leads_until = envelope.body.until
         finally:
             await self._etcd.close()
@@ -108,7 +108,10 @@ class EtcdManager:
         self._say((f"pass failed: {why}",))
 
     async def _blind(self, endpoint: Endpoint, nodes: Mapping[str, Node], error: UnavailableError) -> None:
-        """No endpoint answers. That may be us; after three periods nobody should believe the old conditions."""
+        """Handle a cycle in which no endpoint responded.
+
+        The problem may be local, so the conditions are marked stale only after three periods.
+        """
         self._failed(endpoint, str(error))
         assert self._seen_at is not None
         age = asyncio.get_running_loop().time() - self._seen_at
@@ -120,7 +123,7 @@ class EtcdManager:
         sentence = f"nobody has seen the etcd cluster for {age:.0f} s: {error}"
         endpoint.publish(MembershipJudged(critical_nodes=tuple(sorted(nodes)), reason=sentence))
 
-    # ---- one pass ----------------------------------------------------------------------------------------------
+    # ---- one cycle --------------------------------------------------------------------------------------------------
 
     async def _look(self, endpoint: Endpoint, nodes: Mapping[str, Node]) -> Result:
         on_nodes = {name: found(node) for name, node in nodes.items()}
@@ -145,7 +148,7 @@ class EtcdManager:
         return result
 
     async def _acts(self, verdict: Evaluation) -> bool:
-        """In the cluster the holder of the Lease; one per server the one whose own member leads."""
+        """Return whether this process may act. With `localEndpoint`, its own member must be the etcd leader."""
         if not self.config.local_endpoint:
             return True
         return bool(verdict.facts.leader) and await self._etcd.local_member() == verdict.facts.leader
@@ -161,7 +164,7 @@ class EtcdManager:
         self._leaderless = 0 if verdict.facts.leader else self._leaderless + 1
         standing: dict[str, MemberState] | None = dict(verdict.standings) if acts else None
         if not acts:
-            # Beside another server's member: speak only where nobody else does.
+            # Another server's process is responsible. Write only if etcd has no leader or the conditions are stale.
             self._writer.forget()
             if self._leaderless >= PERIODS_UNTIL_STALE:
                 standing = dict.fromkeys(nodes, LEADER_MISSING)
@@ -205,7 +208,7 @@ class EtcdManager:
             self.counters[name] = self.counters.get(name, 0) + 1
 
     def _say(self, troubles: tuple[str, ...]) -> None:
-        """Each trouble once, when it is new."""
+        """Log each error that was not present in the previous cycle."""
         for text in sorted(frozenset(troubles) - self._said):
             _log.warning(text)
         self._said = frozenset(troubles)
@@ -218,7 +221,10 @@ class EtcdManager:
         return (node.metadata.annotations or {}).get(self.config.member_annotation, "")
 
     def _asks_removal(self, node: Node) -> bool:
-        """By annotation, unless it is done already: the removed name is the current one (spec/k3s-etcd.md 7.1)."""
+        """Return whether the Node's annotation requests a removal. As in K3s, it is ignored once it is done.
+
+        A removal is done if `removed-node-name` equals the Node's current member name.
+        """
         values, prefix = node.metadata.annotations or {}, self.config.annotations
         done = values.get(f"{prefix}/removed-node-name", "")
         return values.get(f"{prefix}/remove", "").lower() == "true" and (not done or done != self._member_of(node))

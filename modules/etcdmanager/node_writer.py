@@ -1,4 +1,4 @@
-"""What is written to the API server: conditions, marks, the end of a removal, the report."""
+"""Write Node conditions, annotations, removal results and the cluster report to the API server."""
 
 import logging
 from collections.abc import Iterable, Mapping
@@ -25,13 +25,13 @@ from modules.etcdmanager.members import MemberState
 from modules.etcdmanager.report import KEY, Report, volatile
 
 REFUSED = "beehive/etcd-removal-refused"
-"""Annotation: why the removal that a Node asks for is not done."""
+"""The annotation that says why a requested removal has not been carried out."""
 
 _log = logging.getLogger("beehive.etcdmanager")
 
 
 class Writer:
-    """Writes only what differs; remembers what it wrote."""
+    """A writer that remembers its previous writes and skips unchanged values."""
 
     def __init__(self, config: Config, world: Environment, counters: dict[str, int]) -> None:
         self._config = config
@@ -40,17 +40,17 @@ class Writer:
         self._reported: object = None
         self._reported_at = 0.0
         self.written: dict[str, NodeCondition] = {}
-        """Node -> the condition as we last wrote it."""
+        """The last condition that this process wrote, by Node name."""
         self.trouble = ""
         """Why the report could not be written."""
 
     def forget(self) -> None:
-        """Another process writes from now on."""
+        """Forget the previous writes, because another process may have overwritten them."""
         self.written.clear()
         self._reported = None
 
     async def conditions(self, endpoint: Endpoint, nodes: Iterable[Node], standings: Mapping[str, MemberState]) -> None:
-        """Those that changed, and those that are due."""
+        """Write the conditions that have changed or are due for a heartbeat."""
         now, heartbeat = self._world.now(), float(self._config.heartbeat)
         for node in nodes:
             name, stands = node.metadata.name, found(node)
@@ -67,7 +67,7 @@ class Writer:
                 _log.warning("condition not written", extra={"node": name, "reason": str(answer)})
 
     async def removals(self, endpoint: Endpoint, nodes: Mapping[str, Node], wishes: Requested) -> None:
-        """Say on each Node what became of the removal that it asks for."""
+        """Record the result of each removal request in the Node's annotations and in an Event."""
         prefix = self._config.annotations
         for name, member in wishes.fulfilled.items():
             gone = {f"{prefix}/{key}": None for key in ("remove", "node-name", "node-address")}
@@ -94,7 +94,7 @@ class Writer:
             _log.warning("annotations not written", extra={"node": meta.name, "reason": str(answer)})
 
     async def report(self, endpoint: Endpoint, report: Report) -> None:
-        """Into the ConfigMap, when it says something new, while there is a learner, or as a heartbeat."""
+        """Write the report to the ConfigMap if it has changed, a learner exists or a heartbeat is due."""
         now, plain = self._world.now(), volatile(report)
         old = now - self._reported_at >= float(self._config.heartbeat)
         if not self._config.report or (plain == self._reported and not old and not report.learners):
@@ -119,7 +119,7 @@ class Writer:
 
 
 def annotating(node: Node, values: Mapping[str, str | None]) -> tuple[PatchOperation, ...]:
-    """The patch that makes a Node's annotations so; None deletes. Empty: they are so."""
+    """Return the JSON Patch that sets these annotations, where None deletes. It is empty if nothing changes."""
     have: Mapping[str, Any] = node.metadata.annotations or {}
     operations = []
     if not node.metadata.annotations and any(value is not None for value in values.values()):

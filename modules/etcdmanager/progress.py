@@ -1,8 +1,8 @@
-"""Records of learners' progress in etcd: K3s' one, which both sides read and write, and our own, one per learner. Pure.
+"""Encode and decode the learner progress records that are stored in etcd.
 
-K3s keeps a single record for the cluster (spec/k3s-etcd.md 4), so with two learners it would forget one for the other;
-ours are beside it under a prefix of their own. What cannot be read counts as absent: a damaged record must not stop
-the observer, as it stops K3s'.
+K3s keeps a single record per cluster, which Beehive also reads and writes. That record cannot track two learners, so
+Beehive additionally stores one record per learner under its own prefix. A corrupt record is treated as absent, so that
+it does not block Beehive as it blocks K3s.
 """
 
 from collections.abc import Mapping
@@ -17,7 +17,7 @@ PREFIX = "beehive/etcd/learners/"
 
 
 class K3sRecord(Struct, frozen=True, omit_defaults=True, rename="camel"):
-    """As Go writes it: an id beyond 2**53 as a JSON number, whole seconds, `null` for no time."""
+    """K3s's record as Go encodes it: the ID is a JSON number even above 2**53, and the time is in seconds or `null`."""
 
     id: int = 0
     name: str = ""
@@ -26,7 +26,7 @@ class K3sRecord(Struct, frozen=True, omit_defaults=True, rename="camel"):
 
 
 class OwnRecord(Struct, frozen=True, rename="camel"):
-    """Of one learner."""
+    """Beehive's progress record for one learner."""
 
     name: str
     match: int
@@ -40,24 +40,24 @@ _own = msgspec.json.Decoder(OwnRecord)
 
 
 def key(member_id: int) -> str:
-    """Under which a learner's own record lies."""
+    """Return the etcd key of a learner's progress record."""
     return f"{PREFIX}{member_id:016x}"
 
 
 def write_k3s(member_id: int, clock: Clock) -> bytes:
-    """The record that K3s reads, ended by a newline as Go's encoder does."""
+    """Encode K3s's record, with the trailing newline that Go's encoder writes."""
     record = K3sRecord(member_id, clock.name, clock.applied or clock.match, rfc3339(clock.since))
     return msgspec.json.encode(record) + b"\n"
 
 
 def write_own(clock: Clock) -> bytes:
-    """Our own record."""
+    """Encode Beehive's record."""
     snapshot = rfc3339(clock.snapshot) if clock.snapshot else None
     return msgspec.json.encode(OwnRecord(clock.name, clock.match, clock.applied, rfc3339(clock.since), snapshot))
 
 
 def read_k3s(text: bytes, now: float) -> tuple[dict[int, Clock], str]:
-    """At most one clock, and why there is none; a time in the future counts as now."""
+    """Decode K3s's record into at most one Clock and an error message. A future time is clamped to `now`."""
     try:
         record = _k3s.decode(text)
         if not record.id:
@@ -69,7 +69,7 @@ def read_k3s(text: bytes, now: float) -> tuple[dict[int, Clock], str]:
 
 
 def read_own(entries: Mapping[str, bytes], now: float) -> tuple[dict[int, Clock], str]:
-    """A clock for each record that can be read, and what is wrong with the last that cannot."""
+    """Decode Beehive's records. Return a Clock for each valid one, and the error of the last invalid one."""
     found, trouble = {}, ""
     for name, text in entries.items():
         try:
@@ -85,7 +85,7 @@ def read_own(entries: Mapping[str, bytes], now: float) -> tuple[dict[int, Clock]
 
 
 def merged(remembered: Mapping[int, Clock], k3s: Mapping[int, Clock], own: Mapping[int, Clock]) -> dict[int, Clock]:
-    """What is known best of each learner: remembered, else recorded; of the same one, the later progress."""
+    """Merge the in-memory and stored progress. Prefer the in-memory indexes, but use the latest progress time."""
     best: dict[int, Clock] = dict(remembered)
     for clocks in (own, k3s):
         for member_id, clock in clocks.items():

@@ -1,7 +1,7 @@
-"""May a member be added, may a Node go down, may a member be removed, and why not? Pure.
+"""Decide whether a member may be added or removed and whether a Node may go down. No I/O is performed.
 
-All of it rests on our own probes of this look, and a member that hangs counts as dead: etcd's own check does not see a
-hung peer for a minute (spec/k3s-etcd.md 12b.3).
+The decisions rely on Beehive's own current probes, in which a hung member counts as dead. etcd's built-in check takes a
+minute to notice a hung peer.
 """
 
 from collections.abc import Mapping
@@ -14,21 +14,21 @@ _TWO = "neither can be removed safely, for the order would hang and come true la
 
 
 class Quorum(Struct, frozen=True):
-    """How it stands."""
+    """The state of the quorum."""
 
     voters: int
     living: int
     needed: int
     critical: tuple[str, ...]
-    """Nodes whose loss now would cost the quorum."""
+    """The Nodes whose loss would break the quorum."""
     reason: str
-    """How it stands, as a sentence."""
+    """A description of the state for users."""
     why_not_add: str
-    """Empty: a member may be added now."""
+    """Why a member cannot be added now. Empty if one can."""
 
 
 def quorum(seen: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> Quorum:
-    """`silent_before`: members that did not answer in the last pass."""
+    """Evaluate the quorum. `silent_before` holds the members that did not respond in the previous cycle."""
     nodes = nodes_of(seen)
     spare = known.has_quorum and known.living_voters - 1 >= known.needed
     losable = [one for one in known.voters if one.id in known.alive or not known.has_quorum]
@@ -51,7 +51,10 @@ def _sentence(known: Facts, spare: bool) -> str:
 
 
 def why_not_add(seen: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> str:
-    """Stricter than etcd 3.6, which takes a learner beside a dead voter of five. Empty: it may be added."""
+    """Return why a member cannot be added now, or an empty string if one can.
+
+    This is stricter than etcd 3.6, which accepts a learner while one of five voters is dead.
+    """
     if not known.has_quorum:
         return "the cluster has no live majority"
     learners = [label(one) for one in seen.members if one.is_learner]
@@ -66,7 +69,10 @@ def why_not_add(seen: ClusterSnapshot, known: Facts, silent_before: frozenset[in
 
 
 def why_not_remove(member: Member, seen: ClusterSnapshot, known: Facts) -> str:
-    """Empty: it may be removed for good. A living ghost counts as unhealthy here: nobody keeps it alive."""
+    """Return why the member cannot be removed now, or an empty string if it can.
+
+    A remaining voter without a Node counts as unhealthy even if it responds, because nothing manages it.
+    """
     if not known.has_quorum:
         two = len(known.voters) == 2 and known.living_voters == 1
         return f"of two voters one is dead: {_TWO}" if two else "the cluster has no live majority"
@@ -83,7 +89,7 @@ def why_not_remove(member: Member, seen: ClusterSnapshot, known: Facts) -> str:
 
 
 def nodes_of(seen: ClusterSnapshot) -> Mapping[str, tuple[str, ...]]:
-    """Member name -> the Nodes that claim it."""
+    """Return the Nodes that claim each member name."""
     found: dict[str, tuple[str, ...]] = {}
     for node, name in sorted(seen.nodes.items()):
         if name:
@@ -92,6 +98,6 @@ def nodes_of(seen: ClusterSnapshot) -> Mapping[str, tuple[str, ...]]:
 
 
 def ghosts(seen: ClusterSnapshot) -> tuple[Member, ...]:
-    """Members that no Node claims."""
+    """Return the orphan members, which have a name that no Node claims."""
     named = nodes_of(seen)
     return tuple(one for one in seen.members if one.name and one.name not in named)

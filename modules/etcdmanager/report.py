@@ -1,4 +1,4 @@
-"""The verdict on the whole cluster as one document: what the ConfigMap holds and `beehive etcd status` shows. Pure."""
+"""Build the cluster report, which is stored in a ConfigMap and shown by `beehive etcd status`."""
 
 from collections.abc import Mapping
 
@@ -12,41 +12,41 @@ from modules.etcdmanager.quorum import ghosts, nodes_of, why_not_remove
 from modules.etcdmanager.snapshot import ANSWERED, ClusterSnapshot, Member, alarms, label, state_of, trouble_of
 
 KEY = "report.json"
-"""In the ConfigMap's data."""
+"""The report's key in the ConfigMap's data."""
 
 
 class MemberLine(Struct, frozen=True, rename="camel"):
-    """One member, or one Node without a member."""
+    """A row of the report: one member, or one Node that has no member."""
 
     node: str
     member: str
     id: str
-    """In hexadecimal, as etcdctl prints it."""
+    """The member ID in hexadecimal, as etcdctl prints it."""
     role: str
     """`leader`, `voter`, `learner`, or `-`."""
     status: str
-    """As the condition: True, False, Unknown; `-` for a ghost, which has no Node."""
+    """The condition's status (True, False or Unknown), or `-` for a member without a Node."""
     reason: str
     why: str
     lag: int | None = None
     db_size: int | None = None
-    """Bytes."""
+    """The database size in bytes."""
     version: str = ""
     last_seen: str | None = None
-    """RFC 3339, of a member that does not answer."""
+    """The RFC 3339 time of the last response. It is set only for a member that does not respond."""
     may_be_removed: str = ""
-    """`yes`, or why not."""
+    """`yes`, or the reason why the member cannot be removed."""
     may_go_down: str = ""
 
 
 class Report(Struct, frozen=True, rename="camel"):
-    """One pass."""
+    """The state of the cluster in one cycle."""
 
     as_of: str
-    """RFC 3339."""
+    """The time of the cycle in RFC 3339 format."""
     observer: str
     healthy: bool
-    """Every member stands as it should, a majority lives, no alarm, no ghost."""
+    """True if all members are healthy, there is a quorum, and there are no alarms or orphan members."""
     voters: int
     learners: int
     living: int
@@ -55,20 +55,20 @@ class Report(Struct, frozen=True, rename="camel"):
     term: int
     members: tuple[MemberLine, ...]
     may_go_down: str
-    """The sentence on whether a node may go down now."""
+    """A sentence that says whether a node may go down now."""
     may_add: str
-    """`yes`, or why not."""
+    """`yes`, or the reason why a member cannot be added."""
     alarms: tuple[str, ...] = ()
     troubles: tuple[str, ...] = ()
-    """What else is wrong: endpoints, records, orders that were refused, another writer."""
+    """Other problems: failing endpoints, corrupt records, rejected changes or another writer."""
     heartbeat: float = 300.0
-    """Seconds after which the report is written again when nothing changes."""
+    """Seconds after which an unchanged report is written again."""
     period: float = 15.0
-    """Seconds between two passes."""
+    """Seconds between cycles."""
 
 
 class Remarks(Struct, frozen=True):
-    """What the shell knows beside the verdict."""
+    """The report's inputs that come from the module instead of the evaluation."""
 
     now: float
     observer: str
@@ -79,7 +79,7 @@ class Remarks(Struct, frozen=True):
 
 
 def report(seen: ClusterSnapshot, verdict: Evaluation, remarks: Remarks) -> Report:
-    """Of one pass that saw something."""
+    """Build the report for a cycle whose probe succeeded."""
     lines = [_line(one, seen, verdict, remarks) for one in seen.members]
     known = {one.name for one in seen.members}
     lines += [
@@ -99,7 +99,7 @@ def report(seen: ClusterSnapshot, verdict: Evaluation, remarks: Remarks) -> Repo
 
 
 def may_go_down(verdict: Evaluation) -> str:
-    """Whether a node may go down now, as a sentence."""
+    """Return a sentence that says whether a node may go down now."""
     if not verdict.facts.has_quorum or verdict.quorum.living - 1 < verdict.quorum.needed:
         return f"No: {verdict.quorum.reason}."
     return f"Yes, one of them: {verdict.quorum.reason}."
@@ -160,7 +160,7 @@ def _alarm(kind: str, member_id: int, seen: ClusterSnapshot) -> str:
 
 
 def volatile(one: Report) -> object:
-    """The report without what differs from pass to pass; equal means: not worth a write before the heartbeat."""
+    """Return the report without its volatile fields, for deciding whether to write it before the next heartbeat."""
     plain: dict[str, object] = msgspec.to_builtins(one)
     plain.pop("asOf")
     for line in one_lines(plain):
@@ -170,7 +170,7 @@ def volatile(one: Report) -> object:
 
 
 def one_lines(plain: Mapping[str, object]) -> list[dict[str, object]]:
-    """The lines of a report as builtins."""
+    """Return the member rows of a report that has been converted to built-in types."""
     lines = plain["members"]
     assert isinstance(lines, list | tuple)
     return list(lines)

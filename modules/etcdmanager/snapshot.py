@@ -1,7 +1,7 @@
-"""What one look at a cluster shows, and the plain facts that follow from it: who leads, who lives, who has an alarm.
+"""A snapshot of an etcd cluster and the facts derived from it: the leader, the live members and the alarms.
 
-Only the voters can say who leads: it is whom a majority of all voters names at the highest term that was seen. A
-learner's word about the leader counts for nothing, for it never notices a lost quorum (spec/k3s-etcd.md 14).
+The leader is the member that a majority of all voters reports at the highest observed term. A learner's view of the
+leader is ignored, because a learner never notices the loss of quorum.
 """
 
 import re
@@ -13,27 +13,32 @@ from msgspec import Struct
 _ALARM = re.compile(r"(?:memberID:([0-9]+) )?alarm:(\w+)\s*")
 
 ANSWERED, BUSY, STARTING, SILENT = "answered", "busy", "starting", "silent"
-"""How a member met the probe: with an answer; with an answer to a lesser question only (it defragments); its port is
-open but says nothing (it receives a snapshot, waits for a quorum, or hangs); not at all."""
+"""The possible results of probing a member.
+
+ANSWERED: the member responded to `Status`.
+BUSY: it responded only to `MemberList`, as it does during defragmentation.
+STARTING: its port is open but silent, because it is receiving a snapshot, waiting for a quorum or hung.
+SILENT: it did not respond at all.
+"""
 
 
 class Member(Struct, frozen=True):
-    """A line of the member list."""
+    """An entry in etcd's member list."""
 
     id: int
     name: str
-    """Empty until it was started for the first time."""
+    """Empty until the member has started for the first time."""
     client_urls: tuple[str, ...] = ()
     is_learner: bool = False
 
 
 class Probe(Struct, frozen=True):
-    """What one member answered to `Status`, or why it did not."""
+    """A member's response to `Status`, or the reason why there is none."""
 
     trouble: str = ""
-    """Why there is no answer, as a phrase; empty when it answered."""
+    """Why the member did not respond. Empty if it did."""
     state: str = ""
-    """BUSY or STARTING where that is known; else it follows from `trouble`."""
+    """BUSY or STARTING if that is known. Otherwise the state follows from `trouble`."""
     member_id: int = 0
     cluster_id: int = 0
     leader: int = 0
@@ -41,58 +46,58 @@ class Probe(Struct, frozen=True):
     is_learner: bool = False
     errors: tuple[str, ...] = ()
     index: int = 0
-    """The committed index, as this member knows it."""
+    """The commit index as known to this member."""
     applied: int = 0
     db_size: int = 0
-    """Bytes."""
+    """The database size in bytes."""
     db_in_use: int = 0
     version: str = ""
 
 
 class Progress(Struct, frozen=True):
-    """What the leader knows of how far its followers are (`/debug/vars`, spec/k3s-etcd.md 12b.6)."""
+    """The followers' replication progress, from the leader's `/debug/vars`."""
 
     match: Mapping[int, int]
-    """Member id -> the last log entry that it is known to hold."""
+    """The index of the last log entry known to be replicated, by member ID."""
     snapshot: frozenset[int] = frozenset()
-    """Members to which a snapshot is on its way."""
+    """The members to which the leader is sending a snapshot."""
 
 
 class ClusterSnapshot(Struct, frozen=True):
-    """One look."""
+    """The observed state of the cluster and its Nodes at one moment."""
 
     members: tuple[Member, ...]
     probes: Mapping[int, Probe]
-    """By member id; a member without client URLs, or one that is being removed, is not probed."""
+    """The probes by member ID. Members that have no client URLs or are being removed are not probed."""
     nodes: Mapping[str, str]
-    """Name of each Node with the etcd role -> the member name that its annotation gives; may be empty."""
+    """The member name from the annotation of each Node with the etcd role, by Node name. A name may be empty."""
     progress: Progress | None = None
-    """None: all voters answer and there is no learner, or the leader did not tell."""
+    """None if it was not needed (all voters respond and there is no learner) or the leader did not provide it."""
     wishes: frozenset[str] = frozenset()
-    """Nodes whose annotation asks that their member be removed."""
+    """The Nodes whose annotation requests the removal of their member."""
     cluster_id: int = 0
-    """Of the member list; 0: unknown."""
+    """The cluster ID from the member list, or 0 if it is unknown."""
     endpoint_troubles: Mapping[str, str] = {}
-    """Configured endpoint -> why it gave no member list."""
+    """Why no member list was returned, by configured endpoint."""
     fenced: bool = False
-    """The member list was confirmed by a majority when it was read."""
+    """True if a majority confirmed the member list when it was read."""
 
 
 class Facts(Struct, frozen=True):
-    """What follows at once."""
+    """The facts that follow directly from a snapshot."""
 
     voters: tuple[Member, ...]
     alive: frozenset[int]
-    """Members, learners too, that answered as themselves or are merely busy. Hung counts as dead."""
+    """The voters and learners that responded with the expected ID or are only busy. A hung member counts as dead."""
     leader: int
-    """0: no majority of the voters names one."""
+    """The leader's ID, or 0 if no majority of the voters agrees on one."""
     term: int
     index: int
-    """The highest committed index that a voter named."""
+    """The highest commit index that a voter reported."""
 
     @property
     def needed(self) -> int:
-        """Voters that must live."""
+        """The number of voters that a quorum requires."""
         return majority(len(self.voters))
 
     @property
@@ -101,17 +106,17 @@ class Facts(Struct, frozen=True):
 
     @property
     def has_quorum(self) -> bool:
-        """A majority lives, by our own probes, and its leader is among them: others name a dead one for a while."""
+        """Whether a majority is alive and includes the leader. Voters keep reporting a dead leader for a while."""
         return self.leader in self.alive and self.living_voters >= self.needed
 
 
 def majority(voters: int) -> int:
-    """Of so many voters."""
+    """Return the size of a majority of this many voters."""
     return voters // 2 + 1
 
 
 def facts(seen: ClusterSnapshot) -> Facts:
-    """Of one look."""
+    """Derive the facts from a snapshot."""
     voters = tuple(one for one in seen.members if not one.is_learner)
     answers = [seen.probes[one.id] for one in voters if not trouble_of(one, seen)]
     alive = frozenset(one.id for one in seen.members if state_of(one, seen) in (ANSWERED, BUSY))
@@ -121,7 +126,7 @@ def facts(seen: ClusterSnapshot) -> Facts:
 
 
 def leader(seen: ClusterSnapshot) -> int:
-    """Id of the member that leads; 0 when nobody can say."""
+    """Return the leader's ID, or 0 if it is unknown."""
     return facts(seen).leader
 
 
@@ -134,7 +139,7 @@ def _leader(voters: tuple[Member, ...], answers: list[Probe], term: int) -> int:
 
 
 def trouble_of(member: Member, seen: ClusterSnapshot) -> str:
-    """Why its answer is none: silence, or somebody else's voice at its address. Empty: it answered as itself."""
+    """Return why the probe failed (no response, or one from another member), or an empty string if it succeeded."""
     probe = seen.probes.get(member.id)
     if probe is None:
         return "etcd member ClientURLs list is empty" if not member.client_urls else "it is being removed"
@@ -148,13 +153,13 @@ def trouble_of(member: Member, seen: ClusterSnapshot) -> str:
 
 
 def state_of(member: Member, seen: ClusterSnapshot) -> str:
-    """How it met the probe."""
+    """Return the member's probe result: ANSWERED, BUSY, STARTING or SILENT."""
     if not trouble_of(member, seen):
         return ANSWERED
     probe = seen.probes.get(member.id)
     if not probe or not probe.trouble:
         return SILENT
-    # Some builds refuse connections while they receive a snapshot, so the leader's word counts before the port's.
+    # Some etcd builds refuse connections while they receive a snapshot, so the leader's information takes precedence.
     return probe.state if probe.state == BUSY else STARTING if _receives(member, seen) else probe.state or SILENT
 
 
@@ -163,15 +168,15 @@ def _receives(member: Member, seen: ClusterSnapshot) -> bool:
 
 
 class Alarm(Struct, frozen=True, order=True):
-    """An alarm of the cluster. It is raised by one member and repeated by all."""
+    """A cluster alarm. One member raises it, and all members report it."""
 
     kind: str
     member_id: int = 0
-    """0: etcd 3.4 does not say whose a CORRUPT is."""
+    """0 if unknown. etcd 3.4 does not say which member a CORRUPT alarm belongs to."""
 
 
 def alarms(seen: ClusterSnapshot) -> tuple[Alarm, ...]:
-    """Every alarm that any member repeats, once."""
+    """Return the distinct alarms that the members report."""
     found = set()
     for one in seen.members:
         if not trouble_of(one, seen):
@@ -180,7 +185,7 @@ def alarms(seen: ClusterSnapshot) -> tuple[Alarm, ...]:
 
 
 def own_errors(member_id: int, errors: tuple[str, ...]) -> list[str]:
-    """Its own alarms, and other errors that it reports of itself (but for those about the leader)."""
+    """Return the member's own alarms and the other errors that it reports, except for "no leader"."""
     own = []
     for text in errors:
         alarm = _alarm(text)
@@ -197,5 +202,5 @@ def _alarm(text: str) -> Alarm | None:
 
 
 def label(member: Member) -> str:
-    """How people call it: an unstarted one has no name yet."""
+    """Return the member's display name. A member that never started has no name, so its ID is used."""
     return member.name or f"{member.id:x} (never started)"

@@ -1,7 +1,7 @@
-"""Why does an address not talk to us? A handshake of the standard library tells apart what gRPC calls one thing.
+"""Diagnose a failed connection with a TLS handshake from the standard library.
 
-gRPC names a missing client certificate, one of another CA and an expired one alike (spec/k3s-etcd.md 12b.7). This also
-finds the member whose port is open and silent: it receives a snapshot, waits for a quorum, or hangs.
+gRPC reports the same error for a client certificate that is missing, expired or from another CA. The handshake also
+detects a member whose port is open but silent because it is receiving a snapshot, waiting for a quorum or hung.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ _ALERTS = (
 
 
 def address(url: str) -> SplitResult:
-    """The parts of a client URL. Raises RejectedError with a sentence for what is none."""
+    """Split a client URL into its parts. Raise RejectedError if it is not a valid client URL."""
     refused = RejectedError(f"{url} is not a client URL of etcd; write one like https://10.0.0.1:2379")
     try:
         parts = urlsplit(url)
@@ -46,7 +46,7 @@ def address(url: str) -> SplitResult:
 
 
 def context(config: Config) -> ssl.SSLContext:
-    """A client's, with the configured files. Raises OSError and ssl.SSLError for files that are none."""
+    """Create a client TLS context from the configured files. Raise OSError or ssl.SSLError if they are unusable."""
     made = ssl.create_default_context(cafile=config.ca_file or None)
     if config.cert_file:
         made.load_cert_chain(config.cert_file, config.key_file)
@@ -54,7 +54,7 @@ def context(config: Config) -> ssl.SSLContext:
 
 
 async def explain(url: str, config: Config, seconds: float) -> str:
-    """Why it does not talk to us, in words; empty when nothing is wrong with the connection itself."""
+    """Return why a connection to `url` fails, or an empty string if the connection itself works."""
     parts = address(url)
     try:
         async with asyncio.timeout(seconds):
@@ -74,7 +74,7 @@ async def _handshake(parts: SplitResult, config: Config) -> str:
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port, ssl=own)
     try:
         if own:
-            # With TLS 1.3 the server's refusal of our certificate comes with the first read.
+            # With TLS 1.3, the server's rejection of the client certificate arrives with the first read.
             writer.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")
             await reader.read(1)
         return ""
@@ -96,7 +96,7 @@ async def _open_or_dead(parts: SplitResult, seconds: float) -> str:
 
 
 def stamp(config: Config) -> tuple[tuple[int, int, int] | None, ...]:
-    """Changes when one of the certificate files does."""
+    """Return a value that changes whenever one of the certificate files changes."""
     return tuple(_stamp(Path(name)) if name else None for name in (config.ca_file, config.cert_file, config.key_file))
 
 
