@@ -1,10 +1,11 @@
-"""The socket on which the API server asks about a NodeUpgradeJob: may it be written, what is it in the other version?
+"""The validating, mutating and conversion webhooks for NodeUpgradeJob.
 
-What belongs here: the answers (`review.py`, `mutation.py`, `conversion.py`), the HTTPS server, its certificate, and
-keeping the caBundle of webhook configurations and CRD right. What does not: the rules about a job themselves and the
-conversion (`beehive.api`), and any word to the API server but through the informer. The controller judges again and
-speaks the stored version: nothing depends on this module being up but the clients of v1alpha1, and every
-list of jobs while one is still stored as v1alpha1.
+This package contains the handlers (`review.py`, `mutation.py`, `conversion.py`), the HTTPS server and its certificate,
+and it maintains the caBundle in the webhook configurations and the CRD. The validation and conversion rules are in
+`beehive.api`, and all API calls go through the informer.
+
+The controller validates jobs again and uses the storage version. Only v1alpha1 clients depend on this module being
+available, as does every list of jobs while a job is still stored as v1alpha1.
 """
 
 from beehive.environment import Environment
@@ -16,7 +17,7 @@ __all__ = ["Config", "make"]
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
-    """The webhook of this process; every replica serves it, leading or not. Its journal stays empty."""
-    from modules.admission.module import Admission  # noqa: PLC0415 - brings uvicorn and cryptography
+    """Create the module. Every replica serves the webhook, whether or not it is the leader. The journal is unused."""
+    from modules.admission.module import Admission  # noqa: PLC0415 - imports uvicorn and cryptography
 
     return Admission(config, world)

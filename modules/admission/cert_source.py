@@ -1,4 +1,4 @@
-"""Where the webhook's certificate comes from: a Secret that all replicas share, or files that somebody else renews."""
+"""Load the webhook's certificate from a Secret that all replicas share, or from externally managed files."""
 
 import ssl
 import tempfile
@@ -20,15 +20,17 @@ _MOST_RACES = 20
 
 
 class Keys(Struct, frozen=True):
-    """What the server shows, and the CA (PEM) that the API server is to trust."""
+    """The serving certificate with its key, and the CA (PEM) that the API server must trust."""
 
     server: Pair
     ca: bytes
 
 
 async def keys(config: Config, ask: Ask, now: float) -> Keys:
-    """The keys to use now. Raises UnavailableError when the API server is away, RejectedError when something says
-    no.
+    """Return the keys to use now.
+
+    Raise UnavailableError if the API server is unreachable, and RejectedError if a file cannot be read or the Secret
+    cannot be written.
     """
     if config.files.certificate:
         return _from_files(config.files)
@@ -44,7 +46,7 @@ def _from_files(files: Files) -> Keys:
 
 
 async def _from_secret(config: Config, ask: Ask, now: float) -> Keys:
-    """Compare and swap: however many replicas start at once, one CA is made."""
+    """Read the Secret and renew it if needed. Compare-and-swap ensures that concurrent replicas create one CA."""
     names = (*config.names, *service_names(config.register))
     for _ in range(_MOST_RACES):
         found = await asked(ask, GetSecret(name=config.secret))
@@ -70,7 +72,7 @@ async def _from_secret(config: Config, ask: Ask, now: float) -> Keys:
 
 
 async def asked(ask: Ask, request: Request[Any]) -> Any:
-    """The answer; an informer that fails or is silent counts as an API server that is away."""
+    """Send a request to the informer. Raise UnavailableError if the informer fails or does not respond."""
     try:
         return await ask(request)
     except (RequestTimeoutError, PeerFailedError) as error:
@@ -78,11 +80,11 @@ async def asked(ask: Ask, request: Request[Any]) -> Any:
 
 
 def context(pair: Pair) -> ssl.SSLContext:
-    """TLS 1.2 or later with this certificate. Raises RejectedError when it is none."""
+    """Create a server context for TLS 1.2 or later. Raise RejectedError if the certificate or key is invalid."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     made.minimum_version = ssl.TLSVersion.TLSv1_2
     made.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
-    with tempfile.TemporaryDirectory(prefix="beehive-admission-") as directory:  # OpenSSL takes a chain from files only
+    with tempfile.TemporaryDirectory(prefix="beehive-admission-") as directory:  # OpenSSL loads chains only from files
         path = Path(directory, "server.pem")
         path.touch(0o600)
         path.write_bytes(pair.certificate + b"\n" + pair.key)

@@ -1,4 +1,4 @@
-"""The webhook's own CA and certificate, PEM. ECDSA P-256."""
+"""Create and check the webhook's CA and serving certificate. They use ECDSA P-256 and are PEM-encoded."""
 
 import ipaddress
 from collections.abc import Sequence
@@ -13,7 +13,7 @@ from msgspec import Struct
 
 CA_LIFETIME = 100 * 364 * 86400.0
 _EARLIER = timedelta(hours=1)
-"""Certificates are good from an hour ago on: clocks differ."""
+"""Certificates are backdated by an hour to allow for clock skew."""
 
 
 class Pair(Struct, frozen=True):
@@ -24,7 +24,7 @@ class Pair(Struct, frozen=True):
 
 
 def make_ca(now: float) -> Pair:
-    """A new CA; `now` in seconds since the epoch."""
+    """Create a self-signed CA. `now` is in seconds since the epoch."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = _name("Beehive admission CA")
     builder = _builder(name, name, key.public_key(), now, CA_LIFETIME).add_extension(
@@ -35,7 +35,7 @@ def make_ca(now: float) -> Pair:
 
 
 def make_server(ca: Pair, names: Sequence[str], now: float, lifetime: float) -> Pair:
-    """A server's certificate for these addresses and DNS names, good for `lifetime` seconds."""
+    """Issue a serving certificate for these IP addresses and DNS names, valid for `lifetime` seconds."""
     key = ec.generate_private_key(ec.SECP256R1())
     issuer, issuer_key = _opened(ca)
     builder = (
@@ -48,7 +48,7 @@ def make_server(ca: Pair, names: Sequence[str], now: float, lifetime: float) -> 
 
 
 def is_ca(pair: Pair) -> bool:
-    """These are a certificate and its key."""
+    """Return whether the pair is a readable certificate with its matching private key."""
     try:
         certificate, key = _opened(pair)
     except (ValueError, TypeError, UnsupportedAlgorithm):
@@ -57,7 +57,7 @@ def is_ca(pair: Pair) -> bool:
 
 
 def is_good(ca: Pair, server: Pair, names: Sequence[str], now: float) -> bool:
-    """It is of this CA, covers these names, and has more than a third of its life before it."""
+    """Return whether `server` was issued by `ca`, covers `names` and has over a third of its lifetime left."""
     try:
         certificate, key = _opened(server)
         certificate.verify_directly_issued_by(_opened(ca)[0])
@@ -70,7 +70,7 @@ def is_good(ca: Pair, server: Pair, names: Sequence[str], now: float) -> bool:
 
 
 def ends(certificates: bytes) -> float:
-    """When the first of these PEM certificates ends, in seconds since the epoch. Raises ValueError if it is none."""
+    """Return when the first PEM certificate expires, in seconds since the epoch. Raise ValueError if it is invalid."""
     return x509.load_pem_x509_certificate(certificates).not_valid_after_utc.timestamp()
 
 

@@ -1,6 +1,6 @@
-"""Looks at the cluster for warnings: asks the informer, now and then.
+"""Fetch Nodes and jobs from the informer as the input for admission warnings.
 
-A warning is a courtesy: when the informer does not answer at once there is none, and nobody waits.
+Warnings are optional. If the informer does not respond quickly, the review proceeds without them.
 """
 
 import asyncio
@@ -14,12 +14,12 @@ from modules.admission.cluster_view import NOTHING, Known, look
 
 Ask = Callable[[Request[Any], float], Awaitable[Any]]
 _FRESH = 3.0
-"""Seconds for which an answer is good enough; a burst of reviews shares one."""
+"""Seconds for which a result is cached, so that a burst of reviews shares one request."""
 _PATIENCE = 0.3
 
 
 class ClusterPoller:
-    """Keeps the last look for some seconds; all who want one meanwhile share it."""
+    """A short-lived cache of the cluster view. Concurrent callers share one refresh."""
 
     def __init__(self, ask: Ask) -> None:
         self._ask = ask
@@ -27,7 +27,7 @@ class ClusterPoller:
         self._asking: asyncio.Future[None] | None = None
 
     async def known(self) -> Known:
-        """A look that is not older than some seconds, or NOTHING."""
+        """Return a view that is at most a few seconds old, or NOTHING if the informer did not respond."""
         loop = asyncio.get_running_loop()
         if loop.time() >= self._until and self._asking is None:
             self._asking = loop.create_future()

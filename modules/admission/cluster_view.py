@@ -1,4 +1,4 @@
-"""What warnings are made from: the Nodes, and which of them open jobs hold. Pure."""
+"""The input for admission warnings: the Nodes, and which of them are part of an unfinished job."""
 
 from collections.abc import Mapping
 
@@ -10,19 +10,19 @@ from beehive.api.selection import selected
 
 
 class Known(Struct, frozen=True):
-    """A look at the cluster."""
+    """A view of the cluster's Nodes and unfinished jobs."""
 
     nodes: Mapping[str, Node] | None = None
-    """By name; None where nothing is known."""
+    """The Nodes by name, or None if they are unknown."""
     held: Mapping[str, str] = {}
-    """Node -> the open job that means to upgrade it."""
+    """The name of the unfinished job that is going to upgrade each Node, by Node name."""
 
 
 NOTHING = Known()
 
 
 def look(nodes: tuple[Node, ...], jobs: tuple[NodeUpgradeJob, ...]) -> Known:
-    """What follows from these objects."""
+    """Build the view from these Nodes and jobs."""
     by_name = {node.metadata.name: node for node in nodes}
     held: dict[str, str] = {}
     for job in jobs:

@@ -1,4 +1,4 @@
-"""What uvicorn lacks: connections that end, signals left alone, a sentence when the port is taken."""
+"""Additions to uvicorn: a connection lifetime, no signal handling, and a clear error if the port is in use."""
 
 import contextlib
 import socket
@@ -14,14 +14,14 @@ _CONNECTION_LIFETIME = 60.0
 
 
 class Protocol(H11Protocol):
-    """A connection ends after a minute, between two reviews: who dribbles a request holds nothing for ever."""
+    """A connection that closes after a minute, unless a review is being processed, so slow clients cannot keep it."""
 
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
         self.loop.call_later(_CONNECTION_LIFETIME, self._end)
 
     def _end(self) -> None:
-        cycle: Any = self.cycle  # None before the first request, whatever uvicorn's annotation says
+        cycle: Any = self.cycle  # None before the first request, despite uvicorn's annotation
         if cycle is not None and not cycle.response_complete and not cycle.more_body:
             self.loop.call_later(1.0, self._end)
         else:
@@ -29,7 +29,7 @@ class Protocol(H11Protocol):
 
 
 class Server(uvicorn.Server):
-    """Signals belong to the process, not to this server."""
+    """A uvicorn server that leaves signal handling to the process."""
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
@@ -37,12 +37,13 @@ class Server(uvicorn.Server):
 
 
 def bound(address: str, port: int) -> socket.socket:
-    """The port, taken but not yet listening: until there is a certificate, calls fail at once.
+    """Bind the port without listening, so that connections are refused at once until there is a certificate.
 
-    Raises RuntimeFailedError when it is another's.
+    Raise RuntimeFailedError if the port cannot be bound.
     """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    made = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # asyncio sets TCP_NODELAY on these alone
+    # IPPROTO_TCP is explicit because asyncio sets TCP_NODELAY only on sockets that have it.
+    made = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
         made.bind((address, port))

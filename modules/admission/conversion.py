@@ -1,7 +1,8 @@
-"""ConversionReview of apiextensions.k8s.io/v1: opening one, converting its objects one by one, closing it. Pure.
+"""Decode a ConversionReview (apiextensions.k8s.io/v1), convert its objects and encode the response.
 
-A list of v1alpha1 is one review with all its objects, so it may be large; the server lets others in between two
-objects. The API server takes all or none: one object that cannot be converted fails the review, with its name.
+A v1alpha1 list arrives as one review with all its objects. It can be large, so objects are converted one at a time and
+the server yields between them. The API server accepts no partial result: an object that cannot be converted fails the
+whole review, and the error names that object.
 """
 
 from collections.abc import Sequence
@@ -14,13 +15,13 @@ from beehive.errors import RejectedError
 from modules.admission.review_types import Reply, read
 
 MOST_BYTES = 64 * 1024 * 1024
-"""Size limit of a review: some sixty of the largest jobs; `kubectl get` asks for pages."""
+"""The size limit of a review, enough for about 60 of the largest jobs. `kubectl get` paginates its lists."""
 API_VERSION = "apiextensions.k8s.io/v1"
 KIND = "ConversionReview"
 
 
 class Request(Struct, frozen=True):
-    """What the API server wants."""
+    """The request of a ConversionReview."""
 
     uid: str = ""
     desired_api_version: str = msgspec.field(name="desiredAPIVersion", default="")
@@ -34,7 +35,7 @@ class Review(Struct, frozen=True, rename="camel"):
 
 
 class Result(Struct, frozen=True, omit_defaults=True):
-    """metav1.Status, as far as the API server reads it."""
+    """The fields of metav1.Status that the API server reads."""
 
     status: str
     message: str = ""
@@ -56,13 +57,13 @@ _REVIEW = msgspec.json.Decoder(Review)
 
 
 def opened(content_type: str, body: bytes) -> Request | Reply:
-    """The request of a ConversionReview, or why there is none."""
+    """Return the request of a ConversionReview, or the HTTP error reply if the body is invalid."""
     review = read(content_type, body, _REVIEW, KIND, API_VERSION, MOST_BYTES)
     return review if isinstance(review, Reply) else review.request or Request()
 
 
 def one_converted(item: Raw, wanted: str) -> Raw:
-    """The object in the version `wanted`, as JSON. Raises RejectedError with a sentence."""
+    """Convert one object to the API version `wanted` and return it as JSON. Raise RejectedError on failure."""
     try:
         plain = msgspec.json.decode(item)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
@@ -78,12 +79,12 @@ def one_converted(item: Raw, wanted: str) -> Raw:
 
 
 def closed(request: Request, objects: Sequence[Raw]) -> Reply:
-    """All of them, in their order."""
+    """Return a successful response with the converted objects, which must be in the request's order."""
     return _reply(Response(request.uid, tuple(objects), Result("Success")))
 
 
 def failed(request: Request, sentence: str) -> Reply:
-    """None of them, and why."""
+    """Return a failed response with this message and no objects."""
     return _reply(Response(request.uid, (), Result("Failed", sentence)))
 
 

@@ -1,4 +1,4 @@
-"""What an operator watches of the webhook."""
+"""The webhook's metrics."""
 
 from beehive.module_metrics import CERTIFICATE_EXPIRY
 

@@ -1,7 +1,7 @@
-"""The webhook's shell: takes the port, gets the certificate, serves, and keeps certificate and registration right.
+"""The webhook's I/O layer. It binds the port, serves, and keeps the certificate and registration up to date.
 
-Every replica serves, leading or not. It is ready at once: jobs are taken without it, judged by the schema and by the
-controller; `/readyz?verbose` says what it waits for.
+Every replica serves, whether or not it is the leader. The module is ready immediately, because the schema and the
+controller validate jobs even without it. `/readyz?verbose` shows what it is waiting for.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 
 
 class Admission:
-    """See `review` for the verdicts, `mutation` for defaults, `conversion` for the two versions."""
+    """The admission module. Its handlers are in `review`, `mutation` and `conversion`."""
 
     accepts = (Draining,)
     sends = ()
@@ -40,30 +40,30 @@ class Admission:
         self._config = config
         self._world = world
         self.port = 0
-        """The real port, once it runs."""
+        """The bound port, or 0 before it is bound."""
         self.ca = b""
-        """PEM of the CA that the API server is to trust, once it serves."""
+        """The PEM of the CA that the API server must trust. Empty until a certificate is loaded."""
         self.webhook: Webhook | None = None
-        """The server, once it serves."""
+        """The server, or None until a certificate is loaded."""
         self.figures = ModuleMetrics(*shown.ALL)
         self.figures.derived(CERTIFICATE_EXPIRY, self._certificate_ends)
         self._unreachable = unreachable(config.register, in_pod="KUBERNETES_SERVICE_HOST" in os.environ)
         self.warning = self._unreachable
-        """What is wrong although it serves, for `/readyz?verbose`."""
+        """A problem that does not prevent serving. It is shown by `/readyz?verbose`."""
         self._said = ""
         self._ends: dict[str, float] = {}
-        """Name of a certificate → when it ends, in seconds since the epoch; empty until it serves."""
+        """Expiry times in seconds since the epoch, by certificate name. Empty until a certificate is loaded."""
         self._listening: socket.socket | None = None
         self._told: dict[str, str] = {}
-        """What was said about a registration last, by its path."""
+        """The last warning about each registration, by API path."""
 
     @property
     def counters(self) -> dict[int, int]:
-        """Answers so far, by HTTP status."""
+        """The number of responses by HTTP status."""
         return dict(self.webhook.answered) if self.webhook else {}
 
     def claim(self) -> None:
-        """The port. Raises RuntimeFailed when it is taken."""
+        """Bind the port. Raise RuntimeFailedError if it is in use."""
         if self._listening is None:
             self._listening = bound(self._config.address, self._config.port)
             self.port = self._listening.getsockname()[1]
@@ -72,13 +72,13 @@ class Admission:
                 log.warning("%s", self._unreachable)
 
     def release(self) -> None:
-        """Give the port up."""
+        """Close the port."""
         if self._listening is not None:
             self._listening.close()
             self._listening = None
 
     async def run(self, endpoint: Endpoint) -> None:
-        """Until its messages end. Raises RuntimeFailed when the port is taken."""
+        """Serve until the inbox closes. Raise RuntimeFailedError if the port is in use."""
         self.claim()
         assert self._listening is not None
         lent = self._listening.dup()
@@ -90,7 +90,7 @@ class Admission:
                     pass
                 working.cancel()
                 if self.webhook:
-                    self.webhook.stop()  # never cancelled: uvicorn would leave its sockets open
+                    self.webhook.stop()  # cancelling uvicorn would leave its sockets open
         finally:
             self.release()
             lent.close()
@@ -105,7 +105,10 @@ class Admission:
         await self._keep(endpoint, self.webhook, found)
 
     async def _keep(self, endpoint: Endpoint, webhook: Webhook, before: Keys) -> None:
-        """Registration and certificate, for ever. A new CA is trusted beside the old one before it is shown."""
+        """Maintain the registration and certificate until cancelled.
+
+        A new CA is added to the caBundle, next to the old one, before a certificate that it issued is served.
+        """
         trusted: tuple[bytes, ...] = (before.ca,)
         while True:
             await self._register(endpoint, trusted)
@@ -126,7 +129,7 @@ class Admission:
         self.ca = keys.ca
         found: dict[str, float] = {}
         for name, certificate in (("webhook", keys.server.certificate), ("webhook_ca", keys.ca)):
-            with contextlib.suppress(ValueError):  # somebody else's file: OpenSSL may take what is no certificate here
+            with contextlib.suppress(ValueError):  # OpenSSL may accept an external file that cannot be parsed here
                 found[name] = ends(certificate)
         self._ends = found
 
@@ -146,7 +149,7 @@ class Admission:
         raise AssertionError("the pauses never end")
 
     def _cannot(self, endpoint: Endpoint, problem: UnavailableError | RejectedError) -> None:
-        """Who serves goes on, and ready: what it has still holds, and the hub of this process is not concerned."""
+        """Report a certificate error. A running server keeps its certificate and stays ready, as does CloudHub."""
         if self.webhook is None:
             endpoint.waiting_for(f"its certificate: {problem}")
             text = f"the webhook cannot serve yet: {problem}"
@@ -158,7 +161,7 @@ class Admission:
             log.warning("%s", text)
 
     async def _register(self, endpoint: Endpoint, trusted: tuple[bytes, ...]) -> None:
-        """Keep caBundle right. An object that is not there is somebody's choice; a refusal is worth a word."""
+        """Update the webhook address and caBundle in each registration. Missing objects are not created."""
         for request in patches(self._config.register, trusted):
             await self._registered(endpoint, request)
 
@@ -174,7 +177,7 @@ class Admission:
             await asyncio.sleep(pause)
 
     def _tell(self, path: str, answer: object) -> None:
-        """Once, until it changes."""
+        """Log a warning if a registration is missing or its patch was rejected. Do not repeat the same warning."""
         said = ""
         if isinstance(answer, Missing):
             said = f"there is no {path}: the API server does not ask this webhook there; apply configs/webhooks.yaml"

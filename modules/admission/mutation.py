@@ -1,9 +1,9 @@
-"""Defaults for a new job, as a JSON Patch: what the schema adds by itself, and nothing else. Pure.
+"""The mutating webhook, which adds the schema's defaults to a new job as a JSON Patch.
 
-With our CRD installed there is never anything to add. It is for a job that is made while KubeEdge's own is there, which
-has no defaults: no node is started then, and the job means the same once ours is in its place. It
-refuses nothing, rewrites nothing and normalises nothing: GitOps tools would fight it (product.md 3.1), and refusing is
-the validating webhook's.
+With Beehive's CRD installed, there is never anything to add. The webhook exists for jobs created under KubeEdge's CRD,
+which has no defaults. No node is upgraded under that CRD, and the job keeps its meaning once Beehive's CRD replaces it.
+The webhook never rewrites or normalizes a value, because GitOps tools would revert the change. Rejecting a job is left
+to the validating webhook.
 """
 
 import base64
@@ -24,7 +24,7 @@ _DEFAULTS: Mapping[str, Mapping[str, object]] = {
 
 
 def mutated(request: Request) -> Response:
-    """Allowed, with a patch where defaults are missing."""
+    """Allow the request, with a patch if defaults are missing."""
     operations = list(_operations(request)) if _is_new_job(request) else []
     if not operations:
         return Response(request.uid, True)

@@ -1,8 +1,8 @@
-"""How the API server learns of the webhook: two webhook configurations and the CRD's stanza `conversion`. Pure.
+"""Build the webhook's registration: two webhook configurations and the CRD's `conversion` stanza.
 
-The objects themselves are shipped (`configs/webhooks.yaml`, `configs/crd/`), for then they go with the installation;
-this process only keeps where and whom to trust in them right, by merge patches of those three objects, so it needs no
-right to create any. A test, or a console outside a cluster, makes whole objects with `configurations`.
+The objects are shipped as manifests (`configs/webhooks.yaml`, `configs/crd/`), so they are installed and removed with
+Beehive. The process only updates their address and caBundle with merge patches, so it needs no permission to create
+them. Tests and tools outside a cluster can build complete objects with `configuration`.
 """
 
 import base64
@@ -28,7 +28,7 @@ Client = Mapping[str, Any]
 
 
 def client_of(register: Register, path: str) -> dict[str, Any] | None:
-    """The `clientConfig` without its CA; None where nothing is to be registered."""
+    """Return the `clientConfig` without a caBundle, or None if registration is disabled."""
     if register.url:
         return {"url": register.url.rstrip("/") + path}
     if register.service:
@@ -38,7 +38,7 @@ def client_of(register: Register, path: str) -> dict[str, Any] | None:
 
 
 def unreachable(register: Register, *, in_pod: bool) -> str:
-    """Why the API server probably cannot call this process to convert a job; empty if nothing suggests that."""
+    """Return why the API server probably cannot reach the conversion webhook, or an empty string."""
     if register.url or (register.service and in_pod):
         return ""
     cause = (
@@ -53,20 +53,21 @@ def unreachable(register: Register, *, in_pod: bool) -> str:
 
 
 def service_names(register: Register) -> tuple[str, ...]:
-    """DNS names under which the API server calls a Service."""
+    """Return the DNS names that the API server uses for the configured Service."""
     return (f"{register.service}.{register.namespace}.svc",) if register.service else ()
 
 
 def trusting(client: Client, cas: Sequence[bytes]) -> dict[str, Any]:
-    """The client that trusts these CAs (PEM)."""
+    """Return the `clientConfig` with a caBundle of these CAs (PEM)."""
     bundle = b"".join(ca.rstrip() + b"\n" for ca in dict.fromkeys(cas))
     return {**client, "caBundle": base64.b64encode(bundle).decode()}
 
 
 def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
-    """Our one webhook. `Ignore`: with it down jobs are still taken, and judged by the schema and the controller.
+    """Return the `webhooks` list of a configuration, which has one entry.
 
-    v1alpha1 requests come too, converted (`Equivalent`). Defaults are for new jobs only.
+    The failure policy is `Ignore`, so jobs are still accepted during an outage and are validated by the schema and the
+    controller. The match policy `Equivalent` also sends v1alpha1 requests, converted. Defaults apply only on creation.
     """
     validating = kind == VALIDATING
     more = {} if validating else {"reinvocationPolicy": "Never"}
@@ -94,7 +95,7 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
 
 
 def configuration(kind: str, name: str, client: Client) -> dict[str, Any]:
-    """A whole webhook configuration; `client` is its clientConfig."""
+    """Return a complete webhook configuration with `client` as its clientConfig."""
     return {
         "apiVersion": "admissionregistration.k8s.io/v1",
         "kind": kind,
@@ -104,7 +105,7 @@ def configuration(kind: str, name: str, client: Client) -> dict[str, Any]:
 
 
 def patches(register: Register, cas: Sequence[bytes]) -> tuple[PatchObject, ...]:
-    """Keep all three right; none where nothing is to be registered."""
+    """Return the patches for both webhook configurations and the CRD, or none if registration is disabled."""
     made = []
     for kind, path in ((VALIDATING, VALIDATE_PATH), (MUTATING, MUTATE_PATH)):
         client = client_of(register, path)
@@ -119,7 +120,7 @@ def patches(register: Register, cas: Sequence[bytes]) -> tuple[PatchObject, ...]
     return tuple(made)
 
 
-# ---- what is shipped -------------------------------------------------------------------------------------------------
+# ---- shipped manifests ----------------------------------------------------------------------------------------------
 
 _HEAD = """\
 # The webhook: what a schema cannot say, warnings, defaults where the CRD has none. Made from the code, as the CRD is.
@@ -129,7 +130,7 @@ _HEAD = """\
 
 
 def shipped() -> str:
-    """`configs/webhooks.yaml`: the Service in front of the cloud, and both configurations, without a caBundle."""
+    """Return `configs/webhooks.yaml`: the webhook's Service and both configurations, without a caBundle."""
     service = {
         "apiVersion": "v1",
         "kind": "Service",
@@ -144,5 +145,6 @@ def shipped() -> str:
     objects = [service]
     for kind, path in ((VALIDATING, VALIDATE_PATH), (MUTATING, MUTATE_PATH)):
         objects.append(configuration(kind, NAME, {"service": {**SERVICE, "path": path}}))
-    plain = [msgspec.json.decode(msgspec.json.encode(one)) for one in objects]  # YAML would give shared parts anchors
+    # shared objects would become YAML anchors
+    plain = [msgspec.json.decode(msgspec.json.encode(one)) for one in objects]
     return _HEAD + "---\n".join(msgspec.yaml.encode(one).decode() for one in plain)

@@ -1,8 +1,8 @@
-"""The verdict on one AdmissionReview. Pure: a request in, a response out.
+"""Validate the request of one AdmissionReview. No I/O is performed.
 
-Words are KubeEdge's where its webhook has them (spec/kubeedge.md 2.3), so that its clients find what they know. The
-API server hands us v1alpha2, whatever the client wrote: a v1alpha1 write cannot slip past (product.md 3.1). A review
-of v1alpha1, from a registration of KubeEdge's, is converted here.
+Messages match those of KubeEdge's webhook where it has an equivalent, so that existing clients recognize them. With
+Beehive's registration, the API server converts every request to v1alpha2, so a v1alpha1 write cannot bypass validation.
+A v1alpha1 review, which KubeEdge's registration sends, is converted here.
 """
 
 from typing import Any
@@ -32,7 +32,7 @@ _SPEC = msgspec.json.Decoder(NodeUpgradeJobSpec)
 
 
 def judge(request: Request, known: Known = NOTHING) -> Response:
-    """May this be written? `known` is what warnings about a new job are made from."""
+    """Allow or deny the request. `known` is the cluster view from which warnings about a new job are derived."""
     if (request.resource.group, request.resource.resource) != (GROUP, PLURAL):
         warning = f"this webhook judges {PLURAL}.{GROUP} only; take {request.resource.resource} out of its rules"
         return Response(request.uid, True, warnings=(warning,))
@@ -64,7 +64,7 @@ def _created(request: Request, known: Known) -> Response:
 
 
 def _name_problems(request: Request, new: _Object) -> list[str]:
-    """Every name of an object is a DNS subdomain; Events are named after the job and must fit too."""
+    """Check the name's length. Events are named after the job, and their names must also be valid DNS subdomains."""
     name = request.name or (new.metadata.name if new.metadata else "")
     if len(name) <= limits.LONGEST_JOB_NAME:
         return []
@@ -75,7 +75,7 @@ def _name_problems(request: Request, new: _Object) -> list[str]:
 
 
 def _updated(request: Request) -> Response:
-    """What changes is judged, nothing else: an object that was stored before our rules can still lose its finalizer."""
+    """Validate only changes to the spec, so that the finalizer can be removed from a job that predates the rules."""
     now, was = msgspec.json.decode(request.object), msgspec.json.decode(request.old_object)
     if not isinstance(now, dict) or not isinstance(was, dict):
         return _denied(request, ["validation failed with error: the request lacks the object or the old object"])
@@ -94,7 +94,7 @@ def _updated(request: Request) -> Response:
 
 
 def _whole_spec(item: dict[str, Any]) -> tuple[object, object]:
-    """The spec, and what v1alpha1 keeps of it in an annotation."""
+    """Return the spec and the annotation in which a v1alpha1 object stores its v1alpha2-only fields."""
     annotations = _part(_part(item, "metadata"), "annotations")
     in_v1alpha1 = item.get("apiVersion") == v1alpha1.API_VERSION
     return item.get("spec"), annotations.get(ONLY_V1ALPHA2) if in_v1alpha1 else None
@@ -116,12 +116,12 @@ def _in_v1alpha2(request: Request, raw: Raw) -> Raw | bytes:
 
 
 def _spoken_in(request: Request) -> str:
-    """The version that the client wrote."""
+    """Return the API version that the client used."""
     return request.request_kind.version if request.request_kind else request.resource.version
 
 
 def _spec(of: _Object) -> NodeUpgradeJobSpec:
-    """Raises msgspec.MsgspecError; an object without a spec lacks what a spec must have."""
+    """Decode the spec, treating a missing one as empty. Raise msgspec.MsgspecError if it is invalid."""
     return _SPEC.decode(b"{}" if bytes(of.spec) == b"null" else of.spec)
 
 
@@ -130,7 +130,7 @@ def _denied(request: Request, problems: list[str]) -> Response:
 
 
 def _readable(error: Exception) -> str:
-    """msgspec's words with the field's path in front."""
+    """Return msgspec's error message, prefixed with the field's path."""
     text, at, path = str(error).partition(" - at `$")
     where = path.rstrip("`").lstrip(".")
     return f"spec.{where}: {text}" if at and where else f"spec: {text}"

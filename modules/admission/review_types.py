@@ -1,7 +1,7 @@
-"""AdmissionReview of admission.k8s.io/v1: opening one and closing it with an answer. Pure.
+"""Decode an AdmissionReview (admission.k8s.io/v1) and encode its response.
 
-A body that is no review gets 400 and a sentence; KubeEdge answers some of these with an empty 200, or drops the
-connection (spec/kubeedge.md 2.2).
+A body that is not a review gets a 400 response with an explanation. In some of these cases, KubeEdge's webhook returns
+an empty 200 or drops the connection instead.
 """
 
 from typing import Any, Protocol, TypeVar
@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 MOST_BYTES = 3 * 1024 * 1024
-"""Size limit of a review: it holds the object twice at an update."""
+"""The size limit of a review. The review of an update contains both the old and the new object."""
 API_VERSION = "admission.k8s.io/v1"
 KIND = "AdmissionReview"
 
@@ -28,12 +28,12 @@ class Kind(Struct, frozen=True):
 
 
 class Request(Struct, frozen=True, rename="camel"):
-    """What the API server asks."""
+    """The request of an AdmissionReview."""
 
     uid: str = ""
     resource: Resource = Resource()
     request_kind: Kind | None = None
-    """What the client wrote, where it was converted before we were asked."""
+    """The kind and version that the client used, before any conversion by the API server."""
     sub_resource: str = ""
     name: str = ""
     operation: str = ""
@@ -48,7 +48,7 @@ class Review(Struct, frozen=True, rename="camel"):
 
 
 class Status(Struct, frozen=True):
-    """Why not; `message` is what a person sees."""
+    """The reason for a denial. The user sees `message`."""
 
     message: str
     code: int = 422
@@ -56,20 +56,20 @@ class Status(Struct, frozen=True):
 
 
 class Response(Struct, frozen=True, rename="camel", omit_defaults=True):
-    """Our answer to one request."""
+    """The response to one request."""
 
     uid: str
     allowed: bool
     status: Status | None = None
     warnings: tuple[str, ...] = ()
     patch_type: str = ""
-    """`JSONPatch`, where there is a patch."""
+    """`JSONPatch` if there is a patch."""
     patch: str = ""
     """A JSON Patch (RFC 6902) in base64."""
 
 
 class Answered(Struct, frozen=True, rename="camel"):
-    """An AdmissionReview that holds an answer."""
+    """An AdmissionReview that contains a response."""
 
     response: Response
     kind: str = KIND
@@ -77,14 +77,14 @@ class Answered(Struct, frozen=True, rename="camel"):
 
 
 class Reply(Struct, frozen=True):
-    """What goes back over HTTP: JSON with 200, a sentence with everything else."""
+    """An HTTP response. The body is JSON for status 200, and a plain-text message otherwise."""
 
     status: int
     body: bytes
 
 
 class Reviewed(Protocol):
-    """A review of one kind or the other, as far as opening it looks at it."""
+    """The fields that AdmissionReview and ConversionReview have in common."""
 
     @property
     def api_version(self) -> str: ...
@@ -100,7 +100,7 @@ _REVIEW = msgspec.json.Decoder(Review)
 
 
 def opened(content_type: str, body: bytes) -> Request | Reply:
-    """The request of an AdmissionReview, or why there is none."""
+    """Return the request of an AdmissionReview, or the HTTP error reply if the body is invalid."""
     review = read(content_type, body, _REVIEW, KIND, API_VERSION, MOST_BYTES)
     return review if isinstance(review, Reply) else review.request or Request()
 
@@ -108,7 +108,7 @@ def opened(content_type: str, body: bytes) -> Request | Reply:
 def read(
     content_type: str, body: bytes, decoder: msgspec.json.Decoder[R], kind: str, api_version: str, most: int
 ) -> R | Reply:
-    """A review that has a request with a uid, or why not; for both kinds of review."""
+    """Decode either kind of review. Return an HTTP error reply unless it is valid and has a request with a UID."""
     if wrong := unreadable(content_type, body, most):
         return wrong
     try:
@@ -125,12 +125,12 @@ def read(
 
 
 def closed(response: Response) -> Reply:
-    """The review with its answer."""
+    """Wrap the response in an AdmissionReview."""
     return Reply(200, msgspec.json.encode(Answered(response)))
 
 
 def unreadable(content_type: str, body: bytes, most: int) -> Reply | None:
-    """Why such a body is not even read."""
+    """Return an HTTP error reply if the content type or the size is unacceptable, otherwise None."""
     if content_type.partition(";")[0].strip().lower() != "application/json":
         return refused(415, f"send application/json instead of {content_type[:80] or 'nothing'}")
     if len(body) > most:

@@ -1,6 +1,7 @@
-"""The webhook's HTTPS server. Starlette on uvicorn.
+"""The webhook's HTTPS server, built with Starlette and uvicorn.
 
-Everything is done in the loop: a review takes a millisecond, one of the largest jobs some ten, its conversion 30.
+All work runs on the event loop. A typical review takes about 1 ms. For one of the largest jobs, a review takes about 10
+ms and a conversion about 30 ms.
 """
 
 import asyncio
@@ -31,30 +32,30 @@ from modules.admission.review_types import Reply
 log = logging.getLogger(__name__)
 
 KUBEEDGE_VALIDATE, KUBEEDGE_MUTATE = "/nodeupgradejobs", "/mutating/nodeupgradejobs"
-"""Where a registration of KubeEdge's webhook points (spec/kubeedge.md 2.1)."""
+"""The paths that KubeEdge's webhook registration uses."""
 Answer = Callable[[str, bytes], Awaitable[Reply]]
 _MOST_CONNECTIONS = 500
 _AT_ONCE = 8
-"""Answers made in one turn of the loop: a burst of hundreds must not hold it."""
+"""The size of the `_lane` semaphore, which is meant to keep a burst of reviews from blocking the event loop."""
 _BODY_TIMEOUT = 20.0
-"""Seconds that a body may take: the API server itself gives up after 30."""
+"""The timeout in seconds for reading a request body. The API server itself gives up after 30 seconds."""
 _BACKLOG = 256
 
 
 class Webhook:
-    """The server, from `serve` until `stop`. The certificate can be changed at any moment."""
+    """The HTTPS server, which runs from `serve` until `stop`. Its certificate can be replaced at any time."""
 
     def __init__(self, world: Environment, context: ssl.SSLContext, looker: ClusterPoller) -> None:
         self.context = context
-        """What new connections are shown."""
+        """The TLS context for new connections."""
         self.answered: dict[int, int] = {}
-        """Answers so far, by HTTP status."""
+        """The number of responses by HTTP status."""
         self._seam = ErrorBoundary("a review", world, log)
         self._looker = looker
         self._lane = asyncio.Semaphore(_AT_ONCE)
         outer = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         outer.minimum_version = ssl.TLSVersion.TLSv1_2
-        outer.sni_callback = self._choose  # called without a name, too
+        outer.sni_callback = self._choose  # also called when the client sends no server name
         config = uvicorn.Config(
             self.app(),
             http=Protocol,
@@ -77,22 +78,22 @@ class Webhook:
         connection.context = self.context
 
     async def serve(self, listening: socket.socket) -> None:
-        """Until `stop`; the socket is closed then."""
+        """Serve until `stop` is called, then close the socket."""
         await self._server.serve(sockets=[listening])
 
     async def until_started(self, serving: "asyncio.Task[None]") -> None:
-        """Wait until `serving`, the task of `serve`, listens; raises what it failed with."""
+        """Wait until the server listens. If `serving`, the task that runs `serve`, fails first, raise its error."""
         while not self._server.started:
             if serving.done():
                 await serving
             await asyncio.sleep(0.01)
 
     def stop(self) -> None:
-        """Take no new connection; `serve` returns soon."""
+        """Stop accepting connections, which makes `serve` return shortly."""
         self._server.should_exit = True
 
     def app(self) -> Starlette:
-        """The routes."""
+        """Build the application with its routes."""
         reviews, conversions = review_types.MOST_BYTES, conversion.MOST_BYTES
         routes = (
             (VALIDATE_PATH, reviews, self._judged),
@@ -141,7 +142,7 @@ async def _mutated(content_type: str, body: bytes) -> Reply:
 
 
 async def _converted(content_type: str, body: bytes) -> Reply:
-    """One object after the other, others served in between: a list may hold many jobs of 5,000 nodes."""
+    """Convert the objects one at a time and yield in between, as a list may hold many jobs of 5,000 nodes."""
     request = conversion.opened(content_type, body)
     if isinstance(request, Reply):
         return request
@@ -157,7 +158,7 @@ async def _converted(content_type: str, body: bytes) -> Reply:
 
 
 async def _body(request: Request, most: int) -> bytes:
-    """The body; no more of it than shows that it is too large."""
+    """Read the request body, stopping as soon as it exceeds `most` bytes."""
     data = bytearray()
     with contextlib.suppress(ClientDisconnect):
         async for part in request.stream():

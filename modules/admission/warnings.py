@@ -1,4 +1,4 @@
-"""Warnings about a new job that is not wrong but may not do what its author thinks. Pure; kubectl prints them."""
+"""Admission warnings for a new job that is valid but may not do what its author expects. kubectl prints them."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -10,12 +10,12 @@ from beehive.api.version import is_newer, normalised, numbers
 from modules.admission.cluster_view import Known
 
 LONGEST = 250
-"""Characters of a warning; the API server cuts longer ones at 256."""
+"""The maximum length of a warning. The API server truncates warnings at 256 characters."""
 _NAMED = 3
 
 
 def advice(spec: NodeUpgradeJobSpec, known: Known, spoken_in: str = "") -> tuple[str, ...]:
-    """What to think about again. `spoken_in`: the API version that the client wrote."""
+    """Return the warnings for a job. `spoken_in` is the API version that the client used."""
     found = [*_spellings(spec, spoken_in), *(_nodes(spec, known.nodes, known.held) if known.nodes is not None else ())]
     return tuple(one if len(one) <= LONGEST else f"{one[: LONGEST - 1]}…" for one in found)
 
@@ -67,7 +67,7 @@ def _versions(spec: NodeUpgradeJobSpec, running: Sequence[tuple[str, str]]) -> I
 
 
 def _listed(names: Sequence[str]) -> str:
-    """`edge-1, edge-2, edge-3 and 4 more`; long names are cut."""
+    """Format names as `edge-1, edge-2, edge-3 and 4 more`, truncating long ones."""
     shown = [name if len(name) <= 30 else f"{name[:29]}…" for name in names[:_NAMED]]
     more = len(names) - len(shown)
     return ", ".join(shown) + (f" and {more} more" if more else "")
