@@ -1,4 +1,5 @@
-"""What the operator's commands do, off the bus: an API client, the plan of a job, tables, the live view.
+"""The logic of the operator commands: an API client, job previews, tables and the live view.
 
-No module imports it. It may import the modules' pure rules and shapes, never their shells.
+This package is not on the bus, and no module imports it. It may import the modules' pure logic and types, but never
+their I/O layers.
 """

@@ -1,6 +1,6 @@
-"""Papers that are made from the code: docs/metrics.md, reasons.md and settings.md. `make docs` writes them.
+"""Generate docs/metrics.md, reasons.md and settings.md from the code. `make docs` writes them.
 
-A test fails when a paper differs from what the code says.
+A test fails if a committed page differs from the generated one.
 """
 
 import importlib
@@ -44,7 +44,7 @@ may have none). Made from the code by `make docs`. `beehive job describe NAME` s
 
 
 def metrics(registry: Sequence[ModuleSpec]) -> str:
-    """docs/metrics.md."""
+    """Return the text of docs/metrics.md."""
     parts = [_METRICS, "\n## Every process\n", *_table(KERNEL)]
     for spec in registry:
         found = declared(spec)
@@ -54,11 +54,11 @@ def metrics(registry: Sequence[ModuleSpec]) -> str:
 
 
 _METRIC_MODULES = {"taskmanager": "modules.taskmanager.cloud.metrics"}
-"""Where a module declares its metrics, if not in `metrics.py` at its top."""
+"""The Python module that declares a module's metrics, where it is not the package's top-level `metrics.py`."""
 
 
 def declared(spec: ModuleSpec) -> tuple[Metric, ...]:
-    """The metrics of a module, from its `figures.ALL`; none where it has no such file."""
+    """Return a module's metrics from `ALL` in its `metrics.py`, or none if it has no such file."""
     try:
         found: tuple[Metric, ...] = importlib.import_module(
             _METRIC_MODULES.get(spec.name, f"modules.{spec.name}.metrics")
@@ -69,7 +69,7 @@ def declared(spec: ModuleSpec) -> tuple[Metric, ...]:
 
 
 def names(metric: Metric) -> tuple[str, ...]:
-    """The series of a family, as they are scraped."""
+    """Return the series names that a scrape shows for a metric family."""
     if metric.kind == HISTOGRAM:
         return tuple(f"{metric.name}_{part}" for part in ("bucket", "sum", "count"))
     return (f"{metric.name}_total" if metric.kind == COUNTER else metric.name,)
@@ -85,7 +85,7 @@ def _table(found: Sequence[Metric]) -> Iterator[str]:
 
 
 def reasons() -> str:
-    """docs/reasons.md."""
+    """Return the text of docs/reasons.md."""
     lines = []
     for code, one in sorted(REASONS.items()):
         remedy = one.remedy.format(job="NAME", node="NODE")
@@ -94,13 +94,8 @@ def reasons() -> str:
 
 
 def papers(registry: Sequence[ModuleSpec]) -> dict[str, str]:
-    """File name in docs/ -> its text."""
-    return {
-        "nodeupgradejob.md": crd_reference.page(),
-        "metrics.md": metrics(registry),
-        "reasons.md": reasons(),
-        "settings.md": settings.paper(sections(registry)),
-    }
+    """Return the text of each generated page, keyed by its file name in docs/."""
+    return {"metrics.md": metrics(registry), "reasons.md": reasons(), "settings.md": settings.paper(sections(registry))}
 
 
 if __name__ == "__main__":

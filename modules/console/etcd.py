@@ -1,4 +1,4 @@
-"""`beehive etcd status`: the verdict that etcdmanager left in its ConfigMap, as a table. It needs no way to etcd."""
+"""`beehive etcd status`: show the report that etcdmanager stored in its ConfigMap. No access to etcd is needed."""
 
 import re
 
@@ -22,7 +22,7 @@ class _ConfigMap(Struct, frozen=True):
 
 
 async def fetch(api: ApiConfig, where: str) -> Report:
-    """The report in the ConfigMap NAMESPACE/NAME. Raises RejectedError and UnavailableError with a sentence."""
+    """Read the report from the ConfigMap NAMESPACE/NAME. Raise RejectedError or UnavailableError on failure."""
     if not where:
         raise RejectedError("etcdmanager.report is empty, so no verdict is kept; give it a ConfigMap's NAMESPACE/NAME")
     namespace, _, name = where.partition("/")
@@ -36,7 +36,7 @@ async def fetch(api: ApiConfig, where: str) -> Report:
 
 
 def read(body: bytes, where: str) -> Report:
-    """The report in a ConfigMap's JSON. Raises RejectedError."""
+    """Decode the report from a ConfigMap's JSON. Raise RejectedError if it is missing or invalid."""
     try:
         text = (msgspec.json.decode(body, type=_ConfigMap).data or {}).get(KEY)
         if text is None:
@@ -49,7 +49,7 @@ def read(body: bytes, where: str) -> Report:
 
 
 def age(report: Report, now: float) -> float:
-    """Seconds since it was written; 0 for one of the future."""
+    """Return the report's age in seconds, or 0 if its timestamp is in the future."""
     return _since(report.as_of, now)
 
 
@@ -61,7 +61,7 @@ def _since(moment: str, now: float) -> float:
 
 
 def stale(report: Report, now: float) -> str:
-    """Why nobody should believe it any more; empty: it is fresh enough."""
+    """Return a warning if the report is too old to be trusted, otherwise an empty string."""
     if age(report, now) <= report.heartbeat + 3 * report.period:
         return ""
     return (
@@ -71,12 +71,12 @@ def stale(report: Report, now: float) -> str:
 
 
 def healthy(report: Report, now: float) -> bool:
-    """What the exit code says."""
+    """Return whether the report is healthy and current. This determines the exit code."""
     return report.healthy and not stale(report, now)
 
 
 def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
-    """For people; `screen`: columns of the terminal, where there is one."""
+    """Format the report as text. `screen` is the terminal's width, or None without a terminal."""
     rows = [HEADER, *(_row(one, now) for one in report.members)]
     members = table([[_plain(text) for text in row] for row in rows], screen=screen, gap=2)
     said = [f"Alarm: {one}" for one in report.alarms]
@@ -90,7 +90,7 @@ def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
 
 
 def _plain(text: str) -> str:
-    """Names and texts come from members: nothing in them may move a cursor."""
+    """Replace unprintable characters, so that text from etcd members cannot control the terminal."""
     return "".join(one if one.isprintable() else "?" for one in text)
 
 
@@ -122,7 +122,7 @@ def _size(size: int | None) -> str:
 
 
 def spoken(seconds: float) -> str:
-    """`3 s`, `2m`, `5h`."""
+    """Format a duration such as `3 s`, `2m` or `5h`."""
     if seconds < 120:
         return f"{seconds:.0f} s"
     if seconds < 7200:

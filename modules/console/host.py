@@ -1,4 +1,4 @@
-"""What `beehive edge status` prints. Pure: what the agent said, or what its records say, in; lines out."""
+"""Format the output of `beehive edge status` from the agent's response or its records on disk."""
 
 from collections.abc import Iterator
 
@@ -15,19 +15,19 @@ _DAY = 86400
 
 
 class Seen(Struct, frozen=True, kw_only=True):
-    """Of one host; also what `-o json` prints."""
+    """The status of one host. `-o json` prints this structure."""
 
     agent: str
-    """Version of the agent that answered; empty: none did."""
+    """The agent's version, or an empty string if no agent responded."""
     trouble: str
-    """Why there is no agent, or what it could not say."""
+    """Why no agent responded, or which information the agent could not provide."""
     node: HostState | None
     attempts: Attempts | None
     link: Link | None
 
 
 def lines(seen: Seen, now: float) -> Iterator[str]:
-    """The table, a fact a line."""
+    """Yield the lines of the status table."""
     if not seen.agent:
         yield _row("agent", "does not run", f"{seen.trouble}; what follows is from its records on disk")
     elif seen.trouble:

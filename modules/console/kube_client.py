@@ -1,4 +1,4 @@
-"""The way from a command to the API server."""
+"""Connect an operator command to the API server."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -11,7 +11,7 @@ from modules.informer.connection import Connection
 
 @asynccontextmanager
 async def reached(api: Config) -> AsyncIterator[Client]:
-    """The API server that the configuration names. Where it answers nothing at all, the error says what to do."""
+    """Open a client for the configured API server. If the server never responds, add advice to the error."""
     async with Connection(api) as connection:
         client = Client(connection, float(api.request_timeout))
         try:

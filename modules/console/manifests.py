@@ -1,4 +1,4 @@
-"""Manifests judged offline, by the rules of the schema and the webhook, each problem with its line and path. Pure."""
+"""Validate manifests offline with the rules of the schema and the webhook. Each problem has a line and a path."""
 
 import difflib
 import re
@@ -25,14 +25,14 @@ _PLACES = {
     "invalid image repo ": "spec.image",
     "both NodeNames ": "spec",
 }
-"""KubeEdge's sentences name no field."""
+"""Field paths for the messages that match KubeEdge's, which do not name a field."""
 _SELECTORS = frozenset({"nodeNames", "labelSelector"})
 _HALF = re.compile(r"[\ud800-\udfff]")
 _LONGEST_NUMBER = 18
 
 
 class _Loader(yaml.SafeLoader):
-    """Without aliases: a few lines of them can stand for more nodes than there is memory."""
+    """A YAML loader that rejects aliases, because a few lines of them can expand beyond the available memory."""
 
     def compose_node(self, parent: Node | None, index: int) -> Node | None:
         if self.check_event(yaml.AliasEvent):
@@ -42,23 +42,23 @@ class _Loader(yaml.SafeLoader):
 
 
 class Problem(NamedTuple):
-    """One thing that is wrong."""
+    """One validation error."""
 
     line: int
-    """From 1; 0 where there is none."""
+    """The line number, starting at 1, or 0 if it is unknown."""
     path: str
     sentence: str
 
 
 class Judged(NamedTuple):
-    """A file: how many jobs it holds, and all that is wrong."""
+    """The result of validating a file: the number of jobs in it and all problems."""
 
     jobs: int
     problems: tuple[Problem, ...]
 
 
 def judged(text: str) -> Judged:
-    """YAML or JSON, several documents, lists too."""
+    """Validate a YAML or JSON text, which may contain several documents and Lists."""
     try:
         documents = [one for one in yaml.compose_all(text, Loader=_Loader) if not _is_null(one)]
     except yaml.YAMLError as error:
@@ -73,7 +73,7 @@ def judged(text: str) -> Judged:
 
 
 def _items(node: Node) -> list[Node]:
-    """The items of a List, or the document itself."""
+    """Return the items of a List, or else the document itself."""
     below = dict(_children(node))
     items = below.get("items")
     is_list = isinstance(items, yaml.SequenceNode) and _text(below.get("kind")).endswith("List")
@@ -105,12 +105,12 @@ def _judge(node: Node) -> Iterator[Problem]:
 
 
 def _field_of(path: str) -> str:
-    """The field of the spec that a problem lies in; empty: the spec itself."""
+    """Return the top-level spec field in a path, or an empty string for the spec itself."""
     return path.removeprefix("spec").lstrip(".").partition(".")[0].partition("[")[0]
 
 
 def _unwritable(node: Node) -> Iterator[Problem]:
-    """Texts that no JSON can hold: half of a character that is written as two."""
+    """Yield a problem for each string with a surrogate code point, which cannot be encoded as JSON."""
     if isinstance(node, yaml.ScalarNode):
         if _HALF.search(str(node.value)):
             yield Problem(_line(node), "", f"{shown(str(node.value))} holds half a character (\\ud800 to \\udfff)")
@@ -132,11 +132,11 @@ def _metadata(node: Node) -> Iterator[Problem]:
         yield Problem(_line(below["name"]), "metadata.name", text)
 
 
-# ---- shape -----------------------------------------------------------------------------------------------------------
+# ---- structure ------------------------------------------------------------------------------------------------------
 
 
 def _shape(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
-    """Fields that do not exist, stand twice, are missing, or are of another type."""
+    """Yield a problem for each field that is unknown, duplicated, missing or of the wrong type."""
     if isinstance(kind, shapes.UnionType):
         if _is_null(node):
             return
@@ -200,11 +200,11 @@ def _twice(node: Node, path: str) -> Iterator[Problem]:
         seen.add(name)
 
 
-# ---- meaning ---------------------------------------------------------------------------------------------------------
+# ---- validation rules -----------------------------------------------------------------------------------------------
 
 
 def _meaning(node: Node, version: str, without: frozenset[str]) -> Iterator[Problem]:
-    """Judged by the rules; `without` the fields of the spec that have no shape."""
+    """Apply the creation rules, ignoring the spec fields in `without`, whose structure is invalid."""
     if "" in without or "version" in without:
         return
     below = dict(_children(node))
@@ -220,7 +220,7 @@ def _meaning(node: Node, version: str, without: frozenset[str]) -> Iterator[Prob
     for sentence in creation_problems(msgspec.convert(spec, NodeUpgradeJobSpec)):
         path, sentence_alone = _placed(sentence)
         if path == "spec" and without & _SELECTORS:
-            continue  # which one is given cannot be told
+            continue  # a malformed selector was removed, so this check would mislead
         yield Problem(_line_of(node, path), path, sentence_alone)
 
 
@@ -232,7 +232,7 @@ def _placed(sentence: str) -> tuple[str, str]:
 
 
 def _line_of(node: Node, path: str) -> int:
-    """Where the field stands, or the last of its parents that does."""
+    """Return the line of the field, or of its nearest parent that exists."""
     for name in path.split("."):
         below = dict(_children(node))
         if name not in below:
@@ -241,7 +241,7 @@ def _line_of(node: Node, path: str) -> int:
     return _line(node)
 
 
-# ---- nodes -----------------------------------------------------------------------------------------------------------
+# ---- YAML nodes -----------------------------------------------------------------------------------------------------
 
 
 def _children(node: Node | None) -> list[tuple[str, Node]]:
@@ -255,7 +255,7 @@ def _plain(node: Node) -> Any:
         return [_plain(one) for one in node.value]
     try:
         return yaml.SafeLoader("").construct_object(node)
-    except ValueError:  # a number of thousands of digits, the 31st of February
+    except ValueError:  # for example a number with thousands of digits, or February 31
         return str(node.value)
 
 

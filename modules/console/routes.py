@@ -1,4 +1,4 @@
-"""The conversation between the modules as a table and as a diagram (`beehive routes`)."""
+"""`beehive routes`: show the bus's routing table as text or as a Mermaid diagram."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -12,7 +12,7 @@ from beehive.runtime import chosen, declarations
 
 
 def declared(registry: Sequence[ModuleSpec], mode: str) -> list[Declaration]:
-    """What the modules of a mode declare."""
+    """Return the message declarations of the modules that run in a mode."""
     specs = chosen(registry, mode)
     made = {
         spec.name: getattr(spec, mode)(spec.config(), Environment(), Journal(Path("/nonexistent"))) for spec in specs
@@ -21,7 +21,7 @@ def declared(registry: Sequence[ModuleSpec], mode: str) -> list[Declaration]:
 
 
 def lines(registry: Sequence[ModuleSpec], mode: str) -> Iterator[tuple[str, str, str, str]]:
-    """(kind, message, who says it, who gets it), sorted by message."""
+    """Yield (kind, message, senders, receivers) for each message type, sorted by name."""
     known = declared(registry, mode)
     table_ = routes(known)
     for message in sorted({*table_.owners, *table_.subscribers}, key=lambda one: one.__name__):
@@ -32,7 +32,7 @@ def lines(registry: Sequence[ModuleSpec], mode: str) -> Iterator[tuple[str, str,
 
 
 def table(registry: Sequence[ModuleSpec], mode: str) -> str:
-    """For people: who says what to whom."""
+    """Format the routing table as text."""
     rows = [("KIND", "MESSAGE", "FROM", "TO"), *lines(registry, mode)]
     widths = [max(len(row[column]) for row in rows) for column in range(3)]
     body = [f"{a:<{widths[0]}}  {b:<{widths[1]}}  {c:<{widths[2]}}  {d}".rstrip() for a, b, c, d in rows]
@@ -41,11 +41,11 @@ def table(registry: Sequence[ModuleSpec], mode: str) -> str:
 
 _SIGNS = {"command": "-", "event": "~", "request": "="}
 _WORDS = "  classDef words fill:none,stroke:none,font-size:13px"
-"""The words of an arrow are a node of their own: Mermaid lets labels of arrows cover each other, nodes never."""
+"""The style of arrow labels. Each label is a node, because Mermaid lets edge labels overlap but not nodes."""
 
 
 def mermaid(registry: Sequence[ModuleSpec], mode: str) -> str:
-    """One arrow for each pair of modules, with all that the one says to the other; notes to oneself are left out."""
+    """Format a diagram with one arrow per sender and receiver. Messages that a module sends to itself are omitted."""
     arrows: dict[tuple[str, str], list[str]] = {}
     for kind, message, said, got in lines(registry, mode):
         for sender in said.split(", "):

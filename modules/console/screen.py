@@ -1,9 +1,9 @@
-"""The terminal that a command prints to, if it is one."""
+"""Detect the width of the terminal that a command prints to."""
 
 import shutil
 import sys
 
 
 def columns() -> int | None:
-    """How many characters a line of it has; None where stdout is no terminal, and nothing must be folded."""
+    """Return the terminal's width, or None if stdout is not a terminal and lines must not be wrapped."""
     return shutil.get_terminal_size().columns if sys.stdout.isatty() else None

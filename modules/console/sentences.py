@@ -1,4 +1,4 @@
-"""The sentence of an entry: its own reason, or one made from its phase and code (product.md 3.2). Pure."""
+"""Describe a node's entry with its own reason, or with a message derived from its phase and reason code."""
 
 from beehive.api import nodeupgradejob as api
 from beehive.api.nodeupgradejob import NodeEntry
@@ -25,7 +25,7 @@ _OF_CODE = {
 
 
 def sentence(entry: NodeEntry) -> str:
-    """What happened to the node and why, for people; how long ago anything was is counted to when it was said."""
+    """Return what happened to the node and why. Durations are measured up to the entry's `since` time."""
     return relative(_sentence(entry), moment(entry.since) or 0.0)
 
 
@@ -42,7 +42,7 @@ def _sentence(entry: NodeEntry) -> str:
 
 
 def _under_way(entry: NodeEntry) -> str:
-    """The action that follows the last one that ended."""
+    """Describe the running action, which is the one after the last completed action."""
     ended = [one.action for one in entry.action_flow or ()]
     following = {api.CHECK: "backing up", api.WAITING_CONFIRMATION: "backing up", api.BACK_UP: "upgrading"}
     return following.get(ended[-1], "") if ended else "checking"

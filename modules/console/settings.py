@@ -1,4 +1,4 @@
-"""docs/settings.md: every setting of the configuration, its default and its meaning, made from the code."""
+"""Generate docs/settings.md, which lists every setting with its default and description."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -30,7 +30,7 @@ Made from the code by `make docs`.
 
 
 def paper(sections: Mapping[str, type[Struct]]) -> str:
-    """The whole page. Raises KeyError, naming the setting, when one has no docstring."""
+    """Return the text of the page. Raise KeyError with the setting's name if one has no docstring."""
     parts = [_HEAD]
     for name, kind in sections.items():
         names = {path: variable for variable, path in environment_names(kind, name).items()}
@@ -51,7 +51,7 @@ def _leaves(kind: type[Struct], path: str) -> Iterator[tuple[str, str, str]]:
 
 
 def _spoken(field: Any) -> str:
-    """Its default as it would be written in a file."""
+    """Format a field's default as it would be written in a configuration file."""
     if field.default is msgspec.NODEFAULT:
         return "required" if field.default_factory is msgspec.NODEFAULT else _written(field.default_factory())
     return _written(field.default)

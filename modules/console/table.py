@@ -1,19 +1,21 @@
-"""Tables and sentences for people: no borders, capital headers, fitted to a width. Pure."""
+"""Format borderless tables and wrap text to a given width."""
 
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 
 WIDTH = 100
 _LEAST = 24
-"""A last column that is narrower is not worth folding: its text goes below the line."""
+"""The minimum width for wrapping the last column. With less space, its text moves below the row."""
 _BELOW = "    "
 
 
 def table(
     rows: Sequence[Sequence[str]], width: int | None = WIDTH, *, screen: int | None = None, gap: int = 3
 ) -> list[str]:
-    """The rows in columns, the first being the header; the last column is cut with an ellipsis where it is too long.
-    On a terminal of `screen` columns nothing is cut: the last column goes on below itself."""
+    """Align the rows in columns. The first row is the header.
+
+    The last column is truncated to fit `width`. If `screen` gives a terminal's width, that column is wrapped instead.
+    """
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]) - 1)]
     drawn = []
     for row in rows:
@@ -23,7 +25,7 @@ def table(
 
 
 def beside(start: str, text: str, width: int) -> list[str]:
-    """`start` and then `text`, which goes on below itself where it is too long for a line of `width` characters."""
+    """Return `start` followed by `text`, wrapping the text in its own column to fit `width`."""
     room = width - len(start)
     if len(text) <= room:
         return [f"{start}{text}".rstrip()]
@@ -34,8 +36,7 @@ def beside(start: str, text: str, width: int) -> list[str]:
 
 
 def folded(lines: Iterable[str], screen: int | None, further: int = 2) -> Iterator[str]:
-    """The lines, broken between words for a terminal of `screen` columns, what follows that much further in; as they
-    are where there is no terminal."""
+    """Wrap lines to the terminal width `screen`, indenting continuations by `further`. None disables wrapping."""
     for line in lines:
         if screen is None or len(line) <= screen:
             yield line
@@ -45,5 +46,5 @@ def folded(lines: Iterable[str], screen: int | None, further: int = 2) -> Iterat
 
 
 def cut(text: str, width: int | None) -> str:
-    """The text, or as much of it as fits, and an ellipsis."""
+    """Truncate the text to `width` characters, ending with an ellipsis. None disables truncation."""
     return text if width is None or len(text) <= width else f"{text[: width - 1]}…"

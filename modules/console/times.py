@@ -1,4 +1,4 @@
-"""Times and counts as people read them. Pure."""
+"""Format times and counts for display."""
 
 import re
 
@@ -9,7 +9,7 @@ _UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 
 
 def spoken(seconds: float) -> str:
-    """`40s`, `4m`, `2h`, `3d`: the largest unit, and the next one while there are fewer than ten of it."""
+    """Format a duration as in `40s`, `4m30s` or `12h`. A second unit is added while the first is below ten."""
     rest = max(0, int(seconds))
     for index, (size, unit) in enumerate(_UNITS):
         if rest >= size:
@@ -20,7 +20,7 @@ def spoken(seconds: float) -> str:
 
 
 def moment(text: str | None) -> float | None:
-    """Seconds since the epoch; None for what is no time."""
+    """Parse an RFC 3339 timestamp into seconds since the epoch. Return None if it is missing or invalid."""
     try:
         return from_rfc3339(text) if text else None
     except (ValueError, OverflowError):
@@ -28,22 +28,24 @@ def moment(text: str | None) -> float | None:
 
 
 def since(text: str | None, now: float) -> str:
-    """How long ago; `-` for what is no time."""
+    """Format the time elapsed since a timestamp, or `-` if the timestamp is missing or invalid."""
     at = moment(text)
     return "-" if at is None else spoken(now - at)
 
 
 def until(at: float, now: float) -> str:
-    """`in 23h`, or for what is over `2h ago`."""
+    """Format a time relative to `now`, as in `in 23h` or `2h ago`."""
     return f"in {spoken(at - now)}" if at > now else f"{spoken(now - at)} ago"
 
 
 def relative(text: str, now: float) -> str:
-    """`not connected for 2m` of `not connected since 2026-11-30T10:00:00Z`: a status keeps the moment, which does not
-    change from write to write; people read how long."""
+    """Turn `not connected since 2026-11-30T10:00:00Z` into `not connected for 2m`.
+
+    A status stores the timestamp because it stays the same between writes, but a duration is easier to read.
+    """
     return _SINCE.sub(lambda found: f"for {since(found[1], now)}", text)
 
 
 def nodes(count: int) -> str:
-    """`1 node`, `4,212 nodes`."""
+    """Format a node count, as in `1 node` or `4,212 nodes`."""
     return "1 node" if count == 1 else f"{count:,} nodes"

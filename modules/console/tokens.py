@@ -1,4 +1,4 @@
-"""Who may join and who may stay, as an operator decides it: in the hub's Secrets, by compare and swap."""
+"""Manage join tokens, certificate revocations and the CA in CloudHub's Secrets, using compare-and-swap."""
 
 import secrets
 from collections.abc import AsyncIterator, Mapping
@@ -21,18 +21,18 @@ from modules.informer.uncached import Others
 
 
 class PkiAdmin:
-    """Tokens are handed out here, certificates called back, the CA replaced.
+    """The operator's interface for issuing tokens, revoking certificates and rotating the CA.
 
-    All of it raises Unavailable or RejectedError with a sentence.
+    Its methods raise UnavailableError or RejectedError on failure.
     """
 
     def __init__(self, vault: SecretStore, world: Environment) -> None:
         self._vault, self._world = vault, world
 
     async def create(self, node: str, uses: int, lifetime: float) -> str:
-        """A new token for `uses` nodes (0: any number), or for one `node` only, good for `lifetime` seconds.
+        """Create a token for `uses` nodes (0 for unlimited), or only for `node`, valid for `lifetime` seconds.
 
-        Raises RejectedError for one that would let nobody in.
+        Raise RejectedError if no node could use the token.
         """
         if node:
             identity.common_name(node)
@@ -52,7 +52,7 @@ class PkiAdmin:
         return made[-1]
 
     async def all(self) -> tuple[Token, ...]:
-        """What is known of every token; never the token itself."""
+        """Return the metadata of all tokens. The tokens themselves are not included."""
         found: list[Token] = []
 
         def look(data: Mapping[str, bytes]) -> None:
@@ -63,7 +63,7 @@ class PkiAdmin:
         return tuple(found)
 
     async def revoke(self, token_id: str) -> None:
-        """From now on nobody joins with it. Raises RejectedError when there is none of this id."""
+        """Revoke a token. Raise RejectedError if there is no token with this ID."""
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
             book = tokens.read(data)
@@ -76,7 +76,7 @@ class PkiAdmin:
     # ---- certificates ------------------------------------------------------------------------------------------
 
     async def revoke_node(self, node: str, reason: str) -> None:
-        """What this node has counts no more; with a new token it may join again."""
+        """Revoke the node's current certificates. The node can join again with a new token."""
         identity.common_name(node)
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
@@ -85,20 +85,20 @@ class PkiAdmin:
         await self._vault.update(self._vault.names.revoked, change)
 
     async def revoked(self) -> tuple[Revocation, ...]:
-        """Whose certificates count no more."""
+        """Return all certificate revocations."""
         return (await self._vault.revocations()).all()
 
     async def authority(self) -> Authority:
-        """The CA, and the earlier ones that are still believed."""
+        """Return the current CA and the earlier ones that are still trusted."""
         return await self._vault.authority(self._world.now())
 
     async def rotate(self) -> Authority:
-        """Make a new CA; the present one is believed until `retire`."""
+        """Create a new CA. The previous one remains trusted until `retire` is called."""
         await self.authority()
         return await self._vault.change_authority(lambda one: pki.rotate(one, self._world.now()))
 
     async def retire(self) -> Authority:
-        """Believe the earlier CAs no more. Raises RejectedError when there is none."""
+        """Stop trusting the earlier CAs. Raise RejectedError if there are none."""
 
         def change(one: Authority) -> Authority:
             if not one.trusted:
@@ -114,7 +114,7 @@ class PkiAdmin:
 
 @asynccontextmanager
 async def open_desk(api: ApiConfig, hub: HubConfig, world: Environment) -> AsyncIterator[PkiAdmin]:
-    """The desk of the cluster that the configuration names."""
+    """Open a PkiAdmin for the configured cluster."""
     async with reached(api) as client:
         others = Others(client, api.namespace)
 

@@ -1,4 +1,4 @@
-"""What people see of a job: a table of its nodes, a bar, and the last sentence. Pure: objects in, text out."""
+"""Format a job's node table, progress bar and final summary. No I/O is performed."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -11,18 +11,18 @@ from modules.taskmanager.cloud.plan.summary import step_of
 COLOURS = {
     api.SUCCESSFUL: "green", api.FAILURE: "red", api.UNKNOWN: "red", api.SKIPPED: "yellow", api.IN_PROGRESS: "yellow",
 }  # fmt: skip
-"""Colour by meaning only: green done, yellow waiting, red failed (experience.md)."""
+"""The color of each phase: green for success, yellow for running or skipped, and red for failed or unknown."""
 
 _BAR = 36
 LEAST_BAR = 10
 _ROOM = 30
-"""Columns that a whole sentence needs; where there are fewer, FROM and RUNNING give way."""
+"""The minimum width of the WHY column. With less space, FROM and RUNNING are omitted."""
 NARROW = 100
-"""On a terminal with fewer columns FROM and RUNNING are left out: the head says what comes from where."""
+"""On a narrower terminal, FROM and RUNNING are omitted. The title still shows the versions."""
 
 
 class Row(NamedTuple):
-    """One node on the screen."""
+    """One node's row in the table."""
 
     node: str
     phase: str
@@ -36,8 +36,10 @@ HEADER = Row("NODE", "PHASE", "STEP", "FROM", "RUNNING", "WHY")
 
 
 def row(entry: NodeEntry, running: str, why: str) -> Row:
-    """The line of one entry: the step that it is in, or that ended last; `running` is what runs there now as far as
-    known, `why` its sentence."""
+    """Return an entry's row, which shows its current or last step.
+
+    `running` is the version that the node is known to run, and `why` is the message to show.
+    """
     flow = entry.action_flow or ()
     step = flow[-1].action if flow else "-"
     if entry.phase == api.IN_PROGRESS:
@@ -46,18 +48,18 @@ def row(entry: NodeEntry, running: str, why: str) -> Row:
 
 
 def lines(rows: Sequence[Row], width: int = 100) -> list[str]:
-    """A table without borders that fits `width`, a line for each row; the last column is cut with an ellipsis."""
+    """Format a borderless table with one line per row, truncating the last column to fit `width`."""
     table = narrowed([HEADER, *rows]) if width < NARROW else [HEADER, *rows]
     return [cut(f"{start}{why}".rstrip(), width) for start, why in _starts(table)]
 
 
 def narrowed(table: Sequence[Row]) -> list[tuple[str, ...]]:
-    """Without FROM and RUNNING."""
+    """Return the rows without the FROM and RUNNING columns."""
     return [(one.node, one.phase, one.step, one.why) for one in table]
 
 
 def whole(rows: Sequence[Row], width: int) -> list[list[str]]:
-    """The same with every sentence whole: the lines of each row, the header's first."""
+    """Format the table with wrapped instead of truncated messages. Return each row's lines, header first."""
     table: Sequence[tuple[str, ...]] = [HEADER, *rows]
     if width - max(len(start) for start, _ in _starts(table)) < _ROOM:
         table = narrowed([HEADER, *rows])
@@ -65,20 +67,20 @@ def whole(rows: Sequence[Row], width: int) -> list[list[str]]:
 
 
 def _starts(table: Sequence[tuple[str, ...]]) -> Iterator[tuple[str, str]]:
-    """Each row but for its last column, and that."""
+    """Yield each row as its aligned leading columns and its last column."""
     widths = [max(len(one[column]) for one in table) for column in range(len(table[0]) - 1)]
     for one in table:
         yield "".join([" ", *(f"{text:<{size}}  " for text, size in zip(one, widths, strict=False))]), one[-1]
 
 
 def fitted(status: JobStatus, tolerated: int, seconds: float, width: int, more: str = "") -> str:
-    """The bar with what is left of the width, then `more`."""
+    """Format the progress bar, sized to the remaining width and followed by `more`."""
     left = width - len(bar(status, tolerated, seconds, 0)) - len(more)
     return bar(status, tolerated, seconds, max(LEAST_BAR, min(_BAR, left))) + more
 
 
 def bar(status: JobStatus, tolerated: int, seconds: float, size: int = _BAR) -> str:
-    """`████░░ 4/5   1 failed (tolerance 2)   00:09`; the bar itself has `size` characters."""
+    """Format `████░░ 4/5   1 failed (tolerance 2)   00:09`, where the bar has `size` characters."""
     closed = status.total - status.pending - status.in_progress
     full = round(size * closed / status.total) if status.total else 0
     failed = status.failed + status.unknown
@@ -89,7 +91,7 @@ def bar(status: JobStatus, tolerated: int, seconds: float, size: int = _BAR) -> 
 
 
 def summary(job: NodeUpgradeJob, seconds: float) -> str:
-    """The last sentence: what came of it, counted by outcome."""
+    """Return the final sentence, which counts the nodes by outcome."""
     status = job.status
     rolled_back = sum(one.reason_code == "RolledBack" for one in status.node_status or ())
     counts = (

@@ -1,4 +1,4 @@
-"""What `beehive job` does with a job, and what it says before it does it."""
+"""The spec changes that `beehive job` commands make, and the summaries shown before confirmation."""
 
 import asyncio
 import contextlib
@@ -20,13 +20,13 @@ Change = dict[str, Any]
 
 
 def suspend(job: NodeUpgradeJob) -> Change:
-    """Raises RejectedError where there is nothing to suspend."""
+    """Return the spec change that suspends the job. Raise RejectedError if the job has finished."""
     _must_be_open(job, "suspend")
     return {} if job.spec.suspend else {"suspend": True}
 
 
 def resume(job: NodeUpgradeJob) -> Change:
-    """Raises RejectedError where nothing would go on."""
+    """Return the spec change that resumes the job. Raise RejectedError if it was aborted or has finished."""
     _must_not_be_aborted(job)
     if ended(job) and job.status.observed_retry >= job.spec.retry:
         left = f" Try again what failed: beehive job retry {job.metadata.name}" if again(job) else ""
@@ -35,13 +35,13 @@ def resume(job: NodeUpgradeJob) -> Change:
 
 
 def abort(job: NodeUpgradeJob) -> Change:
-    """Raises RejectedError where there is nothing to abort."""
+    """Return the spec change that aborts the job. Raise RejectedError if the job has finished."""
     _must_be_open(job, "abort")
     return {} if job.spec.abort else {"abort": True}
 
 
 def retry(job: NodeUpgradeJob) -> Change:
-    """Raises RejectedError where nothing would be tried again."""
+    """Return the spec change that retries the job. Raise RejectedError if it was aborted or has no node to retry."""
     _must_not_be_aborted(job)
     if not again(job):
         raise RejectedError(f"Job {job.metadata.name} has no node to try again: none failed, was away or was left out.")
@@ -49,7 +49,7 @@ def retry(job: NodeUpgradeJob) -> Change:
 
 
 def again(job: NodeUpgradeJob) -> list[NodeEntry]:
-    """The entries that `retry` opens (product.md 3.1)."""
+    """Return the entries that a retry reopens: failed or unknown nodes, and those skipped for a retryable reason."""
     return [
         entry
         for entry in job.status.node_status or ()
@@ -58,7 +58,7 @@ def again(job: NodeUpgradeJob) -> list[NodeEntry]:
 
 
 def would_abort(job: NodeUpgradeJob) -> list[str]:
-    """What an abort touches. Raises RejectedError as `abort` does."""
+    """Describe the effect of an abort. Raise RejectedError as `abort` does."""
     abort(job)
     status = job.status
     return [
@@ -70,7 +70,7 @@ def would_abort(job: NodeUpgradeJob) -> list[str]:
 
 
 def would_retry(job: NodeUpgradeJob) -> list[str]:
-    """What a retry touches. Raises RejectedError as `retry` does."""
+    """Describe the effect of a retry. Raise RejectedError as `retry` does."""
     retry(job)
     tried = again(job)
     names = ", ".join(entry.node_name for entry in tried[:3])
@@ -97,17 +97,18 @@ def _must_not_be_aborted(job: NodeUpgradeJob) -> None:
 
 
 async def preview(jobs: Jobs, manifest: Manifest, now: float) -> plan.Preview:
-    """What this job would do. Raises RejectedError with all that is wrong with it."""
+    """Preview what the job would do. Raise RejectedError, listing all problems, if it is invalid."""
     job = job_of(manifest)
     others, known = await asyncio.gather(jobs.all(), jobs.nodes())
     return plan.preview(job, [one.job for one in others], known, now)
 
 
 async def watch(jobs: Jobs, name: str, timeout: float | None) -> bool:
-    """Look on until the job has ended; was it Completed? Raises RejectedError when that was not within `timeout`
-    seconds.
+    """Display the job until it finishes, and return whether its phase is Completed.
+
+    Raise RejectedError if it does not finish within `timeout` seconds.
     """
-    from modules.console.job.watch import last_word, screen  # noqa: PLC0415 - rich only where it is drawn
+    from modules.console.job.watch import last_word, screen  # noqa: PLC0415 - only needed for the live view
 
     console = Console(highlight=False)
     last: NodeUpgradeJob | None = None

@@ -1,4 +1,4 @@
-"""From words on a command line, or a file, to a job. Pure."""
+"""Build a job manifest from command-line options or from the text of a file."""
 
 import re
 from collections.abc import Iterator
@@ -22,14 +22,14 @@ _LONGEST_STEM = 50
 
 
 def manifest(name: str, spec: dict[str, Any]) -> Manifest:
-    """The object for these words; without a name, the API server makes one from the version."""
+    """Return the manifest for this spec. Without a name, the API server generates one from the version."""
     stem = re.sub(r"[^a-z0-9.-]", "-", image_tag(str(spec["version"])).lower())[:_LONGEST_STEM]
     named = {"name": name} if name else {"generateName": f"to-{stem}-"}
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": named, "spec": spec}
 
 
 def from_text(text: str, source: str) -> Manifest:
-    """The one job in a file of YAML or JSON. Raises RejectedError."""
+    """Parse the single job in a YAML or JSON text. Raise RejectedError if it is invalid."""
     try:
         documents = [one for one in yaml.safe_load_all(text) if one is not None]
     except yaml.YAMLError as error:
@@ -38,7 +38,7 @@ def from_text(text: str, source: str) -> Manifest:
         raise RejectedError(
             f"{source} is no YAML: {where}{getattr(error, 'problem', None) or 'it cannot be read'}."
         ) from None
-    except ValueError as error:  # a number of thousands of digits, the 31st of February
+    except ValueError as error:  # for example a number with thousands of digits, or February 31
         raise RejectedError(
             f"{source} holds a number or a date that cannot be read: {str(error).partition(';')[0]}."
         ) from None
@@ -76,7 +76,7 @@ def _must_be_json(found: Manifest, source: str) -> None:
 
 
 def job_of(made: Manifest) -> NodeUpgradeJob:
-    """The manifest as a job that may be created. Raises RejectedError with all that is wrong."""
+    """Validate the manifest for creation and return the job. Raise RejectedError, listing all problems."""
     name = str(made["metadata"].get("name", ""))
     try:
         job = msgspec.convert({"metadata": {"name": name}, "spec": made["spec"]}, NodeUpgradeJob)
@@ -90,7 +90,7 @@ def job_of(made: Manifest) -> NodeUpgradeJob:
 
 
 def selector(text: str) -> dict[str, Any]:
-    """`region=north,tier!=test,gpu,!old,zone in (a,b)` as a labelSelector. Raises ValueError."""
+    """Parse `region=north,tier!=test,gpu,!old,zone in (a,b)` into a labelSelector. Raise ValueError if invalid."""
     labels: dict[str, str] = {}
     expressions: list[dict[str, Any]] = []
     for term in _terms(text):
@@ -109,7 +109,7 @@ def selector(text: str) -> dict[str, Any]:
 
 
 def _terms(text: str) -> Iterator[str]:
-    """At the commas that are in no parentheses."""
+    """Split a selector at the commas outside parentheses."""
     for term in re.split(r",(?![^(]*\))", text):
         if not term.strip():
             raise ValueError("an empty requirement; write key=value")
@@ -134,7 +134,7 @@ _LISTS = {"nodes": "nodeNames", "check": "checkItems"}
 
 
 def spec(version: str, words: dict[str, Any]) -> dict[str, Any]:
-    """The spec for the options of a command line that were given."""
+    """Return the spec for the command-line options that the user gave."""
     made: dict[str, Any] = {"version": version}
     for word, value in words.items():
         if word in _LISTS:

@@ -1,4 +1,4 @@
-"""Jobs, as an operator handles them from outside: read, made, changed and watched in the API server."""
+"""The API client with which operator commands read, create, change and watch jobs."""
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
@@ -31,11 +31,11 @@ T = TypeVar("T")
 
 
 class Found(Struct, frozen=True):
-    """A job as it stands."""
+    """A job as returned by the API server."""
 
     job: NodeUpgradeJob
     raw: dict[str, Any]
-    """The whole object, for `-o json`."""
+    """The complete object, for `-o json`."""
 
 
 class _ListMeta(Struct, frozen=True):
@@ -53,41 +53,41 @@ class _Event(Struct, frozen=True):
 
 
 class Jobs:
-    """The jobs of one cluster. All of it raises UnavailableError or RejectedError with a sentence."""
+    """A client for the jobs of one cluster. Its methods raise UnavailableError or RejectedError on failure."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
 
     @property
     def where(self) -> str:
-        """The API server, for people."""
+        """A description of the API server for use in messages."""
         return self._client.where
 
     async def all(self) -> list[Found]:
-        """Every job, by name."""
+        """List all jobs, in order of name."""
         return [_found(item) for item in await self._items(JOBS, "list", PLURAL)]
 
     async def nodes(self) -> dict[str, Node]:
-        """Every Node, by name."""
+        """Return all Nodes, keyed by name."""
         nodes = [_decoded(item, Node) for item in await self._items(NODES, "list", "nodes")]
         return {node.metadata.name: node for node in nodes}
 
     async def events(self) -> list[msgspec.Raw]:
-        """Beehive's Events about jobs and Nodes; they are where Events without a namespace belong."""
+        """List Beehive's Events about jobs and Nodes. Both are cluster-scoped, so their Events are in `default`."""
         return await self._items(_EVENTS, "list", "events")
 
     async def get(self, name: str) -> Found:
-        """The job of this name."""
+        """Read the named job."""
         return _found(self._good(await self._client.get(_path(name)), "get", name).body)
 
     async def create(self, manifest: dict[str, Any], *, dry: bool = False) -> Found:
-        """A new job; with `dry` the API server judges it and keeps nothing."""
+        """Create a job. With `dry`, the API server validates it but does not store it."""
         name = str(manifest["metadata"].get("name", ""))
         path = f"{JOBS}?fieldValidation=Strict{'&dryRun=All' if dry else ''}"
         return _found(self._good(await self._client.create(path, msgspec.json.encode(manifest)), "create", name).body)
 
     async def change(self, name: str, spec: Callable[[NodeUpgradeJob], dict[str, Any]], *, dry: bool = False) -> Found:
-        """Change fields of the spec as `spec` says of what stands; never over somebody else's change."""
+        """Patch the spec with the fields that `spec` returns for the current job. On a conflict, reread and retry."""
         path = f"{_path(name)}?fieldValidation=Strict{'&dryRun=All' if dry else ''}"
         for _ in range(_TRIES):
             found = await self.get(name)
@@ -102,8 +102,9 @@ class Jobs:
         raise UnavailableError(f"Others change job {name} all the time; try again in a moment.")
 
     async def follow(self, name: str, cut: Callable[[str], None]) -> AsyncGenerator[Found, None]:
-        """The job as it is, and as it becomes, until it is deleted (RejectedError). `cut` hears why we are blind for
-        now.
+        """Yield the job's current state and then each update. Raise RejectedError when the job is deleted.
+
+        If the API server becomes unavailable after the first read, pass the error to `cut` and retry with backoff.
         """
         pause, seen = _PAUSE, False
         while True:
@@ -121,7 +122,7 @@ class Jobs:
                 pause = min(_LONGEST_PAUSE, pause * 2)
 
     async def _changes(self, last: Found) -> AsyncIterator[Found]:
-        """Until the watch ends, which happens by itself once a minute."""
+        """Yield the job's updates until the watch ends, which the server does after a minute."""
         meta = last.job.metadata
         async with self._client.watch(JOBS, meta.resource_version, _WATCH, name=meta.name) as stream:
             if stream.refused and stream.refused.status != 410:
@@ -179,6 +180,6 @@ def _unreadable(error: Exception) -> NoReturn:
 
 @asynccontextmanager
 async def open_jobs(api: ApiConfig) -> AsyncIterator[Jobs]:
-    """The jobs of the cluster that the configuration names."""
+    """Open a client for the jobs of the configured cluster."""
     async with reached(api) as client:
         yield Jobs(client)

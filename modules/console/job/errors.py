@@ -1,11 +1,11 @@
-"""What the API server's refusals mean for an operator: one sentence, with what to do. Pure."""
+"""Turn the API server's error responses into messages that tell an operator what to do."""
 
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.informer.responses import Reply, sentence, status_of
 
 
 def refusal(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
-    """The error for an answer that is no success; `what` is the name of the job, or the kind that was listed."""
+    """Return the error for a failed request. `what` is the job's name or the kind that was listed."""
     told = status_of(reply.body)
     if reply.status == 401:
         return RejectedError(
@@ -30,7 +30,7 @@ def refusal(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
 
 
 def _invalid(reply: Reply, what: str) -> str:
-    """All that is wrong, a line each, where the server names fields."""
+    """List the causes of a 422 response, one per line. Return an empty string if there are none."""
     details = status_of(reply.body).details
     causes = details.causes if details else None
     if reply.status != 422 or not causes:
@@ -40,7 +40,7 @@ def _invalid(reply: Reply, what: str) -> str:
 
 
 def problems_text(what: str, problems: list[str]) -> str:
-    """The same for what was found wrong before the server was asked."""
+    """Format problems from local validation in the same way as the API server's."""
     return "\n".join((f"Job {what or '(new)'} is invalid:", *(f"* {problem}" for problem in problems)))
 
 

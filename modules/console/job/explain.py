@@ -1,4 +1,4 @@
-"""Why a job is where it is, in sentences. Pure: an object in, sentences out."""
+"""Explain a job's state in sentences. No I/O is performed."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -23,16 +23,16 @@ from modules.taskmanager.cloud.plan.summary import step_of
 
 _MOST_REMEDIES = 3
 _IGNORED_AFTER = 30.0
-"""Seconds after which a job that nobody has looked at says that no controller runs."""
+"""Seconds after which a job without a status suggests that no controller is running."""
 
 
 def head(job: NodeUpgradeJob, now: float) -> str:
-    """`north   v1.22.0 → v1.23.0   InProgress for 4m   7/10 done, 1 failed, 2 in flight, about 3m to go`."""
+    """Format `north   v1.22.0 → v1.23.0   InProgress for 4m   7/10 done, 1 failed, 2 in flight, about 3m to go`."""
     return "   ".join((title(job, now), ", ".join(_counts(job, now))))
 
 
 def title(job: NodeUpgradeJob, now: float) -> str:
-    """`north   v1.22.0 → v1.23.0   InProgress for 4m`."""
+    """Format `north   v1.22.0 → v1.23.0   InProgress for 4m`."""
     return "   ".join((job.metadata.name, _versions(job), _phase(job, now)))
 
 
@@ -68,12 +68,12 @@ def _counts(job: NodeUpgradeJob, now: float) -> Iterator[str]:
 
 
 def ended(job: NodeUpgradeJob) -> bool:
-    """Its phase is one that only `retry` leaves."""
+    """Return whether the job is in a terminal phase, which only a retry can leave."""
     return job.status.phase in (COMPLETED, FAILURE)
 
 
 def remaining(job: NodeUpgradeJob, now: float) -> float | None:
-    """Seconds until the end at the pace so far; None while there is no pace, and where the job stands still."""
+    """Estimate the remaining seconds from the rate so far. Return None if no node has finished or is running."""
     status, start = job.status, moment(job.status.start_time)
     tried = status.successful + status.failed + status.unknown
     open_ = status.pending + status.in_progress
@@ -83,7 +83,7 @@ def remaining(job: NodeUpgradeJob, now: float) -> float | None:
 
 
 def reasons(job: NodeUpgradeJob, now: float) -> list[str]:
-    """Why it is not done, or how it ended, and what to do about it."""
+    """Explain what the job is waiting for or how it ended, and what the operator can do."""
     if ended(job):
         return [*_end(job), *_remedies(job)]
     if is_on_hold(job) and not (job.spec.abort or job.metadata.deletion_timestamp):
@@ -92,7 +92,7 @@ def reasons(job: NodeUpgradeJob, now: float) -> list[str]:
 
 
 def _remedies(job: NodeUpgradeJob) -> Iterator[str]:
-    """What to do about each kind of failure, the most frequent first."""
+    """Yield the remedies for the most frequent failure reasons, in order of frequency."""
     failed = [entry for entry in job.status.node_status or () if entry.phase in (FAILURE, UNKNOWN)]
     for code, count in Counter(entry.reason_code for entry in failed).most_common(_MOST_REMEDIES):
         if code in REASONS:
@@ -157,7 +157,7 @@ def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
 
 
 def slowest(flying: Sequence[NodeEntry], limit: int, now: float) -> str:
-    """`the slowest is edge-8, in Upgrade for 40s (limit 5m)`."""
+    """Format `the slowest is edge-8, in Upgrade for 40s (limit 5m)`."""
     entry = min(flying, key=lambda one: moment(one.since) or now)
     silent = spoken(now - (moment(entry.since) or now))
     step = step_of(entry) if entry.action_flow or entry.reason_code else CHECK
@@ -165,7 +165,7 @@ def slowest(flying: Sequence[NodeEntry], limit: int, now: float) -> str:
 
 
 def budget(job: NodeUpgradeJob) -> str:
-    """`Tolerates 1 failure, stops at the second (1 so far).`"""
+    """Format `Tolerates 1 failure, stops at the second (1 so far).`"""
     try:
         most = tolerance(job.spec.failure_tolerate).most(job.status.total)
     except ValueError:
@@ -175,14 +175,14 @@ def budget(job: NodeUpgradeJob) -> str:
 
 
 def tolerates(most: int) -> str:
-    """`Tolerates 1 failure, stops at the second`."""
+    """Format `Tolerates 1 failure, stops at the second`."""
     if most == 0:
         return "Tolerates no failure, stops at the first"
     return f"Tolerates {most:,} {'failure' if most == 1 else 'failures'}, stops at the {ordinal(most + 1)}"
 
 
 def ordinal(number: int) -> str:
-    """`first`, `second`, `third`, `4th`."""
+    """Format an ordinal: `first`, `second`, `third`, `4th` and so on."""
     words = {1: "first", 2: "second", 3: "third"}
     ends = {1: "st", 2: "nd", 3: "rd"}
     teen = number % 100 in (11, 12, 13)

@@ -1,4 +1,4 @@
-"""`beehive job logs`: what happened, in order, from the job's status and the Events that Beehive wrote."""
+"""`beehive job logs`: a job's history in time order, built from its status and Beehive's Events."""
 
 import sys
 from collections.abc import Iterable, Iterator
@@ -19,10 +19,10 @@ _CLOSED = ("Successful", "Failure", "Unknown", "Skipped")
 
 
 class Wanted(NamedTuple):
-    """What is to be told."""
+    """The options of `beehive job logs`."""
 
     node: str = ""
-    """Of this node alone; empty for all, and the job itself."""
+    """The only node to show. If empty, all nodes and the job itself are shown."""
     follow: bool = False
     as_json: bool = False
 
@@ -34,7 +34,7 @@ class About(Struct, frozen=True, rename="camel"):
 
 
 class Happened(Struct, frozen=True, rename="camel"):
-    """An Event of the API server; of Beehive's own."""
+    """A Kubernetes Event that Beehive wrote."""
 
     involved_object: About = About()
     reason: str = ""
@@ -45,32 +45,32 @@ class Happened(Struct, frozen=True, rename="camel"):
 
 
 class Line(NamedTuple):
-    """One thing that happened."""
+    """One line of the history."""
 
     time: str
     level: str
     who: str
-    """Name of a node, or of the job."""
+    """The name of a node or of the job."""
     what: str
 
     def text(self) -> str:
-        """For people."""
+        """Format the line as text."""
         return f"{self.time or '-':<20}  {self.level:<4}  {self.who}  {self.what}"
 
     def json(self) -> str:
-        """For programs."""
+        """Format the line as JSON."""
         return msgspec.json.encode(self._asdict()).decode()
 
 
 def lines(job: NodeUpgradeJob, events: Iterable[Happened], node: str = "") -> list[Line]:
-    """All of it in order; `events` are Beehive's, of any job."""
+    """Return the job's history in time order. `events` may include Beehive's Events about other jobs."""
     found = [*_of_events(job, events), *_of_entries(job)]
     wanted = [one for one in found if not node or one.who == node]
     return sorted(wanted, key=lambda one: moment(one.time) or 0.0)
 
 
 def _of_events(job: NodeUpgradeJob, events: Iterable[Happened]) -> Iterator[Line]:
-    """Those of the job; of its nodes only their beginning, for how it ended their entries say."""
+    """Yield the job's Events and its nodes' start Events. The nodes' results come from the status instead."""
     meta, prefix = job.metadata, f"job {job.metadata.name}: "
     for event in events:
         about = event.involved_object
@@ -85,7 +85,7 @@ def _of_events(job: NodeUpgradeJob, events: Iterable[Happened]) -> Iterator[Line
 
 
 def is_older(one: str | None, other: str | None) -> bool:
-    """By time; what has none is not."""
+    """Return whether `one` is earlier than `other`. A missing or invalid timestamp counts as the epoch."""
     return (moment(one) or 0.0) < (moment(other) or 0.0)
 
 
@@ -104,14 +104,14 @@ def _level(entry: NodeEntry) -> str:
 
 
 def contested(job: NodeUpgradeJob, events: Iterable[Happened], now: float) -> list[str]:
-    """A warning where another controller wrote this job's status lately."""
+    """Return the lines of a warning if another controller recently wrote this job's status."""
     said = [one for one in events if one.reason == ANOTHER and one.involved_object.uid == job.metadata.uid]
     recent = [one for one in said if now - (moment(one.last_timestamp) or 0.0) < RECENT]
     return ["", f"Beware: {recent[-1].message}."] if recent else []
 
 
 async def events_of(jobs: Jobs) -> list[Happened]:
-    """Beehive's Events; none where they may not be read, for that is not what was asked."""
+    """List Beehive's Events. Return none if the request fails, because they are only supplementary."""
     try:
         return [msgspec.json.decode(raw, type=Happened) for raw in await jobs.events()]
     except BeehiveError:
@@ -119,7 +119,7 @@ async def events_of(jobs: Jobs) -> list[Happened]:
 
 
 async def tell(jobs: Jobs, name: str, wanted: Wanted) -> None:
-    """Print it; with `follow`, until the job has ended. Raises RejectedError for a node that the job does not have."""
+    """Print the history. With `follow`, continue until the job ends. Raise RejectedError for an unknown node."""
     said: set[Line] = set()
     async for found in jobs.follow(name, lambda text: print(text, file=sys.stderr, flush=True)):
         nodes = [entry.node_name for entry in found.job.status.node_status or ()]

@@ -1,4 +1,4 @@
-"""`beehive job plan`: what a job would do, told by the controller's own rules before anything is asked of it. Pure."""
+"""`beehive job plan`: preview a job by running the controller's planner locally. No I/O is performed."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -30,12 +30,12 @@ from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, begins, plan
 from modules.taskmanager.cloud.plan.summary import ACCEPTED
 
 _UID = "~ planned"
-"""Sorts after every real uid of the same second: a new job is the youngest."""
+"""The previewed job's UID. It sorts after every real UID, so the job is the newest within its second."""
 _NAMED = 3
 
 
 class Group(Struct, frozen=True):
-    """Nodes to which the same would happen."""
+    """Nodes with the same expected outcome."""
 
     phase: str
     why: str
@@ -43,7 +43,7 @@ class Group(Struct, frozen=True):
 
 
 class Preview(Struct, frozen=True):
-    """What would happen."""
+    """The expected outcome of a job."""
 
     job: NodeUpgradeJob
     selected: int
@@ -52,14 +52,14 @@ class Preview(Struct, frozen=True):
 
     @property
     def upgraded(self) -> int:
-        """How many nodes would be told to start."""
+        """The number of nodes that would be upgraded."""
         return sum(len(group.nodes) for group in self.groups if group.phase == IN_PROGRESS)
 
 
 def preview(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], now: float) -> Preview:
-    """By the rules of the planner, as if every node were connected, which nobody but the hub knows.
+    """Run the planner on the job, assuming that every node is connected, as only CloudHub knows which are.
 
-    Raises RejectedError where the planner would refuse the job.
+    Raise RejectedError if the planner would reject the job.
     """
     rivals = [one for one in others if one.metadata.name != job.metadata.name]
     status = _all_at_once(job, rivals, nodes, now)
@@ -73,15 +73,16 @@ def preview(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mappin
 def _all_at_once(
     job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], now: float
 ) -> JobStatus:
-    """What the status would come to if no node had to wait for its turn."""
+    """Return the status that the job would reach without a concurrency limit."""
     meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
     spec = msgspec.structs.replace(job.spec, concurrency=MOST_AT_ONCE, suspend=False)
     jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec))}
     fleet = Fleet(online=dict.fromkeys(nodes, False), open_since=1.0)
-    news = PendingUpdates(digests={_UID: {}})  # as if its registry had answered; no registry is asked for a preview
+    news = PendingUpdates(digests={_UID: {}})  # a preview assumes that the digest lookup succeeded
     while status := plan(jobs, nodes, fleet, news, now).statuses.get(_UID):
         jobs[_UID] = msgspec.structs.replace(jobs[_UID], status=status)
-        nodes = {name: _without_etcd(node) for name, node in nodes.items()}  # after Init, which may select by it
+        # Remove the etcd label only after Init, because the job's selector may use it.
+        nodes = {name: _without_etcd(node) for name, node in nodes.items()}
     return jobs[_UID].status
 
 
@@ -110,7 +111,7 @@ def _grouped(
 
 
 def _owners(others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]) -> dict[str, str]:
-    """Node -> the open job that has it or wants it."""
+    """Return the unfinished job that is upgrading or will upgrade each node, by node name."""
     return {name: job.metadata.name for job in others for name in _open_nodes(job, nodes)}
 
 
@@ -137,8 +138,7 @@ _WORDS = {IN_PROGRESS: "will be upgraded", PENDING: "will wait", SKIPPED: "skipp
 
 
 def lines(seen: Preview, *, everything: bool = False, screen: int | None = None) -> list[str]:
-    """For people; `everything`: every node's name, every sentence whole; `screen`: columns of the terminal, where there
-    is one."""
+    """Format the preview as text. `everything` disables truncation, and `screen` is the terminal's width, if any."""
     spec = seen.job.spec
     if not seen.selected:
         return ["Would upgrade nothing: no node is selected. Look at the labels: kubectl get nodes --show-labels"]
@@ -165,7 +165,7 @@ def _some(names: Sequence[str]) -> str:
 
 
 def plain(seen: Preview) -> dict[str, object]:
-    """For programs."""
+    """Return the preview as built-in types, for JSON or YAML output."""
     return {
         "version": seen.job.spec.version,
         "selected": seen.selected,

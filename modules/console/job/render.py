@@ -1,4 +1,4 @@
-"""`beehive job list` and `describe`: what is printed. Pure: objects in, lines out."""
+"""Format the output of `beehive job list` and `describe`. No I/O is performed."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -21,13 +21,13 @@ from modules.console.view import HEADER, Row, row, whole
 
 EMPTY = "No jobs. Make one: beehive job create --version v1.23.0 --selector region=north, or kubectl apply -f FILE"
 SHOWN = 20
-"""So many nodes are listed; the rest are counted."""
+"""The number of nodes that are listed. The remaining nodes are only counted."""
 _ORDER = (FAILURE, UNKNOWN, IN_PROGRESS, PENDING, SKIPPED, SUCCESSFUL)
-"""What an operator must look at comes first."""
+"""The display order of phases. Those that need an operator's attention come first."""
 
 
 def listing(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool = False, screen: int | None = None) -> list[str]:
-    """A line for each job, the youngest first; `screen`: columns of the terminal, where there is one."""
+    """Format one row per job, newest first. `screen` is the terminal's width, or None without a terminal."""
     header = ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "AGE"]
     rows = [header + (["REASON", "WAITING"] if wide else [])]
     for job in sorted(jobs, key=lambda one: (one.metadata.creation_timestamp or "", one.metadata.name), reverse=True):
@@ -48,8 +48,11 @@ def _phase(job: NodeUpgradeJob) -> str:
 
 
 def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, screen: int | None = None) -> list[str]:
-    """The head, why it is there, and its nodes, those first that want a look; `screen`: columns of the terminal, where
-    there is one. Elsewhere a node has one line, cut unless `everything` is wanted."""
+    """Format the job's summary, the explanation of its state, and its nodes, with problems first.
+
+    `screen` is the terminal's width. Without a terminal, each node has one line, which is truncated unless `everything`
+    is set.
+    """
     lines = [*folded([head(job, now), *(f"  {reason}" for reason in reasons(job, now))], screen)]
     entries = job.status.node_status or ()
     if not entries:
@@ -66,13 +69,13 @@ def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, scre
 
 
 def ordered(entries: Sequence[NodeEntry]) -> list[NodeEntry]:
-    """By what an operator must look at; the order of the job within."""
+    """Sort entries by the display order of their phases, keeping the job's order within a phase."""
     place = {phase: index for index, phase in enumerate(_ORDER)}
     return sorted(entries, key=lambda entry: place.get(entry.phase, len(_ORDER)))
 
 
 def chosen(entries: Sequence[NodeEntry], room: int) -> list[NodeEntry]:
-    """Those that fit and most want a look: the latest failures, the slowest in flight, then the others."""
+    """Choose at most `room` entries: the latest failures, then the slowest nodes in flight, then the others."""
     if len(entries) <= room:
         return ordered(entries)
     groups: dict[str, list[NodeEntry]] = {phase: [] for phase in _ORDER}
@@ -87,7 +90,7 @@ def chosen(entries: Sequence[NodeEntry], room: int) -> list[NodeEntry]:
 
 
 def others(entries: Sequence[NodeEntry], shown: Sequence[NodeEntry]) -> str:
-    """`… and 980 more (550 Successful, 430 Pending)`."""
+    """Summarize the entries that are not shown, as in `… and 980 more (550 Successful, 430 Pending)`."""
     left = Counter(entry.phase for entry in entries)
     left.subtract(entry.phase for entry in shown)
     counts = ", ".join(f"{count:,} {phase}" for phase, count in left.most_common() if count)
@@ -95,6 +98,6 @@ def others(entries: Sequence[NodeEntry], shown: Sequence[NodeEntry]) -> str:
 
 
 def entry_row(entry: NodeEntry, job: NodeUpgradeJob) -> Row:
-    """The line of one node."""
+    """Return the table row of one node."""
     running = entry.current_version or (job.spec.version if entry.phase == SUCCESSFUL else "")
     return row(entry, running, sentence(entry))

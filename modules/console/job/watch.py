@@ -1,4 +1,4 @@
-"""`beehive job watch`: a table that is redrawn in place on a terminal, else one line for each change."""
+"""`beehive job watch`: redraw a table in place on a terminal, or otherwise print one line per change."""
 
 import os
 import time
@@ -20,11 +20,11 @@ from modules.console.view import COLOURS, LEAST_BAR, bar, fitted
 from modules.console.view import lines as table_lines
 
 _AROUND = 5
-"""Lines of a terminal that are not nodes: head, header, count, bar, cursor."""
+"""The terminal lines not available for nodes: title, header, count of other nodes, progress bar and cursor."""
 
 
 class Screen(Protocol):
-    """Looks on."""
+    """A display of a job's progress."""
 
     def __enter__(self) -> "Screen": ...
 
@@ -33,17 +33,17 @@ class Screen(Protocol):
     ) -> None: ...
 
     def look(self, job: NodeUpgradeJob) -> None:
-        """This is how it is now."""
+        """Show the job's current state."""
 
 
 def screen(console: Console, now: Callable[[], float] = time.time) -> Screen:
-    """Redraws in place only where a person looks on (experience.md)."""
+    """Choose the display. Redraw in place only on a terminal, and not if NO_COLOR, CI or TERM=dumb is set."""
     plain = any(os.environ.get(name) for name in ("NO_COLOR", "CI")) or os.environ.get("TERM") == "dumb"
     return Redrawn(console, now) if console.is_terminal and not plain else Lines(console, now)
 
 
 class Redrawn:
-    """For people at a terminal."""
+    """A live table for an interactive terminal."""
 
     def __init__(self, console: Console, now: Callable[[], float]) -> None:
         self._console, self._now = console, now
@@ -68,7 +68,7 @@ class Redrawn:
 
 
 def drawn(job: NodeUpgradeJob, now: float, width: int, height: int) -> Group:
-    """What and for how long, as many nodes as there is room for, the bar with pace and time to go."""
+    """Render the title, as many nodes as fit, and the progress bar with the rate and the remaining time."""
     entries = job.status.node_status or ()
     shown = chosen(entries, max(1, height - _AROUND))
     header, *body = table_lines([entry_row(entry, job) for entry in shown], width)
@@ -80,8 +80,10 @@ def drawn(job: NodeUpgradeJob, now: float, width: int, height: int) -> Group:
 
 
 def progress(job: NodeUpgradeJob, now: float, width: int = 120) -> str:
-    """`████░░ 4/5   1 failed (tolerance 2)   00:09   12 a minute, about 3m to go`; the bar takes what is left of the
-    width, and where that is too little, the words give way."""
+    """Format `████░░ 4/5   1 failed (tolerance 2)   00:09   12 a minute, about 3m to go`.
+
+    The bar takes the remaining width. If too little remains, the rate and then the estimate are omitted.
+    """
     status, start = job.status, moment(job.status.start_time) or now
     end = moment(status.completion_time) or now
     try:
@@ -99,7 +101,7 @@ def progress(job: NodeUpgradeJob, now: float, width: int = 120) -> str:
 
 
 class Lines:
-    """For logs and pipes: a line when a node's phase, step or sentence changes; nothing while nodes only wait."""
+    """A display for logs and pipes. It prints a line when the job's progress or a node's state changes."""
 
     def __init__(self, console: Console, now: Callable[[], float]) -> None:
         self._console, self._now = console, now
@@ -110,13 +112,13 @@ class Lines:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Nothing to put back."""
+        """Do nothing, as there is no terminal state to restore."""
 
     def look(self, job: NodeUpgradeJob) -> None:
         phase = f"{job.metadata.name}  {job.status.phase or 'new'}  {job.status.done}".rstrip()
         for entry in job.status.node_status or ():
             row = entry_row(entry, job)
-            step = "" if entry.phase == IN_PROGRESS else row.step  # its sentence says what it does
+            step = "" if entry.phase == IN_PROGRESS else row.step  # the message already names the running step
             line = "  ".join(word for word in (row.node, row.phase, step, sentence(entry)) if word and word != "-")
             if self._said.get(entry.node_name, "" if entry.phase != PENDING else line) != line:
                 self._print(line)
@@ -130,7 +132,7 @@ class Lines:
 
 
 def last_word(job: NodeUpgradeJob) -> str:
-    """How it ended."""
+    """Return a sentence that summarizes how the job ended."""
     status, end, start = job.status, moment(job.status.completion_time), moment(job.status.start_time)
     took = f" after {spoken(end - start)}" if end is not None and start is not None else ""
     counts = ((status.successful, "upgraded"), (status.failed + status.unknown, "failed"), (status.skipped, "skipped"))
