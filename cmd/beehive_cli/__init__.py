@@ -1,9 +1,10 @@
-"""The front door: one executable under four names.
+"""The command-line interface: one executable whose behavior depends on the name that it is called by.
 
-`beehive` is the whole of it; `cloudcore` means `beehive --mode cloud`, `edgecore` means `beehive --mode edge`, and
-`keadm` is the tool that changes a host. As `kubectl-beehive` and `kubectl-nuj` it is a plugin of kubectl: `kubectl nuj`
-means `beehive job`; as `kubectl_complete-nuj` it is what kubectl asks at TAB. Argument parsing and exit codes, no
-logic.
+`beehive` offers all commands. `cloudcore` means `beehive --mode cloud`, `edgecore` means `beehive --mode edge`, and
+`keadm` is the tool that upgrades a host. `kubectl-beehive` and `kubectl-nuj` are kubectl plugins, and `kubectl nuj`
+means `beehive job`. kubectl runs `kubectl_complete-nuj` for tab completion.
+
+This package only parses arguments and sets exit codes. The logic is in `modules`.
 """
 
 import sys
@@ -11,13 +12,13 @@ from pathlib import Path
 
 
 def main() -> None:
-    """Look at the name that it was called by, run, and exit."""
+    """Run the command that the executable's name selects, then exit."""
     if getattr(sys, "frozen", False) and started_as_python():
         return
     name = Path(sys.argv[0]).name
     arguments = sys.argv[1:]
     if name == "keadm":
-        from beehive_cli import keadm  # noqa: PLC0415 - start fast: import what is used
+        from beehive_cli import keadm  # noqa: PLC0415 - late imports keep startup fast
 
         keadm.delegate(sys.argv[0], arguments)
         sys.exit(keadm.run(arguments))
@@ -36,7 +37,10 @@ def main() -> None:
 
 
 def started_as_python() -> bool:
-    """A frozen executable has no Python beside it: its children ask it to be one (libraries.md traps 16, 19)."""
+    """Run the requested module if the frozen executable was called like a Python interpreter, and return True.
+
+    A frozen installation has no separate interpreter, so it starts its child processes through itself.
+    """
     from beehive_cli import frozen  # noqa: PLC0415
 
     frozen.clean()

@@ -1,4 +1,4 @@
-"""`python -m beehive_cli`, for where no script was installed."""
+"""The entry point for `python -m beehive_cli`, for use where no script is installed."""
 
 from beehive_cli import main
 

@@ -1,4 +1,4 @@
-"""`kubectl nuj <TAB>`: kubectl asks `kubectl_complete-nuj`, beside the plugin, with the words typed so far."""
+"""Complete `kubectl nuj <TAB>`. kubectl runs `kubectl_complete-nuj` with the arguments typed so far."""
 
 from collections.abc import Sequence
 
@@ -6,12 +6,12 @@ import click
 from click.shell_completion import ShellComplete
 
 _NO_FILES = ":4"
-"""The last line, in Cobra's words: complete no names of files."""
+"""The last line of output: Cobra's directive that disables file name completion."""
 
 
 def kubectl(name: str, arguments: Sequence[str]) -> int:
-    """Print what may follow; the last of the arguments is the word that was begun."""
-    from beehive_cli.root import beehive  # noqa: PLC0415 - only when it is asked
+    """Print the possible completions of the last argument."""
+    from beehive_cli.root import beehive  # noqa: PLC0415 - imported only for completion
 
     *before, begun = arguments or [""]
     inside = ["job"] if name.endswith("-nuj") else []

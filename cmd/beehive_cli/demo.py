@@ -29,6 +29,6 @@ def demo(scene: str, as_json: bool, keep: bool) -> None:
     budget     a bad rollout stops itself
     abort      somebody aborts the job
     """
-    from modules.demo.run import run  # noqa: PLC0415 - rich and httpx only where they are shown
+    from modules.demo.run import run  # noqa: PLC0415 - only the demo needs rich and httpx
 
     sys.exit(run(scene, as_json=as_json, keep=keep))

@@ -1,4 +1,4 @@
-"""`beehive edge`: what is done by hand on an edge host, and about one."""
+"""`beehive edge`: commands that run on an edge host, and commands that revoke a host's certificates."""
 
 import asyncio
 import os
@@ -40,7 +40,7 @@ def edge() -> None:
 )
 def join(url: str, token_file: Path | None, node: str, file: str | None) -> None:
     """Get this host's identity from the cloud. Then start the agent: beehive --mode edge"""
-    from modules.edgehub.join import join as joined  # noqa: PLC0415 - certificates only where they are used
+    from modules.edgehub.join import join as joined  # noqa: PLC0415 - only this command needs certificates
 
     settings = load(sections(MODULES), read(file, {}))["edgehub"]
     directory = Path(settings.identity)
@@ -112,7 +112,7 @@ def logs(file: str | None, socket: Path | None, count: int) -> None:
 
 
 def _token(file: Path | None) -> str:
-    """Never from the command line, where every process could read it."""
+    """Read the join token from a file or the environment. An argument would be visible to other processes."""
     if file is not None:
         try:
             return file.read_text(encoding="utf-8").strip()

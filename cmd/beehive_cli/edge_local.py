@@ -1,4 +1,4 @@
-"""What the owner of an edge host asks and says there: `beehive edge status|confirm|reject|logs`, `keadm ctl`."""
+"""The commands of an edge host's administrator: `beehive edge status|confirm|reject|logs` and `keadm ctl`."""
 
 import time
 from collections.abc import Callable
@@ -35,11 +35,11 @@ by_socket: Callable[[Any], Any] = click.option(
 
 
 class AgentAddress(NamedTuple):
-    """Where this host's agent is asked, and where it keeps its things."""
+    """The socket of this host's agent, and the settings that locate its data."""
 
     place: Path
     settings: dict[str, Any] | None
-    """None: only the socket is known."""
+    """None if only the socket was given."""
 
     @classmethod
     def of(cls, file: str | None, socket: Path | None) -> "AgentAddress":
@@ -50,18 +50,18 @@ class AgentAddress(NamedTuple):
         return cls(control.place_of(settings["control"], Path(settings["runtime"].data)), settings)
 
     def ask(self, question: Question) -> Answer:
-        """Raises UnavailableError where no agent runs."""
+        """Send a request to the agent. Raise UnavailableError if no agent is running."""
         return asked(self.place, question)
 
     def journal(self, module: str) -> Journal:
-        """Of the agent's module."""
+        """Return the journal of one of the agent's modules."""
         assert self.settings
         return Journal(Path(self.settings["runtime"].data) / "journal" / module)
 
 
 def status(file: str | None, socket: Path | None, output: str | None) -> None:
-    """From the agent, or without one from what it wrote down."""
-    from modules.console.host import NAME, Seen, lines  # noqa: PLC0415 - only where it is printed
+    """Print the host's status from the agent or, if it is not running, from its records on disk."""
+    from modules.console.host import NAME, Seen, lines  # noqa: PLC0415 - only this command needs it
 
     desk, now = AgentAddress.of(file, socket), time.time()
     try:
@@ -81,7 +81,7 @@ def status(file: str | None, socket: Path | None, output: str | None) -> None:
 
 
 def decide(file: str | None, socket: Path | None, *, confirmed: bool, job: str, reason: str) -> None:
-    """The owner's word; without an agent it is written down for the next one."""
+    """Confirm or reject an upgrade. If no agent is running, store the decision for its next start."""
     desk = AgentAddress.of(file, socket)
     try:
         answer = desk.ask(Decide(confirmed=confirmed, job=job, reason=reason))
@@ -99,7 +99,7 @@ def decide(file: str | None, socket: Path | None, *, confirmed: bool, job: str, 
 
 
 def logs(file: str | None, socket: Path | None, count: int) -> None:
-    """What the tool and the target wrote last."""
+    """Print the latest log lines of keadm and of the upgraded service."""
     desk = AgentAddress.of(file, socket)
     try:
         answer = desk.ask(Logs(lines=count))

@@ -1,4 +1,4 @@
-"""How every command ends: with an exit code, and one sentence on stderr where something went wrong."""
+"""Turn a command's result or exception into an exit code and an error message on stderr."""
 
 import traceback
 from collections.abc import Sequence
@@ -22,11 +22,11 @@ _CODES: dict[type[BeehiveError], int] = {
     RuntimeFailedError: EXIT_RUNTIME,
     UnavailableError: EXIT_RUNTIME,
 }
-"""What is of no kind here failed (docs/cli.md)."""
+"""Exit codes by error type. Any other BeehiveError exits with EXIT_FAILED (docs/cli.md)."""
 
 
 def carried_out(command: click.Command, arguments: Sequence[str], name: str) -> int:
-    """The exit code of the command, called by this name; errors that are meant become one sentence."""
+    """Run the command under the program name `name` and return its exit code. Print errors without a traceback."""
     try:
         code = command.main(list(arguments), prog_name=name, standalone_mode=False)
     except click.UsageError as error:

@@ -1,4 +1,4 @@
-"""The frozen executable: started by its own children as if it were a Python, and clean in what it hands them."""
+"""Let the frozen executable stand in for a Python interpreter, and clean the environment of its child processes."""
 
 import os
 import runpy
@@ -10,7 +10,7 @@ _KEEPER = "modules.upgrader.host.keeper"
 
 
 def module_asked(arguments: Sequence[str]) -> tuple[str, list[str]] | None:
-    """The module of ours that `-m NAME …` or `-I -S …/keeper.py …` means, and its arguments; None for all else."""
+    """Return the Beehive module and arguments for `-m NAME …` or `-I -S …/keeper.py …`, otherwise None."""
     if len(arguments) >= 2 and arguments[0] == "-m" and arguments[1] in _OWN:
         return arguments[1], list(arguments[2:])
     if len(arguments) >= 3 and list(arguments[:2]) == ["-I", "-S"]:
@@ -21,7 +21,7 @@ def module_asked(arguments: Sequence[str]) -> tuple[str, list[str]] | None:
 
 
 def clean(environment: MutableMapping[str, str] = os.environ) -> None:
-    """Take out what the bootloader put in: the programs that we start must find their own libraries."""
+    """Undo the PyInstaller bootloader's environment changes, so that child processes load their own libraries."""
     before = environment.pop("LD_LIBRARY_PATH_ORIG", None)
     if before is not None:
         environment["LD_LIBRARY_PATH"] = before
@@ -32,5 +32,5 @@ def clean(environment: MutableMapping[str, str] = os.environ) -> None:
 
 
 def run_module(name: str) -> None:
-    """As `python -m NAME` would; `sys.argv` stands already."""
+    """Run a module as `python -m NAME` would. The caller must have set `sys.argv`."""
     runpy.run_module(name, run_name="__main__", alter_sys=True)

@@ -38,7 +38,7 @@ def config() -> None:
 
 
 def _file(command: Any) -> Any:
-    """FILE, or --config FILE as all other commands have it."""
+    """Accept the file as an argument or, like the other commands, as --config FILE."""
     command = click.option("--config", "option", metavar="FILE", help="The same as FILE.")(command)
     return click.argument("file", required=False)(command)
 
@@ -100,7 +100,7 @@ def completion(shell: str) -> None:
 
 
 def _spoken(value: object) -> object:
-    """Durations as they are written in a file."""
+    """Encode a Duration as it is written in a configuration file."""
     if isinstance(value, Duration):
         return value.spoken()
     raise TypeError(f"a setting cannot have the type {type(value).__name__}")

@@ -1,4 +1,4 @@
-"""`beehive job …`: what an operator does with upgrades. Also `kubectl nuj …` and `kubectl beehive job …`."""
+"""`beehive job …`: the operator commands for upgrade jobs, also run as `kubectl nuj …` or `kubectl beehive job …`."""
 
 from typing import Any
 
@@ -24,7 +24,7 @@ def job() -> None:
 job.add_command(validate)
 
 
-# ---- looking -------------------------------------------------------------------------------------------------------
+# ---- read-only commands ---------------------------------------------------------------------------------------------
 
 
 @job.command("list")
@@ -111,7 +111,7 @@ def plan(output: str | None, where: Where, **words: Any) -> None:
         lines([*jobs_plan.lines(seen, everything=output == "wide", screen=columns()), "Nothing was changed."])
 
 
-# ---- changing ------------------------------------------------------------------------------------------------------
+# ---- commands that change jobs --------------------------------------------------------------------------------------
 
 
 @job.command()

@@ -1,4 +1,4 @@
-"""The words by which `beehive job create` and `plan` are told what a job is."""
+"""The options with which `beehive job create` and `plan` specify a job."""
 
 import sys
 from pathlib import Path
@@ -27,7 +27,7 @@ def duration(_: click.Context, __: click.Parameter, value: str) -> float | None:
 
 
 def made_of(command: Any) -> Any:
-    """What a new job is made of."""
+    """Add the options that specify a new job to a command."""
     options = (
         click.option("-f", "--filename", default="", metavar="FILE", help="A job in YAML or JSON; - is stdin."),
         click.option("--version", default="", metavar="V", help="The version to upgrade to, such as v1.23.0."),

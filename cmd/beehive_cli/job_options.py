@@ -1,4 +1,4 @@
-"""What the commands of `beehive job` have in common: where the cluster is, how to print, whom to ask."""
+"""What the `beehive job` commands share: cluster selection, output formats and confirmation prompts."""
 
 import asyncio
 import functools
@@ -26,14 +26,14 @@ _LONGEST_COMPLETION = 3.0
 
 
 class Where(NamedTuple):
-    """How to reach the cluster."""
+    """The options that select the cluster."""
 
     kubeconfig: str = ""
     context: str = ""
     file: str = ""
 
     def do(self, work: Callable[[Jobs], Awaitable[T]]) -> T:
-        """Do it with the jobs of that cluster."""
+        """Connect to the cluster, run `work` with a job client and return its result."""
         flags = {f"informer.{name}": getattr(self, name) for name in ("kubeconfig", "context") if getattr(self, name)}
         settings = load(sections(MODULES), read(self.file or None, flags))
 
@@ -45,7 +45,7 @@ class Where(NamedTuple):
 
 
 def where(command: Any) -> Any:
-    """Options that become the parameter `where`."""
+    """Add the cluster options to a command and pass them as its `where` parameter."""
 
     @functools.wraps(command)
     def found(kubeconfig: str, context: str, file: str, **rest: Any) -> Any:
@@ -63,7 +63,7 @@ def where(command: Any) -> Any:
 
 
 def _complete(context: click.Context, _: click.Parameter, begun: str) -> list[str]:
-    """Names of jobs that begin so; none where the cluster does not answer soon, for completion must not complain."""
+    """Return the job names with this prefix. On an error or timeout return none, as completion must be silent."""
     words = (context.params.get(name) or "" for name in Where._fields)
 
     async def names(jobs: Jobs) -> list[str]:
@@ -86,12 +86,12 @@ name: Decorator = click.argument("name", shell_complete=_complete)
 
 
 def now() -> float:
-    """Seconds since the epoch."""
+    """Return the current time in seconds since the epoch."""
     return Environment().now()
 
 
 def show(made: object, output: str) -> None:
-    """An object for programs."""
+    """Print an object as JSON or YAML."""
     if output == "json":
         click.echo(msgspec.json.format(msgspec.json.encode(made), indent=2).decode())
     else:
@@ -99,18 +99,18 @@ def show(made: object, output: str) -> None:
 
 
 def lines(told: Sequence[str], *, err: bool = False) -> None:
-    """One after the other."""
+    """Print each line, to stderr if `err` is set."""
     for line in told:
         click.echo(line, err=err)
 
 
 def listed(found: Sequence[Found], output: str | None) -> None:
-    """As a table, or what `-o` asks for."""
+    """Print the jobs as a table, with more columns for `-o wide`."""
     lines(render.listing([one.job for one in found], now(), wide=output == "wide", screen=columns()))
 
 
 def told(found: Found, output: str | None, dry: bool, text: str) -> None:
-    """What became of a change."""
+    """Print the result of a change: the job if `-o` was given, otherwise a message."""
     if output in ("json", "yaml"):
         show(found.raw, output)
     elif output:
@@ -120,7 +120,7 @@ def told(found: Found, output: str | None, dry: bool, text: str) -> None:
 
 
 def agreed(question: str) -> bool:
-    """Ask on a terminal; elsewhere nobody can answer."""
+    """Ask for confirmation. Return False without asking if stdin is not a terminal."""
     if not sys.stdin.isatty():
         click.echo("Nothing was changed: nobody can be asked here. Say --yes to do it.", err=True)
         return False

@@ -1,4 +1,4 @@
-"""`beehive job validate FILE…`: manifests judged offline."""
+"""`beehive job validate FILE…`: validate manifests without a cluster."""
 
 import sys
 from pathlib import Path

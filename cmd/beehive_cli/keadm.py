@@ -11,11 +11,11 @@ _OWNER = ("confirm", "reject")
 _OURS = {"--reason": "--reason", "--settings": "--config"}
 _ON_EDGE = ("backup", "upgrade", "rollback", "recover")
 _TRIED = "_BEEHIVE_KEADM_TRIED"
-"""The programs that have passed this command on already, so that two installations or a shim cannot loop."""
+"""The variable that lists the programs already tried, so that two installations or a shim cannot loop."""
 
 
 def delegate(program: str, arguments: Sequence[str]) -> None:
-    """Become the next `keadm` on PATH if Beehive lacks this subcommand. Return if it has it, or there is no other."""
+    """Execute the next `keadm` on PATH if there is one and Beehive lacks this subcommand. Otherwise return."""
     if _is_implemented(arguments):
         return
     tried = [*filter(None, os.environ.get(_TRIED, "").split(os.pathsep)), os.path.realpath(program)]
@@ -42,7 +42,7 @@ def _is_implemented(arguments: Sequence[str]) -> bool:
 
 
 def run(arguments: Sequence[str]) -> int:
-    """The exit code of the tool. An owner's word goes to the agent by its socket, as `beehive edge` says it."""
+    """Run keadm and return its exit code. `ctl confirm` and `ctl reject` are handled by `beehive edge`."""
     owner = _as_edge(arguments)
     if owner:
         return _to_the_agent(owner)
@@ -53,8 +53,8 @@ def run(arguments: Sequence[str]) -> int:
 
 def _to_the_agent(words: Sequence[str]) -> int:
     try:
-        from beehive_cli.edge import edge  # noqa: PLC0415 - start fast: the tool itself needs none of it
-    except ModuleNotFoundError:  # left out of the tool as one file (shipping/beehive.spec)
+        from beehive_cli.edge import edge  # noqa: PLC0415 - a late import keeps keadm's startup fast
+    except ModuleNotFoundError:  # the standalone keadm omits this module (shipping/beehive.spec)
         sys.stderr.write(f"This keadm is the tool alone. Where Beehive's agent runs: beehive edge {words[0]}\n")
         return EXIT_FAILED
     from beehive_cli.errors import carried_out  # noqa: PLC0415
@@ -63,7 +63,10 @@ def _to_the_agent(words: Sequence[str]) -> int:
 
 
 def _as_edge(arguments: Sequence[str]) -> list[str]:
-    """`ctl confirm|reject [--reason TEXT] [--settings FILE]` in the words of `beehive edge`; empty: something else."""
+    """Translate `ctl confirm|reject [--reason TEXT] [--settings FILE]` into arguments for `beehive edge`.
+
+    Return an empty list for any other command.
+    """
     if len(arguments) < 2 or arguments[0] != "ctl" or arguments[1] not in _OWNER or len(arguments) % 2:
         return []
     pairs = list(zip(arguments[2::2], arguments[3::2], strict=True))

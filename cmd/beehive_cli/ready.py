@@ -1,4 +1,4 @@
-"""`beehive ready`: the probe of a container that has no curl."""
+"""`beehive ready`: a readiness and liveness probe for containers that have no curl."""
 
 import http.client
 from pathlib import Path
@@ -19,7 +19,7 @@ def ready(file: str | None, live: bool) -> None:
     """Ask the process on this machine whether it can do its work: exit code 0 if so, else 1 and what it waits for."""
     runtime = load(sections(MODULES), read(file, {}))["runtime"]
     admin = runtime.admin
-    host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(admin.address, admin.address)  # noqa: S104 - not bound, asked
+    host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(admin.address, admin.address)  # noqa: S104 - nothing is bound
     port = admin.port or _assigned_port(Path(runtime.data, "admin.address"))
     try:
         connection = http.client.HTTPConnection(host, port, timeout=8)

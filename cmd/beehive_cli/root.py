@@ -1,4 +1,4 @@
-"""`beehive`: serve in a mode, or do one of the operator's commands."""
+"""The `beehive` command, which runs in cloud or edge mode or dispatches to a subcommand."""
 
 import difflib
 import importlib
@@ -25,11 +25,11 @@ COMMANDS = {
     "ready": ("ready", "Ask the process on this machine whether it can do its work."),
     "keadm": ("root", "Back up, upgrade or roll back this host, as `keadm` does."),
 }
-"""Command -> the file that holds it, and its line in the help; files are imported when they are used."""
+"""Each command's Python module and help line. A module is imported only when its command is used."""
 
 
 class Commands(click.Group):
-    """Subcommands that are imported late, and the nearest right word for a wrong one."""
+    """A command group that imports subcommands lazily and suggests the closest match for an unknown one."""
 
     def list_commands(self, _: click.Context) -> list[str]:
         return list(COMMANDS)
@@ -57,7 +57,7 @@ def _nearest(word: str, known: Sequence[str]) -> str:
 
 
 def _one_of(known: Callable[[], Sequence[str]], what: str) -> Callable[..., Any]:
-    """A click callback that refuses other words, and names the nearest right one."""
+    """Return a click callback that rejects unknown values and suggests the closest match."""
 
     def check(_: click.Context, __: click.Parameter, value: str | None) -> str | None:
         for word in value.split(",") if value is not None else ():
@@ -116,7 +116,7 @@ def beehive(
 
 
 def _fit(mode: str, modules: str | None) -> None:
-    """Raises UsageError for modules of the other mode: a process without any would call itself ready."""
+    """Raise UsageError for modules of the other mode. A process with no modules would report itself ready."""
     from modules.registry import MODULES  # noqa: PLC0415
 
     known = [spec.name for spec in MODULES if getattr(spec, mode)]
@@ -145,5 +145,5 @@ def keadm(arguments: tuple[str, ...]) -> NoReturn:
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run the command: its exit code."""
+    """Run `beehive` with these arguments and return its exit code."""
     return carried_out(beehive, arguments, "beehive")

@@ -12,7 +12,7 @@ from modules.registry import MODULES
 
 
 def read(file: str | None, flags: Mapping[str, str]) -> Source:
-    """The configuration's sources. Raises ConfigError for a file that can't be read."""
+    """Return the configuration sources. Raise ConfigError if the file cannot be read."""
     if file is None:
         return avoiding_edgecore(Source("the configuration", "", os.environ, flags))
     try:
@@ -25,5 +25,5 @@ def read(file: str | None, flags: Mapping[str, str]) -> Source:
 
 
 def serve(mode: str, file: str | None, only: Sequence[str], flags: Mapping[str, str], trace: bool) -> None:
-    """Run until told to stop."""
+    """Run the mode's modules until the process is told to stop."""
     runtime.run(MODULES, mode, read(file, flags), only, trace=trace)

@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 
 def at_the_desk(file: str | None, do: Callable[[PkiAdmin], Awaitable[T]]) -> T:
-    """Do it in the cluster that the cloud's configuration names."""
+    """Run `do` with a PkiAdmin for the cluster in the cloud's configuration, and return its result."""
     settings = load(sections(MODULES), read(file, {}))
 
     async def go() -> T:
