@@ -1,1 +1,4 @@
-"""The demonstration: a small cluster, hosts as processes, scenes played on them. Off the bus; no module imports it."""
+"""The demo: a small local cluster, edge hosts that run as processes, and the scenarios that use them.
+
+This package is not on the bus, and no module imports it.
+"""

@@ -1,4 +1,4 @@
-"""A certificate for the demo's API server: kubectl sends no token over plain HTTP."""
+"""Create a certificate for the demo's API server, because kubectl sends no token over plain HTTP."""
 
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
@@ -12,7 +12,7 @@ from cryptography.x509.oid import NameOID
 
 
 def write_certificate(certificate: Path, key: Path) -> None:
-    """A self-signed one for 127.0.0.1 and localhost, good for a week; whoever trusts the file trusts the server."""
+    """Write a self-signed certificate for 127.0.0.1 and localhost, valid for a week. Clients use it as the CA."""
     private = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "beehive demo")])
     names = [x509.DNSName("localhost"), x509.IPAddress(ip_address("127.0.0.1"))]

@@ -1,4 +1,4 @@
-"""The demo's processes: each with its log, each ended by its own process id."""
+"""Start and stop the demo's child processes. Each has its own log and is stopped by its process ID."""
 
 import contextlib
 import os
@@ -16,7 +16,7 @@ from beehive.errors import RuntimeFailedError
 T = TypeVar("T")
 
 COMMAND = (sys.executable, "-m", "beehive_cli")
-"""How this installation's `beehive` is started."""
+"""The command that runs this installation's `beehive`."""
 
 
 class Child:
@@ -35,21 +35,21 @@ class Child:
         return self._process.pid
 
     def runs(self) -> bool:
-        """It has not ended."""
+        """Return whether the process is still running."""
         return self._process.poll() is None
 
     def must_run(self) -> None:
-        """Raises RuntimeFailedError, with the last lines of its log, when it has ended."""
+        """Raise RuntimeFailedError with the end of the log if the process has exited."""
         if not self.runs():
             raise RuntimeFailedError(f"{self.name} ended with code {self._process.returncode}:\n{tail(self.log)}")
 
     def kill(self) -> None:
-        """SIGKILL, as a power cut would."""
+        """Kill the process with SIGKILL, which simulates a power loss."""
         self._process.kill()
         self._process.wait()
 
     def end(self, patience: float = 15.0) -> None:
-        """SIGTERM, and SIGKILL when that did not help within `patience` seconds."""
+        """Send SIGTERM, then SIGKILL if the process has not exited within `patience` seconds."""
         if not self.runs():
             return
         self._process.terminate()
@@ -60,7 +60,7 @@ class Child:
 
 
 def command(*arguments: str, environment: Mapping[str, str] | None = None) -> str:
-    """Run one of beehive's own commands to its end: what it printed. Raises RuntimeFailedError with its complaint."""
+    """Run a `beehive` command and return its output. Raise RuntimeFailedError with its error message if it fails."""
     done = subprocess.run(
         (*COMMAND, *arguments), check=False, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL,
         env={**os.environ, **(environment or {})},
@@ -71,7 +71,7 @@ def command(*arguments: str, environment: Mapping[str, str] | None = None) -> st
 
 
 def wait_until(look: Callable[[], T], seconds: float, what: str, *children: Child) -> T:
-    """Look again and again until the answer is true. Raises RuntimeFailedError that says what did not happen."""
+    """Poll `look` until it returns a true value. Raise RuntimeFailedError on timeout or if a child exits."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         for child in children:
@@ -86,7 +86,7 @@ def wait_until(look: Callable[[], T], seconds: float, what: str, *children: Chil
 
 
 def tail(log: Path, lines: int = 12) -> str:
-    """The last lines of a log, indented."""
+    """Return the last lines of a log, indented."""
     try:
         text = log.read_text(encoding="utf-8", errors="replace")
     except OSError:

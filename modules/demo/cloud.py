@@ -1,4 +1,4 @@
-"""One cloud process in a directory: `beehive --mode cloud` against the API server that its configuration names."""
+"""Run one `beehive --mode cloud` process in a directory, against the API server in its configuration."""
 
 import json
 import os
@@ -13,10 +13,10 @@ from modules.demo.children import COMMAND, Child, command, wait_until
 
 
 def reserved_port(holder: object) -> int:
-    """A TCP port of 127.0.0.1 that nobody else is given for as long as `holder` lives.
+    """Reserve a TCP port on 127.0.0.1 for as long as `holder` exists.
 
-    It is bound and does not listen, so Linux lets a program that names it listen there, as every server does that
-    reuses addresses, and again after that one was killed.
+    The socket is bound but does not listen. Linux then assigns the port to no one else, but lets a server with
+    SO_REUSEADDR listen on it, including after that server is killed and restarted.
     """
     reserved = socket.socket()
     reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -27,7 +27,7 @@ def reserved_port(holder: object) -> int:
 
 
 class Cloud:
-    """The process, its two hub ports, and the operator's commands against it."""
+    """The cloud process, its two CloudHub ports, and the operator commands that the demo runs against it."""
 
     def __init__(self, directory: Path, informer: dict[str, Any], **sections: Any) -> None:
         self.directory = directory
@@ -40,11 +40,11 @@ class Cloud:
 
     @property
     def config(self) -> Path:
-        """Its configuration file."""
+        """The path of the configuration file."""
         return self.directory / "cloud.yaml"
 
     def start(self) -> None:
-        """Start it; can be called again after `process.kill()`."""
+        """Start the process. This can be called again after `process.kill()`."""
         self.process = Child("the cloud", (*COMMAND, "--mode", "cloud", "--config", str(self.config)), self.log)
 
     @property
@@ -52,21 +52,21 @@ class Cloud:
         return self.directory / "cloud.log"
 
     def wait_until_ready(self, seconds: float = 30) -> None:
-        """Until all its modules are ready. Raises RuntimeFailed with the end of its log when it ends before."""
+        """Wait until all modules are ready. Raise RuntimeFailedError with the end of the log on exit or timeout."""
         assert self.process is not None
         wait_until(self._is_ready, seconds, "The start of the cloud", self.process)
 
     def readyz(self) -> str:
-        """What `/readyz?verbose` says."""
+        """Return the response of `/readyz?verbose`."""
         return httpx.get(f"http://{self._admin()}/readyz?verbose", timeout=10, trust_env=False).text
 
     def end(self) -> None:
-        """End it."""
+        """Stop the process."""
         if self.process:
             self.process.end()
 
     def join_token(self, uses: int = 1) -> str:
-        """A token with which so many hosts may join: `beehive token create`."""
+        """Run `beehive token create` and return a token with which `uses` hosts may join."""
         return command("token", "create", "--uses", str(uses), "--config", str(self.config)).strip()
 
     def _admin(self) -> str:

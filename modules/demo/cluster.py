@@ -1,4 +1,4 @@
-"""The demo's cluster: the embedded API server and the cloud side, as processes, and an operator's view of them."""
+"""The demo's cluster: the embedded API server and the cloud as processes, and an API client for them."""
 
 import contextlib
 import json
@@ -50,12 +50,12 @@ class Cluster:
         return Child("the API server", arguments, self.directory / "apiserver.log")
 
     def end(self) -> None:
-        """End both processes."""
+        """Stop both processes."""
         self.cloud.end()
         self.api.end()
         self._client.close()
 
-    # ---- an operator's view ------------------------------------------------------------------------------------
+    # ---- API calls --------------------------------------------------------------------------------------------------
 
     def add_node(self, name: str, version: str) -> None:
         """Register a Ready edge node, as its kubelet would."""
@@ -71,19 +71,19 @@ class Cluster:
         self._call("POST", _JOBS, {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec})
 
     def change_job(self, name: str, spec: dict[str, Any]) -> None:
-        """Change its spec, as `beehive job abort` would."""
+        """Patch the job's spec, as `beehive job abort` would."""
         self._call("PATCH", f"{_JOBS}/{name}", {"spec": spec}, "application/merge-patch+json")
 
     def job(self, name: str) -> NodeUpgradeJob:
-        """The job as it stands in the API server."""
+        """Read the job from the API server."""
         return msgspec.json.decode(self._call("GET", f"{_JOBS}/{name}"), type=NodeUpgradeJob)
 
     def node(self, name: str) -> dict[str, Any]:
-        """The Node object as it stands in the API server."""
+        """Read the Node from the API server."""
         found: dict[str, Any] = json.loads(self._call("GET", f"/api/v1/nodes/{name}"))
         return found
 
-    # ---- inside ------------------------------------------------------------------------------------------------
+    # ---- internals --------------------------------------------------------------------------------------------------
 
     def _call(self, method: str, path: str, body: object = None, kind: str = "application/json") -> bytes:
         content = None if body is None else json.dumps(body)
@@ -119,9 +119,9 @@ class Cluster:
 
 @contextlib.contextmanager
 def running(directory: Path, **sections: Any) -> Iterator[Cluster]:
-    """A cluster that is ready, its cloud with these further sections of configuration.
+    """Yield a ready cluster whose cloud has these additional configuration sections.
 
-    Its processes are ended at the end, also when that is an error.
+    Its processes are stopped when the block exits, even after an error.
     """
     cluster = Cluster(directory, **sections)
     try:

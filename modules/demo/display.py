@@ -1,4 +1,4 @@
-"""How the demo is watched: a table that is redrawn in place on a terminal, else one line for each change."""
+"""Display the demo's progress as a live table on a terminal, or otherwise as one line per change."""
 
 import os
 import sys
@@ -15,13 +15,13 @@ from modules.console.sentences import sentence
 from modules.console.view import COLOURS, Row, fitted, lines, row, whole
 
 Running = Callable[[str], str]
-"""Name of a host -> what its program answers now."""
+"""Returns the version that the named host's program currently reports."""
 Notes = Mapping[str, str]
-"""Name of a host -> what the demo did to it."""
+"""What the demo did to each host, by host name."""
 
 
 class Show(Protocol):
-    """Looks on from the creation of the job to its end."""
+    """A display of the job from its creation to its end."""
 
     def __enter__(self) -> "Show": ...
 
@@ -30,11 +30,11 @@ class Show(Protocol):
     ) -> None: ...
 
     def look(self, job: NodeUpgradeJob, seconds: float) -> None:
-        """This is how it is now."""
+        """Show the job's current state."""
 
 
 def rows(job: NodeUpgradeJob, running: Running, notes: Notes) -> list[Row]:
-    """One for each entry, with what the demo did to the host at the end of its sentence."""
+    """Return one row per entry, appending the demo's note about the host to its message."""
     return [
         row(entry, running(entry.node_name), _why(entry, notes.get(entry.node_name, "")))
         for entry in job.status.node_status or ()
@@ -46,7 +46,7 @@ def _why(entry: NodeEntry, note: str) -> str:
 
 
 class LiveTable:
-    """For people at a terminal."""
+    """A live table for an interactive terminal."""
 
     def __init__(self, tolerated: int, running: Running, notes: Notes, console: Console | None = None) -> None:
         self._tolerated, self._running, self._notes = tolerated, running, notes
@@ -67,7 +67,7 @@ class LiveTable:
 
 
 class Lines:
-    """For logs and pipes: one line for each change of a node."""
+    """A display for logs and pipes, which prints one line per change of a node."""
 
     def __init__(self, notes: Notes) -> None:
         self._notes = notes
@@ -77,7 +77,7 @@ class Lines:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Nothing to put back."""
+        """Do nothing, as there is no terminal state to restore."""
 
     def look(self, job: NodeUpgradeJob, seconds: float) -> None:
         for entry in job.status.node_status or ():
@@ -92,7 +92,7 @@ class Lines:
 
 
 def ended(job: NodeUpgradeJob, table: list[Row], width: int) -> list[Text]:
-    """The last table, every sentence whole, coloured by what happened."""
+    """Render the final table with complete messages, colored by outcome."""
     return _coloured(job, whole(table, width))
 
 
@@ -102,6 +102,6 @@ def _coloured(job: NodeUpgradeJob, drawn: Sequence[Sequence[str]]) -> list[Text]
 
 
 def wants_terminal() -> bool:
-    """Redraw in place only where a person looks on (experience.md)."""
+    """Return whether to redraw in place: stdout is a terminal, and NO_COLOR, CI and TERM=dumb are not set."""
     plain = any(os.environ.get(name) for name in ("NO_COLOR", "CI")) or os.environ.get("TERM") == "dumb"
     return sys.stdout.isatty() and not plain

@@ -1,4 +1,4 @@
-"""The demo's edge hosts: each a directory with its own program, agent, journal and identity, and real processes."""
+"""The demo's edge hosts. Each is a directory with its own program, agent, journal, identity and processes."""
 
 import contextlib
 import json
@@ -30,7 +30,7 @@ class Host:
         self._cloud, self._upgrader = cloud, upgrader
 
     def install(self, program: bytes, schema: int) -> None:
-        """Put a program and its data on the disk, and the agent's configuration beside it."""
+        """Write the program, its data and the agent's configuration to the host's directory."""
         executable = self.directory / EXECUTABLE
         executable.parent.mkdir(parents=True)
         executable.write_bytes(program)
@@ -40,7 +40,7 @@ class Host:
         self._write("edge.yaml", json.dumps(self.settings(), indent=1))
 
     def settings(self) -> dict[str, Any]:
-        """The agent's configuration file."""
+        """Return the agent's configuration."""
         return {
             "runtime": {"data": str(self.directory / "var/lib/beehive"), "admin": {"port": 0}},
             "edgehub": {
@@ -57,15 +57,15 @@ class Host:
             },
         }  # fmt: skip
 
-    # ---- life --------------------------------------------------------------------------------------------------
+    # ---- lifecycle --------------------------------------------------------------------------------------------------
 
     def start_program(self) -> None:
-        """What its service manager does at boot."""
+        """Start the program, as the service manager does at boot."""
         host = self._as_upgrader_sees_it()
         host.services.start(host.service)
 
     def join(self, token_file: Path) -> None:
-        """`beehive edge join`: get an identity from the cloud's CA."""
+        """Run `beehive edge join` to obtain a certificate from the cloud's CA."""
         url = f"https://127.0.0.1:{self._cloud.https_port}"
         command(
             "edge",
@@ -81,12 +81,12 @@ class Host:
         )
 
     def start_agent(self) -> None:
-        """`beehive --mode edge`; can be called again after `agent.kill()`."""
+        """Start `beehive --mode edge`. This can be called again after `agent.kill()`."""
         arguments = (*COMMAND, "--mode", "edge", "--config", self._config_file())
         self.agent = Child(self.name, arguments, self.directory / "agent.log")
 
     def end(self) -> None:
-        """End the agent, the tool if it still runs, and the program."""
+        """Stop the agent, the program, and keadm if it is still running."""
         if self.agent:
             self.agent.end()
         for pid in self.processes():
@@ -94,13 +94,13 @@ class Host:
                 os.kill(pid, signal.SIGKILL)
 
     def boot(self) -> None:
-        """Power is back: the service manager starts the program, if it can, and the agent."""
+        """Simulate a boot by starting the program, if possible, and the agent."""
         with contextlib.suppress(BeehiveError):
             self.start_program()
         self.start_agent()
 
     def cut_power(self) -> None:
-        """Everything on this host ends at once: agent, tool, program, and what keeps them."""
+        """Simulate a power loss by killing the agent, keadm, the program and their supervisors."""
         if self.agent:
             self.agent.kill()
         for pid in self.processes():
@@ -108,7 +108,7 @@ class Host:
                 os.kill(pid, signal.SIGKILL)
 
     def processes(self) -> list[int]:
-        """Pids of this host's own processes: those whose command line names its directory."""
+        """Return the IDs of the processes whose command line contains this host's directory."""
         marked = str(self.directory).encode()
         found = []
         for entry in Path("/proc").iterdir():
@@ -118,10 +118,10 @@ class Host:
                         found.append(int(entry.name))
         return found
 
-    # ---- what is true on it ------------------------------------------------------------------------------------
+    # ---- observed state ---------------------------------------------------------------------------------------------
 
     def answers(self) -> str:
-        """What its program answers to `--version` now; empty when it does not answer."""
+        """Return the program's `--version` output, or an empty string if that fails."""
         executable = self.directory / EXECUTABLE
         with contextlib.suppress(OSError, subprocess.SubprocessError):
             done = subprocess.run((executable, "--version"), capture_output=True, text=True, timeout=10, check=True)
@@ -129,19 +129,19 @@ class Host:
         return ""
 
     def starts(self) -> list[str]:
-        """The program's own diary: the version of each start, in order."""
+        """Return the version of each start of the program, in order, from its log."""
         with contextlib.suppress(FileNotFoundError):
             text = (self.directory / STATE / "starts.log").read_text(encoding="utf-8")
             return [line.split()[0] for line in text.splitlines()]
         return []
 
     def is_connected(self) -> bool:
-        """Its agent has a session with the cloud."""
+        """Return whether the agent has a session with the cloud."""
         address = (self.directory / "var/lib/beehive/admin.address").read_text(encoding="utf-8").strip()
         return httpx.get(f"http://{address}/readyz", timeout=5, trust_env=False).status_code == 200
 
     def is_upgrading(self) -> bool:
-        """The tool has written that it began, and has no verdict yet: the program is being swapped or looked at."""
+        """Return whether keadm has a record without a result, meaning that it is replacing or verifying the binary."""
         for path in (self.directory / "var/lib/beehive/upgrader/records").glob("*.json"):
             with contextlib.suppress(OSError, ValueError):
                 if json.loads(path.read_bytes()).get("verdict") is None:
@@ -149,11 +149,11 @@ class Host:
         return False
 
     def runs(self) -> bool:
-        """Its program is up, as its service manager sees it."""
+        """Return whether the service manager reports the program as active."""
         host = self._as_upgrader_sees_it()
         return host.services.status(host.service).active
 
-    # ---- inside ------------------------------------------------------------------------------------------------
+    # ---- internals --------------------------------------------------------------------------------------------------
 
     def _as_upgrader_sees_it(self) -> UpgraderHost:
         text = json.dumps({"upgrader": self.settings()["upgrader"]})

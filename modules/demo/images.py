@@ -1,4 +1,4 @@
-"""Writes container images into a local OCI layout: the demo's image source, and that of the tests. Deterministic."""
+"""Write reproducible container images into a local OCI layout, the image source of the demo and the tests."""
 
 import gzip
 import hashlib
@@ -11,9 +11,9 @@ from typing import Any
 import msgspec
 
 Content = bytes | Path
-"""The bytes of a file in the image, or the file that has them."""
+"""The content of a file in the image, or the path of a local file with that content."""
 Files = Mapping[str, tuple[Content, int]]
-"""Path in the image → content and mode."""
+"""The content and mode of each file, by its path in the image."""
 
 _INDEX = "application/vnd.oci.image.index.v1+json"
 _MANIFEST = "application/vnd.oci.image.manifest.v1+json"
@@ -23,9 +23,9 @@ _NAME = "org.opencontainers.image.ref.name"
 
 
 def write_layout(directory: Path, repository: str, tag: str, platforms: Mapping[str, Files]) -> str:
-    """Add an image of one layer for each architecture (`amd64`, `arm/v7`) to the layout; return its index' digest.
+    """Add a single-layer image for each architecture (`amd64`, `arm/v7`) to the layout. Return the index digest.
 
-    The same input gives the same bytes. An image that the layout has under this name is replaced.
+    The same input produces the same bytes. An existing image with the same name is replaced.
     """
     manifests = []
     for architecture, files in platforms.items():
@@ -38,7 +38,7 @@ def write_layout(directory: Path, repository: str, tag: str, platforms: Mapping[
 
 
 def write_blob(directory: Path, media_type: str, data: bytes) -> dict[str, Any]:
-    """Add a blob; return its descriptor."""
+    """Add a blob and return its descriptor."""
     digest = hashlib.sha256(data).hexdigest()
     file = directory / "blobs" / "sha256" / digest
     file.parent.mkdir(parents=True, exist_ok=True)
@@ -47,7 +47,7 @@ def write_blob(directory: Path, media_type: str, data: bytes) -> dict[str, Any]:
 
 
 def tar_of(files: Files) -> bytes:
-    """A layer with these files and the folders above them, owned by root, without times."""
+    """Return a tar layer with these files and their parent directories, owned by root and without timestamps."""
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w", format=tarfile.PAX_FORMAT) as tar:
         folders: set[str] = set()
@@ -93,7 +93,7 @@ def _name_it(directory: Path, name: str, index: dict[str, Any]) -> None:
 
 
 def _write(file: Path, data: bytes) -> None:
-    """Whole or not at all: a host may read the layout while it is written."""
+    """Write a file atomically, because a host may read the layout at the same time."""
     beside = file.with_name(f".{file.name}.new")
     beside.write_bytes(data)
     beside.replace(file)

@@ -1,8 +1,8 @@
-"""The program that the demo's hosts run and upgrade: a stand-in for EdgeCore, small but real.
+"""The small stand-in for EdgeCore that the demo's hosts run and upgrade.
 
-It answers `--version`, keeps a diary of its starts, and refuses to start on data that does not suit it, as a real
-program does that finds a database of a newer schema. A script of the plain shell: a host asks a new program for its
-version as a user who may read nothing else, this installation's Python included.
+It supports `--version`, logs each start, and fails to start if its database has a newer schema than it supports. It is
+a POSIX shell script, because a host queries a new binary's version as an unprivileged user, who may be unable to read
+this installation's Python.
 """
 
 _SOURCE = """#!/bin/sh
@@ -22,5 +22,5 @@ while :; do sleep 1 & wait $!; done
 
 
 def program(version: str, newest_schema: int) -> bytes:
-    """An executable of this version that opens databases up to this schema; it is started with `--state DIRECTORY`."""
+    """Return a script of this version that accepts schemas up to `newest_schema`. It takes `--state DIRECTORY`."""
     return _SOURCE.format(version=version, schema=newest_schema).encode()

@@ -1,4 +1,4 @@
-"""`beehive demo` from its first line to its exit code."""
+"""The top level of `beehive demo`: set up a scenario, run it and report the result."""
 
 import contextlib
 import json
@@ -21,15 +21,16 @@ from modules.demo.runner import JOB, Played, Stage
 from modules.demo.scenarios import NEW, OLD, SCENES, Scene
 
 _UNCUT = 1000
-"""Where no terminal looks on, no sentence is folded."""
+"""The line width without a terminal, which is large enough that no message is wrapped."""
 
 
 def run(scene_name: str, *, as_json: bool, keep: bool) -> int:
-    """Set the scene up, play it, tell how it ended: 0 when all ended as the scene tells."""
+    """Run a scenario and print the result. Return 0 if it ended as expected, otherwise 1."""
     scene = SCENES[scene_name]
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _stop)
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # what a script starts in the background ignores it
+    # A process that a script starts in the background inherits SIGINT as ignored.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     with _directory() as directory, running(directory) as cluster:
         stage = Stage(scene, directory, cluster)
         try:
@@ -90,14 +91,14 @@ def _verdict(wrong: list[str]) -> list[str]:
 
 
 def _others(name: str) -> list[str]:
-    """The two scenes after this one."""
+    """Return the two scenarios that follow this one."""
     names = [*SCENES, *SCENES]
     after = names.index(name) + 1
     return names[after : after + 2]
 
 
 def _keep_running(directory: Path) -> None:
-    """Until Ctrl-C."""
+    """Keep the demo running until Ctrl-C."""
     with contextlib.suppress(KeyboardInterrupt, SystemExit):
         print(f"\n It runs on. Look at it with: kubectl --kubeconfig {directory}/kubeconfig get nuj {JOB} -o wide")
         print(" Ctrl-C ends it.", flush=True)
@@ -106,7 +107,7 @@ def _keep_running(directory: Path) -> None:
 
 @contextlib.contextmanager
 def _directory() -> Iterator[Path]:
-    """A directory for everything; removed at the end, unless something went wrong and there is something to read."""
+    """Yield a temporary directory. Remove it afterwards, unless an error makes its logs worth keeping."""
     directory = Path(tempfile.mkdtemp(prefix="beehive-demo-"))
     try:
         yield directory
@@ -120,5 +121,5 @@ def _directory() -> Iterator[Path]:
 
 
 def _stop(number: int, _: object) -> None:
-    """SIGTERM, or a terminal that closes, ends the demo as Ctrl-C does: all that it started is ended first."""
+    """Handle SIGTERM and SIGHUP like Ctrl-C, so that all child processes are stopped before exit."""
     raise SystemExit(128 + number)

@@ -1,4 +1,4 @@
-"""What happens in the demo: some hosts, one job, and what somebody or something does to them meanwhile."""
+"""Run a demo scenario: set up the hosts, create one job and trigger the scenario's events."""
 
 import time
 from collections.abc import Callable
@@ -22,11 +22,11 @@ JOB = "demo"
 _LIMIT = 120.0
 
 Look = Callable[[NodeUpgradeJob, float], None]
-"""Is shown the job and the seconds since it was created, again and again."""
+"""A callback that is called repeatedly with the job and the seconds since its creation."""
 
 
 class Played(Struct, frozen=True):
-    """How it ended."""
+    """The result of a scenario."""
 
     job: NodeUpgradeJob
     seconds: float
@@ -34,7 +34,7 @@ class Played(Struct, frozen=True):
     scene: Scene
 
     def wrong(self) -> list[str]:
-        """What did not end as the scene tells; each a sentence."""
+        """Return a message for each outcome that differs from what the scenario expects."""
         status, scene = self.job.status, self.scene
         entries = {entry.node_name: entry for entry in status.node_status or ()}
         found = [] if status.phase == scene.phase else [f"the job is {status.phase}, not {scene.phase}"]
@@ -50,7 +50,7 @@ class Played(Struct, frozen=True):
         return found
 
     def told(self) -> dict[str, Any]:
-        """The one object that `--json` prints."""
+        """Return the object that `--json` prints."""
         entries = {entry.node_name: entry for entry in self.job.status.node_status or ()}
         return {
             "job": self.job.metadata.name,
@@ -71,7 +71,7 @@ class Played(Struct, frozen=True):
 
 
 class Stage:
-    """Sets a scene up in a directory and plays it."""
+    """The runner of one scenario in a directory."""
 
     def __init__(self, scene: Scene, directory: Path, cluster: Cluster) -> None:
         self.scene, self.cluster = scene, cluster
@@ -82,10 +82,10 @@ class Stage:
             plan.name: Host(plan.name, directory / "hosts" / plan.name, cluster.cloud, source) for plan in scene.hosts
         }
         self.notes: dict[str, str] = {}
-        """What the demo did to a host, by its name."""
+        """What the demo did to each host, by host name."""
 
     def set_up(self) -> None:
-        """Images, hosts with their programs, Nodes, identities, agents that are connected."""
+        """Create the image, hosts, Nodes and certificates, and wait until the online agents are connected."""
         new = (program(NEW, NEWEST_SCHEMA), 0o755)
         files = {f"/{EXECUTABLE}": new, "/usr/local/bin/keadm": (b"#!/bin/true\n", 0o755)}
         write_layout(self._directory / "images", api.DEFAULT_IMAGE, NEW, dict.fromkeys(("amd64", "arm64"), files))
@@ -108,7 +108,7 @@ class Stage:
             host.start_agent()
 
     def play(self, look: Look) -> Played:
-        """Create the job and look on until it has ended. Raises RuntimeFailedError when it does not."""
+        """Create the job and poll it until it finishes. Raise RuntimeFailedError on timeout."""
         self.cluster.create_job(JOB, self._job_spec())
         begun = time.monotonic()
         while (seconds := time.monotonic() - begun) < _LIMIT:
@@ -129,7 +129,7 @@ class Stage:
         }  # fmt: skip
 
     def _act(self, job: NodeUpgradeJob) -> None:
-        """Do to the hosts and to the job what the scene wants done now."""
+        """Trigger the power loss, reconnection or abort that the scenario calls for at this point."""
         status = job.status
         for plan in self.scene.hosts:
             host = self.hosts[plan.name]
@@ -151,6 +151,6 @@ class Stage:
         wait_until(all_open, 10, "The uncordon of all nodes")
 
     def end(self) -> None:
-        """End everything on all hosts."""
+        """Stop all processes on all hosts."""
         for host in self.hosts.values():
             host.end()

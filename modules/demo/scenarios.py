@@ -1,4 +1,4 @@
-"""The scenes of the demo: who takes part, what happens to them, and how each must end."""
+"""The demo's scenarios: their hosts, the events that occur and the expected outcomes."""
 
 from typing import Any
 
@@ -8,25 +8,25 @@ from beehive.api import nodeupgradejob as api
 
 OLD, NEW = "v1.22.0", "v1.23.0"
 NEWEST_SCHEMA = 8
-"""Of the new program; data of a newer schema does not suit it."""
+"""The newest database schema that the new program supports."""
 
 
 class Plan(Struct, frozen=True):
-    """One host's part in a scene."""
+    """One host's role in a scenario."""
 
     name: str
     schema: int = NEWEST_SCHEMA
     offline: bool = False
     returns: bool = False
-    """It is offline, and comes back when the others are done."""
+    """Whether the offline host reconnects after the others have finished."""
     cut: bool = False
-    """Its power is cut while the program is swapped."""
+    """Whether the host loses power while its binary is being replaced."""
     ends: tuple[str, ...] = ("Successful",)
-    """How it may end: phase, and after a slash the reason code."""
+    """The accepted outcomes, each as `phase` or `phase/reasonCode`."""
 
 
 class Scene(Struct, frozen=True):
-    """Who takes part, and how careful the job is."""
+    """A scenario's hosts, job settings and expected outcome."""
 
     title: str
     hosts: tuple[Plan, ...]
@@ -34,9 +34,9 @@ class Scene(Struct, frozen=True):
     tolerate: str = "40%"
     on_offline: str = "Skip"
     aborted: bool = False
-    """Somebody aborts the job when its second host is being swapped."""
+    """Whether the job is aborted while its second host is being upgraded."""
     phase: str = api.COMPLETED
-    """How the job ends."""
+    """The job's expected final phase."""
 
 
 def _host(number: int, **part: Any) -> Plan:
@@ -44,7 +44,7 @@ def _host(number: int, **part: Any) -> Plan:
 
 
 def _bad(number: int, *ends: str) -> Plan:
-    """Its data does not suit the new program."""
+    """Return a host whose database schema is too new for the new program."""
     return _host(number, schema=NEWEST_SCHEMA + 1, ends=ends or ("Failure/RolledBack",))
 
 

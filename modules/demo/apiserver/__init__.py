@@ -1,7 +1,7 @@
-"""A small Kubernetes API server in memory: what Beehive and kubectl use of the real one, and no more.
+"""A small in-memory Kubernetes API server that implements only what Beehive and kubectl use.
 
-Start it with ``python -m modules.demo.apiserver`` or, inside a program, with ``server.Server``. It is held to
-kube-apiserver by one class of tests that both pass (``tests/contracts/kubernetes.py``). Absent on purpose: other
-versions of the custom resource and their conversion, admission call-outs, authorisation, field ownership of server-side
-apply, protobuf, persistence.
+Start it with ``python -m modules.demo.apiserver``, or use ``server.Server`` in a program. It passes the same contract
+tests as kube-apiserver (``tests/contracts/kubernetes.py``). It deliberately omits multiple versions of a custom
+resource and their conversion, admission webhooks, authorization, field ownership in server-side apply, protobuf and
+persistence.
 """

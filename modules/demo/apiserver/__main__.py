@@ -18,7 +18,7 @@ from modules.demo.apiserver.server import Config, Server
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Serve; the exit code: 0 after a stop, 78 for a file that is of no use, 70 for an address that cannot be bound."""
+    """Run the server. Return 0 after a normal stop, 78 for an unusable file, and 70 if binding the address fails."""
     options = _parser().parse_args(arguments)
     try:
         config = _config(options)
@@ -81,7 +81,7 @@ def _config(options: argparse.Namespace) -> Config:
 
 
 def _crds(path: Path) -> list[Mapping[str, Any]]:
-    """The definitions in a file, JSON or YAML. Raises ValueError that names it."""
+    """Load the CRDs in a JSON or YAML file. Raise ValueError, naming the file, if its content is invalid."""
     try:
         found = [one for one in yaml.safe_load_all(path.read_text(encoding="utf-8")) if one is not None]
     except yaml.MarkedYAMLError as error:
@@ -108,7 +108,7 @@ def _misfit(crd: Any) -> str:
 
 
 def _own_crd() -> Mapping[str, Any]:
-    from beehive.api.crd import crd  # noqa: PLC0415 - only when none is given
+    from beehive.api.crd import crd  # noqa: PLC0415 - needed only without --crd
 
     return crd()
 

@@ -1,6 +1,6 @@
-"""From what a client wants to what is stored: the steps that every write goes through, as pure functions.
+"""The steps that turn a request body into the object to store: pruning, defaulting and validation.
 
-Raises the `Refusal` of the first step that fails.
+The functions perform no I/O. The first step that fails raises a `Refusal`.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -22,39 +22,39 @@ WARN: Final = "Warn"
 
 @dataclass
 class Options:
-    """How a write is to be done."""
+    """The options of a write request."""
 
     validation: str = WARN
-    """``fieldValidation``: what happens to unknown fields."""
+    """The ``fieldValidation`` parameter, which determines how unknown fields are handled."""
     dry_run: bool = False
     warnings: list[str] = field(default_factory=list)
-    """Is filled with what the answer must warn of."""
+    """Collects the warnings to return with the response."""
 
 
 @dataclass(frozen=True)
 class Birth:
-    """What only the server gives to a new object."""
+    """The server-generated values for a new object."""
 
     uid: str
     now: str
-    """RFC 3339, UTC, whole seconds."""
+    """The creation time in RFC 3339 format, in UTC and whole seconds."""
     suffix: str
-    """The end of a generated name."""
+    """The random suffix of a generated name."""
 
 
 class Write(NamedTuple):
-    """Where a write goes."""
+    """The destination and options of a write."""
 
     kind: Kind
     namespace: str
     options: Options
     subresource: str = ""
     replaces: bool = False
-    """It is a PUT: a uid in it is a precondition."""
+    """True for a PUT, where a UID in the body is a precondition."""
 
 
 def created(write: Write, body: Any, birth: Birth, rules: Rules) -> Object:
-    """The new object, without its resourceVersion."""
+    """Return the new object to store, without its resourceVersion."""
     kind = write.kind
     value = _shaped(kind, _typed(kind, body), shaping.NOTHING, write.options)
     given = metadata.check_place(kind, value.get("metadata") or {}, write.namespace)
@@ -67,7 +67,7 @@ def created(write: Write, body: Any, birth: Birth, rules: Rules) -> Object:
 
 
 def updated(write: Write, body: Any, old: Object, rules: Rules) -> Object:
-    """What becomes of ``old``; ``old`` itself when nothing changes. Its resourceVersion is still the old one."""
+    """Return the updated object, still with the old resourceVersion. Return ``old`` itself if nothing changes."""
     kind, stored = write.kind, old["metadata"]
     value = _shaped(kind, shaping.graft(_typed(kind, body), old), old, write.options)
     given = metadata.check_place(kind, value.get("metadata") or {}, write.namespace)
@@ -90,7 +90,7 @@ def _unreadable(kind: Kind, why: str) -> status.Refusal:
 
 
 def _typed(kind: Kind, body: Any) -> Object:
-    """The body, if it claims to be of this kind."""
+    """Check the body's kind and apiVersion, and return it with both filled in."""
     if not isinstance(body, dict):
         raise status.bad_request("the object provided is unrecognized: it must be an object")
     found_kind, found_version = body.get("kind"), body.get("apiVersion")
@@ -130,7 +130,7 @@ def _shaped(kind: Kind, value: Object, old: Any, options: Options) -> Object:
 
 
 def _typed_at_once(kind: Kind) -> Mapping[str, Any]:
-    """What must have the right types to be read at all: metadata, and all of a built-in kind."""
+    """Return the schema whose type errors are decoding errors: the metadata's, or a built-in kind's whole schema."""
     return {"properties": {"metadata": METADATA}} if kind.custom else kind.whole
 
 
@@ -154,7 +154,7 @@ def _check_identity(write: Write, given: Object, old: Object) -> None:
 
 
 def _only(subresource: str, kind: Kind, value: Object, old: Object) -> Object:
-    """Keep spec and status apart: a write changes the one that it was sent to."""
+    """Restrict a write to the status if it targets ``/status``, and to everything else if it does not."""
     if subresource == "status":
         return _with_status({**old, "metadata": value["metadata"]}, value)
     return _with_status(value, old) if kind.has_status else value

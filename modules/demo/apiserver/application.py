@@ -1,4 +1,4 @@
-"""The HTTP face: paths, bodies, answers."""
+"""The HTTP layer of the embedded API server: routing, request bodies and responses."""
 
 import asyncio
 import hmac
@@ -27,14 +27,14 @@ from modules.demo.apiserver.store import Store, Target
 from modules.demo.apiserver.watching import Watch, Watcher
 
 BODY_LIMIT: Final = 3 * 1024 * 1024
-"""Bytes of a request's body, as upstream."""
+"""The size limit of a request body in bytes, as in kube-apiserver."""
 _LONGEST_WATCH: Final = 3600
 _OPEN_PATHS: Final = frozenset({"/healthz", "/livez", "/readyz", "/version"})
 _AGGREGATED: Final = "as=APIGroupDiscoveryList"
 
 
 class Application:
-    """The server without its sockets."""
+    """The API server's state and request handlers, without the sockets."""
 
     def __init__(
         self, kinds: list[Kind], history: int, bookmark_every: float, token: str, now: Callable[[], datetime]
@@ -57,17 +57,17 @@ class Application:
             table.history.wake()
 
     def forget(self) -> None:
-        """Forget all history: watches and continue tokens from before get 410."""
+        """Compact all history, so that older watches and continue tokens get 410."""
         self.store.compact()
         self.listing.forget()
 
     def make_namespace(self, name: str) -> None:
-        """A namespace that is there from the start."""
+        """Create a namespace at startup."""
         spaces = self.store.tables[builtin.NAMESPACES.prefix, builtin.NAMESPACES.plural]
         self._resources.create(Target(spaces), {"metadata": {"name": name}}, Options())
 
     def asgi(self) -> Starlette:
-        """The ASGI application."""
+        """Build the ASGI application."""
         fixed: Mapping[str, Callable[[Request], Response]] = {
             "/healthz": lambda _: PlainTextResponse("ok"),
             "/livez": lambda _: PlainTextResponse("ok"),
@@ -88,7 +88,7 @@ class Application:
         return Starlette(routes=routes, exception_handlers={Refusal: _refused, Exception: _failed})
 
     def _guarded(self, answer: Callable[[Request], Any]) -> Callable[[Request], Awaitable[Response]]:
-        """``answer``, for callers that have the token."""
+        """Wrap the handler ``answer`` with the bearer token check."""
 
         async def guarded(request: Request) -> Response:
             given = request.headers.get("authorization", "").encode()
@@ -230,7 +230,7 @@ class Application:
 
 
 async def _body(request: Request) -> bytes:
-    """The body; 413 when it is too long."""
+    """Read the request body. Raise 413 if it is too large."""
     parts, length = [], 0
     async for part in request.stream():
         parts.append(part)
@@ -261,12 +261,12 @@ def _nothing(_: Request) -> Response:
     raise status.no_such_path()
 
 
-async def _refused(_: Request, error: Exception) -> Response:  # as a plain function it would cost a thread each time
+async def _refused(_: Request, error: Exception) -> Response:  # Starlette would run a synchronous handler in a thread.
     assert isinstance(error, Refusal)
     return Response(msgspec.json.encode(error.body()), error.code, dict(error.headers), "application/json")
 
 
 def _failed(_: Request, error: Exception) -> Response:
-    """A bug spoils one request; Starlette then hands it on to uvicorn, which logs it."""
+    """Respond with 500 to an unexpected exception. Starlette then re-raises it, and uvicorn logs it."""
     told = f"Internal error occurred: {type(error).__name__}"
     return Response(msgspec.json.encode(Refusal(500, "InternalError", told, {}).body()), 500, None, "application/json")

@@ -1,6 +1,6 @@
-"""The built-in kinds that Beehive and kubectl touch, and the little that makes each of them special.
+"""The built-in kinds that Beehive and kubectl use, with their kind-specific defaults and validation.
 
-Schemas name every field that is checked; what they leave open (a Pod's spec) is kept as it comes.
+The schemas list every field that is validated. Parts that they leave open, such as a Pod's spec, are stored as sent.
 """
 
 import base64
@@ -133,13 +133,13 @@ FIRST_NAMESPACES: Final = ("default", "kube-system", "kube-public", "kube-node-l
 
 
 def prepared(kind: Kind, value: Object) -> Object:
-    """``value`` with what the server fills in for this kind."""
+    """Return ``value`` with the fields that the server fills in for this kind."""
     if kind is SECRETS:
         return _secret(value)
     if kind is NAMESPACES:
         value = {**value, "spec": {"finalizers": ["kubernetes"], **(value.get("spec") or {})}}
         return {**value, "status": {"phase": "Active", **(value.get("status") or {})}}
-    if kind is NODES:  # Go's structs are always written, so a patch below them finds its place
+    if kind is NODES:  # Go always serializes these structs, so patches can add fields to them
         return {**value, "spec": value.get("spec") or {}, "status": value.get("status") or {}}
     if kind is PODS:
         return {**value, "status": {"phase": "Pending", **(value.get("status") or {})}}
@@ -168,7 +168,7 @@ def _is_base64(text: str) -> bool:
 
 
 def causes(kind: Kind, value: Object) -> Iterator[Cause]:
-    """What is wrong with an object of this kind beyond its schema."""
+    """Yield the kind-specific validation errors that the schema does not cover."""
     if kind is EVENTS:
         yield from _wrong_event(value)
     elif kind is LEASES:

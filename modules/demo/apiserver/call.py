@@ -1,4 +1,4 @@
-"""One request, understood: which resource, which object, which options."""
+"""Parse a request's path, query parameters and body."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -10,11 +10,11 @@ from modules.demo.apiserver.admission import STRICT, WARN, Options
 from modules.demo.apiserver.store import Table, Target
 
 JSON_TYPES: Final = ("application/json", "application/yaml", "application/vnd.kubernetes.protobuf")
-"""What the API server's message about unknown body formats names; protobuf is not taken here."""
+"""The media types listed in the error about an unknown body format. Protobuf is listed but not supported."""
 
 
 def target(path: str, tables: Mapping[tuple[str, str], Table]) -> Target:
-    """The target of a path like ``/apis/coordination.k8s.io/v1/namespaces/default/leases/x``; 404 where nothing is."""
+    """Resolve a path like ``/apis/coordination.k8s.io/v1/namespaces/default/leases/x``. Raise 404 if unknown."""
     parts = path.strip("/").split("/")
     length = 2 if parts[0] == "api" else 3
     prefix, rest = "/".join(parts[:length]), parts[length:]
@@ -33,24 +33,24 @@ def target(path: str, tables: Mapping[tuple[str, str], Table]) -> Target:
 
 
 class Query:
-    """The query parameters that matter, with their refusals."""
+    """Typed access to a request's query parameters."""
 
     def __init__(self, parameters: Mapping[str, str]) -> None:
         self._parameters = parameters
 
     def text(self, name: str) -> str:
-        """A parameter, empty when absent."""
+        """Return a parameter, or an empty string if it is absent."""
         return self._parameters.get(name, "")
 
     def flag(self, name: str) -> bool:
-        """A boolean; 400 for what is none."""
+        """Return a boolean parameter. Raise 400 if it is invalid."""
         given = self.text(name)
         if given.lower() not in {"", "0", "1", "true", "false"}:
             raise status.bad_request(f'strconv.ParseBool: parsing "{given}": invalid syntax')
         return given.lower() in {"1", "true"}
 
     def number(self, name: str, absent: int = 0) -> int:
-        """A number ≥ 0; 400 for what is none."""
+        """Return a non-negative integer parameter. Raise 400 if it is invalid."""
         given = self.text(name)
         if not given:
             return absent
@@ -59,7 +59,7 @@ class Query:
         return int(given)
 
     def options(self) -> Options:
-        """How to write; 422 for values that do not exist."""
+        """Return the write options. Raise 422 for an unsupported value."""
         validation = self.text("fieldValidation") or WARN
         wrong = self.text("dryRun") not in {"", "All"} or validation not in {STRICT, WARN, "Ignore"}
         if wrong:
@@ -69,7 +69,7 @@ class Query:
 
 
 def decoded(body: bytes, media: str, accepted: Sequence[str]) -> Any:
-    """The body as plain data; 415 for a form that is not taken, 400 for one that cannot be read."""
+    """Decode the body. Raise 415 for an unsupported media type, and 400 if the body cannot be parsed."""
     if (media and media not in accepted) or media.endswith("protobuf"):
         raise status.unsupported_media_type(accepted)
     try:

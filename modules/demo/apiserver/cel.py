@@ -1,4 +1,4 @@
-"""The ``x-kubernetes-validations`` of a schema: rules in CEL, and what they find."""
+"""Compile and evaluate the CEL rules in a schema's ``x-kubernetes-validations``."""
 
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
@@ -24,7 +24,7 @@ class _Rule(NamedTuple):
     reason: str
     field: str
     compares: bool
-    """It reads ``oldSelf``: a rule about changes."""
+    """True for a transition rule, which reads ``oldSelf``."""
     optional_old: bool
 
 
@@ -32,14 +32,16 @@ class Rules:
     """The compiled rules of the schemas that a server serves."""
 
     def __init__(self, *schemas: Schema) -> None:
-        """Raises ``ValueError`` for a rule that is not covered here: it would let through what a cluster refuses."""
+        """Compile the rules. Raise ``ValueError`` for an unsupported one, as skipping it would admit invalid
+        objects.
+        """
         self._rules: dict[int, tuple[_Rule, ...]] = {}
         self._schemas = schemas
         for schema in schemas:
             self._compile(schema)
 
     def _compile(self, schema: Schema) -> bool:
-        """Compile the rules in ``schema``; whether there are any at or below it."""
+        """Compile the rules in ``schema`` recursively, and return whether there are any."""
         try:
             own = tuple(_rule(one) for one in schema.get("x-kubernetes-validations", ()))
         except UnsupportedRuleError as error:
@@ -50,11 +52,11 @@ class Rules:
         return bool(own) or any(below)
 
     def any(self, schema: Schema) -> bool:
-        """Whether the schema has rules, at any depth."""
+        """Return whether the schema has rules at any depth."""
         return id(schema) in self._rules
 
     def causes(self, value: Any, schema: Schema, old: Any = NOTHING, path: str = "") -> Iterator[Cause]:
-        """What the rules find in ``value``; a part that is identical to its stored counterpart is not judged again."""
+        """Yield the rule violations in ``value``. Parts that are identical to the stored object's are skipped."""
         if value is old or value is None:
             return
         known = self._rules.get(id(schema))
@@ -80,7 +82,7 @@ def _parts(schema: Schema) -> Iterator[Schema]:
 
 
 def _counterpart(old: Any, index: int, item: Any, schema: Schema) -> Any:
-    """Only items of a list of type map have an old self; in others just an identical item counts as unchanged."""
+    """Return a list item's ``oldSelf``. Map lists match by key. In other lists, only an identical item matches."""
     keys = schema.get("x-kubernetes-list-map-keys")
     if not keys:
         found = at(old, index)

@@ -1,8 +1,8 @@
-"""CEL expressions, compiled to functions of their variables.
+"""Compile CEL expressions into Python functions of their variables.
 
-Covered: literals, lists, ``? :``, ``|| && !``, comparisons, ``in``, arithmetic, fields, indices, optional fields,
-``has()``, the macros ``all exists exists_one filter map`` and the functions of ``cel_values``. Anything else is refused
-when it is compiled, not when it runs.
+The parser supports literals, lists, ``? :``, ``|| && !``, comparisons, ``in``, arithmetic, fields, indices, optional
+fields, ``has()``, the macros ``all exists exists_one filter map`` and the functions in ``cel_values``. Anything else is
+rejected at compile time.
 """
 
 import re
@@ -24,11 +24,11 @@ _CONSTANTS: Final = {"true": True, "false": False, "null": None}
 
 
 class UnsupportedRuleError(Exception):
-    """The expression is no CEL, or CEL that is not covered."""
+    """The expression is not valid CEL or uses an unsupported feature."""
 
 
 def compiled(text: str) -> tuple[Expression, frozenset[str]]:
-    """The expression and the variables that it reads. Raises `UnsupportedRuleError`."""
+    """Return the compiled expression and the variables that it reads. Raise `UnsupportedRuleError` on failure."""
     parser = _Parser(text)
     expression = parser.ternary()
     parser.expect("")
@@ -46,7 +46,7 @@ class _Parser:
         return self._tokens[self._place][1]
 
     def _take(self, *wanted: str) -> str:
-        """The next token if it is one of ``wanted``, else nothing."""
+        """Consume and return the next token if it is one of ``wanted``. Otherwise return an empty string."""
         kind, token = self._tokens[self._place]
         if kind in {"mark", "name"} and token in wanted:
             self._place += 1
@@ -54,7 +54,7 @@ class _Parser:
         return ""
 
     def expect(self, token: str) -> None:
-        """The next token must be this one; empty: the end."""
+        """Consume the next token, which must be ``token``. An empty string means the end of the input."""
         if self._tokens[self._place][1] != token:
             raise self._unsupported(f"expected {token or 'the end'}")
         self._place += 1
@@ -209,7 +209,7 @@ def _literal(kind: str, token: str) -> Any:
 
 
 class _Selection:
-    """``target.name``; kept apart so that ``has()`` can ask for the field itself."""
+    """The expression ``target.name``. It is a class so that ``has()`` can test for the field without reading it."""
 
     def __init__(self, target: Expression, name: str) -> None:
         self.target = target
@@ -220,7 +220,7 @@ class _Selection:
 
 
 def _absorbing(left: Expression, right: Expression, decides: bool) -> Expression:
-    """``||`` and ``&&``: an error on one side does not matter when the other side decides."""
+    """Build ``||`` or ``&&``. An error in one operand is ignored if the other one determines the result."""
 
     def evaluate(variables: Variables) -> bool:
         try:

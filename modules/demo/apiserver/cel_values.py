@@ -9,7 +9,7 @@ from modules.demo.apiserver.equality import same
 
 
 class CelError(Exception):
-    """An expression has no value: a missing key, a type that does not fit."""
+    """An evaluation error, such as a missing key or a type mismatch."""
 
 
 class Optional(NamedTuple):
@@ -20,7 +20,7 @@ class Optional(NamedTuple):
 
 
 def select(container: Any, key: Any) -> Any:
-    """``container.key`` or ``container[key]``; of an optional: an optional."""
+    """Evaluate ``container.key`` or ``container[key]``. Selecting from an optional returns an optional."""
     if isinstance(container, Optional):
         return select_optional(container, key)
     found = select_optional(container, key)
@@ -30,7 +30,7 @@ def select(container: Any, key: Any) -> Any:
 
 
 def select_optional(container: Any, key: Any) -> Optional:
-    """``container.?key``."""
+    """Evaluate ``container.?key``."""
     if isinstance(container, Optional):
         return select_optional(container.value, key) if container.present else container
     if isinstance(container, Mapping):
@@ -41,7 +41,7 @@ def select_optional(container: Any, key: Any) -> Optional:
 
 
 def equal(left: Any, right: Any) -> bool:
-    """``==``: numbers across their types, everything else by structure."""
+    """Evaluate ``==``. Numbers are compared across numeric types, and other values structurally."""
     numbers = isinstance(left, int | float) and isinstance(right, int | float)
     return (
         left == right if numbers and not isinstance(left, bool) and not isinstance(right, bool) else same(left, right)
@@ -49,7 +49,7 @@ def equal(left: Any, right: Any) -> bool:
 
 
 def ordered(left: Any, right: Any) -> tuple[Any, Any]:
-    """Two values that have an order; CelError for others."""
+    """Return the two values if they can be ordered. Otherwise raise CelError."""
     number = isinstance(left, int | float) and isinstance(right, int | float)
     if number or type(left) is type(right) is str:
         return left, right
@@ -57,21 +57,21 @@ def ordered(left: Any, right: Any) -> tuple[Any, Any]:
 
 
 def truth(value: Any) -> bool:
-    """A boolean, which CEL never makes of anything else."""
+    """Return the value if it is a boolean. Otherwise raise CelError, as CEL has no implicit conversion."""
     if not isinstance(value, bool):
         raise CelError("no such overload: not a boolean")
     return value
 
 
 def size(value: Any) -> int:
-    """``size()`` of a string, list or map."""
+    """Evaluate ``size()`` for a string, list or map."""
     if isinstance(value, str | list | Mapping):
         return len(value)
     raise CelError("no such overload: size")
 
 
 def contained(item: Any, container: Any) -> bool:
-    """``in``."""
+    """Evaluate ``item in container``."""
     if isinstance(container, Mapping):
         return item in container
     if isinstance(container, list):
@@ -80,7 +80,7 @@ def contained(item: Any, container: Any) -> bool:
 
 
 def add(left: Any, right: Any) -> Any:
-    """``+`` of numbers, strings, lists."""
+    """Evaluate ``+`` for numbers, strings or lists."""
     numbers = isinstance(left, int | float) and isinstance(right, int | float)
     fits = numbers or type(left) is type(right) in {str, list}
     if not fits:
@@ -89,7 +89,7 @@ def add(left: Any, right: Any) -> Any:
 
 
 def arithmetic(operator: str, left: Any, right: Any) -> Any:
-    """``- * / %``; integers divide towards zero."""
+    """Evaluate ``-``, ``*``, ``/`` or ``%``. Integer division truncates toward zero."""
     if not (isinstance(left, int | float) and isinstance(right, int | float)):
         raise CelError(f"no such overload: {operator}")
     if operator == "-":
@@ -106,7 +106,7 @@ def arithmetic(operator: str, left: Any, right: Any) -> Any:
 
 @lru_cache(maxsize=1024)
 def pattern(text: str) -> re.Pattern[str]:
-    """A regular expression in Go's reading: ``$`` is the very end, classes are ASCII."""
+    """Compile a regular expression with Go's semantics: ``$`` matches only at the end, and classes are ASCII."""
     return re.compile(re.sub(r"(?<!\\)\$", r"\\Z", text), re.ASCII)
 
 
@@ -120,12 +120,12 @@ def _text(function: Callable[[str, str], Any]) -> Callable[..., Any]:
 
 
 def to_string(value: Any) -> str:
-    """``string()``."""
+    """Evaluate ``string()``."""
     return {True: "true", False: "false"}[value] if isinstance(value, bool) else str(value)
 
 
 def to_number(kind: Callable[[Any], Any]) -> Callable[[Any], Any]:
-    """``int()`` and ``double()``."""
+    """Return the conversion function for ``int()`` or ``double()``."""
 
     def convert(value: Any) -> Any:
         try:

@@ -1,4 +1,4 @@
-"""The cells of ``kubectl get``: JSONPath as CRDs use it, the computed cells of built-in kinds, ages."""
+"""Compute the table cells for ``kubectl get``: JSONPath columns, built-in computed columns and ages."""
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -16,7 +16,7 @@ _STEP: Final = re.compile(
 
 
 def cell(column: Column, obj: Mapping[str, Any], now: datetime) -> Any:
-    """What stands in one column of an object's row."""
+    """Return the value of one column for an object."""
     computed = COMPUTED.get(column.path)
     if computed:
         return computed(obj)
@@ -29,7 +29,7 @@ def cell(column: Column, obj: Mapping[str, Any], now: datetime) -> Any:
 
 
 def steps(path: str) -> tuple[re.Match[str], ...]:
-    """The steps of a JSONPath of fields, indices, ``[*]`` and ``[?(@.key=="value")]``; ``ValueError`` for others."""
+    """Parse a JSONPath of fields, indices, ``[*]`` and ``[?(@.key=="value")]``. Raise ``ValueError`` for others."""
     found: list[re.Match[str]] = []
     while path:
         step = _STEP.match(path)
@@ -41,7 +41,7 @@ def steps(path: str) -> tuple[re.Match[str], ...]:
 
 
 def select(path: Sequence[re.Match[str]], value: Any) -> Iterator[Any]:
-    """All that the steps of a path name in ``value``."""
+    """Yield every part of ``value`` that the path matches."""
     if not path:
         yield value
         return
@@ -66,14 +66,14 @@ _steps = lru_cache(maxsize=256)(steps)
 
 
 def check(columns: Iterable[Column]) -> None:
-    """``ValueError`` for a column that cannot be shown."""
+    """Raise ``ValueError`` if a column's JSONPath is not supported."""
     for column in columns:
         if column.path not in COMPUTED:
             steps(column.path)
 
 
 def age(timestamp: Any, now: datetime) -> str:
-    """How long ago, as kubectl words it: ``45s``, ``3m20s``, ``5h``, ``2d``."""
+    """Format the age of a timestamp as kubectl does: ``45s``, ``3m20s``, ``5h`` or ``2d``."""
     try:
         then = datetime.fromisoformat(str(timestamp))
     except ValueError:
@@ -85,7 +85,7 @@ def age(timestamp: Any, now: datetime) -> str:
 
 
 def human(seconds: int) -> str:
-    """A duration with one or two units, as kubectl words it."""
+    """Format a duration with one or two units, as kubectl does."""
     minutes, hours, days = seconds // 60, seconds // 3600, seconds // 86400
     if seconds < 120:
         return f"{seconds}s"

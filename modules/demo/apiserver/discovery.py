@@ -1,4 +1,4 @@
-"""What is served: the version, the groups, the resources, in the old form and the aggregated one."""
+"""The discovery documents for the version, groups and resources, in both the legacy and the aggregated format."""
 
 from collections.abc import Iterable, Sequence
 from itertools import groupby
@@ -24,19 +24,19 @@ _STATUS_VERBS: Final = ("get", "patch", "update")
 
 
 def core_versions(address: str) -> Object:
-    """``GET /api``."""
+    """Return the response to ``GET /api``."""
     addresses = [{"clientCIDR": "0.0.0.0/0", "serverAddress": address}]
     return {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": addresses}
 
 
 def groups(kinds: Iterable[Kind]) -> Object:
-    """``GET /apis``."""
+    """Return the response to ``GET /apis``."""
     named = sorted({(kind.group, kind.version) for kind in kinds if kind.group})
     return {"kind": "APIGroupList", "apiVersion": "v1", "groups": [_group(*one) for one in named]}
 
 
 def group(name: str, kinds: Iterable[Kind]) -> Object | None:
-    """``GET /apis/{group}``."""
+    """Return the response to ``GET /apis/{group}``, or None if the group is not served."""
     version = next((kind.version for kind in kinds if kind.group == name), None)
     return {"kind": "APIGroup", "apiVersion": "v1", **_group(name, version)} if name and version else None
 
@@ -47,7 +47,7 @@ def _group(name: str, version: str) -> Object:
 
 
 def resources(prefix: str, kinds: Iterable[Kind]) -> Object | None:
-    """``GET /api/v1`` or ``GET /apis/{group}/{version}``."""
+    """Return the response to ``GET /api/v1`` or ``GET /apis/{group}/{version}``, or None if it is not served."""
     served = [kind for kind in kinds if kind.prefix == prefix]
     if not served:
         return None
@@ -67,7 +67,7 @@ def _entries(kind: Kind) -> Sequence[Object]:
 
 
 def aggregated(kinds: Iterable[Kind], core: bool) -> Object:
-    """``GET /api`` or ``GET /apis`` as ``APIGroupDiscoveryList``: all that kubectl wants to know in one answer."""
+    """Return the ``APIGroupDiscoveryList`` for ``GET /api`` or ``GET /apis``, which includes all resources."""
     chosen = sorted(
         (kind for kind in kinds if bool(kind.group) is not core), key=lambda kind: (kind.group, kind.version)
     )

@@ -1,10 +1,10 @@
-"""Equality of JSON values: ``true`` is not ``1``, and identical parts are not looked into."""
+"""Equality of JSON values. Unlike in Python, ``true`` does not equal ``1``."""
 
 from typing import Any
 
 
 def same(left: Any, right: Any) -> bool:
-    """Whether two JSON values are the same; cheap where they share parts."""
+    """Return whether two JSON values are equal. Parts that are the same object are not traversed."""
     if left is right:
         return True
     if isinstance(left, dict) and isinstance(right, dict):

@@ -1,7 +1,7 @@
-"""Faults on demand, for tests: an API server that answers badly, late, half or not at all.
+"""Fault injection for tests: responses that fail, are delayed, are truncated or never arrive.
 
-``POST /faults`` adds one (a `Fault` as JSON), ``GET /faults`` shows those that still wait, ``DELETE /faults`` clears
-them. They exist only in a server that was started with them.
+``POST /faults`` adds a `Fault` given as JSON, ``GET /faults`` lists the pending ones, and ``DELETE /faults`` clears
+them. The endpoint exists only if the server was started with faults enabled.
 """
 
 import asyncio
@@ -21,32 +21,32 @@ _PATH = "/faults"
 
 
 class Fault(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
-    """What happens to the next requests that fit."""
+    """A fault to inject into the next matching requests."""
 
     method: str = ""
-    """Empty: any."""
+    """The HTTP method to match. An empty string matches any method."""
     path: str = ""
-    """A regular expression that is searched in path and query."""
+    """A regular expression to search for in the path and query."""
     skip: Annotated[int, msgspec.Meta(ge=0)] = 0
-    """So many fitting requests are left alone first."""
+    """The number of matching requests to let through first."""
     times: Annotated[int, msgspec.Meta(ge=1)] = 1
-    """So many are spoilt, then the fault is gone."""
+    """The number of requests to affect before the fault is removed."""
     delay: Annotated[float, msgspec.Meta(ge=0)] = 0
-    """Seconds to wait before anything else."""
+    """Seconds to wait before handling the request."""
     status: int = 0
-    """Answer with this refusal; the request has no effect."""
+    """The error status to respond with. The request then has no effect."""
     drop: Literal["", "request", "answer"] = ""
-    """Close the connection before the request has an effect, or after it had one and before it is answered."""
+    """Close the connection before the request is applied, or after it is applied but before the response."""
     cut_after: Annotated[int, msgspec.Meta(ge=0)] = 0
-    """Close the connection after so many bytes of the answer's body, in the middle of a line if it falls so."""
+    """Close the connection after this many bytes of the response body, even in the middle of a line."""
 
     def fits(self, method: str, path: str) -> bool:
-        """Whether it is about this request."""
+        """Return whether the fault matches this request."""
         return self.method in {"", method} and re.search(self.path, path) is not None
 
 
 class Protocol(HttpToolsProtocol):
-    """uvicorn's, which lets a fault close the connection."""
+    """uvicorn's HTTP protocol, extended so that a fault can abort the connection."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         self.app_state = {**self.app_state, "abort": transport.abort}
@@ -54,14 +54,14 @@ class Protocol(HttpToolsProtocol):
 
 
 class Faults:
-    """ASGI middleware that spoils requests."""
+    """The ASGI middleware that injects faults."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
         self._waiting: list[Fault] = []
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """ASGI."""
+        """Serve ``/faults``, or pass the request on with the next matching fault applied."""
         if scope["type"] == "http" and scope["path"] == _PATH:
             answer = await self._control(Request(scope, receive))
             await answer(scope, receive, send)
@@ -113,7 +113,7 @@ def _refusal(code: int) -> Response:
 
 
 class _Cutter:
-    """The ``send`` of a request whose answer is lost or cut."""
+    """An ASGI ``send`` callable that drops or truncates the response."""
 
     def __init__(self, fault: Fault, scope: Scope, send: Send) -> None:
         self._left = 0 if fault.drop == "answer" else fault.cut_after

@@ -1,4 +1,4 @@
-"""The changes of one kind, in order, as far back as they are remembered; and who waits for the next one."""
+"""The bounded change history of one kind, and the watchers that wait for its next change."""
 
 import asyncio
 from collections import deque
@@ -12,7 +12,7 @@ Object = dict[str, Any]
 
 
 class Stored(msgspec.Struct, gc=False, eq=False):
-    """One version of one object. Its JSON is made once, when it is first wanted."""
+    """One version of one object. Its JSON is encoded on first use and then cached."""
 
     version: int
     value: Object
@@ -27,7 +27,7 @@ class Stored(msgspec.Struct, gc=False, eq=False):
 
 
 class Change(NamedTuple):
-    """One write: from ``before`` to ``after``; of a deletion ``after`` is what was stored, at its version."""
+    """One write, from ``before`` to ``after``. For a deletion, ``after`` is the stored object at the new version."""
 
     version: int
     before: Stored | None
@@ -36,23 +36,23 @@ class Change(NamedTuple):
 
 
 class History:
-    """A ring of changes. A reader that fell behind it gets 410, never a gap."""
+    """A ring buffer of changes. A reader that falls behind gets 410 instead of missing changes."""
 
     def __init__(self, length: int) -> None:
         self._ring: deque[Change] = deque(maxlen=length)
         self._waiting: set[asyncio.Event] = set()
         self.forgotten = 0
-        """The version of the newest change that is no longer remembered."""
+        """The version of the newest change that has been discarded."""
 
     def record(self, change: Change) -> None:
-        """Append, forget the oldest if there is no room, wake who waits."""
+        """Append a change, discard the oldest one if the buffer is full, and wake the readers."""
         if len(self._ring) == self._ring.maxlen:
             self.forgotten = self._ring[0].version
         self._ring.append(change)
         self.wake()
 
     def since(self, version: int) -> list[Change]:
-        """The changes after ``version``, oldest first. Raises 410 when some are forgotten."""
+        """Return the changes after ``version``, oldest first. Raise 410 if some have been discarded."""
         if version < self.forgotten:
             raise too_old(version, self.forgotten)
         newer: list[Change] = []
@@ -64,23 +64,23 @@ class History:
         return newer
 
     def forget(self, version: int) -> None:
-        """Compact: no longer remember the changes up to and including ``version``."""
+        """Discard the changes up to and including ``version``."""
         while self._ring and self._ring[0].version <= version:
             self._ring.popleft()
         self.forgotten = max(self.forgotten, version)
         self.wake()
 
     def wake(self) -> None:
-        """Let every waiting reader look again."""
+        """Wake all waiting readers."""
         for event in self._waiting:
             event.set()
 
     def listen(self) -> asyncio.Event:
-        """An event that is set at each change, until `leave`."""
+        """Return an event that is set on each change until it is passed to `leave`."""
         event = asyncio.Event()
         self._waiting.add(event)
         return event
 
     def leave(self, event: asyncio.Event) -> None:
-        """End `listen`."""
+        """Unregister an event that `listen` returned."""
         self._waiting.discard(event)

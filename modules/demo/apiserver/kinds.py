@@ -1,4 +1,4 @@
-"""What a served kind is: its names, its schema, its columns and the few habits in which kinds differ."""
+"""The description of a served kind: its names, schema, printer columns and kind-specific behavior."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -16,17 +16,17 @@ class Column:
 
     name: str
     path: str
-    """JSONPath into the object, as in a CRD; or the name of a computed cell, without a leading dot."""
+    """A JSONPath as in a CRD, or the name of a computed cell, which has no leading dot."""
     type: str = "string"
     format: str = ""
     description: str = ""
     priority: int = 0
-    """0 is always shown, more only with ``-o wide``."""
+    """Columns with priority 0 are always shown, and others only with ``-o wide``."""
 
 
 @dataclass(frozen=True, eq=False)
 class Kind:
-    """A resource that this server keeps."""
+    """A resource kind that this server stores."""
 
     group: str
     """Empty for the core group."""
@@ -36,58 +36,58 @@ class Kind:
     singular: str
     namespaced: bool
     schema: Schema
-    """Structural schema, as in a CRD."""
+    """The structural schema, as in a CRD."""
     short_names: tuple[str, ...] = ()
     categories: tuple[str, ...] = ()
     columns: tuple[Column, ...] = ()
     has_status: bool = False
-    """It has the subresource ``/status``."""
+    """Whether the kind has the ``/status`` subresource."""
     custom: bool = False
-    """It comes from a CRD: generation is kept, strategic merge patches are refused, a PUT needs a resourceVersion."""
+    """Whether the kind comes from a CRD. If so, it tracks a generation and rejects strategic merge patches."""
     blind_update: bool = True
-    """A PUT without resourceVersion overwrites."""
+    """Whether a PUT without a resourceVersion is allowed. For custom resources, it is not."""
     create_on_update: bool = False
-    """A PUT of what does not exist creates it."""
+    """Whether a PUT creates an object that does not exist."""
     status_on_create: bool = False
-    """The status given at creation is kept."""
+    """Whether a status given at creation is stored."""
     metadata_by_status: bool = False
-    """A write to ``/status`` may change labels and annotations."""
+    """Whether a write to ``/status`` may change labels and annotations."""
     returns_deleted: bool = False
-    """DELETE answers with the object, not with a Status."""
+    """Whether DELETE returns the object instead of a Status."""
     merge_keys: Mapping[str, str] = field(default_factory=dict)
-    """Path of a list of objects → the key by which a strategic merge patch merges it."""
+    """The merge key for strategic merge patches, by the path of the list."""
     field_selectors: frozenset[str] = frozenset({"metadata.name", "metadata.namespace"})
 
     @cached_property
     def whole(self) -> Schema:
-        """The schema with what every object has."""
+        """The schema, including the fields that every object has."""
         return whole(self.schema)
 
     @property
     def api_version(self) -> str:
-        """As in ``apiVersion``."""
+        """The value of ``apiVersion``."""
         return f"{self.group}/{self.version}" if self.group else self.version
 
     @property
     def resource(self) -> str:
-        """As in messages: ``nodeupgradejobs.operations.kubeedge.io``."""
+        """The resource name in messages, such as ``nodeupgradejobs.operations.kubeedge.io``."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
     @property
     def qualified(self) -> str:
-        """As in messages about invalid objects: ``NodeUpgradeJob.operations.kubeedge.io``."""
+        """The kind name in validation errors, such as ``NodeUpgradeJob.operations.kubeedge.io``."""
         return f"{self.kind}.{self.group}" if self.group else self.kind
 
     @property
     def prefix(self) -> str:
-        """Where its group and version are served, without the leading slash."""
+        """The URL path of the group and version, without the leading slash."""
         return f"apis/{self.group}/{self.version}" if self.group else f"api/{self.version}"
 
 
 def from_crd(crd: Mapping[str, Any], version: str = "") -> Kind:
-    """The kind that a CustomResourceDefinition (``apiextensions.k8s.io/v1``) defines; no ``version``: the stored one.
+    """Return the Kind that an ``apiextensions.k8s.io/v1`` CRD defines. ``version`` defaults to the storage version.
 
-    Raises ``ValueError`` when the definition has no such version or no schema.
+    Raise ``ValueError`` if the CRD has no such version, and ``KeyError`` if it lacks a field such as the schema.
     """
     spec, names = crd["spec"], crd["spec"]["names"]
     chosen = [v for v in spec["versions"] if (v["name"] == version if version else v.get("storage"))]

@@ -1,4 +1,4 @@
-"""Lists: at which version, which part, what remains."""
+"""List requests, including resource version checks and pagination."""
 
 import base64
 import binascii
@@ -12,18 +12,18 @@ from modules.demo.apiserver.status import Refusal, bad_request, expired, too_new
 from modules.demo.apiserver.store import Store, Table
 
 _SNAPSHOTS: Final = 64
-"""Unfinished paged lists that are remembered; the oldest is forgotten first, its token then gets 410."""
+"""The number of continue tokens that are kept. The oldest is dropped first and then gets 410."""
 
 
 class Page(NamedTuple):
-    """A part of a list, and its ``metadata``."""
+    """One page of a list and its ``metadata``."""
 
     items: list[Stored]
     metadata: dict[str, Any]
 
 
 class _Rest(NamedTuple):
-    """What a continue token stands for: the items that were not yet given, as they were."""
+    """The state behind a continue token: the remaining items as of the first page."""
 
     version: int
     items: list[Stored]
@@ -32,7 +32,7 @@ class _Rest(NamedTuple):
 
 
 class Listing:
-    """Makes pages. All pages of one list show one moment."""
+    """The paginator. All pages of one list come from the same snapshot."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -40,11 +40,11 @@ class Listing:
         self._ids = itertools.count(1)
 
     def forget(self) -> None:
-        """All continue tokens get 410 from now on."""
+        """Invalidate all continue tokens, so that they get 410."""
         self._rests.clear()
 
     def first(self, table: Table, namespace: str, selection: Selection, version: str, match: str, limit: int) -> Page:
-        """The list, or its first page. 504 for a version not yet reached, 410 for an exact one that is not current."""
+        """Return the first page. Raise 504 for a future version, and 410 for an exact version that is not current."""
         asked = parse_version(version)
         if asked > self._store.version:
             raise too_new(asked, self._store.version)
@@ -56,7 +56,7 @@ class Listing:
         return self._cut(_Rest(self._store.version, chosen, selection.everything, table), limit)
 
     def next(self, table: Table, token: str, limit: int) -> Page:
-        """The page after the one that gave ``token``. 410 when it is forgotten, 400 when it never was a token."""
+        """Return the page for a continue token. Raise 410 if the token has expired, and 400 if it is invalid."""
         rest = self._rests.get(_decoded(token))
         if rest is None:
             raise expired(
@@ -92,7 +92,7 @@ def _decoded(token: str) -> str:
 
 
 def parse_version(text: str) -> int:
-    """A resourceVersion as a number; none is 0. 400 for anything else."""
+    """Parse a resourceVersion, where an empty one is 0. Raise 400 if it is not a number."""
     if not text:
         return 0
     if not (text.isascii() and text.isdigit()) or len(text) > 19:

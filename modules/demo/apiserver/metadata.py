@@ -1,4 +1,4 @@
-"""``metadata``: what the server sets, what it keeps, what it refuses."""
+"""Set, preserve and validate an object's ``metadata``."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -10,7 +10,7 @@ from modules.demo.apiserver.status import Cause, Refusal, bad_request
 Object = dict[str, Any]
 
 ANNOTATIONS_LIMIT: Final = 256 * 1024
-"""Bytes of all annotations of one object, keys and values."""
+"""The size limit in bytes for all annotation keys and values of one object."""
 _SUBDOMAIN: Final = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*")
 _LABEL_VALUE: Final = re.compile(r"([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?")
 _NAME_PART: Final = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?")
@@ -29,7 +29,7 @@ _FROM_OLD: Final = (
 
 
 def born(kind: Kind, metadata: Object, uid: str, now: str, suffix: str) -> Object:
-    """The metadata of a new object. ``suffix`` ends a generated name; ``now`` is RFC 3339 in UTC."""
+    """Return a new object's metadata. ``suffix`` completes a generated name, and ``now`` is RFC 3339 in UTC."""
     if metadata.get("resourceVersion"):
         raise Refusal(500, "", "resourceVersion should not be set on objects to be created")
     born = {
@@ -45,14 +45,14 @@ def born(kind: Kind, metadata: Object, uid: str, now: str, suffix: str) -> Objec
 
 
 def kept(metadata: Object, old: Object) -> Object:
-    """The metadata of a changed object: what only the server sets stays as it was."""
+    """Return an updated object's metadata, preserving the fields that only the server sets."""
     free = {key: value for key, value in metadata.items() if key not in {*_FROM_OLD, "managedFields", "selfLink"}}
     fixed: Object = {key: old[key] for key in _FROM_OLD if key in old}
     return {**free, **fixed, "resourceVersion": old["resourceVersion"]}
 
 
 def check_place(kind: Kind, metadata: Object, namespace: str) -> Object:
-    """``metadata`` with the namespace of the request's path; 400 when it names another."""
+    """Return ``metadata`` with the namespace from the request's path. Raise 400 if it names a different one."""
     named = metadata.get("namespace", "")
     if kind.namespaced and named not in {"", namespace}:
         raise bad_request("the namespace of the provided object does not match the namespace sent on the request")
@@ -61,7 +61,7 @@ def check_place(kind: Kind, metadata: Object, namespace: str) -> Object:
 
 
 def causes(metadata: Mapping[str, Any]) -> Iterator[Cause]:
-    """What is wrong with name, labels, annotations and finalizers."""
+    """Yield the validation errors in the name, labels, annotations and finalizers."""
     name = metadata.get("name", "")
     if not name:
         yield Cause("FieldValueRequired", "Required value: name or generateName is required", "metadata.name")
@@ -95,7 +95,7 @@ def _wrong_key(key: str, path: str) -> Iterator[Cause]:
 
 
 def change_causes(given: Mapping[str, Any], old: Mapping[str, Any]) -> Iterator[Cause]:
-    """What a change of metadata may not do: change identity, delete by hand, hold what is being deleted."""
+    """Yield errors for changing the UID, setting a deletion field, or adding a finalizer during deletion."""
     if (given.get("uid") or old["uid"]) != old["uid"]:
         yield Cause("FieldValueInvalid", f'Invalid value: "{given["uid"]}": field is immutable', "metadata.uid")
     for name in ("deletionTimestamp", "deletionGracePeriodSeconds"):

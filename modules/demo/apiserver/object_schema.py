@@ -32,6 +32,6 @@ METADATA: Final[dict[str, Any]] = {
 
 
 def whole(schema: Mapping[str, Any]) -> dict[str, Any]:
-    """The schema of a kind with ``apiVersion``, ``kind`` and ``metadata`` filled in."""
+    """Return a kind's schema with ``apiVersion``, ``kind`` and ``metadata`` added."""
     properties = {**schema.get("properties", {}), "apiVersion": _TEXT, "kind": _TEXT, "metadata": METADATA}
     return {**schema, "type": "object", "properties": properties}

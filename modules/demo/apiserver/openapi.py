@@ -1,4 +1,4 @@
-"""``/openapi/v3``: as much as kubectl needs to trust server-side validation and to explain fields."""
+"""The part of ``/openapi/v3`` that kubectl needs for server-side validation and ``kubectl explain``."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
@@ -15,13 +15,13 @@ _PARAMETERS: Final = [
 
 
 def index(kinds: Iterable[Kind]) -> Object:
-    """``GET /openapi/v3``."""
+    """Return the response to ``GET /openapi/v3``."""
     prefixes = sorted({kind.prefix for kind in kinds})
     return {"paths": {prefix: {"serverRelativeURL": f"/openapi/v3/{prefix}?hash=1"} for prefix in prefixes}}
 
 
 def document(prefix: str, kinds: Iterable[Kind]) -> Object | None:
-    """``GET /openapi/v3/{prefix}``: the paths and schemas of one group and version."""
+    """Return the response to ``GET /openapi/v3/{prefix}``: the paths and schemas of one group and version."""
     served = [kind for kind in kinds if kind.prefix == prefix]
     if not served:
         return None
@@ -45,7 +45,7 @@ def _schema(kind: Kind) -> Object:
 
 
 def _plain(value: Any) -> Any:
-    """A schema as plain data."""
+    """Convert a schema to plain dicts and lists."""
     if isinstance(value, Mapping):
         return {key: _plain(part) for key, part in value.items()}
     return [_plain(part) for part in value] if isinstance(value, list | tuple) else value

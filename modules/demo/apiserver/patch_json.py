@@ -1,9 +1,10 @@
-"""JSON Patch (RFC 6902) as Kubernetes applies it (evanphx/json-patch v4), on values that are never changed in place.
+"""JSON Patch (RFC 6902) as Kubernetes applies it (evanphx/json-patch v4), without mutating any value.
 
-Each operation copies only the containers on its path, so whatever a patch does not touch stays the identical object:
-later steps (pruning, validation, "did anything change?") skip it. Differences from RFC 6902, as upstream: negative
-indices count from the end; a key that an object does not have reads as null, so ``replace`` adds it, ``copy`` copies
-null and ``test`` of null passes; an absent ``value`` is null.
+Each operation copies only the containers on its path. Untouched parts remain the same objects, so pruning, validation
+and change detection can skip them.
+
+As in Kubernetes, there are deviations from RFC 6902. Negative indices count from the end. A missing key reads as null,
+so ``replace`` adds it, ``copy`` copies null and a ``test`` for null passes. An absent ``value`` is null.
 """
 
 from collections.abc import Callable
@@ -13,7 +14,7 @@ from modules.demo.apiserver.equality import same
 
 Path = tuple[str, ...]
 Leaf = Callable[[Any, str], Any]
-"""(container, key) -> a changed copy of the container."""
+"""Takes a container and a key, and returns a changed copy of the container."""
 
 MAX_OPERATIONS: Final = 10_000
 
@@ -23,11 +24,11 @@ class PatchError(Exception):
 
 
 class PatchFormatError(Exception):
-    """The patch itself is no JSON Patch."""
+    """The patch is not a valid JSON Patch."""
 
 
 def apply(document: Any, operations: Any) -> Any:
-    """``document`` after all operations. Raises `PatchFormatError` or `PatchError`; ``document`` is left as it was."""
+    """Return a patched copy of ``document``. Raise `PatchFormatError` or `PatchError` on failure."""
     if not isinstance(operations, list):
         raise PatchFormatError("a JSON patch is a list of operations")
     for operation in operations:
@@ -71,7 +72,7 @@ def _tested(document: Any, path: Path, expected: Any) -> Any:
 
 
 def _found(document: Any, path: Path) -> Any:
-    """What ``path`` names; None for a key that the last object does not have, which upstream reads as null."""
+    """Return the value at ``path``. As in Kubernetes, a missing final key reads as null."""
     for token in path[:-1]:
         document = _child(document, token)
     return document.get(path[-1]) if isinstance(document, dict) else _child(document, path[-1])
@@ -87,7 +88,7 @@ def _child(container: Any, token: str) -> Any:
 
 
 def _edit(document: Any, path: Path, leaf: Leaf) -> Any:
-    """A copy of ``document`` in which the container at the end of ``path`` is replaced by what ``leaf`` makes of it."""
+    """Return a copy of ``document`` with ``leaf`` applied to the innermost container on ``path``."""
     if len(path) == 1:
         if not isinstance(document, dict | list):
             raise PatchError(f"no container at {path[0]}")
@@ -130,7 +131,7 @@ def _removed(container: Any, key: str) -> Any:
 
 
 def _index(token: str, length: int) -> int:
-    """The place that ``token`` names in a list with ``length`` places."""
+    """Convert ``token`` to an index into a list of ``length`` items."""
     digits = token.removeprefix("-")
     if not (digits.isascii() and digits.isdigit()):
         raise PatchError(f"not an index: {token!r}")

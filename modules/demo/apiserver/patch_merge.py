@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 MergeKeys = Mapping[str, str]
-"""Path of a list → the key by which its objects are merged; an empty key: a list of values, merged as a set."""
+"""The merge key by the path of the list. An empty key means a list of scalars, which is merged as a set."""
 
 
 class MergeError(Exception):
@@ -12,7 +12,7 @@ class MergeError(Exception):
 
 
 def merge(document: Any, patch: Any) -> Any:
-    """``document`` after an RFC 7386 merge patch: ``null`` removes, objects merge, everything else replaces."""
+    """Apply an RFC 7386 merge patch: ``null`` removes a key, objects are merged, and other values replace."""
     if not isinstance(patch, dict):
         return patch
     merged = dict(document) if isinstance(document, dict) else {}
@@ -25,7 +25,7 @@ def merge(document: Any, patch: Any) -> Any:
 
 
 def strategic(document: Any, patch: Any, keys: MergeKeys, path: str = "") -> Any:
-    """``document`` after a strategic merge patch, with ``keys`` saying which lists merge and by what."""
+    """Apply a strategic merge patch. ``keys`` says which lists are merged and by which key."""
     if not isinstance(patch, dict):
         return patch
     match patch.get("$patch"):
@@ -94,7 +94,7 @@ def _merge_item(merged: list[Any], item: Any, key: str, keys: MergeKeys, path: s
 
 
 def _reorder(merged: dict[str, Any], target: str, order: Iterable[Any], key: str) -> None:
-    """Bring the items that ``order`` names into that order; the others stay behind them in theirs."""
+    """Sort the items that ``order`` names into that order. The other items follow in their existing order."""
     wanted = [item.get(key) if isinstance(item, dict) else item for item in order]
 
     def rank(item: Any) -> int:

@@ -1,4 +1,4 @@
-"""The kinds of patches: which a kind takes, and what becomes of an object."""
+"""Determine which patch types a kind accepts, and apply a patch to an object."""
 
 from typing import Any, Final
 
@@ -12,14 +12,14 @@ APPLY_PATCH: Final = "application/apply-patch+yaml"
 
 
 def patch_types(kind: Kind) -> tuple[str, ...]:
-    """The content types of patches that a kind takes."""
+    """Return the patch content types that a kind accepts."""
     if kind.custom:
         return (JSON_PATCH, MERGE_PATCH, APPLY_PATCH)
     return (JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, APPLY_PATCH)
 
 
 def patched(kind: Kind, old: Any, media: str, patch: Any) -> Any:
-    """``old`` after a patch of one of `patch_types`; server-side apply merges, without ownership of fields."""
+    """Return ``old`` with the patch applied. Server-side apply is a merge patch, without field ownership."""
     try:
         if media == JSON_PATCH:
             return patch_json.apply(old, _short_enough(patch))

@@ -1,4 +1,4 @@
-"""The forms in which an object can be asked for: itself, its metadata alone, a row of a table."""
+"""Render objects in the requested representation: in full, as metadata only or as a table."""
 
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -17,15 +17,15 @@ PLAIN, TABLE, PARTIAL = "", "Table", "PartialObjectMetadata"
 
 
 class Form(NamedTuple):
-    """How the caller wants it."""
+    """The representation that the client requested."""
 
     shape: str = PLAIN
     include: str = "Metadata"
-    """``includeObject`` of a table: ``None``, ``Metadata`` or ``Object``."""
+    """The ``includeObject`` parameter of a table: ``None``, ``Metadata`` or ``Object``."""
 
 
 def form(accept: str, include: str) -> Form:
-    """The first form in an Accept header that this server has; 406 when there is none."""
+    """Return the first supported representation in an Accept header. Raise 406 if there is none."""
     for wanted in accept.split(",") if accept else ["*/*"]:
         media, *parameters = [part.strip() for part in wanted.split(";")]
         options = dict(part.split("=", 1) for part in parameters if "=" in part)
@@ -43,7 +43,7 @@ def _served(shape: str, options: Mapping[str, str]) -> bool:
 
 
 def one(kind: Kind, stored: Stored, wanted: Form, now: datetime) -> bytes:
-    """The answer about one object."""
+    """Encode the response for one object."""
     if wanted.shape == PLAIN:
         return stored.json
     if wanted.shape == PARTIAL:
@@ -53,7 +53,7 @@ def one(kind: Kind, stored: Stored, wanted: Form, now: datetime) -> bytes:
 
 
 def many(kind: Kind, items: Sequence[Stored], wanted: Form, now: datetime, metadata: Object) -> bytes:
-    """The answer to a list."""
+    """Encode the response for a list."""
     if wanted.shape == TABLE:
         return msgspec.json.encode(_table(kind, items, wanted, now, metadata))
     if wanted.shape == PARTIAL:
@@ -71,7 +71,7 @@ def many(kind: Kind, items: Sequence[Stored], wanted: Form, now: datetime, metad
 
 
 def event(kind: Kind, name: str, stored: Stored, wanted: Form, now: datetime) -> bytes:
-    """One line of a watch."""
+    """Encode one watch event as a line."""
     return b'{"type":"' + name.encode() + b'","object":' + one(kind, stored, wanted, now) + b"}\n"
 
 
@@ -116,5 +116,5 @@ def _partial(value: Object) -> Object:
 
 
 def media_type(header: str) -> str:
-    """The media type of a Content-Type header, without parameters."""
+    """Return the media type of a Content-Type header, without parameters."""
     return re.split(r"[;\s]", header.strip(), maxsplit=1)[0].lower()

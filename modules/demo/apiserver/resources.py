@@ -1,4 +1,4 @@
-"""The verbs: get, create, replace, patch, delete, on the objects in the store."""
+"""The verbs get, create, replace, patch and delete on the objects in the store."""
 
 import random
 import uuid
@@ -21,12 +21,12 @@ _SUFFIX_LETTERS: Final = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def rfc3339(now: datetime) -> str:
-    """Whole seconds, UTC."""
+    """Format a time as RFC 3339 in UTC and whole seconds."""
     return now.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 class Resources:
-    """All verbs. Synchronous, so each is atomic."""
+    """The implementation of the verbs. Each is synchronous and therefore atomic."""
 
     def __init__(self, store: Store, rules: Rules, now: Callable[[], datetime]) -> None:
         self._store = store
@@ -34,14 +34,14 @@ class Resources:
         self._now = now
 
     def get(self, target: Target) -> Stored:
-        """One object; 404."""
+        """Return one object. Raise 404 if it does not exist."""
         found = target.table.objects.get(target.key)
         if found is None:
             raise status.not_found(target.table.kind, target.name)
         return found
 
     def create(self, target: Target, body: Any, options: Options) -> Stored:
-        """A new object in the collection ``target``; 409 when its name is taken, 404 when the namespace is missing."""
+        """Create an object in the collection ``target``. Raise 409 for a duplicate, and 404 for a missing namespace."""
         kind = target.table.kind
         if kind.namespaced:
             self._check_namespace(kind, target.namespace)
@@ -61,7 +61,7 @@ class Resources:
             raise status.forbidden(kind, "", why)
 
     def replace(self, target: Target, body: Any, options: Options) -> tuple[Stored, bool]:
-        """PUT. Returns the object and whether it was created."""
+        """Handle a PUT. Return the object and whether it was created."""
         kind = target.table.kind
         if target.key not in target.table.objects and kind.create_on_update and not target.sub:
             return self.create(target, _named(body, target.name), options), True
@@ -69,7 +69,7 @@ class Resources:
         return self._change(target, self.get(target), body, write), False
 
     def patch(self, target: Target, media: str, patch: Any, options: Options) -> tuple[Stored, bool]:
-        """PATCH of a content type that the kind takes. Returns the object and whether server-side apply created it."""
+        """Handle a PATCH of an accepted content type. Return the object and whether server-side apply created it."""
         if media == APPLY_PATCH and target.key not in target.table.objects and not target.sub:
             return self.create(target, _named(patch, target.name), options), True
         kind, old = target.table.kind, self.get(target)
@@ -92,7 +92,7 @@ class Resources:
         return Stored(0, value) if options.dry_run else self._store.remove(target, value)
 
     def delete(self, target: Target, wanted: Any, options: Options) -> tuple[Stored, bool]:
-        """DELETE, ``wanted`` being DeleteOptions. Returns the last state and whether it is gone, not only marked."""
+        """Handle a DELETE with the DeleteOptions ``wanted``. Return the last state and whether it was removed."""
         old = self.get(target)
         _check_preconditions(target, wanted, old.value["metadata"])
         held = bool(old.value["metadata"].get("finalizers")) or target.table.kind is builtin.NAMESPACES
@@ -103,7 +103,7 @@ class Resources:
         return self._keep(target, _marked(target.table.kind, old.value, rfc3339(self._now())), options), False
 
     def delete_all(self, target: Target, selection: Selection, options: Options) -> list[Stored]:
-        """DELETE of a collection: each selected object as by `delete`."""
+        """Delete each selected object in a collection, as `delete` does."""
         chosen = [one for one in target.table.under(target.namespace) if selection.matches(one.value)]
         metadata = [one.value["metadata"] for one in chosen]
         targets = [Target(target.table, one.get("namespace", ""), one["name"]) for one in metadata]
@@ -111,7 +111,7 @@ class Resources:
 
 
 def _named(body: Any, name: str) -> Any:
-    """The body of an object that is created under the name in the path; 400 when it says another."""
+    """Return the body of an object to create. Raise 400 if its name differs from the one in the path."""
     metadata = body.get("metadata") if isinstance(body, dict) else None
     if not isinstance(metadata, dict) or metadata.get("name", name) != name:
         raise status.bad_request(f"the name of the object does not match the name on the URL ({name})")
@@ -128,7 +128,7 @@ def _check_preconditions(target: Target, wanted: Any, metadata: Object) -> None:
 
 
 def _marked(kind: Kind, value: Object, now: str) -> Object:
-    """``value``, to be deleted when nothing holds it any more. No controller runs here: a namespace stays so."""
+    """Return ``value`` with a deletionTimestamp. There is no namespace controller, so namespaces stay Terminating."""
     metadata = {**value["metadata"], "deletionTimestamp": now, "deletionGracePeriodSeconds": 0}
     if "generation" in metadata:
         metadata["generation"] += 1

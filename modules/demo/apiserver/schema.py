@@ -1,8 +1,8 @@
-"""Structural schemas: find what breaks them, in the API server's words.
+"""Validate values against structural schemas, with the same messages as kube-apiserver.
 
 ``old`` is the stored counterpart of a value. A part that is *identical* to its counterpart (see ``shaping.graft``) is
-not looked into: a patch of one entry among thousands costs one entry, and what was valid when it was stored stays
-accepted, as upstream ("ratcheting").
+skipped. Patching one entry among thousands therefore validates only that entry, and unchanged values stay accepted, as
+with validation ratcheting in Kubernetes.
 """
 
 import re
@@ -20,7 +20,7 @@ _NUMBERS: Final = (int, float)
 
 
 def causes(value: Any, schema: Schema, old: Any = NOTHING, path: str = "") -> Iterator[Cause]:
-    """Everything in ``value`` that the schema forbids, in the API server's words."""
+    """Yield every schema violation in ``value``."""
     if value is old:
         return
     if value is None and schema.get("nullable"):
@@ -46,7 +46,7 @@ _TYPES: Final[dict[str, tuple[type, ...]]] = {
 
 
 def type_name(value: Any) -> str:
-    """The JSON type of ``value``."""
+    """Return the JSON type of ``value``."""
     if isinstance(value, bool):
         return "boolean"
     return next((name for name, types in _TYPES.items() if isinstance(value, types)), "null")
@@ -165,16 +165,16 @@ UNCHECKED: Final = Cause(
     "correct the existing errors to complete validation",
     "<nil>",
 )
-"""Is told instead of what the rules in CEL would find, when the object is too wrong for them."""
+"""The cause that is reported when schema errors prevent the CEL rules from being evaluated."""
 
 
 def blocks_rules(found: Sequence[Cause]) -> bool:
-    """Whether an object with these faults is not judged by the rules in CEL."""
+    """Return whether these schema errors prevent the CEL rules from being evaluated."""
     return any(cause.reason in _BLOCKING for cause in found)
 
 
 def quoted(value: Any) -> str:
-    """A value as the API server's messages print it."""
+    """Format a value as kube-apiserver does in messages."""
     if isinstance(value, str):
         return f'"{value}"'
     if isinstance(value, bool) or value is None:
@@ -198,5 +198,5 @@ def _is_time(text: str) -> bool:
 
 @lru_cache(maxsize=1024)
 def _compiled(pattern: str) -> re.Pattern[str]:
-    """Go's RE2 in Python's terms: ``$`` is the very end, classes are ASCII."""
+    """Compile a pattern with the semantics of Go's RE2: ``$`` matches only at the end, and classes are ASCII."""
     return re.compile(re.sub(r"(?<!\\)\$", r"\\Z", pattern), re.ASCII)

@@ -1,4 +1,4 @@
-"""Label and field selectors, from query parameter to predicate."""
+"""Parse label and field selectors into predicates."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -17,19 +17,19 @@ _EXISTENCE: Final = re.compile(rf"(!?)\s*({_NAME})")
 
 
 class Selection(NamedTuple):
-    """Which objects of a kind a request is about."""
+    """The label and field requirements of a request."""
 
     labels: tuple[Callable[[Labels], bool], ...] = ()
     fields: tuple[tuple[str, str, bool], ...] = ()
-    """(field, value, wanted equal)."""
+    """Tuples of (field, value, whether they must be equal)."""
 
     @property
     def everything(self) -> bool:
-        """Nothing is selected away."""
+        """Whether the selection matches all objects."""
         return not self.labels and not self.fields
 
     def matches(self, obj: Mapping[str, Any]) -> bool:
-        """Whether ``obj`` is selected."""
+        """Return whether ``obj`` is selected."""
         labels = obj["metadata"].get("labels") or {}
         return all(test(labels) for test in self.labels) and all(
             (_field(obj, name) == value) is equal for name, value, equal in self.fields
@@ -37,7 +37,7 @@ class Selection(NamedTuple):
 
 
 def parse(label_selector: str, field_selector: str, known_fields: frozenset[str]) -> Selection:
-    """The selection that two query parameters describe; 400 when one cannot be read or names an unknown field."""
+    """Parse both selectors. Raise 400 if one is malformed or names an unknown field."""
     labels = tuple(_requirement(part) for part in _split(label_selector))
     return Selection(
         labels, tuple(_field_term(part, known_fields) for part in field_selector.split(",") if part.strip())

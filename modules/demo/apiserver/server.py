@@ -1,4 +1,4 @@
-"""The server as a thing that starts and stops."""
+"""Start and stop the embedded API server."""
 
 import asyncio
 import contextlib
@@ -23,32 +23,32 @@ def _utc_now() -> datetime:
 
 @dataclass(frozen=True)
 class Config:
-    """How to serve."""
+    """The server's settings."""
 
     crds: Sequence[Mapping[str, Any]]
-    """CustomResourceDefinitions as plain data; the stored version of each is served."""
+    """CustomResourceDefinitions as plain data. The storage version of each is served."""
     host: str = "127.0.0.1"
     port: int = 0
-    """0: the kernel chooses, see `Server.address`."""
+    """With 0, the kernel chooses a port, which `Server.address` shows."""
     token: str = ""
-    """The bearer token that callers must have; empty: anyone may."""
+    """The bearer token that clients must send. If it is empty, no authentication is required."""
     certificate: str = ""
-    """PEM file of the server's certificate chain; empty: plain HTTP."""
+    """The PEM file of the server's certificate chain. If it is empty, plain HTTP is served."""
     key: str = ""
-    """PEM file of the key to it."""
+    """The PEM file of the certificate's private key."""
     history: int = 20_000
-    """Changes that are remembered per kind; a watch from before them gets 410."""
+    """The number of changes kept per kind. A watch from an older version gets 410."""
     bookmark_every: float = 60.0
     """Seconds between the bookmarks of a watch."""
     namespaces: Sequence[str] = ()
-    """Namespaces that exist from the start, beside the four of every cluster."""
+    """Namespaces to create at startup, in addition to the four that every cluster has."""
     faults: bool = False
-    """Serve ``/faults``, by which tests spoil requests."""
+    """Whether to serve ``/faults``, through which tests inject faults."""
     now: Callable[[], datetime] = field(default=_utc_now)
 
 
 class _Uvicorn(uvicorn.Server):
-    """uvicorn that says when it is ready, leaves signals to its owner, and ends as soon as it is told."""
+    """A uvicorn server that signals readiness, installs no signal handlers and stops without delay."""
 
     def __init__(self, config: uvicorn.Config) -> None:
         super().__init__(config)
@@ -60,7 +60,7 @@ class _Uvicorn(uvicorn.Server):
         self.ready.set()
 
     async def main_loop(self) -> None:
-        """Tick once a second (uvicorn renews the Date that it sends) until the end."""
+        """Tick once a second, which updates uvicorn's Date header, until the server is told to stop."""
         while not self.ending.is_set():
             await self.on_tick(0)
             with contextlib.suppress(TimeoutError):
@@ -68,7 +68,7 @@ class _Uvicorn(uvicorn.Server):
                     await self.ending.wait()
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        """Uvicorn's own waits in tenths of a second; only what does not end by itself is left to it."""
+        """Close the connections. Fall back to uvicorn's shutdown, which polls every 0.1 s, only if some remain."""
         for server in self.servers:
             server.close()
         state = self.server_state
@@ -89,7 +89,7 @@ class Server:
     """``async with Server(config) as server`` serves at ``server.address`` until the block ends."""
 
     def __init__(self, config: Config) -> None:
-        """Raises ``ValueError`` when a CRD cannot be served, ``OSError`` when the address cannot be bound."""
+        """Bind the address. Raise ``OSError`` if that fails, and ``ValueError`` if a CRD cannot be served."""
         kinds = [*builtin.KINDS, *(from_crd(crd) for crd in config.crds)]
         self._config = config
         self.application = Application(kinds, config.history, config.bookmark_every, config.token, config.now)
@@ -123,7 +123,7 @@ class Server:
         self._socket.close()
 
     async def wait(self) -> None:
-        """Return when the server has ended by itself, which is an error of its own."""
+        """Wait until the server stops by itself, which indicates an error."""
         assert self._task is not None
         await asyncio.shield(self._task)
 
@@ -147,7 +147,7 @@ class Server:
 
 def _bound(host: str, port: int) -> socket.socket:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    # asyncio sets TCP_NODELAY only where the protocol is named; else answers wait 40 ms for an acknowledgement.
+    # asyncio sets TCP_NODELAY only if the protocol is explicit. Without it, responses wait 40 ms for an ACK.
     listening = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -1,6 +1,6 @@
-"""Structural schemas: bring an object into the shape that is stored.
+"""Prune and default objects according to a structural schema.
 
-No value is changed in place; what needs no change is returned as the identical value.
+No value is mutated. A value that needs no change is returned as the same object.
 """
 
 from collections.abc import Callable, Iterator
@@ -10,14 +10,14 @@ from modules.demo.apiserver.equality import same
 from modules.demo.apiserver.kinds import Schema
 
 Unknown = Callable[[str], None]
-"""Is told the path of each field that was pruned."""
+"""A callback that receives the path of each pruned field."""
 
 NOTHING: Final[Any] = object()
-"""There is no stored counterpart."""
+"""The sentinel for a value that has no stored counterpart."""
 
 
 def graft(value: Any, old: Any) -> Any:
-    """``value`` with every part that equals its counterpart in ``old`` replaced by that very part."""
+    """Return ``value`` with each part that equals its counterpart in ``old`` replaced by that same object."""
     if value is old:
         return old
     if isinstance(value, dict) and isinstance(old, dict):
@@ -32,7 +32,7 @@ def graft(value: Any, old: Any) -> Any:
 
 
 def prune(value: Any, schema: Schema, old: Any = NOTHING, path: str = "", unknown: Unknown = lambda _: None) -> Any:
-    """``value`` without the fields that the schema does not specify, and without ``null`` where none is allowed."""
+    """Return ``value`` without fields that the schema does not specify, and without disallowed ``null`` values."""
     if value is old:
         return value
     if isinstance(value, dict):
@@ -59,7 +59,7 @@ def _kept(value: dict[str, Any], schema: Schema, old: Any, path: str, unknown: U
 
 
 def default(value: Any, schema: Schema, old: Any = NOTHING) -> Any:
-    """``value`` with the schema's defaults; ``null`` where it is not allowed counts as absent."""
+    """Return ``value`` with the schema's defaults. A disallowed ``null`` counts as absent."""
     if value is old:
         return value
     if isinstance(value, dict):
@@ -85,7 +85,7 @@ def _with_defaults(value: dict[str, Any], schema: Schema, old: Any) -> dict[str,
 
 
 def field_schema(schema: Schema, key: str) -> Schema | None:
-    """What the schema says about the field ``key``; None when it does not know it."""
+    """Return the schema of the field ``key``, or None if the field is unknown."""
     found = schema.get("properties", {}).get(key)
     if found is None and isinstance(schema.get("additionalProperties"), dict):
         found = schema["additionalProperties"]
@@ -93,7 +93,7 @@ def field_schema(schema: Schema, key: str) -> Schema | None:
 
 
 def at(old: Any, key: Any) -> Any:
-    """The counterpart of the part ``key``."""
+    """Return the part of ``old`` at ``key``, or NOTHING if there is none."""
     if isinstance(old, dict):
         return old.get(key, NOTHING)
     if isinstance(old, list) and isinstance(key, int) and key < len(old):
@@ -102,7 +102,7 @@ def at(old: Any, key: Any) -> Any:
 
 
 def join(path: str, key: str) -> str:
-    """The path of a field of the object at ``path``."""
+    """Return the path of the field ``key`` in the object at ``path``."""
     return f"{path}.{key}" if path else key
 
 

@@ -1,4 +1,4 @@
-"""Everything the server remembers: objects by kind, one counter of versions, the history of each kind."""
+"""The server's storage: the objects and history of each kind, and one global resource version counter."""
 
 from typing import Any, Final, NamedTuple
 
@@ -11,7 +11,7 @@ Key = tuple[str, str]
 """(namespace, name); the namespace is empty for cluster-scoped kinds."""
 
 OBJECT_LIMIT: Final = 1_572_864
-"""Bytes of one object as JSON: etcd's limit of a request, which is what ends large objects in a real cluster."""
+"""The size limit in bytes of one object as JSON. It is etcd's request limit, which applies in a real cluster."""
 
 
 class Table:
@@ -23,18 +23,18 @@ class Table:
         self.history = History(history)
 
     def under(self, namespace: str) -> list[Stored]:
-        """The objects of a namespace (empty: of all), ordered as a list shows them."""
+        """Return the objects in a namespace, or in all if it is empty, sorted by namespace and name."""
         keys = sorted(key for key in self.objects if not namespace or key[0] == namespace)
         return [self.objects[key] for key in keys]
 
 
 class Target(NamedTuple):
-    """A collection, an object in it, or a subresource of that."""
+    """A collection, an object in it, or a subresource of an object."""
 
     table: Table
     namespace: str = ""
     name: str = ""
-    """Empty: the collection."""
+    """Empty for the collection."""
     sub: str = ""
     """Empty or ``status``."""
 
@@ -45,14 +45,14 @@ class Target(NamedTuple):
 
 
 class Store:
-    """Versions grow by one with each write, whatever its kind."""
+    """The tables of all kinds. Every write increments the same resource version."""
 
     def __init__(self, kinds: list[Kind], history: int) -> None:
         self.tables = {(kind.prefix, kind.plural): Table(kind, history) for kind in kinds}
         self.version = 1
 
     def write(self, target: Target, value: Object) -> Stored:
-        """Create or change one object; its resourceVersion is set here. Raises 500 when it is too large to be kept."""
+        """Create or update an object and set its resourceVersion. Raise 500 if the object is too large."""
         before = target.table.objects.get(target.key)
         after = self._next(value)
         if len(after.json) > OBJECT_LIMIT:
@@ -63,7 +63,7 @@ class Store:
         return after
 
     def remove(self, target: Target, value: Object) -> Stored:
-        """Delete one object whose last state is ``value``; watches are told what was stored, as upstream."""
+        """Delete an object whose last state is ``value``. As in Kubernetes, watches receive the stored state."""
         before = target.table.objects.pop(target.key)
         last = self._next(value)
         self.version = last.version
@@ -71,7 +71,7 @@ class Store:
         return last
 
     def compact(self) -> None:
-        """Forget all history: every watch and continue token from before gets 410."""
+        """Discard all history, so that watches from older versions get 410."""
         for table in self.tables.values():
             table.history.forget(self.version)
 
@@ -80,5 +80,5 @@ class Store:
 
 
 def at_version(value: Object, version: int) -> Stored:
-    """``value`` with the resourceVersion ``version``."""
+    """Return ``value`` with the resourceVersion ``version``."""
     return Stored(version, {**value, "metadata": {**value["metadata"], "resourceVersion": str(version)}})

@@ -1,4 +1,4 @@
-"""Watches: a stream of changes from a version on."""
+"""Stream the changes after a resource version to a watch."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -16,27 +16,27 @@ from modules.demo.apiserver.store import Store, Table, at_version
 
 INITIAL_EVENTS_END: Final = "k8s.io/initial-events-end"
 _BEFORE_THE_END: Final = 2.0
-"""Seconds before its time is up at which a watch gets a last bookmark."""
+"""A watch gets a final bookmark this many seconds before it times out."""
 
 
 class Watch(NamedTuple):
-    """What is to be watched."""
+    """The parameters of a watch."""
 
     table: Table
     namespace: str
     selection: Selection
     form: Form
     since: int | None
-    """Changes after this version; None: everything that there is, then its changes."""
+    """The version after which changes are sent. With None, all existing objects are sent first."""
     bookmarks: bool
     initial_bookmark: bool
-    """Say by a bookmark where the initial objects end (``sendInitialEvents``)."""
+    """Whether a bookmark marks the end of the initial objects (``sendInitialEvents``)."""
     seconds: float
-    """The watch ends by itself after this time."""
+    """The watch's timeout."""
 
 
 class Watcher:
-    """Follows one watch. Iterate `lines` until it ends."""
+    """The event stream of one watch, which `lines` produces."""
 
     def __init__(
         self, watch: Watch, store: Store, now: Callable[[], datetime], bookmark_every: float, closing: asyncio.Event
@@ -49,7 +49,7 @@ class Watcher:
         self._seen = 0
 
     async def lines(self) -> AsyncIterator[bytes]:
-        """The events, each a line of JSON. Ends at its time, when the server closes, or with an ERROR event."""
+        """Yield the events as JSON lines until the timeout, the server's shutdown or an ERROR event."""
         history = self._watch.table.history
         news = history.listen()
         try:
@@ -103,7 +103,7 @@ class Watcher:
                 yield self._line(name, _shown(name, change))
 
     def _name(self, change: Change) -> str:
-        """What the change is to this watch: an object that no longer matches is deleted, for it."""
+        """Return the change's event type for this watch, if any. An object that no longer matches is DELETED."""
         matches = self._watch.selection.matches
         before = change.before is not None and matches(change.before.value)
         after = not change.gone and matches(change.after.value)
@@ -124,7 +124,7 @@ class Watcher:
 
 
 def _shown(name: str, change: Change) -> Stored:
-    """The object of an event. One that went out of the selection is shown as it was in it, at the new version."""
+    """Return the event's object. One that left the selection is sent in its previous state at the new version."""
     if name == "DELETED" and not change.gone and change.before is not None:
         return at_version(change.before.value, change.version)
     return change.after
