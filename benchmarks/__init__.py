@@ -1,1 +1,1 @@
-"""The product measured beside its peers, in one run and interleaved: `make bench NAME=bus`. No test runs them."""
+"""Benchmarks that compare Beehive with alternatives in interleaved runs: `make bench NAME=bus`. No test runs them."""

@@ -1,4 +1,4 @@
-"""`make bench NAME=bus`: the bus beside what Python programs use in its place; writes `.bench/bus.json`."""
+"""`make bench NAME=bus`: compare the bus with common Python alternatives, and write `.bench/bus.json`."""
 
 import asyncio
 import platform
@@ -50,7 +50,7 @@ GOALS = (
 
 
 def main() -> None:
-    """Measure, print, write."""
+    """Run the benchmark, print the results and write them to a file."""
     figures = {name: _measure(loop) for name, loop in LOOPS.items()}
     print(_figures(figures))
     print()

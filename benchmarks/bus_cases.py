@@ -1,6 +1,6 @@
-"""What is done to the bus, and the same done with what Python programs use in its place.
+"""The benchmark cases for the bus, and their equivalents built on common Python alternatives.
 
-Ours goes through the interface that modules use: an `Endpoint` on each side. All queues hold 1,024.
+The bus cases use the same interface as modules, with an `Endpoint` on each side. Every queue has a capacity of 1,024.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ class Nothing:
 
 
 def pair() -> tuple[Endpoint, Endpoint, Bus]:
-    """Who says it, who takes it, and their bus."""
+    """Return a sending endpoint, a receiving endpoint and their bus."""
     bus = Bus(
         (Declaration("caller", sends=(Do,), asks=(Double,)), Declaration("owner", accepts=(Do, Double))),
         {"caller": PLACES, "owner": PLACES},
@@ -53,7 +53,7 @@ def pair() -> tuple[Endpoint, Endpoint, Bus]:
     return Endpoint("caller", bus), Endpoint("owner", bus), bus
 
 
-# ---- one way -------------------------------------------------------------------------------------------------------
+# ---- one-way messages -----------------------------------------------------------------------------------------------
 
 
 async def _take(owner: Endpoint) -> int:
@@ -153,7 +153,7 @@ async def janus_queue(times: int) -> None:
     await line.aclose()
 
 
-# ---- ask and reply -------------------------------------------------------------------------------------------------
+# ---- requests and replies -------------------------------------------------------------------------------------------
 
 
 async def _by_callers(one: Callable[[], Awaitable[object]], times: int) -> None:
@@ -181,7 +181,7 @@ Waiting = Callable[["asyncio.Future[int]"], Awaitable[int]]
 
 
 def _over_a_queue(wait: Waiting | None) -> Callable[[int], Awaitable[None]]:
-    """A Queue of (request, future); `wait` bounds the waiting, None waits for ever."""
+    """Return a case that uses a Queue of (request, future). `wait` adds a timeout, and None means no timeout."""
 
     async def run(times: int) -> None:
         loop = asyncio.get_running_loop()
@@ -225,7 +225,7 @@ asyncio_timeout = _over_a_queue(_in_time)
 anyio_fail_after = _over_a_queue(_or_fail)
 
 
-# ---- to eight at once ----------------------------------------------------------------------------------------------
+# ---- fan-out to eight subscribers -----------------------------------------------------------------------------------
 
 
 async def publish_to_eight(times: int) -> None:
@@ -239,7 +239,7 @@ async def publish_to_eight(times: int) -> None:
     for burst in range(times // BURST):
         for _ in range(BURST):
             caller.publish(DONE)
-        while listeners[-1].inbox.taken < (burst + 1) * BURST:  # noqa: ASYNC110 - the same for both sides
+        while listeners[-1].inbox.taken < (burst + 1) * BURST:  # noqa: ASYNC110 - both cases poll
             await asyncio.sleep(0)
     for listener in listeners:
         listener.inbox.close()
@@ -255,6 +255,6 @@ async def eight_queues(times: int) -> None:
         for _ in range(BURST):
             for line in lines:
                 line.put_nowait(DONE)
-        while lines[-1].qsize():  # noqa: ASYNC110 - the same for both sides
+        while lines[-1].qsize():  # noqa: ASYNC110 - both cases poll
             await asyncio.sleep(0)
     await asyncio.gather(*taking)

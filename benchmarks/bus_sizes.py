@@ -1,4 +1,4 @@
-"""Exact counts: bytes of a message that waits and of an inbox that is empty, and the outcomes of a million asks."""
+"""Measure the memory of a queued message and of an empty inbox, and count the outcomes of a million requests."""
 
 import asyncio
 import gc
@@ -29,7 +29,7 @@ def _allocated(make: Callable[[], object]) -> int:
 
 
 async def bytes_per_message() -> float:
-    """Beside its body, in a full inbox."""
+    """Return the bytes per message in a full inbox, excluding the message body."""
     caller, owner, _ = pair()
     await caller.send(DO)
     for _ in owner.inbox.take():
@@ -47,7 +47,7 @@ async def bytes_per_message() -> float:
 
 
 async def bytes_per_inbox() -> float:
-    """An empty inbox with its endpoint, of a module that says one command and asks one request."""
+    """Return the bytes of an empty inbox and its endpoint, for a module with one command and one request type."""
     many = 1000
     declared = (
         Declaration("owner", accepts=(Do, Double)),
@@ -63,7 +63,7 @@ async def bytes_per_inbox() -> float:
 
 
 async def outcomes(times: int) -> Counter[str]:
-    """Ask so many times from 64 callers; instant, late, failed and missing answers, and callers that are cancelled."""
+    """Count the outcomes of requests from 64 callers, with immediate, late, failed, missing and cancelled replies."""
     caller, owner, bus = pair()
     chance = random.Random(4)
     ended: Counter[str] = Counter()

@@ -1,6 +1,6 @@
-"""`make bench NAME=decode`: what the API server sends and asks, read by us and by json; writes `.bench/decode.json`.
+"""`make bench NAME=decode`: compare Beehive's decoding with the json module, and write `.bench/decode.json`.
 
-A list of 5,000 Nodes as a kubelet fills them (16 MB), the largest job, and what the webhook does with it.
+The inputs are a list of 5,000 realistic Nodes (16 MB) and the largest job, which is also converted and reviewed.
 """
 
 import asyncio
@@ -31,11 +31,11 @@ LIMITS = {
     "convert to v1alpha2, one entry changed": 50_000.0,
     "review of 5,000 nodes": 100_000.0,
 }
-"""At most so many microseconds."""
+"""The target for each case, as a maximum in microseconds."""
 
 
 def node(number: int) -> dict[str, Any]:
-    """A Node of some 3.3 kB: labels, managedFields, conditions, images, as on a K3s agent."""
+    """Return a Node of about 3.3 kB, with labels, managedFields, conditions and images as on a K3s agent."""
     name = f"edge-{number:05}"
     owned: dict[str, Any] = {f"f:key-{i}": {".": {}, "f:value": {}} for i in range(24)}
     kinds = ("MemoryPressure", "DiskPressure", "PIDPressure", "Ready")
@@ -60,7 +60,7 @@ def node(number: int) -> dict[str, Any]:
 
 
 def job() -> dict[str, Any]:
-    """5,000 nodes, half of them done."""
+    """Return a job of 5,000 nodes, half of which have finished."""
     phases = ("Pending", "InProgress", "Successful", "Failure")
     entries = [
         {"nodeName": f"edge-{i:05}", "phase": phases[i % 4], "reasonCode": "CheckFailed" if i % 4 == 3 else "",
@@ -76,7 +76,7 @@ def job() -> dict[str, Any]:
 
 
 def case(name: str, do: Callable[[], object]) -> Case:
-    """`do` is timed, one run at a time."""
+    """Return a case that times one call of `do` per round."""
 
     async def run(times: int) -> None:
         for _ in range(times):
@@ -91,7 +91,7 @@ class _Nodes(msgspec.Struct):
 
 
 def nodes_cases() -> tuple[list[Case], int]:
-    """The list, page by page as the informer reads it, and whole as others do."""
+    """Return the cases that decode the Node list, in pages like the informer or whole, and the list's size."""
     items = [node(i) for i in range(5000)]
     pages = [json.dumps({"metadata": {}, "items": items[i : i + 500]}).encode() for i in range(0, 5000, 500)]
     whole = json.dumps({"metadata": {}, "items": items}).encode()
@@ -108,7 +108,7 @@ def nodes_cases() -> tuple[list[Case], int]:
 
 
 def job_cases() -> list[Case]:
-    """The largest job, and what the webhook does with it."""
+    """Return the cases that decode, convert and review the largest job."""
     item = job()
     text, decoder = json.dumps(item).encode(), msgspec.json.Decoder(NodeUpgradeJob)
     told = one_converted(Raw(text), V1ALPHA1)
@@ -129,7 +129,7 @@ def job_cases() -> list[Case]:
 
 
 def main() -> None:
-    """Measure, print, write."""
+    """Run the benchmark, print the results and write them to a file."""
     listed, size = nodes_cases()
     figures: dict[str, list[float]] = {}
     for group in (listed, job_cases()):

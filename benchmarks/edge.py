@@ -1,9 +1,9 @@
-"""`make bench NAME=edge`: what an agent costs its host, and an upgrade beside the target's own stop and start.
+"""`make bench NAME=edge`: measure the agent's resource use and the overhead of an upgrade.
 
-A whole agent as a process, joined to a real hub in this one: when it answers on its socket, what it holds in memory,
-how often any of its threads wakes up while nothing happens. Then one upgrade on a host in a folder, without a download:
-its time from order to verdict, less what the target itself takes to stop and to start, and less the soak. The one-dir
-build is measured where `make dist` has left one.
+The agent runs as a separate process, connected to a real CloudHub in this one. The benchmark measures the time until it
+responds on its socket, its resident memory, and how often its threads wake up while idle. It also times one upgrade
+without a download on a host in a directory, and subtracts the soak time and the target's own stop and start. The
+one-dir build is measured too if `make dist` has produced one.
 """
 
 import asyncio
@@ -31,14 +31,14 @@ from tests.modules.upgrader.driving import done, upgrader
 
 ROUNDS = 5
 IDLE = 45.0
-"""Seconds of idleness in which wake-ups are counted, after as many to settle as `SETTLE` says."""
+"""The idle seconds over which wake-ups are counted, after `SETTLE` seconds of settling."""
 SETTLE = 5.0
 SOAK = 1.0
 TOP = Path(__file__).resolve().parents[1]
 
 
 class Result(Struct):
-    """One line of the table."""
+    """One row of the results table."""
 
     what: str
     figure: float
@@ -49,7 +49,7 @@ class Result(Struct):
 
 @asynccontextmanager
 async def agent(command: Sequence[str], folder: Path, server: str) -> AsyncIterator[tuple[int, Path]]:
-    """The process id and the socket of an agent that has just been started."""
+    """Start an agent and yield its process ID and socket path."""
     place = folder / "control.sock"
     file = folder / "edge.yaml"
     file.write_text(
@@ -69,7 +69,7 @@ async def agent(command: Sequence[str], folder: Path, server: str) -> AsyncItera
 
 
 async def until_it_answers(place: Path) -> None:
-    """Its last module is ready."""
+    """Wait until the agent responds on its socket, which means that its last module is ready."""
     deadline = time.monotonic() + 30
     while True:
         try:
@@ -83,7 +83,7 @@ async def until_it_answers(place: Path) -> None:
 
 
 async def ready_times(command: Sequence[str], folder: Path, server: str) -> tuple[list[float], list[float]]:
-    """Seconds from exec to its first answer, and of processors until then; the first round (a cold disk) left out."""
+    """Return the wall and CPU seconds from exec to the first response. The first, cold-cache round is dropped."""
     took, worked = [], []
     for _ in range(ROUNDS + 1):
         began = time.monotonic()
@@ -95,16 +95,17 @@ async def ready_times(command: Sequence[str], folder: Path, server: str) -> tupl
 
 
 def cpu_seconds(pid: int) -> float:
-    """Of processors, so far: what a busy machine does not stretch."""
+    """Return the process's CPU time so far. Unlike wall time, it does not grow on a busy machine."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 async def at_rest(command: Sequence[str], folder: Path, server: str) -> tuple[float, float]:
-    """Megabytes that a connected agent holds, and how often a thread of it wakes up in 5 s."""
+    """Return a connected agent's resident megabytes and its thread wake-ups per 5 s."""
     async with agent(command, folder, server) as (pid, place):
         await until_it_answers(place)
-        while not ((link := (await asyncio.to_thread(asked, place, Status())).link) and link.connected):  # noqa: ASYNC110 - another process
+        # polls another process
+        while not ((link := (await asyncio.to_thread(asked, place, Status())).link) and link.connected):  # noqa: ASYNC110
             await asyncio.sleep(0.1)
         await asyncio.sleep(SETTLE)
         before = switches(pid)
@@ -113,12 +114,12 @@ async def at_rest(command: Sequence[str], folder: Path, server: str) -> tuple[fl
 
 
 def switches(pid: int) -> int:
-    """Voluntary context switches of all its threads: each is a wake-up that ended."""
+    """Return the voluntary context switches of all the process's threads. Each corresponds to one wake-up."""
     return sum(_number(task / "status", "voluntary_ctxt_switches") for task in Path(f"/proc/{pid}/task").iterdir())
 
 
 def resident(pid: int) -> float:
-    """Megabytes."""
+    """Return the process's resident memory in megabytes."""
     return _number(Path(f"/proc/{pid}/status"), "VmRSS") / 1000
 
 
@@ -128,7 +129,7 @@ def _number(status: Path, name: str) -> int:
 
 
 async def upgrade_cost(folder: Path) -> tuple[float, float]:
-    """Seconds of an upgrade beside the target's own stop and start and the soak; and those alone."""
+    """Return an upgrade's seconds without the soak and the target's stop and start, and that stop and start time."""
     host = EdgeHost(folder / "host", soak=SOAK)
     host.offer(program(NEW))
     host.start()
@@ -150,7 +151,7 @@ async def upgrade_cost(folder: Path) -> tuple[float, float]:
 
 
 def one_dir_build(dist: Path, folder: Path) -> tuple[str, ...]:
-    """The executable of what `make dist` made, unpacked; empty: there is none."""
+    """Unpack the newest tarball from `make dist` and return its command, or an empty tuple if there is none."""
     made = sorted(dist.glob("beehive-*.tar.gz"), key=lambda path: path.stat().st_mtime)
     if not made:
         return ()
@@ -161,7 +162,7 @@ def one_dir_build(dist: Path, folder: Path) -> tuple[str, ...]:
 
 
 async def measured(folder: Path, dist: Path) -> list[Result]:
-    """All of it."""
+    """Run all measurements."""
     cost, own = await upgrade_cost(folder)
     results = [Result("an upgrade beside stop, start, soak", cost, "s", 2, f"own stop and start {own:.2f} s")]
     ways: dict[str, tuple[str, ...]] = {"venv": (str(Path(sys.executable).with_name("beehive")),)}
@@ -185,7 +186,7 @@ async def measured(folder: Path, dist: Path) -> list[Result]:
 
 
 def main() -> None:
-    """`python -m benchmarks.edge [DIST]`."""
+    """Run the benchmark as `python -m benchmarks.edge [DIST]`."""
     dist = Path(sys.argv[1]) if len(sys.argv) > 1 else TOP / "dist"
     with tempfile.TemporaryDirectory(prefix="beehive-bench-") as folder:
         results = asyncio.run(measured(Path(folder), dist))

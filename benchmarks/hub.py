@@ -54,7 +54,7 @@ class Server:
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         os.sched_setaffinity(self._process.pid, {_CPUS[-1]})
         self.received = 0
-        """Messages, as it said last."""
+        """The server's message count as of its last response."""
         self.port = int(self._line())
 
     def _line(self) -> bytes:
@@ -71,12 +71,12 @@ class Server:
         self.received = int(await asyncio.to_thread(self._line))
 
     def cpu(self) -> float:
-        """Seconds so far, of all its threads."""
+        """Return the CPU seconds that all the server's threads have used."""
         threads = Path(f"/proc/{self._process.pid}/task").glob("*/schedstat")
         return sum(int(path.read_text().split()[0]) for path in threads) / 1e9
 
     def resident(self) -> int:
-        """Bytes."""
+        """Return the server's resident memory in bytes."""
         return int(Path(f"/proc/{self._process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
     def end(self) -> None:
@@ -86,14 +86,14 @@ class Server:
 
 
 async def push(server: Server) -> tuple[float, float]:
-    """Tell all something and hear all; the server's CPU time and the time on the wall, in seconds."""
+    """Send a task to every node and wait for all replies. Return the server's CPU time and the wall time."""
     before, wall = server.cpu(), time.perf_counter()
     await server.does("push")
     return server.cpu() - before, time.perf_counter() - wall
 
 
 async def report(server: Server, nodes: list[WSTransport], reports: list[bytes], at_once: int) -> float:
-    """All nodes say theirs `REPORTS` times, so many at once; the server's CPU time in seconds."""
+    """Have each node send `REPORTS` reports in batches of `at_once`. Return the server's CPU seconds."""
     before, all_of_them = server.cpu(), server.received + len(nodes) * REPORTS
     waiting = asyncio.create_task(server.does(f"received {all_of_them}"))
     for _ in range(REPORTS // at_once):
@@ -105,7 +105,7 @@ async def report(server: Server, nodes: list[WSTransport], reports: list[bytes],
 
 
 def _say(transport: WSTransport, said: bytes, times: int) -> None:
-    """A frame and a TLS record each, and all leave together; else a quick server would measure the nodes' pace."""
+    """Send each report as its own frame and TLS record, corked so that the senders' speed is not the limit."""
     if times == 1:
         transport.send(WSMsgType.TEXT, said)
         return
@@ -117,7 +117,7 @@ def _say(transport: WSTransport, said: bytes, times: int) -> None:
 
 
 class Trial:
-    """One server with all nodes connected, and the least that was found for it so far."""
+    """One server with all nodes connected, and its lowest measurements so far."""
 
     def __init__(self, kind: str, fleet: Fleet, directory: Path) -> None:
         self.figures: dict[str, float] = {}
@@ -152,7 +152,7 @@ class Trial:
 
 
 async def measure(fleet: Fleet, directory: Path) -> dict[str, dict[str, float]]:
-    """One round of all servers. They take turns at each try, so that a bad minute of the machine is bad for all."""
+    """Run one round for all servers. They alternate at each try, so that machine noise affects them equally."""
     trials = {kind: Trial(kind, fleet, directory) for kind in KINDS}
     for step in (Trial.begin, *[Trial.try_push] * PUSHES, *[Trial.try_reports] * TRIES):
         for trial in trials.values():
@@ -163,7 +163,7 @@ async def measure(fleet: Fleet, directory: Path) -> dict[str, dict[str, float]]:
 
 
 async def storm(kind: str, fleet: Fleet, directory: Path) -> dict[str, float]:
-    """Every node dials at the same moment; how long until all are back."""
+    """Connect all nodes at the same moment, and measure the time until all are connected."""
     server, loop, count = Server(kind, directory), asyncio.get_running_loop(), len(fleet.names)
     before, wall = server.cpu(), time.perf_counter()
 
@@ -242,7 +242,7 @@ GOALS = {"KB per idle node": 60.0, PUSH: 45.0, REPORT: 12.0, FLOOD: 12.0}
 
 
 def main() -> None:
-    """Measure, print, write."""
+    """Run the benchmark, print the results and write them to a file."""
     arguments = _parsed()
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))

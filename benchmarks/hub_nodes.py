@@ -1,4 +1,4 @@
-"""The nodes of `make bench NAME=hub`: a certificate and a report for each, and a websocket that answers."""
+"""The simulated nodes of `make bench NAME=hub`. Each has a certificate, a report and a websocket that replies."""
 
 import asyncio
 import ssl
@@ -21,7 +21,7 @@ from modules.cloudhub import pki
 
 
 class Fleet:
-    """The nodes: a certificate and a report for each."""
+    """The names, TLS contexts and encoded reports of all nodes."""
 
     def __init__(self, count: int, directory: Path) -> None:
         now = time.time()
@@ -54,7 +54,7 @@ class Fleet:
 
 
 class Node(WSListener):
-    """Answers whatever it is told with its report."""
+    """A websocket listener that replies to every message with its report."""
 
     def __init__(self, report: bytes) -> None:
         super().__init__()
@@ -66,7 +66,7 @@ class Node(WSListener):
 
 
 async def connect(fleet: Fleet, port: int) -> list[WSTransport]:
-    """All nodes, a hundred at a time."""
+    """Connect all nodes, at most 100 at a time."""
     places = asyncio.Semaphore(100)
 
     async def one(index: int) -> WSTransport:

@@ -1,9 +1,10 @@
-"""What the hub is compared with: a server for the same nodes, written as the documentation of its library shows.
+"""The baseline servers that CloudHub is compared with, written as their libraries' documentation shows.
 
-Each does for a message what the hub does for it, by plain means: JSON is decoded (`json`), the report's fields are
-checked one by one, and that the node which it is about is the one of the certificate; the session's clock is set; the
-report goes through an `asyncio.Queue` to a consumer, as the hub's goes over the bus to taskmanager. What goes down is a
-message of its own for each node: an id, the time, the node's name. Neither limits rates, counts or guards anything.
+Each does the same work per message as CloudHub, by conventional means. It decodes the JSON with `json`, validates the
+report's fields, checks that the report's node matches the certificate, and updates the session's timestamp. It then
+passes the report to a consumer through an `asyncio.Queue`, as CloudHub passes it to taskmanager over the bus. Each
+outgoing task is encoded separately, with an ID, the time and the node's name. Neither server has rate limits, counters
+or error boundaries.
 """
 
 import asyncio
@@ -25,7 +26,7 @@ _TEXTS = ("job", "uid", "action", "code", "reason", "from_version", "to_version"
 
 @dataclass
 class Result:
-    """One action that a node has ended."""
+    """One action that a node has completed."""
 
     action: str
     status: str
@@ -34,7 +35,7 @@ class Result:
 
 @dataclass
 class Report:
-    """What a node says."""
+    """A node's task report."""
 
     job: str
     uid: str
@@ -59,13 +60,13 @@ class Session:
 
 
 def node_of(certificate: dict[str, Any]) -> str:
-    """The node that a client certificate belongs to."""
+    """Return the name of the node that a client certificate belongs to."""
     names = dict(pair for part in certificate["subject"] for pair in part)
     return str(names["commonName"]).removeprefix("system:node:")
 
 
 def read(text: str, node: str) -> Report:
-    """A report of this node. Raises ValueError or KeyError."""
+    """Decode and validate a report from this node. Raise ValueError or KeyError if it is invalid."""
     message = json.loads(text)
     parts = message["route"]["resource"].split("/")
     if message["route"]["operation"] != "UpdateNodeActionStatus" or "/".join(parts[:3]) != RESOURCE:
@@ -84,7 +85,7 @@ def read(text: str, node: str) -> Report:
 
 
 def check(node: str) -> str:
-    """The task for this node."""
+    """Encode the task for this node."""
     spec = {"version": TASK.spec.version, "timeoutSeconds": 300, "image": TASK.spec.image}
     own = {
         "type": "tasks.start-task", "job": TASK.job, "uid": TASK.uid, "attempt": TASK.attempt,
@@ -99,7 +100,7 @@ def check(node: str) -> str:
 
 
 class Plain:
-    """What both servers have in common."""
+    """The base class of both baseline servers."""
 
     port = 0
     received = 0
@@ -111,34 +112,34 @@ class Plain:
 
     @property
     def nodes(self) -> int:
-        """Connected now."""
+        """The number of connected nodes."""
         return len(self.sessions)
 
     def begin(self, certificate: dict[str, Any], connection: Any) -> Session:
-        """A node has connected."""
+        """Register a node's session."""
         node = node_of(certificate)
         self.sessions[node] = session = Session(node, connection, time.monotonic())
         return session
 
     def end(self, session: Session) -> None:
-        """It has gone."""
+        """Remove a session unless it has been replaced."""
         if self.sessions.get(session.node) is session:
             del self.sessions[session.node]
 
     async def heard(self, session: Session, text: str) -> None:
-        """It has said something."""
+        """Decode a message from a node and queue the report."""
         session.heard_at = time.monotonic()
         await self._reports.put((session.node, read(text, session.node)))
 
     async def consume(self) -> None:
-        """Take the reports in, for ever."""
+        """Consume reports until cancelled."""
         while True:
             await self._reports.get()
             self.received += 1
 
 
 class Websockets(Plain):
-    """The library `websockets`."""
+    """The baseline server built on `websockets`."""
 
     async def run(self, group: asyncio.TaskGroup) -> None:
         group.create_task(self.consume())
@@ -159,7 +160,7 @@ class Websockets(Plain):
 
 
 class Aiohttp(Plain):
-    """The library `aiohttp`."""
+    """The baseline server built on `aiohttp`."""
 
     async def run(self, group: asyncio.TaskGroup) -> None:
         group.create_task(self.consume())

@@ -1,8 +1,9 @@
-"""The servers of `make bench NAME=hub`, each in a process of its own: the hub, plain ones (`hub_plain.py`), bare TLS.
+"""The server processes of `make bench NAME=hub`: CloudHub, the baselines in `hub_plain.py`, and bare TLS.
 
-Started as `python -m benchmarks.hub_servers KIND DIRECTORY`; the driver (`hub.py`) writes the PKI into the directory,
-then commands to stdin, one a line: `connected N` waits for so many, `push` tells every node something and waits until
-each has answered, `received N` waits until so many messages came in in all. Each is answered by that number.
+Each is started as `python -m benchmarks.hub_servers KIND DIRECTORY`. The driver (`hub.py`) writes the certificates into
+the directory and then sends one command per line on stdin. `connected N` waits for N nodes, `push` sends every node a
+task and waits for all replies, and `received N` waits for a total of N messages. The server responds to each command
+with its total message count.
 """
 
 import asyncio
@@ -45,31 +46,31 @@ from modules.cloudhub.module import CloudHub
 from modules.cloudhub.pki import Authority, Pair
 
 ON_UVLOOP = ", uvloop"
-"""Ends the name of a plain server that has our loop."""
+"""The name suffix of a baseline server that runs on uvloop, like CloudHub."""
 
 
 class Keys(msgspec.Struct):
-    """What the driver wrote down."""
+    """The CA and server certificate that the driver wrote."""
 
     ca: Pair
     server: Pair
 
 
 class Server(Protocol):
-    """One kind."""
+    """The interface of a server under test."""
 
     port: int
     nodes: int
-    """Connected now."""
+    """The number of connected nodes."""
     received: int
-    """Messages so far."""
+    """The number of messages received so far."""
 
     async def push(self) -> None:
-        """Tell every node something."""
+        """Send a task to every node."""
 
 
 class Ours:
-    """The hub on a bus, and one module beside it that takes in what it says."""
+    """CloudHub on a bus, with one other module that consumes its messages."""
 
     port = nodes = received = 0
 
@@ -79,7 +80,7 @@ class Ours:
             "beehive-hub": {"cloudcoredata": keys.server.certificate, "cloudcorekeydata": keys.server.key},
         }
         here = {"address": "127.0.0.1", "port": 0}
-        still = Duration(3600)  # the nodes of a measurement say nothing of their own
+        still = Duration(3600)  # the simulated nodes send no keepalives
         config = Config(websocket=Websocket(**here), https=Https(**here), keepalive=still)  # type: ignore[arg-type]
         self.hub = CloudHub(config, Environment(), Journal(directory / "journal"))
         said = (Heard, NodeOnline, NodeOffline, GetSecret, PutSecret, ListNodes, Lagged)
@@ -93,7 +94,7 @@ class Ours:
         self._online: set[str] = set()
 
     async def run(self, group: asyncio.TaskGroup) -> None:
-        GcScheduler(self._bus, asyncio.get_running_loop())  # as in every cloud
+        GcScheduler(self._bus, asyncio.get_running_loop())  # every cloud process has one
         group.create_task(self._listen())
         group.create_task(self.hub.run(self._end))
         await self._end.is_ready.wait()
@@ -124,9 +125,9 @@ class Ours:
 
 
 class Least:
-    """picows as the hub uses it with nothing on it: no decoding, no identity, no bus.
+    """picows, configured as in CloudHub, but without decoding, authentication or a bus.
 
-    Its figures are what TLS, event loop and kernel cost here; what the hub has above them is ours.
+    It measures the cost of TLS, the event loop and the kernel. Any cost above that is CloudHub's own.
     """
 
     port = nodes = received = 0
@@ -167,7 +168,7 @@ class _Counting(WSListener):
 
 
 class Bare(asyncio.Protocol):
-    """Nothing but TLS: the limit of accepting."""
+    """A server that only completes TLS handshakes, which gives the lower bound for accepting connections."""
 
     port = nodes = received = 0
 
@@ -209,7 +210,7 @@ async def _lines() -> AsyncIterator[Callable[[], Awaitable[bytes]]]:
 
 
 async def _until(figure: Callable[[], int], wanted: int) -> None:
-    while figure() < wanted:  # noqa: ASYNC110 - the servers that are measured are not to know of it
+    while figure() < wanted:  # noqa: ASYNC110 - polling needs no changes to the servers under test
         await asyncio.sleep(0.005)
 
 
@@ -231,7 +232,7 @@ async def _serve(server: Any) -> None:
 
 
 def _main(kind: str, directory: Path) -> None:
-    """The plain servers run as they come, in asyncio's loop, unless they are to have ours."""
+    """Run a server on uvloop. The baselines without the uvloop suffix use asyncio's default loop."""
     loop = None if kind in ("websockets", "aiohttp") else uvloop.new_event_loop
     with asyncio.Runner(loop_factory=loop) as runner:
         runner.run(_serve(made(kind, directory)))

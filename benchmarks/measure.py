@@ -1,7 +1,7 @@
-"""How we measure: the cases of a group in turns, CPU time of this process, median and range, ratios within a round.
+"""The measurement method: interleave the cases, measure CPU time, and report the median, range and ratios.
 
-Two cores that others use too make absolute figures worthless and ratios of neighbours useful: each round runs every
-case once, one after the other, and a ratio is taken from the two figures of the same round.
+On a shared two-core machine, absolute times are unreliable but ratios of adjacent runs are useful. Each round therefore
+runs every case once, and a ratio always compares two results of the same round.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ LoopFactory = Callable[[], asyncio.AbstractEventLoop]
 
 
 class Case(NamedTuple):
-    """One thing to measure; `run(n)` does it n times on a loop of its own."""
+    """One benchmark case. `run(n)` performs the operation n times on a new event loop."""
 
     name: str
     run: Work
@@ -27,7 +27,7 @@ class Case(NamedTuple):
 
 
 class Spread(NamedTuple):
-    """Median and range of the rounds."""
+    """The median and range over all rounds."""
 
     median: float
     low: float
@@ -38,12 +38,12 @@ class Spread(NamedTuple):
 
 
 def spread(figures: Sequence[float]) -> Spread:
-    """Of at least one figure."""
+    """Return the median and range of at least one value."""
     return Spread(statistics.median(figures), min(figures), max(figures))
 
 
 def interleaved(cases: Sequence[Case], rounds: int, loop: LoopFactory) -> dict[str, list[float]]:
-    """Microseconds of CPU time per operation, one figure a round; the order turns with each round."""
+    """Return each case's CPU microseconds per operation in each round. The order of cases rotates every round."""
     figures: dict[str, list[float]] = {case.name: [] for case in cases}
     for case in cases:
         _once(case, max(1, case.times // 10), loop)
@@ -66,7 +66,7 @@ def _once(case: Case, times: int, loop: LoopFactory) -> float:
 
 
 class Goal(NamedTuple):
-    """`over` divided by `under`, round by round, must reach `bound` (`at_least`) or stay within it."""
+    """A target for the ratio `over` / `under`. `bound` is a minimum if `at_least` is set, otherwise a maximum."""
 
     text: str
     over: str
@@ -75,17 +75,17 @@ class Goal(NamedTuple):
     at_least: bool = True
 
     def reached(self, ratio: float) -> bool:
-        """Whether this ratio is good enough."""
+        """Return whether this ratio meets the target."""
         return ratio >= self.bound if self.at_least else ratio <= self.bound
 
 
 def ratio(goal: Goal, figures: dict[str, list[float]]) -> Spread:
-    """The ratio of neighbours, and its range."""
+    """Return the median and range of the goal's per-round ratios."""
     return spread([a / b for a, b in zip(figures[goal.over], figures[goal.under], strict=True)])
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """Plain text in columns."""
+    """Format rows as aligned plain text."""
     wide = [max(len(str(row[column])) for row in (head, *rows)) for column in range(len(head))]
     lines = ["  ".join(str(cell).ljust(width) for cell, width in zip(row, wide, strict=True)).rstrip()
              for row in (head, ["-" * width for width in wide], *rows)]  # fmt: skip
@@ -93,7 +93,7 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def write(name: str, result: Any) -> Path:
-    """The result as `.bench/<name>.json`, for programs and for comparing runs."""
+    """Write the result to `.bench/<name>.json` for comparing runs, and return the path."""
     path = Path(__file__).resolve().parents[1] / ".bench" / f"{name}.json"
     path.parent.mkdir(exist_ok=True)
     path.write_bytes(msgspec.json.format(msgspec.json.encode(result), indent=1) + b"\n")

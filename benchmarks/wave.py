@@ -1,14 +1,16 @@
-"""`make bench NAME=wave [NODES=1000,5000] [ROUNDS=3]`: a whole fleet on a real kube-apiserver, one job or, of more than
-5,000 nodes, several at once; writes `.bench/wave.json`.
+"""`make bench NAME=wave [NODES=1000,5000] [ROUNDS=3]`: upgrade a whole fleet on a real kube-apiserver.
 
-The edges are scripted and live in a process of their own; they speak the real protocol over TLS, four reports each as
-ours do. Each round has a new server, a new cloud and new edges, and afterwards the floor (`wave_floor.py`). The sizes
-take turns, so that their CPU can be compared. Times count from just before the call that creates the first job is sent,
-so a little before the job exists; the bench's own TLS handshake lies before that, and has a row. Jobs are watched: to
-ask for them again and again would cost the server as much as the wave's own writes of them. The controller's CPU counts
-until its last Event is written.
+One job is used, or several concurrent jobs above 5,000 nodes. The results are written to `.bench/wave.json`.
 
-With `WEBHOOKS=1` the process also serves admission and conversion, as the chart has it: the API server then has each
+The edge nodes are simulated in a separate process. They use the real protocol over TLS and send four reports each, like
+real agents. Each round starts a new API server, cloud and fleet, and ends with the baseline in `wave_floor.py`. Fleet
+sizes are interleaved, so that their CPU times are comparable.
+
+Times are measured from just before the request that creates the first job. The benchmark's own TLS handshake comes
+earlier and has its own row. Jobs are watched, because polling would cost the server as much as the controller's writes
+do. The controller's CPU time is counted until its last Event is written.
+
+With `WEBHOOKS=1`, the cloud also serves admission and conversion, as in the Helm chart. The API server then has every
 version of a job converted to v1alpha1 for its own cache.
 """
 
@@ -38,13 +40,13 @@ from tests.real.running.apiserver import ApiServer
 from tests.real.waving import JOBS, TOP, Field, job_for
 
 WORK = 2.3
-"""Seconds of a node's own work."""
+"""The seconds that a simulated node spends on its upgrade."""
 _BEAT = 15.0
-"""Seconds between two signs of life of an edge, and between two repetitions of an unacknowledged report."""
+"""Seconds between a node's keepalives, and between retransmissions of an unacknowledged report."""
 _REST = 3.0
-"""Seconds between the last edge's coming and the job: what their coming costs is the hub's bench."""
+"""Seconds between the last node's connection and the job's creation. The hub benchmark covers connection cost."""
 _WATCHED = 5000
-"""From so many nodes on stalls are looked for. What that costs counts as the controller's CPU."""
+"""The fleet size from which event loop stalls are detected. Detection counts as controller CPU time."""
 _BLOCKED, _STARVED = "event loop is blocked", "without a CPU"
 _REQUESTS = re.compile(r"apiserver_request_total\{(.*)\} (\S+)")
 FIRST, LAST, ENDED = "first told, s", "last told, s", "Completed beyond the work of a node, s"
@@ -53,12 +55,12 @@ GOALS: dict[int, dict[str, float]] = {
     1000: {FIRST: 0.3, LAST: 3, ENDED: 5, CPU: 2.5, RSS: 200},
     5000: {LAST: 15, ENDED: 40, STALLS: 0},
 }
-"""By the number of nodes, the most that the median may be; of stalls, the worst round."""
+"""The maximum medians by fleet size. For stalls, the limit applies to the worst round."""
 _FLAT = 1.5
 
 
 class Wave(NamedTuple):
-    """One round."""
+    """The results of one round."""
 
     figures: dict[str, float]
     calls: Counter[str]
@@ -66,7 +68,7 @@ class Wave(NamedTuple):
 
 
 def main(counts: Iterable[int], rounds: int, webhooks: bool = False) -> None:
-    """Measure, print, write."""
+    """Run the benchmark, print the results and write them to a file."""
     found: dict[int, list[Wave]] = {count: [] for count in counts}
     for _ in range(rounds):
         for count, waves in found.items():
@@ -86,7 +88,7 @@ def _verdict(figure: float, most: float) -> str:
 
 
 def show(count: int, waves: list[Wave]) -> None:
-    """Median and range beside the goals; the calls of the last round; every stall."""
+    """Print the medians and ranges with their targets, the last round's API calls, and every stall."""
     rows = []
     for name in waves[0].figures:
         found, most = spread([one.figures[name] for one in waves]), GOALS.get(count, {}).get(name)
@@ -99,7 +101,7 @@ def show(count: int, waves: list[Wave]) -> None:
 
 
 def measured(count: int, webhooks: bool = False) -> Wave:
-    """One fleet."""
+    """Run one round with a fleet of `count` nodes."""
     directory = Path(tempfile.mkdtemp(prefix="beehive-wave-"))
     server = ApiServer.started(directory)
     field = Field(server, directory, names(count))
@@ -107,7 +109,7 @@ def measured(count: int, webhooks: bool = False) -> Wave:
         cloud = field.add_cloud(lease={}, taskmanager={})
         settings = json.loads(cloud.config.read_text())
         if count >= _WATCHED:
-            settings["runtime"]["blockedAfter"] = "90ms"  # it looks every 9 ms: no stall of 100 ms slips through
+            settings["runtime"]["blockedAfter"] = "90ms"  # sampled every 9 ms, so no 100 ms stall is missed
         if webhooks:
             server.kubectl("apply", "-f", str(TOP / "configs" / "webhooks.yaml"))
             port = reserved_port(cloud)
@@ -126,11 +128,11 @@ def measured(count: int, webhooks: bool = False) -> Wave:
 
 
 def wave(field: Field, cloud: Cloud) -> Wave:
-    """One job at full concurrency, or as many at once as the fleet needs."""
+    """Upgrade the fleet at full concurrency, with as many concurrent jobs as its size requires."""
     count = len(field.nodes)
     jobs = {f"wave-{at}": field.nodes[at : at + MOST_NODES] for at in range(0, count, MOST_NODES)}
     with field.edges(seconds=600, work=WORK, steps=True, repeat=_BEAT) as edges, watching(field.server) as lines:
-        calls = requests(field.server)  # before the rest: to print its metrics is much work for the server
+        calls = requests(field.server)  # before the pause, because serving /metrics is expensive
         time.sleep(_REST)
         cpu, before = cpu_of(cloud), len(stalls(cloud))
         dialled = time.monotonic()
@@ -164,7 +166,7 @@ def wave(field: Field, cloud: Cloud) -> Wave:
 
 
 def create(server: ApiServer, jobs: Mapping[str, Sequence[str]]) -> float:
-    """A job of each name for its nodes; the monotonic time before the first was sent."""
+    """Create the jobs. Return the monotonic time just before the first request was sent."""
     headers = {"Authorization": f"Bearer {server.admin_token}", "Content-Type": "application/json"}
     with closing(HTTPSConnection(server.url.removeprefix("https://"), timeout=30, context=server.tls())) as line:
         line.connect()
@@ -179,14 +181,14 @@ def create(server: ApiServer, jobs: Mapping[str, Sequence[str]]) -> float:
 
 
 def watching(server: ApiServer) -> Any:
-    """An open watch of all jobs: a file of lines."""
+    """Open a watch of all jobs and return it as a file-like stream of lines."""
     admin = {"Authorization": f"Bearer {server.admin_token}"}
     request = urllib.request.Request(f"{server.url}{JOBS}?watch=true&resourceVersion=0", headers=admin)
     return urllib.request.urlopen(request, timeout=600, context=server.tls())
 
 
 def until_completed(lines: Iterable[bytes], left: set[str]) -> list[int]:
-    """Until these jobs are; the bytes of each version of them."""
+    """Wait until the named jobs are Completed. Return the size in bytes of each watch event."""
     sizes = []
     for line in lines:
         job = kinds.JOBS.read(kinds.line_of(line).object)
@@ -200,7 +202,7 @@ def until_completed(lines: Iterable[bytes], left: set[str]) -> list[int]:
 
 
 def until_quiet(field: Field) -> Counter[str]:
-    """Until no Node and no Event was written for two seconds, and the cordons are undone; all requests so far."""
+    """Wait until all nodes are uncordoned and no Node or Event is written for 2 s. Return the request counts."""
     before = requests(field.server)
     for _ in range(300):
         time.sleep(2)
@@ -215,7 +217,7 @@ def until_quiet(field: Field) -> Counter[str]:
 
 
 def requests(server: ApiServer) -> Counter[str]:
-    """Requests by verb and resource, by the server's own count."""
+    """Return the API server's own request counts by verb and resource."""
     found: Counter[str] = Counter()
     for labels, value in _REQUESTS.findall(server.request("GET", "/metrics").body.decode()):
         label = dict(re.findall(r'(\w+)="([^"]*)"', labels))
@@ -225,21 +227,21 @@ def requests(server: ApiServer) -> Counter[str]:
 
 
 def cpu_of(cloud: Cloud) -> float:
-    """Seconds of CPU that the process has used."""
+    """Return the CPU seconds that the cloud process has used."""
     assert cloud.process
     fields = Path(f"/proc/{cloud.process.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def peak_of(cloud: Cloud) -> int:
-    """The most memory that it has had, in bytes."""
+    """Return the cloud process's peak resident memory in bytes."""
     assert cloud.process
     text = Path(f"/proc/{cloud.process.pid}/status").read_text()
     return 1024 * int(text.partition("VmHWM:")[2].split()[0])
 
 
 def stalls(cloud: Cloud) -> list[str]:
-    """What stood on its loop's stack whenever that did not respond for more than 90 ms, by its own log."""
+    """Return the stack that the cloud logged each time its event loop was blocked for more than 90 ms."""
     lines = cloud.log.read_text().splitlines()
     return [line[line.index(_BLOCKED) + len(_BLOCKED) :].strip() for line in lines if _BLOCKED in line]
 

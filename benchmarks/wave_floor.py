@@ -1,4 +1,4 @@
-"""The floor of `make bench NAME=wave`: what the calls of a wave cost a bare client, which decides nothing."""
+"""The lower bound for `make bench NAME=wave`: the cost of a job's API calls from a client with no logic."""
 
 import asyncio
 import json
@@ -21,7 +21,7 @@ _NODES = "/api/v1/nodes/"
 
 
 class Bare:
-    """aiohttp and no more, 64 calls at once."""
+    """A minimal aiohttp client with at most 64 concurrent requests."""
 
     def __init__(self, session: aiohttp.ClientSession) -> None:
         self._session, self._lane = session, asyncio.Semaphore(_AT_ONCE)
@@ -43,7 +43,7 @@ class Bare:
 
 
 async def floor(server: ApiServer, nodes: Sequence[str]) -> dict[str, float]:
-    """Two patches of each Node and two Events for it; and the writes before the first node. No cloud may run."""
+    """Time two patches and two Events per Node, and the writes before the first dispatch. No cloud may be running."""
     headers = {"Authorization": f"Bearer {server.admin_token}"}
     connector = aiohttp.TCPConnector(ssl=server.tls(), limit=_AT_ONCE)
     async with aiohttp.ClientSession(server.url, headers=headers, connector=connector) as session:
@@ -63,7 +63,7 @@ async def floor(server: ApiServer, nodes: Sequence[str]) -> dict[str, float]:
 
 
 async def _before_the_first(bare: Bare, turn: int, nodes: Sequence[str]) -> float:
-    """Seconds for what product.md 3.4 wants answered first: finalizer, Init, the first marks, a cordon."""
+    """Time the writes that must precede the first dispatch: finalizer, Init, first assignments and one cordon."""
     name, spec = f"floor-{turn}", {"version": NEW, "nodeNames": nodes}
     job, since = f"{JOBS}/{name}", rfc3339(time.time())
     pending = [{"nodeName": one, "phase": "Pending", "attempt": 1, "since": since} for one in nodes]

@@ -1,6 +1,6 @@
-"""`make bench NAME=webhook`: 200 reviews of 100-node jobs at once, over TLS; writes `.bench/webhook.json`.
+"""`make bench NAME=webhook`: send 200 concurrent reviews of 100-node jobs over TLS; write `.bench/webhook.json`.
 
-The asker is a process of its own. Stalls are counted in CPU time: what the loop worked before it came back to others.
+The client runs in a separate process. A stall is the CPU time that the event loop spends before a ready task runs.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ AT_ONCE, TURNS = 200, 5
 
 
 def body() -> bytes:
-    """A review of a job of 100 nodes."""
+    """Return the AdmissionReview for a job of 100 nodes."""
     spec = {"version": "v1.23.1", "nodeNames": [f"edge-{i}" for i in range(100)]}
     kind = {"group": "operations.kubeedge.io", "version": "v1alpha2", "resource": "nodeupgradejobs"}
     asked = {"uid": "u", "operation": "CREATE", "resource": kind, "object": {"metadata": {"name": "j"}, "spec": spec}}
@@ -32,7 +32,7 @@ def body() -> bytes:
 
 
 async def ask(port: int, ca: str) -> list[float]:
-    """Connections first, as an API server keeps them; then all reviews at once, some times; the latencies."""
+    """Open all connections first, as an API server reuses them. Then send bursts of reviews and return latencies."""
     trust, payload = ssl.create_default_context(cadata=ca), body()
     head = "POST /validate HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
     head += f"Content-Length: {len(payload)}\r\n\r\n"
@@ -56,12 +56,12 @@ async def ask(port: int, ca: str) -> list[float]:
 
 
 async def nobody(request: object, timeout: float) -> object:
-    """An informer that knows nothing."""
+    """Respond like an informer with no Nodes and no jobs."""
     return Nodes(()) if type(request).__name__ == "ListNodes" else Jobs(())
 
 
 async def serve() -> None:
-    """The webhook here, the asker in a process of its own."""
+    """Run the webhook in this process and the client in a subprocess."""
     ca = make_ca(time.time())
     server = context(make_server(ca, ("127.0.0.1",), time.time(), 3600))
     answer: Callable[[object, float], Awaitable[object]] = nobody
@@ -86,7 +86,7 @@ STALLS: list[float] = []
 
 
 async def _stalls() -> None:
-    """What this thread worked while somebody wanted the loop back."""
+    """Record the CPU time that this thread uses while a ready task waits for the event loop."""
     while True:
         began = time.thread_time()
         await asyncio.sleep(0)
