@@ -1,4 +1,4 @@
-"""The embedded API server, in memory, one for each test, and a proxy before it."""
+"""Fixtures for an embedded API server per test and a fault-injecting proxy in front of it."""
 
 from collections.abc import AsyncIterator
 
@@ -26,6 +26,6 @@ async def proxy(server: Server) -> AsyncIterator[Proxy]:
 
 @pytest.fixture
 async def place(server: Server, proxy: Proxy) -> AsyncIterator[Place]:
-    """The admin reaches the server itself, the informer through the proxy."""
+    """Connect the admin client directly to the server, and the informer through the proxy."""
     async with Place(Config(server=server.address), Config(server=proxy.address)) as opened:
         yield opened

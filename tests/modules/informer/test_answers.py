@@ -1,4 +1,4 @@
-"""What the API server's answers mean."""
+"""How API server responses map to write results."""
 
 from datetime import UTC, datetime
 
@@ -21,7 +21,7 @@ VIOLATION = (
 )
 
 
-def test_a_422_without_causes_is_a_failed_test_and_one_with_causes_is_for_good() -> None:
+def test_422_is_conflict_without_causes_and_permanent_with_causes() -> None:
     assert refusal(Reply(422, FAILED_TEST)) == Stale()
     assert refusal(Reply(422, VIOLATION)) == Denied('NodeUpgradeJob "a" is invalid: status.total: wrong')
     assert refusal(Reply(422, b'{"details":{"causes":null}}')) == Stale()
@@ -50,14 +50,14 @@ def test_a_422_without_causes_is_a_failed_test_and_one_with_causes_is_for_good()
         (504, Away),
     ],
 )
-def test_by_status(status: int, kind: type) -> None:
+def test_result_by_http_status(status: int, kind: type) -> None:
     refused = refusal(Reply(status))
     assert isinstance(refused, kind)
     assert (status == 413) is (isinstance(refused, Denied) and not refused.may_pass), "rights and webhooks change"
 
 
 @given(st.integers(100, 599), st.binary(max_size=200))
-def test_whatever_comes_has_a_meaning_and_a_sentence_in_one_line(status: int, body: bytes) -> None:
+def test_any_response_has_result_and_one_line_message(status: int, body: bytes) -> None:
     reply = Reply(status, body)
     refused = refusal(reply)
     assert (refused is None) == (200 <= status < 300)
@@ -65,7 +65,7 @@ def test_whatever_comes_has_a_meaning_and_a_sentence_in_one_line(status: int, bo
     assert "\n" not in sentence(reply)
 
 
-def test_sentences() -> None:
+def test_error_messages() -> None:
     assert sentence(Reply(503, b"")) == "HTTP status 503"
     assert sentence(Reply(404, b"404 page not found\n")) == "404 page not found"
     assert sentence(Reply(500, b'{"message":"etcd\\n  is away"}')) == "etcd is away"

@@ -1,4 +1,4 @@
-"""What is a change, and that nothing ever goes back: by example, and by law against a store that knows the truth."""
+"""Change detection and version ordering in the cache, by example and by property test against a model store."""
 
 import msgspec
 from hypothesis import given, settings
@@ -23,7 +23,7 @@ def cache() -> Cache[Node]:
     return Cache(same_node)
 
 
-def test_a_list_tells_what_is_new_changed_and_gone() -> None:
+def test_list_reports_added_changed_and_deleted() -> None:
     kept = cache()
     first = [node("a", 1), node("b", 2), node("c", 3)]
     assert kept.replace(first, "5") == [Changed(one) for one in first]
@@ -32,14 +32,14 @@ def test_a_list_tells_what_is_new_changed_and_gone() -> None:
     assert set(kept.objects()) == {node("a", 1), changed}
 
 
-def test_a_heartbeat_is_kept_and_not_told() -> None:
+def test_heartbeat_is_cached_but_not_reported() -> None:
     kept = cache()
     kept.put(node("a", 1, beat="08:00"))
     assert kept.put(node("a", 2, beat="08:05")) == []
     assert kept.get("a") == node("a", 2, beat="08:05")
 
 
-def test_old_news_are_dropped() -> None:
+def test_stale_events_are_ignored() -> None:
     kept = cache()
     kept.replace([node("a", 5)], "10")
     assert kept.put(node("a", 9, cordoned=True)) == []
@@ -48,8 +48,8 @@ def test_old_news_are_dropped() -> None:
     assert kept.put(node("b", 11)) == [Changed(node("b", 11))]
 
 
-def test_an_answer_never_adds_what_is_not_there() -> None:
-    """It may have been deleted while the answer was under way, and nobody would say so again."""
+def test_response_does_not_add_uncached_object() -> None:
+    """The object may have been deleted while the response was in flight, and no further event would say so."""
     kept = cache()
     assert kept.learn(node("a", 5)) == []
     kept.put(node("a", 5))
@@ -58,7 +58,7 @@ def test_an_answer_never_adds_what_is_not_there() -> None:
     assert len(kept) == 0
 
 
-def test_an_answer_is_not_taken_back_by_a_late_event() -> None:
+def test_late_event_does_not_revert_write_response() -> None:
     kept = cache()
     kept.put(node("a", 5))
     assert kept.learn(node("a", 8, cordoned=True)) == [Changed(node("a", 8, cordoned=True))]
@@ -67,14 +67,14 @@ def test_an_answer_is_not_taken_back_by_a_late_event() -> None:
     assert kept.get("a") == node("a", 8, cordoned=True)
 
 
-def test_one_that_was_made_again_is_gone_and_new() -> None:
+def test_recreated_object_is_reported_deleted_and_added() -> None:
     kept = cache()
     kept.put(node("a", 5, "old"))
     assert kept.put(node("a", 9, "new")) == [Gone("a", "old"), Changed(node("a", 9, "new"))]
-    assert kept.remove("a", "7") == []  # that was the old one
+    assert kept.remove("a", "7") == []  # the deletion of the old object
 
 
-def test_a_list_that_was_read_before_a_deletion_does_not_revive() -> None:
+def test_stale_list_does_not_restore_deleted_object() -> None:
     kept = cache()
     kept.replace([node("a", 1)], "1")
     kept.remove("a", "7")
@@ -83,15 +83,15 @@ def test_a_list_that_was_read_before_a_deletion_does_not_revive() -> None:
     assert kept.put(node("a", 9)) == [Changed(node("a", 9))]
 
 
-def test_a_list_that_was_read_before_a_creation_does_not_remove() -> None:
+def test_stale_list_does_not_remove_new_object() -> None:
     kept = cache()
     kept.put(node("a", 7))
     assert kept.replace([], "6") == []
     assert kept.get("a") == node("a", 7)
 
 
-def test_a_store_that_was_set_back_rules() -> None:
-    """etcd restored from a backup: versions begin again lower, and what they say is the truth."""
+def test_list_after_etcd_restore_overrides_cache() -> None:
+    """After a restore from a backup, versions are lower than before, but the list is authoritative."""
     kept = cache()
     kept.replace([node("a", 900), node("b", 800)], "1000")
     kept.put(node("c", 1001))
@@ -101,7 +101,7 @@ def test_a_store_that_was_set_back_rules() -> None:
     assert kept.put(node("a", 51)) == [Changed(node("a", 51))]
 
 
-def test_a_restore_that_raised_the_revision_shows_in_what_went_back() -> None:
+def test_restore_with_raised_revision_is_detected() -> None:
     kept = cache()
     kept.replace([node("a", 900)], "1000")
     old = node("a", 40, cordoned=True)
@@ -110,14 +110,14 @@ def test_a_restore_that_raised_the_revision_shows_in_what_went_back() -> None:
     assert kept.replace([old], "20000") == [Changed(old)]
 
 
-def test_the_guard_moves_over_heartbeats_and_over_nothing_else() -> None:
+def test_guard_version_skips_only_heartbeats() -> None:
     kept = cache()
     kept.put(node("a", 5))
     kept.put(node("a", 6, beat="08:05"))
     kept.put(node("a", 7, beat="08:10"))
     assert kept.guard("a", "u", "5") == "7"
-    assert kept.guard("a", "u", "4") == "4"  # decided on something that we did not see
-    assert kept.guard("a", "u", "9") == "9"  # on something newer than what we saw
+    assert kept.guard("a", "u", "4") == "4"  # a version older than any cached one
+    assert kept.guard("a", "u", "9") == "9"  # a version newer than the cached one
     assert kept.guard("a", "other", "5") == "5"
     assert kept.guard("b", "u", "5") == "5"
     assert kept.guard("a", "u", "") == ""
@@ -126,7 +126,7 @@ def test_the_guard_moves_over_heartbeats_and_over_nothing_else() -> None:
     assert kept.guard("a", "u", "8") == "8"
 
 
-def test_what_counts_as_the_same_node() -> None:
+def test_node_equality() -> None:
     base = node("a", 1, beat="08:00")
     meta = base.metadata
 
@@ -154,7 +154,7 @@ def test_what_counts_as_the_same_node() -> None:
         assert not same_node(base, other), other
 
 
-def test_what_counts_as_the_same_job() -> None:
+def test_job_equality() -> None:
     spec = NodeUpgradeJobSpec(version="v1.23.0", node_names=("a",))
     base = NodeUpgradeJob(metadata=ObjectMeta(name="j", uid="u", resource_version="1"), spec=spec)
     later = msgspec.structs.replace(base, metadata=ObjectMeta(name="j", uid="u", resource_version="2"))
@@ -163,11 +163,11 @@ def test_what_counts_as_the_same_job() -> None:
     assert not same_job(base, msgspec.structs.replace(base, spec=msgspec.structs.replace(spec, suspend=True)))
 
 
-# ---- laws ----------------------------------------------------------------------------------------------------------
+# ---- properties -----------------------------------------------------------------------------------------------------
 
 
 class Store:
-    """The truth: objects with versions, and the history that a watch would bring."""
+    """A model of the API server: versioned objects and the events that a watch would deliver."""
 
     def __init__(self) -> None:
         self.version = 1
@@ -198,9 +198,10 @@ steps = st.tuples(
 
 @settings(max_examples=300, deadline=None)
 @given(st.lists(steps, max_size=60))
-def test_however_news_arrive_the_cache_ends_at_the_truth_and_tells_it(happenings: list[tuple[str, str]]) -> None:
-    """A watch that lags, lists that finish late, answers that come late: versions never fall, and at the end of the
-    history cache, truth and what was told agree."""
+def test_cache_converges_for_any_order_of_updates(happenings: list[tuple[str, str]]) -> None:
+    """Versions never decrease despite delayed watches, lists and responses. At the end, the cache and the reported
+    changes match the store.
+    """
     store, kept = Store(), cache()
     told: dict[str, Node] = {}
     versions: dict[str, int] = {}

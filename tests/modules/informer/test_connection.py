@@ -1,4 +1,4 @@
-"""What the environment may and may not do to the way to kube-apiserver."""
+"""How the process environment affects the connection to kube-apiserver."""
 
 import json
 from pathlib import Path
@@ -14,7 +14,7 @@ from tests.contracts.faults import Proxy, answers
 
 
 def kubeconfig(directory: Path, cluster: object, user: object) -> Config:
-    """Settings that name a new file with these two."""
+    """Write a kubeconfig with this cluster and user, and return settings that use it."""
     whole = {
         "current-context": "one",
         "contexts": [{"name": "one", "context": {"cluster": "one", "user": "one"}}],
@@ -32,10 +32,10 @@ def token(tmp_path: Path) -> str:
     return str(path)
 
 
-async def test_a_netrc_file_does_not_take_the_place_of_our_token(
+async def test_netrc_does_not_override_token(
     proxy: Proxy, token: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As root on a host where somebody keeps a `default` entry for other tools."""
+    """A host may have a `default` netrc entry for other tools."""
     netrc = tmp_path / "netrc"
     netrc.write_text("default login somebody password else\n")
     netrc.chmod(0o600)
@@ -63,9 +63,7 @@ async def test_a_netrc_file_does_not_take_the_place_of_our_token(
         ({}, False),
     ],
 )
-async def test_a_proxy_of_the_environment(
-    server: Server, proxy: Proxy, environment: dict[str, str], passes: bool
-) -> None:
+async def test_proxy_from_environment(server: Server, proxy: Proxy, environment: dict[str, str], passes: bool) -> None:
     named = {key: value.format(proxy=proxy.address) for key, value in environment.items()}
     async with Connection(Config(server=server.address), named) as connection:
         assert (await Client(connection, 5).get("/version")).status == 200
@@ -73,8 +71,8 @@ async def test_a_proxy_of_the_environment(
     assert proxy.count("/version") == proxy.count("/nothing") == passes
 
 
-async def test_a_login_may_take_longer_than_a_call(server: Server, tmp_path: Path) -> None:
-    """A kubeconfig's plugin may wait for a person at a browser."""
+async def test_credential_plugin_may_exceed_request_timeout(server: Server, tmp_path: Path) -> None:
+    """A kubeconfig's credential plugin may wait for a browser login."""
     version = "client.authentication.k8s.io/v1beta1"
     said = json.dumps({"apiVersion": version, "kind": "ExecCredential", "status": {"token": "ours"}})
     plugin = {"apiVersion": version, "command": "sh", "args": ["-c", 'sleep 2.5; echo "$0"', said]}

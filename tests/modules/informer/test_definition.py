@@ -1,4 +1,4 @@
-"""Each write of a job asks whether the installed CustomResourceDefinition is Beehive's."""
+"""Each write to a job verifies that the installed CustomResourceDefinition is Beehive's."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ STRICT = (
     b'decoding error: unknown field \\"status.observedGeneration\\"","reason":"Invalid","details":{"causes":[{"reason":'
     b'"FieldValueInvalid","message":"Invalid value","field":"patch"}]},"code":422}'
 )
-"""Of kube-apiserver v1.34, shortened."""
+"""A shortened response from kube-apiserver v1.34."""
 
 
 @pytest.mark.parametrize(
@@ -27,14 +27,14 @@ STRICT = (
         (PatchNode(**WRITE), False, []),
     ],
 )
-def test_it_is_asked_in_the_part_that_the_write_cannot_change(
+def test_crd_check_targets_part_that_write_cannot_change(
     write: PatchJobStatus | PatchJob | PatchNode, deleting: bool, paths: list[str]
 ) -> None:
-    """The deletion of a job must not hang on it."""
+    """The check must not block the deletion of a job."""
     assert [one.path for one in question(write, deleting)] == paths
 
 
-def test_another_definition_is_no_refusal_for_good() -> None:
+def test_foreign_crd_is_transient_rejection() -> None:
     answer = refusal(Reply(422, STRICT))
     assert answer == OTHER
     assert isinstance(answer, Denied)

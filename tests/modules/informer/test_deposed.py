@@ -1,4 +1,4 @@
-"""Around the end of a grant: what a former leader leaves alone, and what the present one puts right."""
+"""Leadership changes: what a former leader must not write, and what the new leader corrects."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -24,7 +24,7 @@ LEASE = "/apis/coordination.k8s.io/v1/namespaces/kubeedge/leases/beehive"
 
 
 class Replica:
-    """An informer in a Pod of this name. Calls whose `METHOD path` holds `cut` fail, `lost` lose their answer."""
+    """An informer in the named Pod. Calls whose `METHOD path` contains `cut` fail, and `lost` drops the response."""
 
     def __init__(self, theatre: Theatre, name: str) -> None:
         self.cut = self.lost = self.slow = "nothing"
@@ -52,7 +52,7 @@ async def theatre(world: Environment) -> Theatre:
     return one
 
 
-async def test_who_was_deposed_while_it_listed_leaves_the_new_leaders_label(theatre: Theatre) -> None:
+async def test_deposed_leader_keeps_new_leaders_label(theatre: Theatre) -> None:
     old = Replica(theatre, "old")
     old.slow, old.cut = f"GET {PODS}", f"PUT {LEASE}"
     async with alone(old.informer), alone(Replica(theatre, "new").informer):
@@ -62,7 +62,7 @@ async def test_who_was_deposed_while_it_listed_leaves_the_new_leaders_label(thea
         assert await Pods(theatre.admin).leaders() == ["new"]
 
 
-async def test_the_leader_puts_labels_right_that_somebody_changed_and_else_writes_none(theatre: Theatre) -> None:
+async def test_leader_patches_labels_only_when_wrong(theatre: Theatre) -> None:
     new, pods = Replica(theatre, "new"), Pods(theatre.admin)
     async with alone(new.informer):
         await asyncio.sleep(1)
@@ -75,7 +75,7 @@ async def test_the_leader_puts_labels_right_that_somebody_changed_and_else_write
         assert not [one for one in new.calls if one.startswith("PATCH")]
 
 
-async def test_a_deleted_lease_makes_no_second_leader(theatre: Theatre) -> None:
+async def test_deleted_lease_does_not_cause_two_leaders(theatre: Theatre) -> None:
     old = Replica(theatre, "old")
     async with alone(old.informer) as first, alone(Replica(theatre, "new").informer) as second:
         await asyncio.sleep(5)
@@ -87,7 +87,7 @@ async def test_a_deleted_lease_makes_no_second_leader(theatre: Theatre) -> None:
         assert second.all_of(LeadershipChanged)
 
 
-async def test_events_wait_for_the_next_grant(theatre: Theatre) -> None:
+async def test_events_wait_for_next_leader_term(theatre: Theatre) -> None:
     old = Replica(theatre, "old")
     async with alone(old.informer) as peers:
         await asyncio.sleep(1)
@@ -101,7 +101,7 @@ async def test_events_wait_for_the_next_grant(theatre: Theatre) -> None:
         assert len((await theatre.get(EVENTS))["items"]) == 1
 
 
-async def test_an_event_is_not_tried_again_after_the_grant_and_not_lost(theatre: Theatre) -> None:
+async def test_event_retry_is_deferred_after_lease_loss(theatre: Theatre) -> None:
     old = Replica(theatre, "old")
     async with alone(old.informer) as peers:
         await asyncio.sleep(1)
@@ -115,7 +115,7 @@ async def test_an_event_is_not_tried_again_after_the_grant_and_not_lost(theatre:
         assert len((await theatre.get(EVENTS))["items"]) == 1
 
 
-async def test_an_event_whose_answer_is_lost_stands_once(theatre: Theatre) -> None:
+async def test_event_is_not_duplicated_after_lost_response(theatre: Theatre) -> None:
     new = Replica(theatre, "new")
     new.lost = f"POST {EVENTS}"
     async with alone(new.informer) as peers:

@@ -1,4 +1,4 @@
-"""The short way of a write and the library's session, against the same bytes of a server."""
+"""The fast write path and the aiohttp session must behave the same for the same bytes from a server."""
 
 import asyncio
 import contextlib
@@ -24,7 +24,7 @@ from tests.modules.informer.test_connection import kubeconfig
 HEAD = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = HEAD + b"Transfer-Encoding: chunked\r\n\r\n"
 CUT, LATE = b"<cut>", b"<late>"
-"""In an answer: the connection ends here; the rest comes after the caller's patience."""
+"""Markers in a scripted response. CUT closes the connection, and LATE delays the rest past the client's timeout."""
 
 
 def ok(body: bytes, more: bytes = b"") -> bytes:
@@ -32,14 +32,14 @@ def ok(body: bytes, more: bytes = b"") -> bytes:
 
 
 class Scripted:
-    """Gives its answers in order, and keeps what it was asked."""
+    """A server that sends scripted responses in order and records the requests."""
 
     def __init__(self, *answers: bytes) -> None:
         self.answers, self.asked, self.connections = list(answers), list[bytes](), 0
 
     @asynccontextmanager
     async def listening(self, tls: ssl.SSLContext | None = None) -> AsyncIterator[int]:
-        """Its port."""
+        """Listen on loopback and yield the port."""
         async with asyncio.TaskGroup() as group:
 
             def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -84,7 +84,7 @@ def way(request: pytest.FixtureRequest, tmp_path: Path) -> Way:
     return client
 
 
-async def test_what_is_sent(way: Way) -> None:
+async def test_request_line_headers_and_body(way: Way) -> None:
     async with way(script := Scripted(ok(b""))) as client:
         await client.patch("/nodes/a%2Fb", b"[]", JSON_PATCH, query={"a": "b c", "empty": ""})
     first, *headers, _, body = script.asked[0].decode().split("\r\n")
@@ -120,7 +120,7 @@ BROKEN = {
 
 
 @pytest.mark.parametrize("kind", WHOLE)
-async def test_a_whole_answer_is_read_and_its_connection_kept_where_it_may_be(way: Way, kind: str) -> None:
+async def test_complete_response_is_read_and_connection_reused(way: Way, kind: str) -> None:
     answer, body, connections = WHOLE[kind]
     async with way(script := Scripted(answer, ok(b"two"))) as client:
         assert [(await client.create("/events", b"{}")).body for _ in range(2)] == [body, b"two"]
@@ -128,7 +128,7 @@ async def test_a_whole_answer_is_read_and_its_connection_kept_where_it_may_be(wa
 
 
 @pytest.mark.parametrize("kind", BROKEN)
-async def test_a_write_without_a_whole_answer_is_not_repeated_and_spoils_no_other(way: Way, kind: str) -> None:
+async def test_broken_response_is_not_retried_or_leaked_to_next_call(way: Way, kind: str) -> None:
     async with way(script := Scripted(ok(b""), BROKEN[kind], ok(b"two"))) as client:
         await client.create("/events", b"0")
         with pytest.raises(UnavailableError, match="the API server at"):
@@ -138,7 +138,7 @@ async def test_a_write_without_a_whole_answer_is_not_repeated_and_spoils_no_othe
 
 
 @pytest.mark.parametrize(("token", "path"), [("a\nImpersonate-User: admin", "/events"), ("a", "/events\x00")])
-async def test_a_control_character_never_leaves(way: Way, tmp_path: Path, token: str, path: str) -> None:
+async def test_control_characters_are_not_sent(way: Way, tmp_path: Path, token: str, path: str) -> None:
     (tmp_path / "token").write_text(token)
     async with way(script := Scripted(ok(b""))) as client:
         with pytest.raises(UnavailableError, match="control character"):
@@ -146,10 +146,8 @@ async def test_a_control_character_never_leaves(way: Way, tmp_path: Path, token:
     assert not script.asked
 
 
-async def test_a_grant_that_ends_while_the_connection_is_made_lets_nothing_leave(
-    way: Way, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """As a process that is stopped in a handshake and wakes as a deposed leader, before any timer has had its turn."""
+async def test_nothing_is_sent_if_leadership_ends_while_connecting(way: Way, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A process may be paused during a handshake and resume as a deposed leader before any timer fires."""
     connect, until = aiohttp.TCPConnector.connect, [math.inf]
 
     async def deposed(*given: Any, **named: Any) -> object:
@@ -166,7 +164,7 @@ async def test_a_grant_that_ends_while_the_connection_is_made_lets_nothing_leave
 
 
 @pytest.mark.parametrize(("name", "known", "passes"), [("kube", 1, True), ("other", 1, False), ("kube", 0, False)])
-async def test_a_write_keeps_to_the_tls_of_the_kubeconfig(tmp_path: Path, name: str, known: int, passes: bool) -> None:
+async def test_write_uses_kubeconfig_tls_settings(tmp_path: Path, name: str, known: int, passes: bool) -> None:
     ca, tls = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     ca.issue_cert("kube").configure_cert(tls)
     ca.configure_trust(tls)

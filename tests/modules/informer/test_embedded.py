@@ -18,4 +18,4 @@ async def place(server: Server) -> AsyncIterator[Place]:
 
 
 class TestOnTheEmbeddedServer(InformerContract, InformerOthersContract):
-    """The same tests as tests/real/test_informer.py on kube-apiserver."""
+    """The contract tests that tests/real/test_informer.py runs against kube-apiserver."""

@@ -1,4 +1,4 @@
-"""What an operator watches of jobs, nodes and the API server."""
+"""The informer's metrics for jobs and nodes, and the detection of other status writers."""
 
 import itertools
 
@@ -19,7 +19,7 @@ def entry(name: str, phase: str, code: str = "", since: float = START, **more: o
     return NodeEntry(node_name=name, phase=phase, reason_code=code, since=rfc3339(since), **more)  # type: ignore[arg-type]
 
 
-def test_every_phase_is_there_from_the_start() -> None:
+def test_all_phases_are_exported_without_jobs() -> None:
     phases = [phase for (phase,), count in metrics.by_phase(()).items() if count == 0]
     assert phases == ["New", "Init", "InProgress", "Completed", "Failure"]
     assert set(metrics.NodeCount()(()).values()) == {0}
@@ -35,7 +35,7 @@ def test_jobs_are_counted_by_phase() -> None:
     assert metrics.suspended(jobs) == 1
 
 
-def test_nodes_are_counted_by_phase_and_by_codes_that_we_know() -> None:
+def test_nodes_are_counted_by_phase_and_known_reason() -> None:
     entries = (entry("a", "Failure", "RolledBack"), entry("b", "Failure", "RolledBack"), entry("c", "Successful"),
                entry("d", "Failure", "SomebodysOwnWord"), entry("e", "Nonsense"))  # fmt: skip
     job = with_status(a_job(), JobStatus(phase="InProgress", node_status=entries))
@@ -45,7 +45,7 @@ def test_nodes_are_counted_by_phase_and_by_codes_that_we_know() -> None:
     }  # fmt: skip
 
 
-def test_a_job_that_did_not_change_is_not_counted_anew() -> None:
+def test_node_counts_follow_job_changes() -> None:
     count, status = metrics.NodeCount(), JobStatus(phase="InProgress", node_status=(entry("a", "Pending"),))
     assert count([with_status(a_job(), status)])["Pending", "none"] == 1
     changed = JobStatus(phase="InProgress", node_status=(entry("a", "Successful"),))
@@ -54,7 +54,7 @@ def test_a_job_that_did_not_change_is_not_counted_anew() -> None:
     assert count([])["Successful", "none"] == 0
 
 
-def test_the_budget_is_told_of_the_twenty_oldest_open_jobs() -> None:
+def test_budget_covers_twenty_oldest_open_jobs() -> None:
     status = JobStatus(phase="InProgress", total=10, failed=1, unknown=1)
     jobs = [with_status(a_job(name=f"j-{n:02}", created=START + n, failure_tolerate="30%"), status) for n in range(25)]
     ended = with_status(a_job(name="old", created=START - 9), JobStatus(phase="Failure", total=10))
@@ -67,7 +67,7 @@ def test_the_budget_is_told_of_the_twenty_oldest_open_jobs() -> None:
     assert metrics.budgets([over]) == {("north",): -2}
 
 
-def test_a_mark_is_unanswered_until_its_node_says_a_word() -> None:
+def test_dispatch_is_unanswered_until_first_report() -> None:
     def job(*entries: NodeEntry, phase: str = "InProgress") -> object:
         return with_status(a_job(), JobStatus(phase=phase, in_progress=len(entries), node_status=entries))
 
@@ -82,8 +82,8 @@ def test_a_mark_is_unanswered_until_its_node_says_a_word() -> None:
     assert metrics.unanswered([job(entry("a", "InProgress", since=START + 90))], START) == 0  # type: ignore[list-item]
 
 
-async def test_nothing_is_told_of_jobs_before_the_first_list() -> None:
-    """From 0 to the failures of last year would be an alert."""
+async def test_no_job_metrics_before_first_list() -> None:
+    """A jump from 0 to the failures of old jobs would trigger an alert."""
     told = ModuleMetrics(*metrics.ALL)
     client = Client(Connection(Config(server="http://127.0.0.1:1")), 1)
     exhibit = Exhibit(
@@ -101,7 +101,7 @@ async def test_nothing_is_told_of_jobs_before_the_first_list() -> None:
     assert told.numbers(metrics.SUSPENDED) == {(): 0}
 
 
-# ---- who else writes the status ------------------------------------------------------------------------------------
+# ---- other status writers -------------------------------------------------------------------------------------------
 
 VERSIONS = itertools.count(1)
 
@@ -117,7 +117,7 @@ def written(*fields: tuple[str, str, float]) -> bytes:
     ).encode()
 
 
-def test_who_else_writes_the_status_is_named_for_ten_minutes() -> None:
+def test_foreign_writer_is_reported_for_ten_minutes() -> None:
     contest = ForeignWriters()
     read = contest.reading(JOBS.read)
     ours = ("beehive", "status", START)
@@ -133,7 +133,7 @@ def test_who_else_writes_the_status_is_named_for_ten_minutes() -> None:
     assert contest.standing(START) == {}
 
 
-def test_the_warning_says_who_and_what_to_do() -> None:
+def test_foreign_writer_warning_names_manager_and_docs() -> None:
     assert warning({}) == ""
     said = warning({"south": "b", "north": "cloudcore", "east-9": "c"})
     assert said.startswith("c also writes the status of job east-9 and 2 more; ")

@@ -1,4 +1,4 @@
-"""Writes of the Lease that stand although their answers are lost: whoever holds it must notice that it is still his."""
+"""Lease writes that succeed although their responses are lost. The holder must notice that it still has the Lease."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -23,16 +23,16 @@ LEASE = f"/apis/coordination.k8s.io/v1/namespaces/{CONFIG.namespace}/leases/{CON
 
 
 class Claim:
-    """One process that wants the Lease, with the usual settings, on an API server in memory."""
+    """One election candidate with the default settings, on an in-memory API server."""
 
     def __init__(self, world: Environment, lost: Callable[[int], bool]) -> None:
-        """`lost` says of which of the renewals, counted from 1, the answer never comes."""
+        """Create the candidate. `lost` selects the renewals, counted from 1, whose response never arrives."""
         clock = lambda: datetime.fromtimestamp(world.now(), UTC)  # noqa: E731
         application = Application([*builtin.KINDS], 1000, 60.0, "", clock)
         application.make_namespace(CONFIG.namespace)
         self.client = MemoryClient(Connection(CONFIG), 30.0, application.asgi(), self._guard)
         self.told: list[float] = []
-        """The ends of the grants; 0.0 where it was lost."""
+        """The announced leadership expiry times. 0.0 marks a loss."""
         self.renewals = 0
         self._lost = lost
         self.leadership = Leadership(self.client, CONFIG, world, self.told.append)
@@ -44,7 +44,7 @@ class Claim:
             await asyncio.Event().wait()
 
     async def run(self, seconds: float) -> None:
-        """Claim it for so long, and stop in the middle of whatever is under way."""
+        """Run the election for this long, then cancel it even if a call is in flight."""
         task = asyncio.create_task(self.leadership.run(lambda: None))
         await asyncio.sleep(seconds)
         task.cancel()
@@ -56,14 +56,14 @@ class Claim:
 
 
 @pytest.mark.parametrize("jitter", [0.0, 0.5, 0.999])
-async def test_one_lost_answer_does_not_cost_the_lead(world: Environment, jitter: float) -> None:
+async def test_one_lost_response_does_not_end_leadership(world: Environment, jitter: float) -> None:
     claim = Claim(msgspec.structs.replace(world, random=lambda: jitter), lambda number: number % 5 == 0)
     await claim.run(300)
     assert claim.renewals > 60
     assert 0.0 not in claim.told
 
 
-async def test_who_ends_gives_the_lease_back_though_the_answer_to_its_last_renewal_is_missing(
+async def test_lease_is_released_after_unanswered_renewal(
     world: Environment,
 ) -> None:
     claim = Claim(world, lambda number: number == 3)

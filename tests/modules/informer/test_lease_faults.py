@@ -1,4 +1,4 @@
-"""The Lease through a proxy that breaks its calls, and with people who meddle with it."""
+"""Leader election with failing API calls and with outside changes to the Lease."""
 
 import asyncio
 
@@ -25,14 +25,14 @@ def cordon(node: Object) -> PatchNode:
     return PatchNode(**guards(node), operations=CORDON)
 
 
-async def test_who_cannot_renew_stops_in_time_and_leads_again_later(place: Place, proxy: Proxy) -> None:
+async def test_leader_stops_without_renewal_and_recovers(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     clock = asyncio.get_running_loop().time
     async with leading(place) as peers:
         proxy.fail(lambda request: "/leases" in request.path, hangs)
         hung = clock()
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until == 0.0, "the loss is told")
-        assert clock() - hung < 3.0  # nobody else may have it before
+        assert clock() - hung < 3.0  # before another process could acquire the Lease
         granted = [one.until for one in peers.all_of(LeadershipChanged)][-2]
         assert clock() >= granted
         before = proxy.count("PATCH")
@@ -44,7 +44,7 @@ async def test_who_cannot_renew_stops_in_time_and_leads_again_later(place: Place
         assert isinstance(answer, Patched)
 
 
-async def test_a_write_in_flight_is_not_waited_for_after_the_grant(place: Place, proxy: Proxy) -> None:
+async def test_in_flight_write_is_abandoned_when_leadership_ends(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     clock = asyncio.get_running_loop().time
     async with leading(place, request_timeout=Duration(60)) as peers:
@@ -55,7 +55,7 @@ async def test_a_write_in_flight_is_not_waited_for_after_the_grant(place: Place,
         assert clock() - began < 3.0
 
 
-async def test_a_write_may_take_longer_than_one_grant_that_is_renewed(place: Place, proxy: Proxy) -> None:
+async def test_slow_write_survives_lease_renewal(place: Place, proxy: Proxy) -> None:
     node = await place.node()
 
     async def slowly(request: web.Request) -> web.StreamResponse:
@@ -68,7 +68,7 @@ async def test_a_write_may_take_longer_than_one_grant_that_is_renewed(place: Pla
         assert isinstance(answer, Patched)
 
 
-async def test_who_drains_takes_no_lease(place: Place, proxy: Proxy) -> None:
+async def test_draining_process_does_not_acquire_lease(place: Place, proxy: Proxy) -> None:
     lease = place.config().lease
     path = f"/apis/coordination.k8s.io/v1/namespaces/{place.namespace}/leases"
     held = {"holderIdentity": "somebody", "leaseDurationSeconds": 3600}
@@ -82,7 +82,7 @@ async def test_who_drains_takes_no_lease(place: Place, proxy: Proxy) -> None:
     assert (await place.get(f"{path}/{lease.name}"))["spec"]["holderIdentity"] == ""
 
 
-async def test_who_ends_waits_for_the_write_in_flight_and_then_gives_the_lease_back(place: Place, proxy: Proxy) -> None:
+async def test_shutdown_finishes_write_before_releasing_lease(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     lease = place.config().lease
     path = f"/apis/coordination.k8s.io/v1/namespaces/{place.namespace}/leases/{lease.name}"
@@ -103,7 +103,7 @@ async def test_who_ends_waits_for_the_write_in_flight_and_then_gives_the_lease_b
     assert (await place.get(path))["spec"]["holderIdentity"] == ""
 
 
-async def test_a_deleted_lease_is_made_again(place: Place, proxy: Proxy) -> None:
+async def test_deleted_lease_is_recreated(place: Place, proxy: Proxy) -> None:
     lease = place.config().lease
     path = f"/apis/coordination.k8s.io/v1/namespaces/{place.namespace}/leases/{lease.name}"
     async with leading(place, lease=lease) as peers:
@@ -114,7 +114,7 @@ async def test_a_deleted_lease_is_made_again(place: Place, proxy: Proxy) -> None
         assert 0.0 not in [one.until for one in peers.all_of(LeadershipChanged)]
 
 
-async def test_a_stolen_lease_ends_the_lead(place: Place, proxy: Proxy) -> None:
+async def test_stolen_lease_ends_leadership(place: Place, proxy: Proxy) -> None:
     lease = place.config().lease
     path = f"/apis/coordination.k8s.io/v1/namespaces/{place.namespace}/leases/{lease.name}"
     async with leading(place, lease=lease) as peers:
@@ -123,9 +123,7 @@ async def test_a_stolen_lease_ends_the_lead(place: Place, proxy: Proxy) -> None:
     assert (await place.get(path))["spec"]["holderIdentity"] == "thief"
 
 
-async def test_a_lease_that_was_stolen_and_given_back_makes_no_grant_before_the_former_one_has_ended(
-    place: Place, proxy: Proxy
-) -> None:
+async def test_new_term_waits_for_previous_expiry(place: Place, proxy: Proxy) -> None:
     lease = place.config().lease
     path = f"/apis/coordination.k8s.io/v1/namespaces/{place.namespace}/leases/{lease.name}"
     clock = asyncio.get_running_loop().time
@@ -139,7 +137,7 @@ async def test_a_lease_that_was_stolen_and_given_back_makes_no_grant_before_the_
         assert clock() >= former
 
 
-async def test_without_election_it_leads_at_once_and_asks_for_no_lease(place: Place, proxy: Proxy) -> None:
+async def test_disabled_election_leads_without_lease(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     async with leading(place, leader_election=False) as peers:
         answer = await peers.ask(cordon(node))

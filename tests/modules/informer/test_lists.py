@@ -1,4 +1,4 @@
-"""Lists of large objects: sockets and the Lease live on the same loop, and what is known is not read again."""
+"""Lists of large objects must not block the event loop, and unchanged objects must not be decoded again."""
 
 import asyncio
 
@@ -20,7 +20,7 @@ LARGE = tuple(f"edge-{number:040}" for number in range(5000))
 
 
 class Reader:
-    """A reflector of jobs that takes down which it read, and how many turns others had had by then."""
+    """A job reflector that records each decoded job and the number of event loop iterations before it."""
 
     def __init__(self, place: Place) -> None:
         self.read: list[tuple[str, int]] = []
@@ -35,7 +35,7 @@ class Reader:
         return job
 
     async def list(self) -> list[tuple[str, int]]:
-        """A fresh list; what was read for it."""
+        """List again and return the jobs that were decoded."""
         self.read = []
         others = asyncio.create_task(self._others())
         await self.reflector.fresh()
@@ -55,12 +55,12 @@ async def reader(place: Place) -> Reader:
     return Reader(place)
 
 
-async def test_others_have_their_turn_between_the_large_objects_of_a_page(reader: Reader) -> None:
+async def test_list_yields_between_large_objects(reader: Reader) -> None:
     turns = [turn for _, turn in await reader.list()]
     assert len(set(turns)) == 3, turns
 
 
-async def test_only_what_changed_is_read_again(reader: Reader, place: Place) -> None:
+async def test_only_changed_objects_are_decoded(reader: Reader, place: Place) -> None:
     assert [name for name, _ in await reader.list()] == ["a", "b", "c"]
     await place.suspend("b")
     assert [name for name, _ in await reader.list()] == ["b"]
@@ -68,14 +68,14 @@ async def test_only_what_changed_is_read_again(reader: Reader, place: Place) -> 
     assert len(reader.told) == 4
 
 
-async def test_after_the_store_was_set_back_everything_is_read_again(reader: Reader) -> None:
-    """The same version may be another object then."""
+async def test_all_objects_are_decoded_after_etcd_restore(reader: Reader) -> None:
+    """After a restore, the same version may have different content."""
     await reader.list()
     reader.reflector.cache.floor += 1000
     assert [name for name, _ in await reader.list()] == ["a", "b", "c"]
 
 
-async def test_after_a_bookmark_the_watch_goes_on_from_there_without_a_list(place: Place, proxy: Proxy) -> None:
+async def test_watch_resumes_from_bookmark_without_list(place: Place, proxy: Proxy) -> None:
     bookmark = '{"type":"BOOKMARK","object":{"kind":"Node","metadata":{"resourceVersion":"4711"}}}\n'
     proxy.fail(watches("/nodes"), streams(close=False))
     proxy.fail(watches("/nodes"), streams(bookmark), times=1)

@@ -1,4 +1,4 @@
-"""Only the API server's word that an object is gone is believed; proxies and servers that start say 404 too."""
+"""A 404 means deletion only if the API server names the object. Proxies and starting servers also return 404."""
 
 import json
 
@@ -19,7 +19,7 @@ def not_found(name: str) -> Act:
 
 @pytest.mark.parametrize("act", [NO_ROUTE, refuses(404, "NotFound", "could not find the requested resource")])
 @pytest.mark.parametrize("conflict", [False, True], ids=["the write", "the reading after a conflict"])
-async def test_404_that_names_no_object_tells_nothing(place: Place, proxy: Proxy, act: Act, conflict: bool) -> None:
+async def test_404_without_object_name_is_unavailable(place: Place, proxy: Proxy, act: Act, conflict: bool) -> None:
     job, node = await place.job(), await place.node()
     async with leading(place) as peers:
         proxy.fail(lambda request: request.method == "PATCH", refuses(409, "Conflict") if conflict else act)
@@ -33,7 +33,7 @@ async def test_404_that_names_no_object_tells_nothing(place: Place, proxy: Proxy
         assert isinstance(of_secret, Away)
 
 
-async def test_job_whose_status_is_not_served_is_not_gone(place: Place, proxy: Proxy) -> None:
+async def test_missing_status_subresource_is_not_deletion(place: Place, proxy: Proxy) -> None:
     job = await place.job()
     async with leading(place) as peers:
         proxy.fail(lambda request: request.path.endswith("/status"), not_found(job["metadata"]["name"]))
@@ -41,7 +41,7 @@ async def test_job_whose_status_is_not_served_is_not_gone(place: Place, proxy: P
         assert isinstance(answer, Away)
 
 
-async def test_job_is_gone_with_its_definition(place: Place, proxy: Proxy) -> None:
+async def test_job_is_missing_when_crd_is_deleted(place: Place, proxy: Proxy) -> None:
     job = await place.job()
     async with leading(place) as peers:
         proxy.fail(lambda request: "/nodeupgradejobs/" in request.path, NO_ROUTE)

@@ -1,4 +1,4 @@
-"""The writer of Events keeps out of the way of what must be written, and is never silent for that."""
+"""The Event recorder yields to more urgent writes, but still makes progress under load."""
 
 import asyncio
 import math
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.virtual_time
 
 
 class Server:
-    """Takes every Event, and notes when."""
+    """A fake client that accepts every Event and records the time."""
 
     where = "the API server at nowhere"
 
@@ -43,7 +43,7 @@ def said(number: int) -> RecordEvent:
     return RecordEvent(kind="Node", name=f"n{number}", uid=f"u{number}", warning=False, reason="Started", note="x")
 
 
-async def test_events_wait_while_more_urgent_writes_are_under_way(world: Environment) -> None:
+async def test_events_wait_for_urgent_writes(world: Environment) -> None:
     loop = asyncio.get_running_loop()
     async with recording(world, lambda: loop.time() < 0.7) as (recorder, server):
         recorder.record(said(0))
@@ -51,7 +51,7 @@ async def test_events_wait_while_more_urgent_writes_are_under_way(world: Environ
     assert 0.7 <= server.at[0] <= 0.8
 
 
-async def test_a_server_that_is_always_busy_gets_a_few_at_a_time(world: Environment) -> None:
+async def test_small_batches_are_written_under_constant_load(world: Environment) -> None:
     async with recording(world, lambda: True) as (recorder, server):
         for number in range(100):
             recorder.record(said(number))
@@ -61,8 +61,8 @@ async def test_a_server_that_is_always_busy_gets_a_few_at_a_time(world: Environm
         assert len(server.at) == 100, "who ends does not wait"
 
 
-async def test_the_events_of_the_largest_fleet_find_room(world: Environment) -> None:
-    """Two of each of 10,000 nodes, before one of them is written."""
+async def test_queue_holds_events_of_largest_fleet(world: Environment) -> None:
+    """Queue two Events for each of 10,000 nodes before any is written."""
     async with recording(world, lambda: True) as (recorder, server):
         for number in range(20_000):
             recorder.record(said(number))

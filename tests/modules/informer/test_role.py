@@ -1,4 +1,4 @@
-"""The label `beehive/role: leader`, on the embedded API server: on one Pod at most, and on the right one."""
+"""The label `beehive/role: leader` must be on the leader's Pod only. The tests use the embedded API server."""
 
 import asyncio
 import contextlib
@@ -18,7 +18,7 @@ PODS = "/api/v1/namespaces/kubeedge/pods"
 
 
 class Pods:
-    """Three replicas, as a Deployment makes them."""
+    """Creates replica Pods and reads or sets their leader label."""
 
     def __init__(self, client: Client) -> None:
         self.client = client
@@ -58,11 +58,11 @@ async def running(role: Role) -> AsyncIterator[None]:
 
 async def until(look: Callable[[], Awaitable[list[str]]], wanted: list[str]) -> None:
     async with asyncio.timeout(10):
-        while await look() != wanted:  # noqa: ASYNC110 - seen from outside, with a deadline
+        while await look() != wanted:  # noqa: ASYNC110 - polls the API server
             await asyncio.sleep(0.01)
 
 
-async def test_a_process_takes_the_label_off_itself_and_a_leader_has_it_alone(server: Server) -> None:
+async def test_label_follows_leadership(server: Server) -> None:
     async with pods(server) as known:
         await known.made("one", "leader")
         await known.made("two")
@@ -78,7 +78,7 @@ async def test_a_process_takes_the_label_off_itself_and_a_leader_has_it_alone(se
             await until(known.leaders, [])
 
 
-async def test_a_new_leader_takes_it_off_one_that_cannot_do_so_itself(server: Server) -> None:
+async def test_new_leader_removes_label_from_dead_pod(server: Server) -> None:
     async with pods(server) as known:
         await known.made("dead", "leader")
         await known.made("new")
@@ -88,7 +88,7 @@ async def test_a_new_leader_takes_it_off_one_that_cannot_do_so_itself(server: Se
             await until(known.leaders, ["new"])
 
 
-async def test_it_tries_again_until_its_pod_is_there(server: Server, monkeypatch: Any, caplog: Any) -> None:
+async def test_labeling_is_retried_until_pod_exists(server: Server, monkeypatch: Any, caplog: Any) -> None:
     monkeypatch.setattr("modules.informer.leader_label._AGAIN", 0.01)
     async with pods(server) as known:
         role = Role(known.client, "kubeedge", "late", lambda: math.inf)

@@ -1,4 +1,4 @@
-"""A restore of etcd that no watch has noticed: they stay open and silent, and somebody else finds it out."""
+"""An etcd restore that leaves the watches open but silent, so that a list or a write must detect it."""
 
 import asyncio
 from collections.abc import Callable
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.virtual_time
 async def with_backup(
     world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> tuple[Theatre, Theatre, Callable[[], None]]:
-    """A store, its backup, and what lets the backup answer the informer's new calls."""
+    """Return a cluster, its backup, and a function that routes the informer's new calls to the backup."""
     theatre, backup = Theatre(world, ("a",)), Theatre(world, ("a",))
     for one in (theatre, backup):
         await one.furnish()
@@ -35,7 +35,7 @@ async def with_backup(
 
 
 @pytest.mark.parametrize("found_by", ["a fresh list", "a write"])
-async def test_every_watch_begins_anew(world: Environment, monkeypatch: pytest.MonkeyPatch, found_by: str) -> None:
+async def test_restore_restarts_all_watches(world: Environment, monkeypatch: pytest.MonkeyPatch, found_by: str) -> None:
     theatre, backup, restore = await with_backup(world, monkeypatch)
     for number in range(20):
         await theatre.admin.patch(f"{NODES}/a", b'{"metadata":{"labels":{"lost":"%d"}}}' % number, MERGE_PATCH)
@@ -55,15 +55,15 @@ async def test_every_watch_begins_anew(world: Environment, monkeypatch: pytest.M
         assert len(peers.all_of(StoreSetBack)) == 2, "once for jobs, once for Nodes"
 
 
-async def test_a_fresh_list_finds_it_though_only_bookmarks_moved_the_watch_of_jobs(
+async def test_fresh_list_detects_restore_after_only_bookmarks(
     world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """No job has changed since the backup, as on any day without an upgrade."""
+    """No job has changed since the backup, which is normal between upgrades."""
     theatre, backup, restore = await with_backup(world, monkeypatch)
     async with alone(Informer(theatre.reach, world, theatre.client_of(Deeds(0, False)))) as peers:
-        await asyncio.sleep(600)  # the renewals of the Lease alone raise the store's revision
+        await asyncio.sleep(600)  # only Lease renewals raise the revision
         restore()
-        await peers.ask(ListJobs(fresh=True))  # as a new leader
+        await peers.ask(ListJobs(fresh=True))  # as a new leader does
         await asyncio.sleep(2)
         assert peers.all_of(StoreSetBack)
         await backup.admin.patch(f"{JOBS}/north", b'{"spec":{"abort":true}}', MERGE_PATCH)

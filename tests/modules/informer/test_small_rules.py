@@ -1,4 +1,4 @@
-"""Settings, addresses, paths and shapes: small rules, each with what must not pass."""
+"""The informer's settings, connection setup, path validation and decoding."""
 
 import asyncio
 import subprocess
@@ -25,7 +25,7 @@ from tests.fakes.alone import alone
 from tests.fakes.jobs import a_job, with_status
 
 
-def test_defaults_are_those_of_the_papers() -> None:
+def test_documented_defaults() -> None:
     config = checked(Config())
     assert (config.namespace, config.leader_election) == ("kubeedge", True)
     lease = config.lease
@@ -52,17 +52,17 @@ def test_settings_are_read_from_yaml() -> None:
         (Config(watch_timeout=Duration(0)), "informer.watchTimeout"),
     ],
 )
-def test_settings_that_do_not_fit_are_refused(config: Config, said: str) -> None:
+def test_inconsistent_settings_are_rejected(config: Config, said: str) -> None:
     with pytest.raises(ConfigError, match=said):
         checked(config)
 
 
-def test_all_problems_come_at_once() -> None:
+def test_all_setting_problems_are_reported_together() -> None:
     with pytest.raises(ConfigError, match="2 problems"):
         checked(Config(server="http://a", kubeconfig="b", writes=0))
 
 
-# ---- where the API server is ---------------------------------------------------------------------------------------
+# ---- connection -----------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -72,11 +72,11 @@ def test_all_problems_come_at_once() -> None:
         ({"KUBERNETES_SERVICE_HOST": "fd00::1"}, "https://[fd00::1]:443"),
     ],
 )
-def test_in_a_pod_the_server_is_the_clusters(environment: dict[str, str], url: str) -> None:
+def test_in_cluster_server_address(environment: dict[str, str], url: str) -> None:
     assert Connection(Config(), environment).url == url
 
 
-def test_without_anything_it_says_what_to_give(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_configuration_suggests_kubeconfig(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     with pytest.raises(ConfigError, match="give a kubeconfig file"):
         Connection(Config(), {})
@@ -84,7 +84,7 @@ def test_without_anything_it_says_what_to_give(tmp_path: Path, monkeypatch: pyte
         Connection(Config(), {"KUBECONFIG": str(tmp_path / "none")})
 
 
-async def test_a_kubeconfig_that_makes_no_sense_is_an_error_of_configuration(tmp_path: Path) -> None:
+async def test_invalid_kubeconfig_is_config_error(tmp_path: Path) -> None:
     path = tmp_path / "config"
     no_context = "current-context: a\ncontexts: []\nclusters: []\n"
     for text, sentence in (
@@ -97,7 +97,7 @@ async def test_a_kubeconfig_that_makes_no_sense_is_an_error_of_configuration(tmp
                 await connection.session()
 
 
-async def test_files_that_are_not_there_yet_are_waited_for(tmp_path: Path) -> None:
+async def test_missing_files_are_transient_errors(tmp_path: Path) -> None:
     missing = str(tmp_path / "missing")
     async with Connection(Config(kubeconfig=missing), {}) as connection:
         with pytest.raises(UnavailableError, match="no such file"):
@@ -107,7 +107,7 @@ async def test_files_that_are_not_there_yet_are_waited_for(tmp_path: Path) -> No
             await connection.session()
 
 
-async def test_a_token_is_stripped_and_read_again_when_it_changes(tmp_path: Path) -> None:
+async def test_token_file_is_stripped_and_reloaded(tmp_path: Path) -> None:
     token = tmp_path / "token"
     token.write_text("one\n")
     async with Connection(Config(server="http://a", token_file=str(token)), {}) as connection:
@@ -115,12 +115,12 @@ async def test_a_token_is_stripped_and_read_again_when_it_changes(tmp_path: Path
         beside = tmp_path / "beside"
         beside.write_text("two")
         beside.rename(token)
-        await asyncio.sleep(0.3)  # the file is looked at each 0.25 s
+        await asyncio.sleep(0.3)  # the file is checked every 0.25 s
         assert connection.headers() == {"Authorization": "Bearer two"}
 
 
-async def test_refused_credentials_are_read_again_and_calls_in_flight_go_on(tmp_path: Path) -> None:
-    """Another token needs no new connection, another CA does; nothing that may be in use is closed."""
+async def test_credential_reload_keeps_active_sessions_open(tmp_path: Path) -> None:
+    """A new token reuses the session and a new CA replaces it. A session that may be in use is not closed."""
     ca, path = tmp_path / "ca.crt", tmp_path / "config"
 
     def write(token: str) -> None:
@@ -143,7 +143,7 @@ async def test_refused_credentials_are_read_again_and_calls_in_flight_go_on(tmp_
         session = await connection.session()
         assert connection.headers() == {"Authorization": "Bearer first"}
         write("second")
-        connection.renew(connection.generation - 1)  # somebody else has seen to it
+        connection.renew(connection.generation - 1)  # an outdated generation is ignored
         assert (await connection.session(), connection.generation) == (session, 1)
         connection.renew(connection.generation)
         assert await connection.session() is session
@@ -161,14 +161,14 @@ async def test_refused_credentials_are_read_again_and_calls_in_flight_go_on(tmp_
     assert newest.closed
 
 
-def test_errors_read_like_sentences() -> None:
+def test_connection_error_messages() -> None:
     assert explain(ConnectionRefusedError(111, "Connect call failed ('127.0.0.1', 1)")) == "connection refused"
     assert explain(TimeoutError()) == "no answer in time"
     assert explain(ValueError()) == "ValueError"
     assert explain(ValueError("two\nlines")) == "two lines"
 
 
-# ---- shapes --------------------------------------------------------------------------------------------------------
+# ---- paths, patches and decoding ------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -188,11 +188,11 @@ def test_errors_read_like_sentences() -> None:
         ("", False),
     ],
 )
-def test_paths_of_single_objects(path: str, good: bool) -> None:
+def test_api_path_validation(path: str, good: bool) -> None:
     assert is_api_path(path) is good
 
 
-def test_a_guarded_patch_begins_with_its_guards() -> None:
+def test_patch_starts_with_preconditions() -> None:
     operations = (PatchOperation("remove", "/metadata/finalizers"), PatchOperation("add", "/spec/a", None))
     assert msgspec.json.decode(guarded(operations, "u", "7")) == [
         {"op": "test", "path": "/metadata/uid", "value": "u"},
@@ -204,13 +204,13 @@ def test_a_guarded_patch_begins_with_its_guards() -> None:
 
 
 @pytest.mark.parametrize("version", ["", "x", "-1", "1.5"])
-def test_an_object_without_a_number_for_a_version_cannot_be_kept(version: str) -> None:
+def test_non_numeric_resource_version_is_rejected(version: str) -> None:
     raw = msgspec.json.encode({"metadata": {"name": "a", "resourceVersion": version}})
     with pytest.raises(ValueError, match="not a number"):
         NODES.read(raw)
 
 
-def test_a_secret_leaves_only_a_mark() -> None:
+def test_cached_secret_holds_only_a_hash() -> None:
     kind = secrets_in("kubeedge")
     body = {"metadata": {"name": "a", "resourceVersion": "7"}, "data": {"key": "c2VjcmV0"}}
     mark = kind.read(msgspec.json.encode(body))
@@ -219,27 +219,25 @@ def test_a_secret_leaves_only_a_mark() -> None:
     assert not kind.alike(mark, other)
 
 
-def test_a_job_is_read_with_all_that_rules_need() -> None:
+def test_job_decoding() -> None:
     raw = b'{"metadata":{"name":"a","resourceVersion":"7"},"spec":{"version":"v1.23.0","nodeNames":["n"],"retry":2}}'
     job = JOBS.read(raw)
     assert (job.spec.node_names, job.spec.retry, job.status.phase) == (("n",), 2, "")
 
 
 @pytest.mark.parametrize("raw", [b"", b"7", b"{", b'{"metadata":7}', b'{"metadata":{"name":7}}'])
-def test_the_header_of_anything_is_at_worst_empty(raw: bytes) -> None:
+def test_header_of_invalid_object_is_empty(raw: bytes) -> None:
     assert header(raw).name == ""
 
 
-def test_the_package_does_not_import_the_kubernetes_client() -> None:
-    """The registry imports it in every process; only making the module may cost a second and 70 MB."""
+def test_package_does_not_import_kubernetes_client() -> None:
+    """Every process imports the package. Only creating the module may cost a second and 70 MB."""
     code = "import sys, modules.informer; sys.exit('kubernetes_asyncio' in sys.modules or 'aiohttp' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False, cwd=Path(__file__).parents[3]).returncode == 0
 
 
-async def test_it_can_be_made_without_a_cluster_and_says_at_its_start_what_is_missing(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """`beehive routes` makes every module only to see what it declares."""
+async def test_missing_cluster_fails_at_run_not_creation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """`beehive routes` creates every module only to read its declarations."""
     for name in ("KUBECONFIG", "KUBERNETES_SERVICE_HOST"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -251,8 +249,8 @@ async def test_it_can_be_made_without_a_cluster_and_says_at_its_start_what_is_mi
 
 
 @pytest.mark.parametrize(("phase", "copies"), [("InProgress", 3), ("Completed", 1), ("Failure", 1)])
-def test_an_ended_job_keeps_equal_strings_once(phase: str, copies: int) -> None:
-    """It stays until somebody deletes it; one that runs is read too often for that."""
+def test_finished_job_deduplicates_strings(phase: str, copies: int) -> None:
+    """A finished job stays cached until it is deleted. A running job is decoded too often to justify the work."""
     names = ("edge-a", "edge-b", "edge-c")
     entries = tuple(NodeEntry(node_name=name, phase="Successful", since="2026-01-01T00:00:00Z") for name in names)
     job = with_status(a_job(*names), JobStatus(phase=phase, node_status=entries))

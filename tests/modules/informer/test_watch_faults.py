@@ -1,4 +1,4 @@
-"""Lists and watches through a proxy that breaks them: nothing is missed, nothing spins, and it says why it waits."""
+"""Lists and watches through a fault-injecting proxy: no lost changes, no busy loops, and visible errors."""
 
 import asyncio
 import json
@@ -41,7 +41,7 @@ BROKEN = '{"type":"ERROR","object":{"kind":"Status","code":500,"reason":"Interna
 
 
 async def sees(peers: Peers, place: Place, name: str, value: str) -> None:
-    """A change that is made now reaches the bus."""
+    """Label the Node and wait until the change is published on the bus."""
     await place.label(name, value)
     await hear(peers, NodeChanged, lambda said: (said.node.metadata.labels or {}).get("step") == value)
 
@@ -79,8 +79,8 @@ async def sees(peers: Peers, place: Place, name: str, value: str) -> None:
         "breaks",
     ],
 )
-async def test_a_watch_that_fails_is_mended(place: Place, proxy: Proxy, act: Act, lists_anew: bool) -> None:
-    """While it is broken one Node changes and one goes; both are told afterwards."""
+async def test_failed_watch_recovers(place: Place, proxy: Proxy, act: Act, lists_anew: bool) -> None:
+    """One Node changes and another is deleted while the watch is broken. Both are published afterwards."""
     name, doomed = await _two(place)
     async with alone(place.informer()) as peers:
         fault = proxy.fail(watches("/nodes"), act, times=2)
@@ -99,7 +99,7 @@ async def _two(place: Place) -> tuple[str, str]:
     return (await place.node())["metadata"]["name"], (await place.node())["metadata"]["name"]
 
 
-async def test_a_token_that_expires_is_followed_by_a_list_in_one_piece(place: Place, proxy: Proxy) -> None:
+async def test_expired_continue_token_causes_unpaged_list(place: Place, proxy: Proxy) -> None:
     for _ in range(3):
         await place.node()
     page = {"metadata": {"resourceVersion": "1", "continue": "expired"}, "items": []}
@@ -114,7 +114,7 @@ async def test_a_token_that_expires_is_followed_by_a_list_in_one_piece(place: Pl
     assert asked == ["GET /api/v1/nodes?limit=500", "GET /api/v1/nodes?limit=500&continue=expired", "GET /api/v1/nodes"]
 
 
-async def test_six_hundred_nodes_come_in_pages(place: Place, proxy: Proxy) -> None:
+async def test_large_list_is_paginated(place: Place, proxy: Proxy) -> None:
     names = [f"edge-{number:03}" for number in range(600)]
     for start in range(0, 600, 50):
         body = ({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}} for name in names[start : start + 50])
@@ -124,8 +124,8 @@ async def test_six_hundred_nodes_come_in_pages(place: Place, proxy: Proxy) -> No
     assert proxy.count("continue=") == 1
 
 
-async def test_a_half_open_watch_is_noticed(place: Place, proxy: Proxy) -> None:
-    """The server says nothing and does not end the watch in its time: half the time more, and it counts as dead."""
+async def test_half_open_watch_is_detected(place: Place, proxy: Proxy) -> None:
+    """A watch that stays silent for 1.5 times its timeout counts as dead."""
     name = (await place.node())["metadata"]["name"]
     fault = proxy.fail(watches("/nodes"), streams(close=False), times=1)
     clock = asyncio.get_running_loop().time
@@ -136,14 +136,12 @@ async def test_a_half_open_watch_is_noticed(place: Place, proxy: Proxy) -> None:
         assert clock() - began < 4
 
 
-def test_by_default_a_half_open_watch_is_noticed_within_45_seconds() -> None:
+def test_half_open_watch_default_limit_is_45_seconds() -> None:
     assert Config().watch_timeout * 1.5 <= 45
 
 
 @pytest.mark.parametrize("act", [streams(), refuses(410, "Expired")], ids=["ends", "410"])
-async def test_a_server_that_ends_every_watch_at_once_is_not_asked_in_a_hot_loop(
-    place: Place, proxy: Proxy, act: Act
-) -> None:
+async def test_immediately_closed_watches_back_off(place: Place, proxy: Proxy, act: Act) -> None:
     proxy.fail(watches("/nodes"), act)
     async with alone(place.informer()):
         await until(lambda: proxy.count("watch=true&resourceVersion") > 0, "it watches")
@@ -153,7 +151,7 @@ async def test_a_server_that_ends_every_watch_at_once_is_not_asked_in_a_hot_loop
     assert 2 <= len(asked) <= 13, asked
 
 
-async def test_a_missing_server_is_waited_for_visibly(place: Place, proxy: Proxy, server: Server) -> None:
+async def test_unreachable_server_is_shown_as_wait_reason(place: Place, proxy: Proxy, server: Server) -> None:
     gone = Proxy("http://127.0.0.1:1")
     async with gone:
         pass
@@ -163,7 +161,7 @@ async def test_a_missing_server_is_waited_for_visibly(place: Place, proxy: Proxy
         assert not peers.module.is_ready.is_set()
 
 
-async def test_it_is_ready_when_all_is_listed_and_not_before(place: Place, proxy: Proxy) -> None:
+async def test_ready_only_after_all_lists(place: Place, proxy: Proxy) -> None:
     await place.node()
     proxy.fail(lists("/nodeupgradejobs"), refuses(503, "ServiceUnavailable", "etcd is away"))
     async with alone(place.informer(), ready=False) as peers:
@@ -192,7 +190,7 @@ async def test_it_is_ready_when_all_is_listed_and_not_before(place: Place, proxy
     ],
     ids=["no definition", "no right", "no identity", "no JSON", "no version", "breaks"],
 )
-async def test_what_it_waits_for_is_said(place: Place, proxy: Proxy, act: Act, said: str) -> None:
+async def test_list_error_is_shown_as_wait_reason(place: Place, proxy: Proxy, act: Act, said: str) -> None:
     proxy.fail(lists("/nodeupgradejobs"), act)
     async with alone(place.informer(), ready=False) as peers:
         await until(lambda: said in peers.module.waits_for, f"it says {said!r}")
@@ -200,28 +198,28 @@ async def test_what_it_waits_for_is_said(place: Place, proxy: Proxy, act: Act, s
         await asyncio.wait_for(peers.module.is_ready.wait(), 20)
 
 
-async def test_a_list_that_hangs_is_given_up(place: Place, proxy: Proxy) -> None:
+async def test_hung_list_times_out(place: Place, proxy: Proxy) -> None:
     proxy.fail(lists("/nodes"), hangs, times=1)
     async with alone(place.informer(list_timeout=Duration(0.5)), ready=False) as peers:
         await until(lambda: "no answer in time" in peers.module.waits_for, "it says so")
         await asyncio.wait_for(peers.module.is_ready.wait(), 20)
 
 
-async def test_a_long_outage_shows_and_ends(place: Place, proxy: Proxy) -> None:
+async def test_outage_is_reported_and_cleared(place: Place, proxy: Proxy) -> None:
     name = (await place.node())["metadata"]["name"]
     async with alone(place.informer()) as peers:
         assert peers.module.waits_for == ""
         proxy.fail(lambda _: True, refuses(503, "ServiceUnavailable", "starting"))
         proxy.cut()
         await until(lambda: "starting" in peers.module.waits_for, "the outage shows")
-        assert peers.module.is_ready.is_set()  # it was, and the others go on
+        assert peers.module.is_ready.is_set()  # it stays ready, so other modules keep running
         proxy.heal()
         await sees(peers, place, name, "back")
         await until(lambda: peers.module.waits_for == "", "it is over")
 
 
-async def test_one_that_cannot_be_read_spoils_only_itself(place: Place, proxy: Proxy) -> None:
-    """In a list and in a watch: the others are told, and what was known of it stays."""
+async def test_invalid_object_does_not_affect_others(place: Place, proxy: Proxy) -> None:
+    """The invalid object appears in both a list and a watch, and the other objects are still published."""
     name = (await place.node())["metadata"]["name"]
     strange = {"metadata": {"name": "strange", "uid": "u", "resourceVersion": "2"}, "spec": {"unschedulable": "maybe"}}
     good = (await place.get(f"{NODES}/{name}")) | {"kind": "Node"}
@@ -235,8 +233,8 @@ async def test_one_that_cannot_be_read_spoils_only_itself(place: Place, proxy: P
         await sees(peers, place, name, "fine")
 
 
-async def test_a_late_watch_never_takes_a_write_back(place: Place, proxy: Proxy) -> None:
-    """News from before a write arrive after its answer: the cache keeps the answer, and says each state once."""
+async def test_delayed_watch_does_not_revert_write(place: Place, proxy: Proxy) -> None:
+    """Events from before a write arrive after its response. The cache keeps the response and publishes it once."""
     node = await place.node()
     name = node["metadata"]["name"]
     async with leading(place, watch_timeout=Duration(20)) as peers:
@@ -256,7 +254,7 @@ async def test_a_late_watch_never_takes_a_write_back(place: Place, proxy: Proxy)
         assert kept[name] == answer.object
 
 
-async def test_a_fresh_list_knows_what_the_watch_has_not_brought(place: Place, proxy: Proxy) -> None:
+async def test_fresh_list_sees_changes_before_watch(place: Place, proxy: Proxy) -> None:
     async with alone(place.informer(watch_timeout=Duration(20))) as peers:
         proxy.held.clear()
         doomed = await place.job()
@@ -277,8 +275,8 @@ async def test_a_fresh_list_knows_what_the_watch_has_not_brought(place: Place, p
         assert listed == {made["metadata"]["uid"], witness["metadata"]["uid"]}
 
 
-async def test_a_list_that_was_overtaken_is_not_taken_for_the_truth(place: Place, proxy: Proxy) -> None:
-    """It was read before a job was made and arrives after a newer list: the job must not be told as gone."""
+async def test_overtaken_list_is_discarded(place: Place, proxy: Proxy) -> None:
+    """A list read before a job's creation arrives after a newer list. The job must not be reported as deleted."""
     async with alone(place.informer(watch_timeout=Duration(20))) as peers:
         await until(lambda: proxy.count("/nodeupgradejobs?watch"), "the watch is open, so that it can be cut")
         arrive = asyncio.Event()
@@ -302,7 +300,7 @@ async def test_a_list_that_was_overtaken_is_not_taken_for_the_truth(place: Place
         assert len((await peers.ask(ListJobs())).items) == 2
 
 
-async def test_a_fresh_list_that_cannot_be_had_is_no_answer(place: Place, proxy: Proxy) -> None:
+async def test_failed_fresh_list_fails_request(place: Place, proxy: Proxy) -> None:
     async with alone(place.informer()) as peers:
         proxy.fail(lists("/nodeupgradejobs"), refuses(503, "ServiceUnavailable", "starting"))
         with pytest.raises(PeerFailedError, match="starting"):

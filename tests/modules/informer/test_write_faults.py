@@ -1,4 +1,4 @@
-"""Writes through a proxy that breaks them."""
+"""Writes through a fault-injecting proxy."""
 
 import asyncio
 from pathlib import Path
@@ -60,7 +60,7 @@ def cordon(node: Object) -> PatchNode:
     ],
     ids=["500", "503", "504", "401", "429", "302", "403", "400", "413", "no object", "breaks", "hangs"],
 )
-async def test_what_becomes_of_a_write(
+async def test_write_result_by_fault(
     place: Place, proxy: Proxy, act: Act, kind: type[Away | Denied], said: str
 ) -> None:
     node = await place.node()
@@ -74,7 +74,7 @@ async def test_what_becomes_of_a_write(
         assert isinstance(again, Patched)
 
 
-async def test_waiting_for_a_busy_server_is_not_time_that_the_server_takes(place: Place, proxy: Proxy) -> None:
+async def test_retry_after_delay_is_excluded_from_latency(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     async with leading(place) as peers:
         proxy.fail(calls("PATCH", NODES), refuses(429, "TooManyRequests", "later", retry_after="1"), times=2)
@@ -85,7 +85,7 @@ async def test_waiting_for_a_busy_server_is_not_time_that_the_server_takes(place
     assert 0 < answer.took < 1.5 < took
 
 
-async def test_a_busy_server_is_asked_again_when_it_said(place: Place, proxy: Proxy) -> None:
+async def test_429_is_retried_after_requested_delay(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     clock = asyncio.get_running_loop().time
     async with leading(place, request_timeout=Duration(6), lease=SLOW) as peers:
@@ -97,7 +97,7 @@ async def test_a_busy_server_is_asked_again_when_it_said(place: Place, proxy: Pr
         assert clock() - began >= 2
 
 
-async def test_a_conflict_whose_object_cannot_be_read_again_is_away(place: Place, proxy: Proxy) -> None:
+async def test_conflict_with_failed_reread_is_unavailable(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     async with leading(place) as peers:
         await place.label(node["metadata"]["name"], "changed")
@@ -106,7 +106,7 @@ async def test_a_conflict_whose_object_cannot_be_read_again_is_away(place: Place
         assert answer == Away("etcd is away")
 
 
-async def test_conflicts_without_end_are_answered_all_the_same(place: Place, proxy: Proxy) -> None:
+async def test_conflict_retries_are_limited(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     async with leading(place) as peers:
         fault = proxy.fail(calls("PATCH", NODES), refuses(409, "Conflict"))
@@ -115,8 +115,8 @@ async def test_conflicts_without_end_are_answered_all_the_same(place: Place, pro
         assert fault.hits <= 3
 
 
-async def test_a_write_that_takes_too_long_is_given_more_time_the_next_time(place: Place, proxy: Proxy) -> None:
-    """Or a large job on a slow server could never be written: the server drops what nobody waits for."""
+async def test_timeout_grows_after_slow_write(place: Place, proxy: Proxy) -> None:
+    """The server abandons a write when the client times out, so a fixed timeout could block a large job forever."""
     node = await place.node()
     async with leading(place, request_timeout=Duration(1), lease=SLOW) as peers:
 
@@ -133,7 +133,7 @@ async def test_a_write_that_takes_too_long_is_given_more_time_the_next_time(plac
         assert isinstance(second, Patched)
 
 
-async def test_one_slow_write_holds_up_nobody(place: Place, proxy: Proxy) -> None:
+async def test_slow_write_does_not_block_others(place: Place, proxy: Proxy) -> None:
     slow, quick = await place.node(), await place.node()
     path = f"{NODES}/{slow['metadata']['name']}"
     async with leading(place, request_timeout=Duration(5), lease=SLOW) as peers:
@@ -154,7 +154,7 @@ async def test_one_slow_write_holds_up_nobody(place: Place, proxy: Proxy) -> Non
         assert isinstance(await waiting, Patched)
 
 
-async def test_a_write_that_nobody_waits_for_is_not_begun(place: Place, proxy: Proxy) -> None:
+async def test_cancelled_write_is_not_sent(place: Place, proxy: Proxy) -> None:
     first, second = await place.node(), await place.node()
     async with leading(place, writes=1, request_timeout=Duration(5), lease=SLOW) as peers:
         gate = asyncio.Event()
@@ -178,7 +178,7 @@ async def test_a_write_that_nobody_waits_for_is_not_begun(place: Place, proxy: P
         assert proxy.count("PATCH") == 2
 
 
-async def test_writes_in_flight_end_before_the_module_does(place: Place, proxy: Proxy) -> None:
+async def test_shutdown_finishes_in_flight_writes(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     gate = asyncio.Event()
 
@@ -196,7 +196,7 @@ async def test_writes_in_flight_end_before_the_module_does(place: Place, proxy: 
         assert isinstance(await asked, Patched)
 
 
-async def test_a_token_is_read_again_when_it_is_refused(tmp_path: Path) -> None:
+async def test_rejected_token_is_reloaded(tmp_path: Path) -> None:
     token = tmp_path / "token"
     settings = ServerConfig(crds=[crd()], namespaces=["kubeedge"], token="right")
     async with Server(settings) as server:
@@ -211,7 +211,7 @@ async def test_a_token_is_read_again_when_it_is_refused(tmp_path: Path) -> None:
             assert not isinstance(secret, Away)
 
 
-async def test_a_namespace_that_is_missing_is_named(server: Server, proxy: Proxy) -> None:
+async def test_missing_namespace_is_reported(server: Server, proxy: Proxy) -> None:
     async with Place(Config(server=server.address, namespace="nowhere")) as place, alone(place.informer()) as peers:
         advice = "kubectl create namespace nowhere"
         await until(lambda: advice in peers.module.waits_for, "the advice about the Lease")
@@ -225,7 +225,7 @@ async def test_a_namespace_that_is_missing_is_named(server: Server, proxy: Proxy
 # ---- Events --------------------------------------------------------------------------------------------------------
 
 
-async def test_a_flood_of_events_stops_nobody_and_is_bounded(place: Place, proxy: Proxy) -> None:
+async def test_event_flood_does_not_block_writes(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     name, uid = node["metadata"]["name"], node["metadata"]["uid"]
     async with leading(place, lease=SLOW) as peers:
@@ -238,7 +238,7 @@ async def test_a_flood_of_events_stops_nobody_and_is_bounded(place: Place, proxy
         assert proxy.count("/events") <= 16, "one batch"
 
 
-async def test_an_event_that_failed_is_tried_again(place: Place, proxy: Proxy) -> None:
+async def test_failed_event_is_retried(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     async with alone(place.informer()) as peers:
         proxy.fail(calls("POST", "/events"), breaks, times=1)
@@ -257,7 +257,7 @@ async def test_an_event_that_failed_is_tried_again(place: Place, proxy: Proxy) -
 # ---- failure -------------------------------------------------------------------------------------------------------
 
 
-async def test_a_failing_task_fails_the_module_with_its_own_words(place: Place) -> None:
+async def test_task_exception_fails_module_unwrapped(place: Place) -> None:
     def broken() -> float:
         raise ZeroDivisionError("chance is out of order")
 
@@ -268,7 +268,7 @@ async def test_a_failing_task_fails_the_module_with_its_own_words(place: Place) 
     assert failed.group_contains(ZeroDivisionError, match="chance is out of order", depth=1)
 
 
-async def test_a_missing_object_is_missing(place: Place, proxy: Proxy) -> None:
+async def test_patch_of_deleted_object_returns_missing(place: Place, proxy: Proxy) -> None:
     node = await place.node()
     await place.delete(f"{NODES}/{node['metadata']['name']}")
     async with leading(place) as peers:
