@@ -1,5 +1,7 @@
-"""A scripted etcd cluster in place of the port. What it says is what real etcd said in the same place; the same
-scenarios run on real members in tests/real/test_etcdmanager_cluster.py."""
+"""A scripted etcd cluster that replaces the etcd client.
+
+Its responses match those of real etcd. tests/real/test_etcdmanager_cluster.py runs the same scenarios on real members.
+"""
 
 from collections.abc import Mapping
 from types import SimpleNamespace
@@ -20,23 +22,23 @@ from modules.etcdmanager.snapshot import ClusterSnapshot, Member, Probe, Progres
 
 
 class ScriptedCluster:
-    """Voters `m-1` … `m-n`; the first one leads. Both halves of the port, and the outcome of orders, in one."""
+    """A fake for both `Etcd` and `Changes`, with the voters `m-1` … `m-n`. The first voter is the leader."""
 
     def __init__(self, size: int = 3) -> None:
         self.members: dict[int, Member] = {}
         self.probes: dict[int, Probe] = {}
-        """Instead of a good answer."""
+        """Probe results that replace a member's healthy response."""
         self.leader = 1
         self.term = 2
         self.index = 100
         self.progress: Progress | None = None
         self.trouble = ""
-        """No endpoint answers."""
+        """If set, no endpoint responds, and this is the error."""
         self.fenced = True
         self.local = 1
         """The member at `localEndpoint`."""
         self.outcomes: list[Outcome] = []
-        """Of the next orders; without: done."""
+        """The outcomes of the next membership changes. When it is empty, changes succeed."""
         self.orders: list[Order] = []
         self.probed: list[frozenset[int]] = []
         self.looks = 0
@@ -51,7 +53,7 @@ class ScriptedCluster:
     def add(self, number: int, *, learner: bool = False, name: str | None = None) -> None:
         self.members[number] = Member(number, name or f"m-{number}", ("https://x:1",), learner)
 
-    # ---- as Etcd -----------------------------------------------------------------------------------------------
+    # ---- the Etcd interface -----------------------------------------------------------------------------------------
 
     async def look(self, nodes: Mapping[str, str], wishes: frozenset[str], leaving: frozenset[int]) -> Look:
         self.looks += 1
@@ -75,9 +77,9 @@ class ScriptedCluster:
         return self.local
 
     async def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing, as there are no connections."""
 
-    # ---- as Changes --------------------------------------------------------------------------------------------
+    # ---- the Changes interface --------------------------------------------------------------------------------------
 
     async def carry_out(self, order: Order, leader: Member) -> Outcome:
         assert leader.id == self.leader
@@ -105,7 +107,7 @@ class ScriptedCluster:
 
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> ScriptedCluster:
-    """It stands in for the port."""
+    """Replace the module's etcd client with a scripted cluster."""
     made = ScriptedCluster()
 
     def etcd(_: Config) -> ScriptedCluster:

@@ -1,4 +1,4 @@
-"""Nodes, and an API server's side that keeps what is written to them."""
+"""Node builders, and a fake informer that stores what is written to the Nodes."""
 
 from collections.abc import Callable
 from typing import Any
@@ -25,7 +25,7 @@ NAME = "etcd.k3s.cattle.io/node-name"
 
 
 def node(name: str, member: str, *conditions: NodeCondition, role: str = "true", **annotations: str) -> Node:
-    """`annotations` by their last part: `remove="true"`."""
+    """Build an etcd Node. Pass annotations without their prefix, as in `remove="true"`."""
     given = {f"etcd.k3s.cattle.io/{key.replace('_', '-')}": value for key, value in annotations.items()}
     values = {NAME: member, **given} if member else given
     metadata = ObjectMeta(name=name, uid=f"uid-{name}", labels={ETCD_LABEL: role}, annotations=values)
@@ -33,7 +33,7 @@ def node(name: str, member: str, *conditions: NodeCondition, role: str = "true",
 
 
 class ApiSide:
-    """Answers as the informer does, and keeps the Nodes."""
+    """A fake informer that answers requests from its own Nodes."""
 
     def __init__(self, *nodes: Node) -> None:
         self.nodes = {one.metadata.name: one for one in nodes}
@@ -59,7 +59,7 @@ class ApiSide:
         return dict(self.nodes[name].metadata.annotations or {})
 
     def write(self, name: str, condition: NodeCondition) -> None:
-        """As a stranger does."""
+        """Write a condition as another controller would."""
         self._condition(PatchNodeCondition(name=name, condition=condition))
 
     def _condition(self, patch: PatchNodeCondition) -> WriteAnswer:

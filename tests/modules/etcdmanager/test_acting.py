@@ -1,4 +1,4 @@
-"""Orders: one at a time, once, with a second look before and a third after."""
+"""Membership changes are applied one at a time and once, with a probe before and after each."""
 
 import asyncio
 
@@ -37,7 +37,7 @@ async def begin(peers: Peers, *nodes: object) -> ApiSide:
 
 
 class TestLearners:
-    async def test_the_promotion_shows_in_the_same_pass(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_promotion_is_visible_in_same_cycle(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers)
@@ -46,7 +46,7 @@ class TestLearners:
             assert len(peers.all_of(PatchNodeCondition)) == 4
             assert cluster.looks == 3
 
-    async def test_what_is_not_wanted_any_more_at_the_second_look_is_not_done(
+    async def test_change_is_dropped_if_second_probe_differs(
         self, world: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         cluster.add(4, learner=True)
@@ -62,9 +62,7 @@ class TestLearners:
             await begin(peers)
             assert cluster.orders == []
 
-    async def test_nothing_is_ordered_by_a_list_that_no_majority_confirmed(
-        self, world: Environment, cluster: ScriptedCluster
-    ) -> None:
+    async def test_no_change_without_confirmed_member_list(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         cluster.fenced = False
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
@@ -72,9 +70,7 @@ class TestLearners:
             await asyncio.sleep(100)
             assert cluster.orders == []
 
-    async def test_one_that_is_not_in_sync_is_asked_again_in_the_next_pass(
-        self, world: Environment, cluster: ScriptedCluster
-    ) -> None:
+    async def test_lagging_learner_is_retried_next_cycle(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         cluster.outcomes = [Outcome("wait", "in sync")]
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
@@ -86,10 +82,10 @@ class TestLearners:
             assert cluster.orders == [Promote(4, "m-4")] * 2
             assert side.reasons()["server-4"] == "MemberNotLearner"
 
-    async def test_every_pass_commits_an_entry_while_there_is_a_learner(
+    async def test_each_cycle_commits_entry_while_learner_exists(
         self, world: Environment, cluster: ScriptedCluster
     ) -> None:
-        """One that joined by a snapshot would hang on an idle cluster (spec/k3s-etcd.md 12b.3)."""
+        """A learner that joined from a snapshot would hang on an idle cluster."""
         cluster.add(4, learner=True)
         cluster.probes[4] = DEAD
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
@@ -97,7 +93,7 @@ class TestLearners:
             await asyncio.sleep(60)
             assert cluster.kept == 5
 
-    async def test_a_learner_that_does_not_move_is_evicted_after_five_minutes(
+    async def test_stalled_learner_is_evicted_after_five_minutes(
         self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.add(4, learner=True)
@@ -115,7 +111,7 @@ class TestLearners:
             assert cluster.own == {}
 
     @pytest.mark.parametrize("where", ["k3s", "own"])
-    async def test_the_clock_survives_a_change_of_the_observer(
+    async def test_stall_time_is_restored_from_progress_record(
         self, world: Environment, cluster: ScriptedCluster, where: str
     ) -> None:
         cluster.add(4, learner=True)
@@ -130,7 +126,7 @@ class TestLearners:
             await asyncio.sleep(75)
             assert cluster.orders == [Evict(4, "m-4")]
 
-    async def test_a_damaged_record_stops_nothing_and_is_named(
+    async def test_corrupt_progress_record_is_reported_and_ignored(
         self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.k3s = b"garbage"
@@ -142,10 +138,10 @@ class TestLearners:
 
 
 class TestOpenOutcome:
-    async def test_a_removal_without_an_answer_is_listed_again_never_sent_again_and_its_member_not_probed(
+    async def test_unanswered_removal_is_not_resent_or_probed(
         self, world: Environment, cluster: ScriptedCluster
     ) -> None:
-        """`Status` makes a member panic whose removal was just applied (spec/k3s-etcd.md 12b.3)."""
+        """A `Status` call makes a member panic if its removal was just applied."""
         cluster.outcomes = [Outcome("unknown", "did not answer in 5 s")] * 9
         carry_out = cluster.carry_out
 
@@ -167,7 +163,7 @@ class TestOpenOutcome:
             assert len(cluster.orders) == 1
             assert side.annotations("server-3")["etcd.k3s.cattle.io/removed-node-name"] == "m-3"
 
-    async def test_one_that_was_lost_is_ordered_anew_after_a_confirmed_list(
+    async def test_lost_removal_is_resent_after_confirmed_list(
         self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.outcomes = [Outcome("unknown", "did not answer in 5 s")]
@@ -178,7 +174,7 @@ class TestOpenOutcome:
             await asyncio.sleep(15)
             assert cluster.orders == [Remove(3, "m-3", "server-3")] * 2
 
-    async def test_nothing_is_ordered_when_the_lease_runs_out_meanwhile(
+    async def test_no_change_if_lease_expires_during_probe(
         self, world: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         cluster.add(4, learner=True)
@@ -197,7 +193,7 @@ class TestOpenOutcome:
 
 
 class TestRemoval:
-    async def test_a_member_is_removed_and_its_node_says_so(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_removal_is_recorded_on_node(self, world: Environment, cluster: ScriptedCluster) -> None:
         asked = node("server-3", "m-3", remove="True", node_address="10.0.0.3")
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers, *FOUR[:2], asked)
@@ -211,16 +207,14 @@ class TestRemoval:
             assert len(cluster.orders) == 1
             assert len(peers.all_of(RecordEvent)) == 1
 
-    async def test_a_leader_hands_over_in_one_pass_and_is_removed_in_a_later_one(
-        self, world: Environment, cluster: ScriptedCluster
-    ) -> None:
+    async def test_leader_is_moved_before_its_removal(self, world: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             await begin(peers, node("server-1", "m-1", remove="true"), *FOUR[1:3])
             assert cluster.orders == [MoveLeader(3, "m-3")]
             await asyncio.sleep(15)
             assert cluster.orders == [MoveLeader(3, "m-3"), Remove(1, "m-1", "server-1")]
 
-    async def test_a_refusal_stands_on_the_node_with_its_reason_until_it_can_be_done(
+    async def test_refused_removal_is_annotated_until_possible(
         self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.probes[2] = DEAD
@@ -237,15 +231,15 @@ class TestRemoval:
             assert REFUSED not in side.annotations("server-3")
 
     @pytest.mark.parametrize("value", ["false", "", "yes", "1"])
-    async def test_other_values_ask_nothing(self, world: Environment, cluster: ScriptedCluster, value: str) -> None:
+    async def test_other_annotation_values_do_not_remove(
+        self, world: Environment, cluster: ScriptedCluster, value: str
+    ) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             await begin(peers, *FOUR[:2], node("server-3", "m-3", remove=value))
             assert cluster.orders == []
 
-    async def test_a_node_that_rejoined_can_be_removed_again(
-        self, world: Environment, cluster: ScriptedCluster
-    ) -> None:
-        """K3s takes the second wish for the rejoining (spec/k3s-etcd.md 7.1)."""
+    async def test_rejoined_node_can_be_removed_again(self, world: Environment, cluster: ScriptedCluster) -> None:
+        """K3s treats a second removal request as the Node rejoining."""
         again = node("server-3", "m-3", remove="true", removed_node_name="m-3-old")
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             await begin(peers, *FOUR[:2], again)

@@ -1,4 +1,4 @@
-"""The shipped examples are settings that can be used, and both ways to run are among them."""
+"""The shipped example configurations are valid and cover both deployment modes."""
 
 from pathlib import Path
 
@@ -14,7 +14,7 @@ EXAMPLES = Path(__file__).resolve().parents[3] / "configs" / "examples" / "etcd"
 
 @pytest.mark.parametrize("name", ["k3s", "cluster"])
 @pytest.mark.parametrize("hints", [False, True])
-def test_an_example_loads_also_with_its_hints(name: str, hints: bool) -> None:
+def test_example_loads_with_and_without_commented_settings(name: str, hints: bool) -> None:
     text = (EXAMPLES / f"{name}.yaml").read_text(encoding="utf-8")
     if hints:
         text = "\n".join(
@@ -30,5 +30,5 @@ def test_an_example_loads_also_with_its_hints(name: str, hints: bool) -> None:
         assert etcd.annotations.startswith("etcd.rke2") == (name == "k3s")
 
 
-def test_every_example_is_tried() -> None:
+def test_all_examples_are_covered() -> None:
     assert {file.name for file in EXAMPLES.iterdir()} == {"k3s.yaml", "cluster.yaml"}

@@ -1,4 +1,4 @@
-"""What we lean on in aetcd 1.0.0, and that nobody pays for it who has no etcd."""
+"""The parts of aetcd 1.0.0 that Beehive relies on, and the module's behavior without etcd."""
 
 import asyncio
 import importlib.metadata
@@ -38,31 +38,31 @@ CALLS = {
 
 
 class _Channel:
-    """What a stub asks of a channel."""
+    """A fake gRPC channel that returns each method's path."""
 
     def __getattr__(self, _: str) -> object:
         return lambda path, **_: path
 
 
-def test_it_is_pinned() -> None:
+def test_aetcd_version_is_pinned() -> None:
     assert importlib.metadata.version("aetcd") == "1.0.0"
     pyproject = (Path(__file__).resolve().parents[3] / "pyproject.toml").read_text(encoding="utf-8")
     assert '"aetcd==1.0.0"' in pyproject
 
 
 @pytest.mark.parametrize("name", FIELDS)
-def test_its_messages_have_the_fields_that_we_read_and_write(name: str) -> None:
+def test_aetcd_messages_have_required_fields(name: str) -> None:
     assert FIELDS[name] <= {field.name for field in getattr(rpc, name).DESCRIPTOR.fields}
 
 
 @pytest.mark.parametrize("name", CALLS)
-def test_its_stubs_have_the_calls_that_we_make(name: str) -> None:
+def test_aetcd_stubs_have_required_methods(name: str) -> None:
     stub = getattr(rpc, name)(_Channel())
     for call in CALLS[name]:
         assert getattr(stub, call) == f"/etcdserverpb.{name.removesuffix('Stub')}/{call}"
 
 
-def test_who_has_no_endpoints_does_not_import_grpc() -> None:
+def test_grpc_is_not_imported_without_endpoints() -> None:
     code = (
         "import sys; from beehive.journal import Journal; from beehive.environment import Environment;"
         "from pathlib import Path;"
@@ -73,19 +73,19 @@ def test_who_has_no_endpoints_does_not_import_grpc() -> None:
     assert told.stdout == "[]\n"
 
 
-def test_resting_and_working_hold_the_same_conversation() -> None:
+def test_idle_and_active_module_declare_same_messages() -> None:
     assert Resting.accepts == EtcdManager.accepts
     assert Resting.sends == EtcdManager.sends
     assert Resting.asks == EtcdManager.asks
 
 
 @pytest.mark.virtual_time
-async def test_resting_holds_nobody_back_and_says_nothing_else(world: Environment, tmp_path: Path) -> None:
+async def test_idle_module_publishes_only_empty_evaluation(world: Environment, tmp_path: Path) -> None:
     async with alone(etcdmanager.make(Config(), world, Journal(tmp_path)), world=world) as peers:
         peers.publish(LeadershipChanged(until=0.0))
         await asyncio.sleep(60)
         assert peers.said == []
-        for _ in range(2):  # the first may have been lost
+        for _ in range(2):  # the first event may have been dropped
             peers.publish(LeadershipChanged(until=1e9))
             assert (await peers.heard(MembershipJudged)).critical_nodes == ()
         assert len(peers.said) == 2
@@ -94,7 +94,7 @@ async def test_resting_holds_nobody_back_and_says_nothing_else(world: Environmen
 @pytest.mark.parametrize(
     "url", ["", "x", "ftp://h:1", "https://h", "https://h:1/x", "https://u@h:1", "https://[::1:2", "//"]
 )
-async def test_what_is_no_client_url_is_refused_before_anything_is_sent(url: str) -> None:
+async def test_invalid_client_url_is_rejected_locally(url: str) -> None:
     channels = Channels(Config(endpoints=(url,)))
     with pytest.raises(EtcdError) as refused:
         await channels.call(url, rpc.MaintenanceStub, "Status", rpc.StatusRequest(), 1)

@@ -1,4 +1,4 @@
-"""The shell of etcdmanager: when it looks, what it writes, what it says when etcd is away."""
+"""The etcdmanager's I/O layer: when it probes, what it writes, and how it reports an etcd outage."""
 
 import asyncio
 
@@ -31,7 +31,7 @@ def written(peers: Peers) -> list[tuple[str, str, str]]:
     return [(one.name, one.condition.status, one.condition.reason) for one in peers.all_of(PatchNodeCondition)]
 
 
-async def test_only_the_holder_of_the_lease_looks(world: Environment, cluster: ScriptedCluster) -> None:
+async def test_only_lease_holder_probes(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         ApiSide(*NODES).behind(peers)
         await asyncio.sleep(60)
@@ -42,7 +42,7 @@ async def test_only_the_holder_of_the_lease_looks(world: Environment, cluster: S
         assert len(peers.all_of(MembershipJudged)) <= 2
 
 
-async def test_conditions_are_written_once_and_again_only_as_a_heartbeat(
+async def test_unchanged_conditions_are_rewritten_only_as_heartbeat(
     world: Environment, cluster: ScriptedCluster
 ) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
@@ -60,7 +60,7 @@ async def test_conditions_are_written_once_and_again_only_as_a_heartbeat(
         assert first.condition.last_heartbeat_time != again.condition.last_heartbeat_time
 
 
-async def test_a_write_that_failed_is_tried_in_the_next_pass(world: Environment, cluster: ScriptedCluster) -> None:
+async def test_failed_write_is_retried_next_cycle(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         side = ApiSide(NODES[0])
         side.refuses = lambda _: Away("503")
@@ -70,7 +70,7 @@ async def test_a_write_that_failed_is_tried_in_the_next_pass(world: Environment,
         assert len(written(peers)) == 3
 
 
-async def test_an_etcd_that_is_away_is_waited_for_visibly_and_after_three_periods_nobody_believes_the_old_conditions(
+async def test_etcd_outage_marks_conditions_stale_after_three_periods(
     world: Environment, cluster: ScriptedCluster
 ) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
@@ -94,14 +94,14 @@ async def test_an_etcd_that_is_away_is_waited_for_visibly_and_after_three_period
         assert peers.module.waits_for == ""
 
 
-async def test_without_endpoints_it_does_nothing(world: Environment) -> None:
+async def test_idle_without_endpoints(world: Environment) -> None:
     async with alone(EtcdManager(Config(), world), world=world) as peers:
         lead(peers)
         await asyncio.sleep(1000)
         assert peers.said == []
 
 
-async def test_a_new_leader_has_its_verdict_at_once(world: Environment, cluster: ScriptedCluster) -> None:
+async def test_new_leader_evaluates_immediately(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         ApiSide(*NODES).behind(peers)
         for _ in range(3):
@@ -110,9 +110,7 @@ async def test_a_new_leader_has_its_verdict_at_once(world: Environment, cluster:
             await peers.heard(MembershipJudged, timeout=1)
 
 
-async def test_a_leader_lost_is_unknown_in_the_first_pass_that_sees_it(
-    world: Environment, cluster: ScriptedCluster
-) -> None:
+async def test_lost_etcd_leader_is_reported_in_first_cycle(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         side = ApiSide(*NODES)
         side.behind(peers)
@@ -130,7 +128,7 @@ async def test_a_leader_lost_is_unknown_in_the_first_pass_that_sees_it(
 
 @pytest.mark.long
 @pytest.mark.parametrize("seconds", [1, 3600 * 24])
-async def test_a_day_of_passes_without_a_change_writes_nothing_but_heartbeats(
+async def test_stable_cluster_causes_only_heartbeat_writes(
     world: Environment, cluster: ScriptedCluster, seconds: int
 ) -> None:
     config = Config(endpoints=("https://x:1",), period=Duration(15), heartbeat=Duration(300))
@@ -146,9 +144,7 @@ async def test_a_day_of_passes_without_a_change_writes_nothing_but_heartbeats(
         assert cluster.orders == []
 
 
-async def test_a_heartbeat_of_the_lease_that_fails_stops_the_writing(
-    world: Environment, cluster: ScriptedCluster
-) -> None:
+async def test_expired_lease_stops_writes(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         ApiSide(*NODES).behind(peers)
         lead(peers, asyncio.get_running_loop().time() + 20)
@@ -167,18 +163,16 @@ async def test_a_heartbeat_of_the_lease_that_fails_stops_the_writing(
         ({"http_url": "127.0.0.1:2382"}, "httpUrl"),
     ],
 )  # fmt: skip
-def test_settings_that_do_not_fit_each_other_are_named(
-    world: Environment, settings: dict[str, object], field: str
-) -> None:
+def test_invalid_settings_are_named(world: Environment, settings: dict[str, object], field: str) -> None:
     with pytest.raises(ConfigError) as wrong:
         EtcdManager(Config(**settings), world)  # type: ignore[arg-type]
     assert f"etcdmanager.{field}" in [problem.path for problem in wrong.value.problems]
 
 
-def test_the_defaults_fit() -> None:
+def test_defaults_are_valid() -> None:
     assert checked(Config()) == Config()
 
 
 @pytest.mark.parametrize("url", ["https://127.0.0.1:2382", "https://{host}:2382", "http://[::1]:2382"])
-def test_where_the_leader_tells_may_be_set(url: str) -> None:
+def test_valid_http_url_is_accepted(url: str) -> None:
     assert checked(Config(http_url=url)).http_url == url

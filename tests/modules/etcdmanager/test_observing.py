@@ -1,4 +1,4 @@
-"""Beside other writers: K3s, or one process of ours per server; and what the report says."""
+"""Running next to K3s or with one Beehive process per server, and the content of the report."""
 
 import asyncio
 import logging
@@ -41,7 +41,7 @@ def theirs(now: float, reason: str = "MemberNotLearner") -> NodeCondition:
 
 
 class TestBesideK3s:
-    async def test_it_only_observes_says_so_once_and_takes_over_after_ten_minutes(
+    async def test_observes_only_until_k3s_is_silent_for_ten_minutes(
         self, world: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
     ) -> None:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
@@ -62,9 +62,7 @@ class TestBesideK3s:
             assert len(peers.all_of(PatchNodeCondition)) == 4
             assert cluster.orders == [Promote(4, "m-4")]
 
-    async def test_one_that_begins_to_write_beside_us_is_left_alone(
-        self, world: Environment, cluster: ScriptedCluster
-    ) -> None:
+    async def test_stops_writing_when_k3s_starts(self, world: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = ApiSide(*THREE)
             side.behind(peers)
@@ -78,7 +76,9 @@ class TestBesideK3s:
             await asyncio.sleep(500)
             assert len(peers.all_of(PatchNodeCondition)) == 3
 
-    async def test_a_second_process_of_ours_goes_on_at_once(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_new_beehive_process_takes_over_immediately(
+        self, world: Environment, cluster: ScriptedCluster
+    ) -> None:
         side, last = ApiSide(*THREE), [theirs(START)]
         for _ in range(2):
             async with alone(EtcdManager(CONFIG, world), world=world) as peers:
@@ -94,9 +94,7 @@ class TestBesideK3s:
             await asyncio.sleep(1)
         assert set(side.reasons().values()) == {"LeaderMissing"}
 
-    async def test_who_leads_again_does_not_take_its_successor_for_a_stranger(
-        self, world: Environment, cluster: ScriptedCluster
-    ) -> None:
+    async def test_other_replica_is_not_mistaken_for_k3s(self, world: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = ApiSide(*THREE)
             side.behind(peers)
@@ -110,7 +108,7 @@ class TestBesideK3s:
             assert side.condition("server-2").reason == "MemberNotLearner"
             assert MARK in side.annotations("server-2")
 
-    async def test_observe_only_by_configuration(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_observe_only_setting(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         config = Config(endpoints=CONFIG.endpoints, observe_only=True)
         async with alone(EtcdManager(config, world), world=world) as peers:
@@ -125,7 +123,7 @@ class TestBesideK3s:
 
 
 class TestOnePerServer:
-    async def test_beside_the_leader_it_acts(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_acts_when_local_member_leads(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         async with alone(EtcdManager(LOCAL, world), world=world) as peers:
             side = ApiSide(*THREE)
@@ -138,7 +136,7 @@ class TestOnePerServer:
             assert side.report.observer == "https://127.0.0.1:1"
 
     @pytest.mark.parametrize("local", [2, 0])
-    async def test_beside_another_member_it_observes_and_tells_the_house(
+    async def test_only_publishes_when_local_member_follows(
         self, world: Environment, cluster: ScriptedCluster, local: int
     ) -> None:
         cluster.local = local
@@ -151,7 +149,7 @@ class TestOnePerServer:
             assert (cluster.orders, peers.all_of(PatchNodeCondition), side.reports) == ([], [], 0)
             assert len(peers.all_of(MembershipJudged)) == 67
 
-    async def test_beside_another_member_it_says_when_nobody_leads_for_three_passes(
+    async def test_follower_reports_missing_leader_after_three_cycles(
         self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.local = 2
@@ -166,9 +164,7 @@ class TestOnePerServer:
             await asyncio.sleep(15)
             assert set(side.reasons().values()) == {"LeaderMissing"}
 
-    async def test_beside_another_member_it_says_when_the_acting_one_fell_silent(
-        self, world: Environment, cluster: ScriptedCluster
-    ) -> None:
+    async def test_follower_marks_old_conditions_stale(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.local = 2
         async with alone(EtcdManager(LOCAL, world), world=world) as peers:
             side = ApiSide(*(node(f"server-{n}", f"m-{n}", theirs(START)) for n in range(1, 4)))
@@ -177,9 +173,7 @@ class TestOnePerServer:
             await asyncio.sleep(900)
             assert set(side.reasons().values()) == {"ObserverStale"}
 
-    async def test_whose_member_begins_to_lead_acts_from_the_next_pass(
-        self, world: Environment, cluster: ScriptedCluster
-    ) -> None:
+    async def test_acts_once_local_member_becomes_leader(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.local = 2
         cluster.add(4, learner=True)
         async with alone(EtcdManager(LOCAL, world), world=world) as peers:
@@ -202,7 +196,7 @@ class TestNames:
             (Config(endpoints=("https://x:1",), name_annotation=OWN_NAME), ""),
         ],
     )
-    async def test_rke2_and_kubeadm_by_configuration(
+    async def test_member_name_settings_for_rke2_and_kubeadm(
         self, world: Environment, cluster: ScriptedCluster, config: Config, annotation: str
     ) -> None:
         made = node("m-1", "")
@@ -218,7 +212,7 @@ class TestNames:
 
 
 class TestReport:
-    async def test_it_is_written_when_it_says_something_new(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_report_is_written_on_change(self, world: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = ApiSide(*THREE)
             side.behind(peers)
@@ -235,7 +229,7 @@ class TestReport:
             assert side.report.may_go_down.startswith("No: 2 of 3 voters answer")
             assert [one.why for one in side.report.members] == ["", "", "it is dead"]
 
-    async def test_a_missing_config_map_is_named_and_stops_nothing(
+    async def test_missing_config_map_is_logged_and_tolerated(
         self, world: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
     ) -> None:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
@@ -252,7 +246,7 @@ class TestReport:
             await asyncio.sleep(15)
             assert side.report is not None
 
-    async def test_numbers_for_the_metrics(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_gauge_values(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         cluster.probes[4] = cluster.probes[3] = DEAD
         module = EtcdManager(CONFIG, world)
@@ -271,7 +265,7 @@ class TestReport:
             await asyncio.sleep(15)
             assert module.gauges == {}
 
-    async def test_each_bad_endpoint_is_named_in_one_log_line_and_in_the_report(
+    async def test_bad_endpoint_is_logged_once_and_reported(
         self, world: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
     ) -> None:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
