@@ -1,4 +1,4 @@
-"""The webhook on a real bus and over real TLS on loopback; the API server's objects are in memory."""
+"""Helpers that run the webhook on a real bus with TLS on loopback, against in-memory API objects."""
 
 import asyncio
 import socket
@@ -31,14 +31,14 @@ WORLD = Environment()
 
 
 class Secrets:
-    """One Secret, by compare and swap."""
+    """One in-memory Secret with compare-and-swap semantics."""
 
     def __init__(self, **data: bytes) -> None:
         self.data, self.version = dict(data), 1 if data else 0
         self.away = 0
-        """How often the API server is away before it answers."""
+        """The number of reads that fail before the API server responds."""
         self.stale = 0
-        """How many writes lose a race."""
+        """The number of writes that get a conflict."""
 
     def get(self, _: GetSecret) -> Secret | Away:
         if self.away:
@@ -61,7 +61,7 @@ def config(**more: Any) -> Config:
 
 
 def answering(peers: Peers, secrets: Secrets, nodes: Nodes = Nodes(()), jobs: Jobs = Jobs(())) -> None:  # noqa: B008
-    """What the informer answers."""
+    """Register the fake informer's responses."""
     peers.answer(GetSecret, secrets.get)
     peers.answer(PutSecret, secrets.put)
     peers.answer(ListNodes, lambda _: nodes)
@@ -70,7 +70,7 @@ def answering(peers: Peers, secrets: Secrets, nodes: Nodes = Nodes(()), jobs: Jo
 
 @asynccontextmanager
 async def serving(module: Admission, secrets: Secrets) -> AsyncIterator[Peers]:
-    """The module at work, its webhook answering."""
+    """Run the module, and yield once its webhook is listening."""
     async with alone(module, name="admission", world=WORLD) as peers:
         answering(peers, secrets)
         await until(lambda: module.ca and not peers.module.waits_for and listens(module.port))
@@ -85,12 +85,12 @@ def listens(port: int) -> bool:
 async def until(check: Any) -> None:
     """Wait until `check()` holds."""
     async with asyncio.timeout(20):
-        while not check():  # noqa: ASYNC110 - what is waited for sets no event
+        while not check():  # noqa: ASYNC110 - the condition sets no event
             await asyncio.sleep(0.01)
 
 
 def client(module: Admission) -> httpx.AsyncClient:
-    """Trusts the module's CA alone, as the API server does."""
+    """Return an HTTP client that trusts only the module's CA, as the API server does."""
     trust = ssl.create_default_context(cadata=module.ca.decode())
     return httpx.AsyncClient(verify=trust, base_url=f"https://127.0.0.1:{module.port}", trust_env=False)
 

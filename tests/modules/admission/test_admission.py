@@ -20,7 +20,7 @@ from tests.rules.test_review import UID, job, request
 from tests.rules.test_review import review as asked
 
 
-async def test_it_answers_at_its_own_path_and_at_kubeedges() -> None:
+async def test_validates_on_beehive_and_kubeedge_paths() -> None:
     module = Admission(config(), WORLD)
     async with serving(module, Secrets()), client(module) as http:
         for path in ("/validate", "/nodeupgradejobs"):
@@ -49,7 +49,7 @@ BAD: tuple[Asked, ...] = (
 )
 
 
-async def test_a_bad_request_gets_a_sentence_and_the_next_is_served() -> None:
+async def test_bad_request_gets_error_and_server_continues() -> None:
     module = Admission(config(), WORLD)
     async with serving(module, Secrets()), client(module) as http:
         for method, path, body, headers, status in BAD:
@@ -60,7 +60,7 @@ async def test_a_bad_request_gets_a_sentence_and_the_next_is_served() -> None:
             assert good.status_code == 200
 
 
-async def test_a_bug_in_a_rule_spoils_one_review_and_its_id_is_in_the_log(
+async def test_validation_exception_fails_one_review_with_logged_id(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def trips(_: object) -> None:
@@ -81,7 +81,7 @@ async def test_a_bug_in_a_rule_spoils_one_review_and_its_id_is_in_the_log(
         assert module.counters == {500: 1, 200: 1}
 
 
-async def test_many_reviews_at_once_do_not_hold_the_loop() -> None:
+async def test_concurrent_reviews_succeed() -> None:
     module = Admission(config(), WORLD)
     body = asked(request(new=job(nodeNames=[f"edge-{i}" for i in range(100)])))
     async with serving(module, Secrets()), client(module) as http:
@@ -90,10 +90,10 @@ async def test_many_reviews_at_once_do_not_hold_the_loop() -> None:
         assert len(answers[0].json()["response"]["warnings"]) == 1, "there is no Node edge-0 …"
 
 
-# ---- what the API server knows ---------------------------------------------------------------------------------------
+# ---- warnings -------------------------------------------------------------------------------------------------------
 
 
-async def test_warnings_come_from_what_the_informer_knows_and_a_burst_asks_once() -> None:
+async def test_burst_of_reviews_shares_one_informer_request() -> None:
     module = Admission(config(), WORLD)
     body = asked(request(new=job(nodeNames=["edge-a", "edge-b"])))
     async with alone(module, name="admission", world=WORLD) as peers:
@@ -110,7 +110,7 @@ async def test_warnings_come_from_what_the_informer_knows_and_a_burst_asks_once(
         ]
 
 
-async def test_an_informer_that_is_silent_costs_the_warnings_and_nothing_else() -> None:
+async def test_silent_informer_only_omits_warnings() -> None:
     module = Admission(config(), WORLD)
     async with alone(module, name="admission", world=WORLD) as peers:
         answering(peers, Secrets())
@@ -129,10 +129,10 @@ async def test_an_informer_that_is_silent_costs_the_warnings_and_nothing_else() 
         over.set()
 
 
-# ---- the other questions ---------------------------------------------------------------------------------------------
+# ---- mutation and conversion ----------------------------------------------------------------------------------------
 
 
-async def test_it_adds_defaults_at_its_own_path_and_at_kubeedges() -> None:
+async def test_mutates_on_beehive_and_kubeedge_paths() -> None:
     module = Admission(config(), WORLD)
     async with serving(module, Secrets()), client(module) as http:
         for path in ("/mutate", "/mutating/nodeupgradejobs"):
@@ -147,7 +147,7 @@ def conversion_of(*objects: Any, wanted: str = "operations.kubeedge.io/v1alpha1"
     ).encode()
 
 
-async def test_it_converts_and_one_object_that_cannot_be_fails_its_review_alone(
+async def test_unconvertible_object_fails_only_its_review(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     module = Admission(config(), WORLD)
@@ -170,7 +170,7 @@ async def test_it_converts_and_one_object_that_cannot_be_fails_its_review_alone(
         assert nothing["response"]["convertedObjects"] == []
 
 
-async def test_a_bug_in_the_conversion_spoils_one_review(
+async def test_conversion_exception_fails_one_review(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def trips(*_: object) -> None:
@@ -187,7 +187,7 @@ async def test_a_bug_in_the_conversion_spoils_one_review(
         assert again.status_code == 200
 
 
-async def test_a_body_that_never_ends_and_a_peer_that_speaks_no_tls_stop_nobody() -> None:
+async def test_stalled_and_plaintext_clients_do_not_block_others() -> None:
     module = Admission(config(), WORLD)
     async with serving(module, Secrets()), client(module) as http:
         _, plain = await asyncio.open_connection("127.0.0.1", module.port)
@@ -202,4 +202,4 @@ async def test_a_body_that_never_ends_and_a_peer_that_speaks_no_tls_stop_nobody(
         assert good.status_code == 200
         for writer in (plain, slow):
             writer.transport.abort()
-            await asyncio.sleep(0)  # its socket is closed in the next turn
+            await asyncio.sleep(0)  # the socket closes in the next loop iteration

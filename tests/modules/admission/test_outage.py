@@ -1,4 +1,4 @@
-"""The API server goes and comes back while the webhook serves."""
+"""The webhook keeps serving while the source of its certificate is unavailable."""
 
 from pathlib import Path
 
@@ -10,7 +10,7 @@ from tests.fakes.alone import alone
 from tests.modules.admission.serving import JSON, WORLD, Secrets, answering, client, config, until
 
 
-async def test_an_outage_at_a_look_leaves_it_ready_for_what_it_has_still_holds() -> None:
+async def test_api_outage_keeps_webhook_ready() -> None:
     secrets = Secrets()
     module = Admission(config(look=Duration(0.05)), WORLD)
     async with alone(module, name="admission", world=WORLD) as peers:
@@ -25,7 +25,7 @@ async def test_an_outage_at_a_look_leaves_it_ready_for_what_it_has_still_holds()
             assert (await http.post("/validate", content=b"{}", headers=JSON)).status_code == 400
 
 
-async def test_a_file_that_is_missing_at_a_look_is_said_and_forgotten_when_it_is_back(tmp_path: Path) -> None:
+async def test_missing_key_file_warns_until_restored(tmp_path: Path) -> None:
     ca = make_ca(WORLD.now())
     server = make_server(ca, ("127.0.0.1",), WORLD.now(), 3600)
     content = {"certificate": server.certificate, "key": server.key, "ca": ca.certificate}

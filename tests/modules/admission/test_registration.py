@@ -1,4 +1,4 @@
-"""Where the webhook's certificate comes from, and how the API server learns of it."""
+"""The webhook's certificate and its registration with the API server."""
 
 import asyncio
 import base64
@@ -34,7 +34,7 @@ from tests.rules.test_review import review as asked
 # ---- certificates ------------------------------------------------------------------------------------------------
 
 
-async def test_replicas_share_one_ca_and_a_lost_race_is_run_again() -> None:
+async def test_replicas_share_one_ca_despite_conflicts() -> None:
     secrets = Secrets()
     secrets.stale = 3
     first, second = Admission(config(), WORLD), Admission(config(), WORLD)
@@ -42,7 +42,7 @@ async def test_replicas_share_one_ca_and_a_lost_race_is_run_again() -> None:
         assert first.ca == second.ca == secrets.data["ca.crt"]
 
 
-async def test_a_broken_secret_is_made_anew_and_other_keys_in_it_stay() -> None:
+async def test_corrupt_secret_is_regenerated_keeping_other_keys() -> None:
     secrets = Secrets(**{"ca.crt": b"no", "ca.key": b"no", "tls.crt": b"no", "tls.key": b"no", "mine": b"stays"})
     module = Admission(config(), WORLD)
     async with serving(module, secrets), client(module) as http:
@@ -50,7 +50,7 @@ async def test_a_broken_secret_is_made_anew_and_other_keys_in_it_stay() -> None:
     assert secrets.data["mine"] == b"stays"
 
 
-async def test_a_certificate_is_renewed_without_a_restart_and_calls_go_on(caplog: pytest.LogCaptureFixture) -> None:
+async def test_certificate_is_renewed_without_restart(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
     settings, now = config(look=Duration(0.05)), WORLD.now()
     lifetime, ca = settings.lifetime, make_ca(now)
@@ -83,11 +83,11 @@ async def _shown(module: Admission) -> bytes:
     _, writer = await asyncio.open_connection("127.0.0.1", module.port, ssl=trust)
     shown: bytes = writer.get_extra_info("ssl_object").getpeercert(True)
     writer.transport.abort()
-    await asyncio.sleep(0)  # its socket is closed in the next turn
+    await asyncio.sleep(0)  # the socket closes in the next loop iteration
     return shown
 
 
-async def test_it_is_ready_at_once_and_says_what_it_waits_for() -> None:
+async def test_ready_immediately_and_reports_wait_reason() -> None:
     secrets = Secrets()
     secrets.away = 10**9
     module = Admission(config(), WORLD)
@@ -101,7 +101,7 @@ async def test_it_is_ready_at_once_and_says_what_it_waits_for() -> None:
             assert (await http.post("/validate", content=b"{}", headers=JSON)).status_code == 400
 
 
-async def test_files_of_somebody_else_are_used_and_what_is_wrong_with_them_is_told(tmp_path: Path) -> None:
+async def test_external_certificate_files_and_their_errors(tmp_path: Path) -> None:
     ca = make_ca(WORLD.now())
     server = make_server(ca, ("127.0.0.1",), WORLD.now(), 3600)
     files = Files(certificate=str(tmp_path / "c"), key=str(tmp_path / "k"), ca=str(tmp_path / "a"))
@@ -121,7 +121,7 @@ async def test_files_of_somebody_else_are_used_and_what_is_wrong_with_them_is_to
             assert (await http.post("/validate", content=b"{}", headers=JSON)).status_code == 400
 
 
-def test_a_certificate_is_good_only_for_its_names_its_ca_and_two_thirds_of_its_life() -> None:
+def test_certificate_check_covers_names_ca_key_and_lifetime() -> None:
     ca, other = make_ca(0), make_ca(0)
     pair = make_server(ca, ("a.svc", "::1"), 1e9, 90_000)
     assert is_good(ca, pair, ("a.svc", "::1"), 1e9)
@@ -131,7 +131,7 @@ def test_a_certificate_is_good_only_for_its_names_its_ca_and_two_thirds_of_its_l
     assert not is_good(ca, Pair(pair.certificate, other.key), ("a.svc",), 1e9)
 
 
-async def test_a_taken_port_ends_it_at_once_with_the_port_in_the_sentence() -> None:
+async def test_port_in_use_fails_with_port_number() -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -143,8 +143,8 @@ async def test_a_taken_port_ends_it_at_once_with_the_port_in_the_sentence() -> N
             await module.run(None)  # type: ignore[arg-type]
 
 
-async def test_a_new_ca_is_trusted_beside_the_old_one_before_it_is_shown() -> None:
-    """Whoever asks at any moment meets a certificate that the registration trusts: no window in which calls fail."""
+async def test_new_ca_is_registered_before_use() -> None:
+    """The registration trusts the served certificate at every moment, so no call fails during the change."""
     secrets = Secrets()
     module = Admission(config(look=Duration(0.05), register=Register(url="https://127.0.0.1:9443")), WORLD)
     bundles: list[tuple[bytes, bytes]] = []
@@ -170,7 +170,7 @@ async def test_a_new_ca_is_trusted_beside_the_old_one_before_it_is_shown() -> No
 
 
 async def _issuer(module: Admission) -> bytes:
-    """PEM of the CA under which the certificate that is shown now verifies: the module's own, or the old one."""
+    """Return the PEM of the CA, current or old, that verifies the certificate being served."""
     for ca in CAS | {module.ca}:
         CAS.add(ca)
         try:
@@ -179,7 +179,7 @@ async def _issuer(module: Admission) -> bytes:
         except ssl.SSLError:
             continue
         writer.transport.abort()
-        await asyncio.sleep(0)  # its socket is closed in the next turn
+        await asyncio.sleep(0)  # the socket closes in the next loop iteration
         return ca
     raise AssertionError("nobody trusts what is shown")
 
@@ -197,7 +197,7 @@ VALIDATING, MUTATING = (
 CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/nodeupgradejobs.operations.kubeedge.io"
 
 
-async def test_all_registrations_are_kept_right_and_the_service_is_in_the_certificate() -> None:
+async def test_registrations_and_certificate_use_service() -> None:
     register = Register(service="beehive-admission", namespace="edge-system", service_port=9443)
     module = Admission(config(register=register, names=()), WORLD)
     secrets = Secrets()
@@ -234,9 +234,7 @@ async def test_all_registrations_are_kept_right_and_the_service_is_in_the_certif
     ("answer", "told"),
     [(Missing(), f"there is no {CRD}: the API server does not ask"), (Denied("forbidden"), "kept right: forbidden")],
 )
-async def test_a_registration_that_cannot_be_kept_is_told_once(
-    answer: object, told: str, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_registration_error_is_logged_once(answer: object, told: str, caplog: pytest.LogCaptureFixture) -> None:
     module = Admission(config(register=Register(url="https://127.0.0.1:9443/"), look=Duration(0.01)), WORLD)
     async with alone(module, name="admission", world=WORLD) as peers:
         answering(peers, Secrets())
@@ -248,8 +246,8 @@ async def test_a_registration_that_cannot_be_kept_is_told_once(
     assert len([one for one in caplog.records if one.levelname == "WARNING"]) == 3
 
 
-def test_what_is_shipped_is_what_is_kept_right() -> None:
-    """`configs/webhooks.yaml` differs from what the process writes in the caBundle alone."""
+def test_shipped_manifest_matches_runtime_registration() -> None:
+    """`configs/webhooks.yaml` differs from what the process writes only in the caBundle."""
     path = Path(__file__).parents[3] / "configs/webhooks.yaml"
     assert path.read_text() == shipped(), "registration.py changed; write registration.shipped() to it again"
     service, validating, mutating = yaml.safe_load_all(path.read_text())
@@ -264,11 +262,11 @@ def test_what_is_shipped_is_what_is_kept_right() -> None:
     assert crd()["spec"]["conversion"]["webhook"]["clientConfig"]["service"] == place  # type: ignore[index]
 
 
-def test_whoever_configures_nothing_registers_nothing() -> None:
+def test_nothing_is_registered_by_default() -> None:
     assert patches(Register(), (b"PEM",)) == ()
 
 
-async def test_the_port_is_free_again_when_the_messages_end() -> None:
+async def test_port_is_released_on_shutdown() -> None:
     module = Admission(config(), WORLD)
     async with serving(module, Secrets()):
         assert listens(module.port)
