@@ -1,4 +1,4 @@
-"""The operator's desk: tokens, revoked certificates, the CA; on Secrets in memory, with compare and swap."""
+"""PkiAdmin's operations on tokens, revocations and the CA, against in-memory Secrets with compare-and-swap."""
 
 from typing import Any
 
@@ -31,7 +31,7 @@ def book(secrets: Secrets) -> tokens.TokenList:
     return found
 
 
-async def test_a_token_is_good_until_it_is_revoked_and_is_itself_kept_nowhere() -> None:
+async def test_token_is_valid_until_revoked_and_is_not_stored() -> None:
     secrets = Secrets()
     ours = desk(secrets)
     text = await ours.create("edge-a", 1, 3600.0)
@@ -52,20 +52,20 @@ async def test_a_token_is_good_until_it_is_revoked_and_is_itself_kept_nowhere() 
     [("Bad Name", 60.0, "cannot be the name of a node"), ("a" * 60, 60.0, "a certificate can carry"),
      ("edge-a", 0.0, "good for a second at least"), ("", -5.0, "good for a second at least")],
 )  # fmt: skip
-async def test_a_token_that_would_let_nobody_in_is_not_made(node: str, lifetime: float, said: str) -> None:
+async def test_unusable_token_is_rejected(node: str, lifetime: float, said: str) -> None:
     secrets = Secrets()
     with pytest.raises(RejectedError, match=said):
         await desk(secrets).create(node, 1, lifetime)
     assert secrets.stored == {}
 
 
-async def test_before_the_first_token_there_is_none_to_revoke() -> None:
+async def test_revoke_without_tokens_suggests_create() -> None:
     with pytest.raises(RejectedError, match="beehive token create"):
         await desk(Secrets()).revoke("x")
     assert await desk(Secrets()).all() == ()
 
 
-async def test_a_node_is_revoked_with_its_reason_and_others_stay_in_the_list() -> None:
+async def test_node_revocations_accumulate_with_reasons() -> None:
     secrets = Secrets()
     ours = desk(secrets)
     assert await ours.revoked() == ()
@@ -79,7 +79,7 @@ async def test_a_node_is_revoked_with_its_reason_and_others_stay_in_the_list() -
         await ours.revoke_node("Edge_A", "")
 
 
-async def test_a_list_that_cannot_be_read_is_not_overwritten() -> None:
+async def test_corrupt_revocation_list_is_not_overwritten() -> None:
     secrets = Secrets()
     secrets.write("beehive-revoked", {"revoked": b"{"})
     with pytest.raises(RejectedError, match="cannot be read"):
@@ -87,7 +87,7 @@ async def test_a_list_that_cannot_be_read_is_not_overwritten() -> None:
     assert secrets.stored["beehive-revoked"][1] == {"revoked": b"{"}
 
 
-async def test_a_ca_is_rotated_more_than_once_and_retired_at_once() -> None:
+async def test_retire_drops_all_earlier_cas() -> None:
     secrets = Secrets()
     ours = desk(secrets)
     first = (await ours.authority()).ca

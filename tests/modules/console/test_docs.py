@@ -1,4 +1,4 @@
-"""What docs/ tell people to type exists: every command and option, every link, every setting and metric."""
+"""Every command, option, link, setting and metric that the docs mention must exist."""
 
 import re
 import shlex
@@ -25,7 +25,7 @@ _FENCE = re.compile(r"^```[a-z]*\n(.*?)^```", re.MULTILINE | re.DOTALL)
 
 
 def typed(text: str) -> Iterator[str]:
-    """Everything that looks like a call of beehive, in blocks, spans and tables."""
+    """Yield every beehive command line in code blocks and inline code."""
     joined = text.replace("\\\n", " ")
     fenced = [line for block in _FENCE.findall(joined) for line in block.splitlines()]
     indented = [line.strip() for line in joined.splitlines() if line.startswith("    ")]
@@ -47,8 +47,8 @@ def typed(text: str) -> Iterator[str]:
 
 
 def complaint(line: str) -> str:
-    """What is wrong with a command line; empty where it exists."""
-    first = re.sub(r"(\w+)(\\?\|\w+)+", r"\1", line.replace("…", ""))  # of `status|logs` the first
+    """Return what is wrong with a command line, or an empty string if its command and options exist."""
+    first = re.sub(r"(\w+)(\\?\|\w+)+", r"\1", line.replace("…", ""))  # turns `status|logs` into `status`
     words = shlex.split(first)[1:]
     command: Any = beehive
     context = click.Context(beehive)
@@ -65,7 +65,7 @@ def complaint(line: str) -> str:
     return f"no option {wrong[0]} of {command.name}" if wrong else ""
 
 
-def test_the_look_up_would_find_what_does_not_exist() -> None:
+def test_checker_detects_unknown_commands_and_options() -> None:
     assert complaint("beehive job describe north --all") == ""
     assert complaint("beehive job decsribe north") == "no command decsribe"
     assert complaint("beehive job describe north --everything") == "no option --everything of describe"
@@ -75,12 +75,12 @@ def test_the_look_up_would_find_what_does_not_exist() -> None:
 
 
 @pytest.mark.parametrize("name", list(TEXTS))
-def test_every_command_in_a_paper_exists(name: str) -> None:
+def test_documented_commands_exist(name: str) -> None:
     found = list(typed(TEXTS[name]))
     assert [f"{line}: {wrong}" for line in found if (wrong := complaint(line))] == []
 
 
-def test_papers_show_most_commands() -> None:
+def test_job_commands_are_documented() -> None:
     shown = " ".join(line for text in TEXTS.values() for line in typed(text))
     for verb in ("create", "list", "get", "watch", "describe", "plan", "suspend", "resume", "abort", "retry", "logs"):
         assert f"beehive job {verb}" in shown, verb
@@ -92,7 +92,7 @@ def anchors(text: str) -> set[str]:
 
 
 @pytest.mark.parametrize("name", list(TEXTS))
-def test_every_link_leads_somewhere(name: str) -> None:
+def test_links_resolve(name: str) -> None:
     path = next(path for path in PAPERS if path.name == name)
     for target in re.findall(r"\]\(([^)]+)\)", TEXTS[name]):
         file, _, anchor = target.partition("#")
@@ -109,7 +109,7 @@ def _exists(kind: Any, parts: list[str]) -> bool:
 
 
 @pytest.mark.parametrize("name", list(TEXTS))
-def test_every_setting_in_a_paper_exists(name: str) -> None:
+def test_documented_settings_exist(name: str) -> None:
     known = sections(MODULES)
     wrong = []
     for span in _SPAN.findall(TEXTS[name]):
@@ -120,7 +120,7 @@ def test_every_setting_in_a_paper_exists(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", list(TEXTS))
-def test_every_metric_in_a_paper_exists(name: str) -> None:
+def test_documented_metrics_exist(name: str) -> None:
     metrics = [*KERNEL, *(metric for spec in MODULES for metric in declared(spec))]
     known = {form for metric in metrics for form in (metric.name, *names(metric))}
     told = set(re.findall(r"\bbeehive_[a-z_]+", TEXTS[name])) - {"beehive_cli"}

@@ -1,4 +1,4 @@
-"""`beehive etcd status`: what people read, and what the exit code says."""
+"""The output of `beehive etcd status`, and the health check behind its exit code."""
 
 import json
 
@@ -23,7 +23,7 @@ def told(*arguments: object, memory: Memory | None = None, **remarks: object) ->
     return report(look, judged(look, memory), Remarks(**given))  # type: ignore[arg-type]
 
 
-def test_a_healthy_cluster() -> None:
+def test_healthy_cluster_output() -> None:
     one = told()
     assert healthy(one, NOW + 3)
     assert lines(one, NOW + 3) == [
@@ -37,7 +37,7 @@ def test_a_healthy_cluster() -> None:
     ]
 
 
-def test_a_broken_cluster_says_what_why_and_what_follows() -> None:
+def test_unhealthy_cluster_output() -> None:
     members = (*THREE, member(4, learner=True), member(9, name="ghost"))
     behind = answer(4, learner=True, index=-4_900)
     alarm = answer(2, errors=("memberID:77 alarm:NOSPACE ",))
@@ -70,7 +70,7 @@ def test_a_broken_cluster_says_what_why_and_what_follows() -> None:
     ]
 
 
-def test_without_a_leader() -> None:
+def test_output_without_leader() -> None:
     one = told(THREE, {n: answer(n, leads=0) for n in (1, 2, 3)})
     assert not healthy(one, NOW)
     said = lines(one, NOW)
@@ -80,7 +80,7 @@ def test_without_a_leader() -> None:
     ]
 
 
-def test_an_old_verdict_is_not_believed() -> None:
+def test_old_report_is_stale() -> None:
     one = told()
     assert stale(one, NOW + 345) == ""
     assert "nobody has confirmed this for 6m" in stale(one, NOW + 346)
@@ -88,14 +88,14 @@ def test_an_old_verdict_is_not_believed() -> None:
     assert stale(msgspec.structs.replace(one, as_of="yesterday"), NOW).startswith("ObserverStale")
 
 
-def test_names_of_members_cannot_move_the_cursor() -> None:
+def test_control_characters_in_member_names_are_replaced() -> None:
     members = (member(1), member(2, name="\x1b[2J\n\u202eevil"))
     said = lines(told(members, {1: answer(1), 2: answer(2)}), NOW)
     assert all(line.isprintable() for line in said)
     assert any("?[2J??evil" in line for line in said)
 
 
-def test_a_report_survives_its_config_map() -> None:
+def test_report_round_trips_through_config_map() -> None:
     one = told()
     body = json.dumps({"data": {KEY: msgspec.json.encode(one).decode()}}).encode()
     assert read(body, "a/b") == one
@@ -111,13 +111,13 @@ def test_a_report_survives_its_config_map() -> None:
         (json.dumps({"data": {KEY: "[" * 100_000}}).encode(), "ConfigMap a/b holds no verdict on etcd: "),
     ],
 )
-def test_what_holds_no_report_is_named(body: bytes, text: str) -> None:
+def test_config_map_without_valid_report_is_rejected(body: bytes, text: str) -> None:
     with pytest.raises(RejectedError) as refused:
         read(body, "a/b")
     assert text in refused.value.reason
 
 
-async def test_without_a_config_map_there_is_nothing_to_fetch() -> None:
+async def test_fetch_requires_report_setting() -> None:
     with pytest.raises(RejectedError, match=r"etcdmanager\.report is empty"):
         await fetch(ApiConfig(), "")
 
@@ -125,9 +125,9 @@ async def test_without_a_config_map_there_is_nothing_to_fetch() -> None:
 @pytest.mark.parametrize(
     ("seconds", "text"), [(3, "3 s"), (119, "119 s"), (120, "2m"), (7_200, "2h"), (float("inf"), "a long time")]
 )
-def test_times_are_short(seconds: float, text: str) -> None:
+def test_duration_format(seconds: float, text: str) -> None:
     assert spoken(seconds) == text
 
 
-def test_times_in_the_report_are_absolute() -> None:
+def test_report_time_is_absolute() -> None:
     assert told(now=AT).as_of == rfc3339(AT)

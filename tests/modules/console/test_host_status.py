@@ -1,4 +1,4 @@
-"""What `beehive edge status` prints: the table of experience.md, and every trouble it may have to show."""
+"""The output of `beehive edge status` for a healthy host and for each problem that it can show."""
 
 import msgspec
 
@@ -27,7 +27,7 @@ def shown(**changes: object) -> str:
     return "\n".join(lines(msgspec.structs.replace(GOOD, **changes), NOW))
 
 
-def test_a_host_at_rest() -> None:
+def test_idle_host_output() -> None:
     assert shown() == (
         "node        edge-7          joined 41 days ago, certificate good for 212 days\n"
         "cloud       connected       wss://cloud.example:10000, for 3h, 12 ms\n"
@@ -38,7 +38,7 @@ def test_a_host_at_rest() -> None:
     )
 
 
-def test_an_upgrade_that_waits_for_its_owner_says_what_to_type_and_until_when() -> None:
+def test_pending_confirmation_shows_commands_and_expiry() -> None:
     asked = Waiting(job="north", uid="u", attempt=1, version="v1.23.0", since=NOW - 360)
     in_hand = msgspec.structs.replace(IN_HAND, step="WaitingConfirmation", owner_left=54 * 60.0)
     text = shown(node=msgspec.structs.replace(NODE, waiting=asked), attempts=Attempts(in_hand))
@@ -46,7 +46,7 @@ def test_an_upgrade_that_waits_for_its_owner_says_what_to_type_and_until_when() 
     assert '            beehive edge confirm north      or      beehive edge reject north --reason "…"\n' in text
 
 
-def test_an_upgrade_under_way_and_one_that_waits_for_leave() -> None:
+def test_running_and_waiting_upgrade_output() -> None:
     assert "upgrade     job north, attempt 1: v1.22.0 → v1.23.0, in Upgrade\n" in shown(attempts=Attempts(IN_HAND))
     asking = msgspec.structs.replace(IN_HAND, begun=False, reason="its lease ended")
     assert "v1.23.0, before Upgrade; its lease ended\n" in shown(attempts=Attempts(asking))
@@ -54,7 +54,7 @@ def test_an_upgrade_under_way_and_one_that_waits_for_leave() -> None:
     assert "upgrade     under way: somebody on this host, pid 4021" in shown(node=by_hand)
 
 
-def test_troubles_are_said_where_they_are() -> None:
+def test_problems_are_shown_in_their_rows() -> None:
     lost = Link(False, NOW - 60, "", 2, "the cloud cannot be reached: refused", "edge-7", NOW + 3600)
     text = shown(link=lost, attempts=Attempts(fault="attempt.json is not a valid record"))
     assert "cloud       not connected   the cloud cannot be reached: refused (for 1m)\n" in text
@@ -82,7 +82,7 @@ def test_troubles_are_said_where_they_are() -> None:
     )
 
 
-def test_without_an_agent_the_first_line_says_so() -> None:
+def test_first_line_reports_missing_agent() -> None:
     text = shown(agent="", trouble="nobody answers at /x")
     assert text.startswith(
         "agent       does not run    nobody answers at /x; what follows is from its records on disk\n"

@@ -1,4 +1,4 @@
-"""`beehive job …` as it is typed, against the embedded API server in a thread: output, streams, exit codes."""
+"""The output, streams and exit codes of `beehive job`, against the embedded API server in a thread."""
 
 import asyncio
 import contextlib
@@ -27,7 +27,7 @@ Run = Callable[..., tuple[int, str, str]]
 
 
 class Embedded:
-    """A server on a loop of its own, and an admin's hands on it."""
+    """An API server on its own event loop, with helpers that change its objects."""
 
     def __init__(self, address: str, server: Server, loop: asyncio.AbstractEventLoop) -> None:
         self.address, self._server, self._loop = address, server, loop
@@ -92,7 +92,7 @@ def api(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Embedded]:
 
 @pytest.fixture
 def beehive(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Run:
-    """Exit code, stdout, stderr."""
+    """Return a function that runs `beehive job` and returns its exit code, stdout and stderr."""
     monkeypatch.setattr("sys.stdin", io.StringIO())
 
     def typed(*words: str, stdin: str = "") -> tuple[int, str, str]:
@@ -106,7 +106,7 @@ def beehive(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch)
 
 @pytest.fixture
 def once_seen(monkeypatch: pytest.MonkeyPatch) -> Callable[[Callable[[], None]], None]:
-    """What is to happen when who follows a job has seen it for the first time."""
+    """Return a function that schedules an action for just after a command first sees the job that it follows."""
     follow = Jobs.follow
 
     def arrange(happens: Callable[[], None]) -> None:
@@ -124,7 +124,7 @@ def once_seen(monkeypatch: pytest.MonkeyPatch) -> Callable[[Callable[[], None]],
     return arrange
 
 
-def test_from_an_empty_cluster_to_a_job_that_is_retried(api: Embedded, beehive: Run) -> None:
+def test_job_lifecycle_from_plan_to_retry(api: Embedded, beehive: Run) -> None:
     code, out, err = beehive("list")
     assert (code, out) == (0, "")
     assert "No jobs. Make one: beehive job create" in err
@@ -172,7 +172,7 @@ def test_from_an_empty_cluster_to_a_job_that_is_retried(api: Embedded, beehive: 
     assert beehive("resume", "north")[0] == 0, "a retry has opened it, though the cloud has not said so yet"
 
 
-def test_only_what_can_go_on_is_resumed(api: Embedded, beehive: Run) -> None:
+def test_resume_rejects_finished_and_aborted_jobs(api: Embedded, beehive: Run) -> None:
     assert beehive("create", "north", "--version", "v1.23.0", "--nodes", "a", "--suspend", "--yes")[0] == 0
     ended = "Job north has ended (Failure); there is nothing to resume."
     api.status("north", phase="Failure")
@@ -186,7 +186,7 @@ def test_only_what_can_go_on_is_resumed(api: Embedded, beehive: Run) -> None:
     assert err == "Job north was aborted, which is final. Make a new job for those that are left.\n"
 
 
-def test_an_abort_says_what_it_touches_and_asks(api: Embedded, beehive: Run) -> None:
+def test_abort_shows_effect_and_needs_confirmation(api: Embedded, beehive: Run) -> None:
     assert beehive("create", "north", "--version", "v1.23.0", "--nodes", "a,b", "--yes")[0] == 0
     api.status("north", phase="InProgress", total=2, pending=1, inProgress=1, done="0/2")
     code, _, err = beehive("abort", "north")
@@ -202,9 +202,7 @@ def test_an_abort_says_what_it_touches_and_asks(api: Embedded, beehive: Run) -> 
     assert (code, "aborted, which is final" in err) == (1, True)
 
 
-def test_a_file_and_stdin_make_jobs_and_words_beside_them_are_refused(
-    api: Embedded, beehive: Run, tmp_path: Path
-) -> None:
+def test_create_from_file_or_stdin(api: Embedded, beehive: Run, tmp_path: Path) -> None:
     text = yaml.safe_dump({
         "apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob", "metadata": {"name": "filed"},
         "spec": {"version": "v1.23.0", "nodeNames": ["a"]},
@@ -226,7 +224,7 @@ def test_a_file_and_stdin_make_jobs_and_words_beside_them_are_refused(
     assert (code, err) == (1, f"stdin is invalid:\n{said}\n")
 
 
-def test_a_number_that_is_given_counts_also_when_it_is_none_that_may_be(api: Embedded, beehive: Run) -> None:
+def test_create_passes_explicit_zero_values(api: Embedded, beehive: Run) -> None:
     words = ("north", "--version", "v1.23.0", "--nodes", "a", "--yes")
     code, _, err = beehive("create", *words, "--concurrency", "0")
     assert (code, "spec.concurrency: 0 is out of range" in err) == (1, True), err
@@ -234,7 +232,7 @@ def test_a_number_that_is_given_counts_also_when_it_is_none_that_may_be(api: Emb
     assert api.job("north")["spec"]["timeoutSeconds"] == 0
 
 
-def test_output_for_programs_is_the_whole_object(api: Embedded, beehive: Run) -> None:
+def test_output_formats(api: Embedded, beehive: Run) -> None:
     assert beehive("create", "north", "--version", "v1.23.0", "--nodes", "a", "--yes", "-o", "yaml")[0] == 0
     assert json.loads(beehive("describe", "north", "-o", "json")[1]) == api.job("north")
     assert yaml.safe_load(beehive("describe", "north", "-o", "yaml")[1]) == api.job("north")
@@ -247,21 +245,21 @@ def test_output_for_programs_is_the_whole_object(api: Embedded, beehive: Run) ->
     assert json.loads(beehive("plan", "--version", "v1.23.0", "--nodes", "a", "-o", "json")[1])["selected"] == 1
 
 
-def test_a_context_that_the_kubeconfig_does_not_have_is_named(api: Embedded, beehive: Run, tmp_path: Path) -> None:
+def test_unknown_context_is_named(api: Embedded, beehive: Run, tmp_path: Path) -> None:
     code, _, err = beehive("list", "--context", "nope")
     said = f"{tmp_path / 'kubeconfig'} has no context nope; kubectl config view shows what it has"
     assert (code, said in err) == (78, True), err
 
 
 @pytest.mark.parametrize("verb", ["get", "describe", "logs", "watch", "suspend", "resume", "abort", "retry"])
-def test_a_job_that_is_not_there_is_said(api: Embedded, beehive: Run, verb: str) -> None:
+def test_missing_job_and_invalid_name_are_reported(api: Embedded, beehive: Run, verb: str) -> None:
     code, out, err = beehive(verb, "nrth")
     assert (code, out, err) == (1, "", "There is no job nrth. See them all: beehive job list\n")
     code, _, err = beehive(verb, "../nodes/edge-1")
     assert (code, "cannot be the name of a job" in err) == (1, True)
 
 
-def test_nobody_at_the_address_and_no_kubeconfig(
+def test_missing_kubeconfig_and_unreachable_server(
     beehive: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -284,7 +282,7 @@ def test_nobody_at_the_address_and_no_kubeconfig(
         )
 
 
-def test_watch_prints_a_line_for_each_change_and_ends_with_the_job(
+def test_watch_prints_changes_until_job_ends(
     api: Embedded, beehive: Run, once_seen: Callable[[Callable[[], None]], None]
 ) -> None:
     assert beehive("create", "north", "--version", "v1.23.0", "--nodes", "a,b", "--yes")[0] == 0
@@ -307,7 +305,7 @@ def test_watch_prints_a_line_for_each_change_and_ends_with_the_job(
     assert lines[-1] == "Job north is Completed: 1 upgraded, 1 skipped."
 
 
-def test_watch_ends_when_the_job_is_deleted_or_fails_or_takes_too_long(
+def test_watch_exits_1_on_timeout_deletion_or_failure(
     api: Embedded, beehive: Run, once_seen: Callable[[Callable[[], None]], None]
 ) -> None:
     assert beehive("create", "north", "--version", "v1.23.0", "--nodes", "a", "--yes")[0] == 0
@@ -322,7 +320,7 @@ def test_watch_ends_when_the_job_is_deleted_or_fails_or_takes_too_long(
     assert (code, out.splitlines()[-1]) == (1, "Job north is Failure (Aborted): no node.")
 
 
-def test_a_terminal_gets_a_table_that_fits(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_terminal_gets_live_table(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("NO_COLOR", "CI"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("TERM", "xterm")
@@ -341,7 +339,7 @@ def test_a_terminal_gets_a_table_that_fits(monkeypatch: pytest.MonkeyPatch) -> N
     assert not isinstance(screen(console), Redrawn)
 
 
-def test_logs_tell_the_steps_once_and_follow_to_the_end(
+def test_logs_prints_each_step_once_and_follows(
     api: Embedded, beehive: Run, once_seen: Callable[[Callable[[], None]], None]
 ) -> None:
     assert beehive("create", "north", "--version", "v1.23.0", "--nodes", "a,b", "--yes")[0] == 0

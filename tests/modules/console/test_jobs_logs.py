@@ -1,4 +1,4 @@
-"""`beehive job logs`: the story of a job, in order, from its status and Beehive's Events."""
+"""`beehive job logs` builds a job's history from its status and Beehive's Events."""
 
 import json
 
@@ -30,7 +30,7 @@ EVENTS = (
 )
 
 
-def test_it_is_told_in_order_and_of_this_job_alone() -> None:
+def test_history_is_ordered_and_limited_to_job() -> None:
     assert [(one.who, one.level, one.what) for one in lines(JOB, EVENTS)] == [
         ("a", "WARN", "started: to v1.23.0"),
         ("a", "INFO", "Check done"),
@@ -40,18 +40,18 @@ def test_it_is_told_in_order_and_of_this_job_alone() -> None:
     ]
 
 
-def test_one_node_alone() -> None:
+def test_node_filter() -> None:
     assert {one.who for one in lines(JOB, EVENTS, "a")} == {"a"}
     assert lines(JOB, EVENTS, "b") == []
 
 
-def test_a_line_is_text_or_json() -> None:
+def test_line_as_text_and_json() -> None:
     line = Line(rfc3339(START), "WARN", "a", "Upgrade failed: x")
     assert line.text() == f"{rfc3339(START)}  WARN  a  Upgrade failed: x"
     assert json.loads(line.json()) == {"time": rfc3339(START), "level": "WARN", "who": "a", "what": "Upgrade failed: x"}
 
 
-def test_who_writes_the_status_beside_us_is_named_for_ten_minutes() -> None:
+def test_foreign_writer_warning_lasts_ten_minutes() -> None:
     note = "cloudcore also writes the status of job north; switch it off"
     events = [
         event("uid-north", "NodeUpgradeJob", "north", "AnotherController", note, START),

@@ -1,4 +1,4 @@
-"""From words and files to a job: what cannot be one is refused with its place and a remedy."""
+"""Building a job from options or a file, and the errors for invalid input and rejected requests."""
 
 import re
 from typing import Any
@@ -39,26 +39,26 @@ spec: {version: v1.23.0, nodeNames: [a]}
          "matchExpressions": [{"key": "a", "operator": "In", "values": ["c"]}]}),
     ],
 )  # fmt: skip
-def test_a_selector_is_read_as_kubectl_reads_it(text: str, made: dict[str, Any]) -> None:
+def test_selector_syntax_matches_kubectl(text: str, made: dict[str, Any]) -> None:
     assert selector(text) == made
 
 
 @pytest.mark.parametrize("text", [",", "a=b,", "a b", "!a=b", "a in b", "=b", "a in (b", "!a in (b)"])
-def test_what_is_no_selector_is_said(text: str) -> None:
+def test_invalid_selector_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="write key=value"):
         selector(text)
 
 
 @given(st.from_regex(r"[ -~]{1,63}", fullmatch=True))
 @settings(max_examples=50)
-def test_a_name_made_from_a_version_is_one_that_the_server_takes(version: str) -> None:
+def test_generated_name_is_valid(version: str) -> None:
     stem = manifest("", {"version": version})["metadata"]["generateName"]
     assert len(stem) <= 58
     if re.fullmatch(r"v?[0-9]+\.[0-9]+\.[0-9]+([-+][a-z0-9]+)?", version):
         assert re.fullmatch(SUBDOMAIN, f"{stem}x7k2p")
 
 
-def test_words_become_fields_and_no_word_is_no_field() -> None:
+def test_options_map_to_spec_fields() -> None:
     words = {"nodes": "a, b,", "check": "cpu,disk", "tolerate": "10%", "timeout": 90.0, "confirm": True}
     assert spec("v1.23.0", words) == {
         "version": "v1.23.0", "nodeNames": ["a", "b"], "checkItems": ["cpu", "disk"], "failureTolerate": "10%",
@@ -85,12 +85,12 @@ def test_words_become_fields_and_no_word_is_no_field() -> None:
         ("a: &a [*a]", "holds a thing without kind"),
     ],
 )
-def test_a_file_that_is_no_job_says_why(text: str, said: str) -> None:
+def test_invalid_file_is_rejected_with_reason(text: str, said: str) -> None:
     with pytest.raises(RejectedError, match=said.replace("[", r"\[")):
         from_text(text, "f.yaml")
 
 
-def test_a_good_file_is_a_job() -> None:
+def test_valid_file_is_parsed() -> None:
     assert job_of(from_text(GOOD, "f")).spec.node_names == ("a",)
 
 
@@ -104,7 +104,7 @@ def test_a_good_file_is_a_job() -> None:
         ({"version": "v1.2.3", "nodeNames": ["a"], "concurrency": 0}, "spec.concurrency: 0 is out of range"),
     ],
 )
-def test_what_is_wrong_with_a_job_is_said_before_the_server_is_asked(wrong: dict[str, Any], said: str) -> None:
+def test_invalid_spec_is_rejected_locally(wrong: dict[str, Any], said: str) -> None:
     with pytest.raises(RejectedError) as caught:
         job_of({"metadata": {"name": "north"}, "spec": wrong})
     assert caught.value.reason.startswith("Job north is invalid:\n")
@@ -126,19 +126,19 @@ def test_what_is_wrong_with_a_job_is_said_before_the_server_is_asked(wrong: dict
         (Reply(500, b'{"message":"webhook failed"}'), "patch", "refused to patch north: webhook failed"),
     ],
 )  # fmt: skip
-def test_a_refusal_is_one_sentence_with_what_to_do(reply: Reply, verb: str, said: str) -> None:
+def test_api_error_messages(reply: Reply, verb: str, said: str) -> None:
     error = refusal(reply, verb, "north", "The API server at https://x")
     assert isinstance(error, RejectedError)
     assert said in str(error)
 
 
-def test_a_server_that_is_too_busy_may_be_asked_again() -> None:
+def test_429_is_transient() -> None:
     assert isinstance(refusal(Reply(429), "list", "x", "The API server"), UnavailableError)
 
 
-async def test_who_meets_others_at_every_try_says_so_and_overwrites_nobody() -> None:
+async def test_change_gives_up_after_repeated_conflicts() -> None:
     class Client:
-        """Another's change comes between each look and each write."""
+        """A fake client for which the job changes between every read and write."""
 
         where = "The API server at https://x"
         tried = 0

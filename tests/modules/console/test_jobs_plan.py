@@ -1,4 +1,4 @@
-"""`beehive job plan` says what the controller's own rules would do, without doing it."""
+"""`beehive job plan` previews what the controller's planner would do."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ def planned(job: NodeUpgradeJob, *others: NodeUpgradeJob, **nodes: Any) -> Previ
     return preview(job, others, known, START)
 
 
-def test_the_mock_up() -> None:
+def test_preview_output() -> None:
     fleet: dict[str, Any] = {f"edge{number}": {} for number in range(1, 9)}
     fleet |= {"edge9": {"version": NEW}, "edge99": {"ready": False}}
     job = a_job(*fleet, concurrency=2, failure_tolerate="0.1", on_offline="Wait")
@@ -32,19 +32,19 @@ def test_the_mock_up() -> None:
     ]
 
 
-def test_all_of_a_wave_that_is_marked_in_two_writes() -> None:
+def test_preview_covers_nodes_assigned_in_several_writes() -> None:
     fleet: dict[str, Any] = {f"edge{number}": {} for number in range(600)}
     assert planned(a_job(*fleet), **fleet).upgraded == 600
 
 
-def test_a_name_without_a_node_fails_and_can_spend_the_budget_at_once() -> None:
+def test_missing_node_can_exhaust_failure_budget() -> None:
     told = planned(a_job("a", "gone"), a={})
     assert (told.upgraded, told.selected) == (0, 2)
     assert {(group.phase, group.nodes) for group in told.groups} == {("Failure", ("gone",)), ("Skipped", ("a",))}
     assert any("too many nodes of this job failed" in line for line in lines(told))
 
 
-def test_a_node_that_another_job_has_or_wants_waits_for_it() -> None:
+def test_node_in_another_job_waits() -> None:
     other = seen(an_entry("a", "InProgress"), an_entry("b", "Pending"), begun=START - 60)
     told = planned(a_job("a", "b", "c", name="south"), other, a={}, b={}, c={})
     assert told.upgraded == 1
@@ -54,65 +54,65 @@ def test_a_node_that_another_job_has_or_wants_waits_for_it() -> None:
     ]
 
 
-def test_a_job_that_has_ended_is_in_nobodys_way() -> None:
+def test_finished_job_does_not_block() -> None:
     other = seen(an_entry("a", "Failure"), phase="Failure", begun=START - 60)
     assert planned(a_job("a", name="south"), other, a={}).upgraded == 1
 
 
-def test_nothing_selected_is_said() -> None:
+def test_empty_selection_is_reported() -> None:
     assert lines(planned(a_job(label_selector=LabelSelector())))[0].startswith(
         "Would upgrade nothing: no node is selected."
     )
 
 
-def test_a_job_whose_digests_a_registry_tells_is_planned_as_if_it_had_answered() -> None:
+def test_registry_lookup_is_assumed_to_succeed() -> None:
     pins = ImageDigests(registry_api=RegistryAPI(host="r.io", token="t"))
     assert planned(a_job("a", image_digest_gatter=pins), a={}).upgraded == 1
 
 
-def test_a_suspended_job_is_planned_as_if_it_ran() -> None:
+def test_suspended_job_is_previewed_as_running() -> None:
     told = planned(a_job("a", suspend=True), a={})
     assert told.upgraded == 1
     assert plain(told)["remarks"] == lines(told)[-1:] == ["It is suspended: no node starts before it is resumed."]
 
 
-def test_an_aborted_job_upgrades_nothing() -> None:
+def test_aborted_job_upgrades_nothing() -> None:
     assert [group.phase for group in planned(a_job("a", abort=True), a={}).groups] == ["Skipped"]
 
 
-def test_a_job_that_init_would_refuse_is_refused_with_its_sentence() -> None:
+def test_oversized_job_is_rejected() -> None:
     fleet: dict[str, Any] = {f"edge{number:0100}": {} for number in range(5000)}
     with pytest.raises(RejectedError, match="would not fit into one object; make several jobs"):
         planned(a_job(label_selector=LabelSelector()), **fleet)
 
 
-def test_a_selector_that_finds_more_nodes_than_a_job_may_have_is_refused() -> None:
+def test_selector_over_node_limit_is_rejected() -> None:
     fleet: dict[str, Any] = {f"e{number}": {} for number in range(5001)}
     with pytest.raises(RejectedError, match=r"5001 nodes.* make several jobs"):
         planned(a_job(label_selector=LabelSelector()), **fleet)
 
 
-def test_etcd_nodes_all_have_their_turn() -> None:
+def test_all_etcd_nodes_are_planned() -> None:
     member = {"labels": {ETCD_LABEL: "true"}}
     told = planned(a_job(label_selector=LabelSelector(match_labels=member["labels"])), a=member, b=member, c=member)
     assert lines(told)[2:] == ["      3  will be upgraded   a, b, c: one at a time, when etcd can spare it"]
 
 
-def test_a_job_does_not_wait_for_itself() -> None:
+def test_job_does_not_wait_for_itself() -> None:
     told = planned(a_job("a"), seen(an_entry("a", "InProgress"), begun=START - 60), a={})
     assert told.upgraded == 1
     assert lines(told)[-1] == "Job north exists already: this is what a new one in its place would do."
 
 
-def test_for_programs_every_node_is_named() -> None:
+def test_json_output_names_every_node() -> None:
     fleet: dict[str, Any] = {f"n{number}": {} for number in range(40)}
     told = plain(planned(a_job(*fleet), **fleet))
     assert told["groups"] == [{"outcome": "will be upgraded", "reason": "", "nodes": list(fleet)}]
 
 
 @pytest.mark.parametrize("on_offline", ["Skip", "Fail"])
-def test_it_agrees_with_what_the_controller_then_does(on_offline: str) -> None:
-    """The same rules with unlimited slots: each node of the preview is in the phase that the real plan gives it."""
+def test_preview_matches_planner(on_offline: str) -> None:
+    """With enough concurrency, each node has the same phase in the preview as in the real plan."""
     fleet: dict[str, Any] = {"a": {}, "b": {"version": NEW}, "c": {"ready": False}, "d": {"edge": False}, "e": {}}
     job = a_job(*fleet, on_offline=on_offline, failure_tolerate="1", concurrency=9)
     nodes = {name: a_node(name, **values) for name, values in fleet.items()}
@@ -126,13 +126,13 @@ def test_it_agrees_with_what_the_controller_then_does(on_offline: str) -> None:
     assert told == {name: phase.partition("/")[0] for name, phase in phases(real.status).items()}
 
 
-def test_the_job_that_has_a_node_is_named_also_while_the_node_restarts() -> None:
+def test_blocking_job_is_named_while_node_is_not_ready() -> None:
     north = seen(an_entry("a", "InProgress"), begun=START - 60)
     told = planned(a_job("a", name="south"), north, a={"ready": False})
     assert [(group.phase, group.why) for group in told.groups] == [("Pending", "job north comes first")]
 
 
-def test_a_job_that_has_not_begun_comes_first_too() -> None:
+def test_unstarted_job_also_blocks() -> None:
     pins = ImageDigests(registry_api=RegistryAPI(host="r.io", token="t"))
     told = planned(a_job("a", name="south"), a_job("a", image_digest_gatter=pins), a={})
     assert [(group.phase, group.why) for group in told.groups] == [("Pending", "job north comes first")]

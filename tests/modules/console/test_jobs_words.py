@@ -1,4 +1,4 @@
-"""Why a job is where it is: every state of a job has sentences that say what to do."""
+"""The explanations, tables and progress lines for each state of a job."""
 
 import io
 from typing import Any
@@ -23,7 +23,7 @@ REFUSED = Condition(type="Accepted", status="False", message="no version")
 
 
 def seen(*entries: NodeEntry, phase: str = "InProgress", begun: float = START, **more: Any) -> NodeUpgradeJob:
-    """A job with these entries, its counters counted."""
+    """Build a job with these entries and matching status counters."""
     spec = more.pop("spec", {})
     count = [entry.phase for entry in entries]
     status = JobStatus(
@@ -44,7 +44,7 @@ def done(count: int) -> list[NodeEntry]:
     return [an_entry(f"done-{number}", "Successful", historic_version="v1.22.0") for number in range(count)]
 
 
-def test_the_head_is_the_one_of_the_mock_up() -> None:
+def test_summary_line() -> None:
     entries = (*done(6), an_entry("bad", "Failure"), flying("a"), flying("b"), an_entry("c", "Pending"))
     assert head(seen(*entries), NOW) == (
         "north   v1.22.0 → v1.23.0   InProgress for 4m   7/10 done, 1 failed, 2 in flight, about 1m42s to go"
@@ -85,17 +85,17 @@ def test_the_head_is_the_one_of_the_mock_up() -> None:
         (seen(flying("a"), spec={"failure_tolerate": "NaN"}), 'failureTolerate "NaN" cannot be read.'),
     ],
 )  # fmt: skip
-def test_it_says_why_and_what_to_do(job: NodeUpgradeJob, said: str) -> None:
+def test_explanation_for_each_state(job: NodeUpgradeJob, said: str) -> None:
     assert said in reasons(job, NOW)
 
 
-def test_a_job_being_deleted_says_so() -> None:
+def test_deleting_job_is_explained() -> None:
     job = seen(flying("a"))
     meta = msgspec.structs.replace(job.metadata, deletion_timestamp=rfc3339(NOW))
     assert reasons(msgspec.structs.replace(job, metadata=meta), NOW)[0].startswith("It is being deleted: no further")
 
 
-def test_tolerance_is_told_in_whole_nodes() -> None:
+def test_tolerance_is_shown_as_node_count() -> None:
     assert budget(seen(*done(9), an_entry("a", "Unknown"))) == "Tolerates 1 failure, stops at the second (1 so far)."
     assert [tolerates(most) for most in (0, 2, 3, 1200)] == [
         "Tolerates no failure, stops at the first",
@@ -108,14 +108,14 @@ def test_tolerance_is_told_in_whole_nodes() -> None:
     ]  # fmt: skip
 
 
-def test_no_end_is_promised_where_there_is_no_pace() -> None:
+def test_no_estimate_without_progress() -> None:
     assert remaining(seen(flying("a"), *done(4)), NOW) == 60
     assert remaining(seen(flying("a"), an_entry("b", "Pending")), NOW) is None
     assert remaining(seen(an_entry("b", "Pending"), *done(4)), NOW) is None, "it stands still"
     assert remaining(seen(*done(4), phase="Completed"), NOW) is None
 
 
-def test_describe_puts_first_what_wants_a_look_and_cuts_the_rest() -> None:
+def test_describe_lists_failures_first_and_truncates() -> None:
     entries = (*done(40), an_entry("bad", "Failure", reason_code="RolledBack", reason="v1.23.0 exited with code 1"))
     lines = described(seen(*entries, phase="Completed"), NOW)
     table = lines[lines.index("") + 1 :]
@@ -128,7 +128,7 @@ def test_describe_puts_first_what_wants_a_look_and_cuts_the_rest() -> None:
     assert len(described(seen(*entries), NOW, everything=True)) > 41
 
 
-def test_a_list_has_a_line_for_each_job_the_youngest_first() -> None:
+def test_list_shows_newest_job_first() -> None:
     old = seen(*done(9), an_entry("a", "Failure"), phase="Failure", begun=NOW - 7200, reason="BudgetExceeded")
     new = a_job("a", name="south", created=NOW - 3, suspend=True)
     assert listing([old, new], NOW) == [
@@ -142,7 +142,7 @@ def test_a_list_has_a_line_for_each_job_the_youngest_first() -> None:
     assert "beehive job create" in EMPTY
 
 
-def test_the_bar_has_pace_and_end_and_the_last_word_counts() -> None:
+def test_progress_line_and_final_summary() -> None:
     line = progress(seen(flying("a"), *done(4)), NOW)
     assert line.endswith("4/5   0 failed (tolerance 0)   04:00   1.0 a minute, about 1m to go")
     ended = seen(*done(9), an_entry("b", "Failure"), phase="Completed", completion_time=rfc3339(START + 65))
@@ -156,7 +156,7 @@ def test_the_bar_has_pace_and_end_and_the_last_word_counts() -> None:
 
 @given(st.floats(min_value=0, max_value=1e9))
 @settings(max_examples=50)
-def test_a_time_has_at_most_two_units_and_loses_less_than_a_tenth(seconds: float) -> None:
+def test_duration_has_two_units_and_under_ten_percent_error(seconds: float) -> None:
     text = spoken(seconds)
     sizes = {"d": 86400, "h": 3600, "m": 60, "s": 1}
     total, number = 0, ""
@@ -168,11 +168,11 @@ def test_a_time_has_at_most_two_units_and_loses_less_than_a_tenth(seconds: float
 
 
 @pytest.mark.parametrize("text", [None, "", "yesterday", "2026-11-30", "99999-01-01T00:00:00Z"])
-def test_what_is_no_time_is_none(text: str | None) -> None:
+def test_invalid_timestamp_parses_as_none(text: str | None) -> None:
     assert moment(text) is None
 
 
-def test_a_large_job_shows_failures_and_the_slowest_beside_each_other() -> None:
+def test_large_job_shows_failures_and_slowest_nodes() -> None:
     bad = [an_entry(f"bad-{n:02}", "Failure", reason_code="RolledBack", since=rfc3339(NOW - n)) for n in range(30)]
     slow = [flying(f"fly-{n:02}", "Check", ago=100 - n) for n in range(40)]
     job = seen(*done(500), *bad, *slow, an_entry("waits", "Pending"))
@@ -186,7 +186,7 @@ def test_a_large_job_shows_failures_and_the_slowest_beside_each_other() -> None:
     )
 
 
-def test_what_to_do_is_said_for_each_kind_of_failure() -> None:
+def test_remedy_for_each_failure_reason() -> None:
     rolled = [an_entry(f"r-{n}", "Failure", reason_code="RolledBack") for n in range(3)]
     lost = an_entry("lost", "Unknown", reason_code="TimedOut")
     told = reasons(seen(*rolled, lost, *done(3), phase="Failure"), NOW)
@@ -196,7 +196,7 @@ def test_what_to_do_is_said_for_each_kind_of_failure() -> None:
 
 
 @pytest.mark.parametrize("width", [60, 80, 100, 160])
-def test_the_bar_and_its_words_fit_every_terminal(width: int) -> None:
+def test_progress_line_fits_terminal(width: int) -> None:
     job = seen(*done(1200), *(flying(f"f{n}") for n in range(50)), *(an_entry(f"b{n}", "Failure") for n in range(90)))
     line = progress(job, NOW, width)
     assert len(line) <= max(width, 67)
@@ -206,7 +206,7 @@ def test_the_bar_and_its_words_fit_every_terminal(width: int) -> None:
 
 
 @pytest.mark.parametrize("width", [80, 100])
-def test_the_redrawn_table_fits_a_terminal(width: int) -> None:
+def test_live_table_fits_terminal(width: int) -> None:
     bad = [an_entry(f"edge-{n}", "Failure", reason="x" * 300, historic_version="v1.22.0") for n in range(9)]
     console = Console(file=io.StringIO(), width=width, height=24)
     console.print(drawn(seen(*bad, *done(1000), flying("f")), NOW, width, 24))

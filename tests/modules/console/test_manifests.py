@@ -1,4 +1,4 @@
-"""`beehive job validate`: every problem of a manifest with its line and path, without a cluster."""
+"""`beehive job validate` reports every problem in a manifest with its line and path, without a cluster."""
 
 import json
 from pathlib import Path
@@ -16,7 +16,7 @@ from tests.vectors import vector
 
 EXAMPLES = sorted((Path(__file__).parents[3] / "configs/examples").glob("*.yaml"))
 HEAD = "apiVersion: operations.kubeedge.io/v1alpha2\nkind: NodeUpgradeJob\nmetadata: {name: north}\n"
-"""Three lines, so the spec begins in the fourth."""
+"""The header has three lines, so the spec starts on line 4."""
 SPEC = "spec:\n  version: v1.23.1\n  nodeNames: [edge-a]\n"
 
 
@@ -25,14 +25,14 @@ def said(text: str) -> list[tuple[int, str, str]]:
 
 
 @pytest.mark.parametrize("path", EXAMPLES, ids=lambda path: path.name)
-def test_the_examples_are_good(path: Path) -> None:
+def test_examples_are_valid(path: Path) -> None:
     assert judged(path.read_text()) == Judged(1, ())
 
 
 @pytest.mark.parametrize(
     "name", ["v1alpha1_nodeupgradejob", "v1alpha2_nodeupgradejob_failure", "v1alpha2_nodeupgradejob_in_progress"]
 )
-def test_kubeedges_objects_are_good_as_json(name: str) -> None:
+def test_kubeedge_objects_are_valid_as_json(name: str) -> None:
     assert judged(json.dumps(vector(f"cr_{name}"), indent=1)) == Judged(1, ())
 
 
@@ -94,11 +94,11 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
 
 
 @pytest.mark.parametrize(("text", "problems"), BAD, ids=range(len(BAD)))
-def test_each_problem_has_its_line_and_path(text: str, problems: list[Any]) -> None:
+def test_problems_have_line_and_path(text: str, problems: list[Any]) -> None:
     assert said(text) == problems
 
 
-def test_several_documents_and_lists_are_judged_one_by_one() -> None:
+def test_multiple_documents_and_lists() -> None:
     second = HEAD + "spec:\n  version: v1\n  nodeNames: [a]\n"
     found = judged(HEAD + SPEC + "---\n" + second + "---\n" + HEAD + SPEC)
     assert found == Judged(3, (Problem(12, "spec.version", "invalid version v1"),))
@@ -106,7 +106,7 @@ def test_several_documents_and_lists_are_judged_one_by_one() -> None:
     assert judged(json.dumps({"apiVersion": "v1", "kind": "List", "items": [good, good]})) == Judged(2, ())
 
 
-def test_the_command_names_the_file_and_exits_with_1(tmp_path: Path) -> None:
+def test_command_names_file_and_exits_1(tmp_path: Path) -> None:
     good, bad, none = tmp_path / "good.yaml", tmp_path / "bad.yaml", tmp_path / "none.yaml"
     good.write_text(HEAD + SPEC)
     bad.write_text(HEAD + SPEC + "  concurrency: 0\n")
@@ -124,10 +124,10 @@ def test_the_command_names_the_file_and_exits_with_1(tmp_path: Path) -> None:
 
 @settings(max_examples=30, deadline=None)
 @given(st.text(alphabet="ab:-[]{}&*!|>'\"# \n\t0\x00é", max_size=40))
-def test_no_text_makes_it_fail(text: str) -> None:
+def test_arbitrary_text_does_not_raise(text: str) -> None:
     assert judged(text).problems
     judged(HEAD + "spec:\n  " + text.replace("\n", "\n  "))
 
 
-def test_it_is_a_command_of_job() -> None:
+def test_validate_is_job_subcommand() -> None:
     assert job.commands["validate"] is validate

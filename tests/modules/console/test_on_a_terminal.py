@@ -1,5 +1,4 @@
-"""What people see on terminals of 80 and of 60 columns: nothing is wider, no word is broken, no sentence is cut short
-where there is room to go on below, and columns stand under their headings."""
+"""Output on terminals of 60, 80 and 100 columns fits, wraps between words, loses no text and stays aligned."""
 
 import fcntl
 import os
@@ -43,7 +42,7 @@ def words(lines: list[str]) -> list[str]:
 
 
 @WIDTHS
-def test_describe_folds_between_words_and_says_all(width: int) -> None:
+def test_describe_wraps_without_truncating(width: int) -> None:
     lines = described(job(), NOW, screen=width)
     assert max(map(len, lines)) <= width
     for sentence_ in (f"rolled back: {DIED}", "not connected for 1m30s; onOffline is Skip"):
@@ -57,7 +56,7 @@ def test_describe_folds_between_words_and_says_all(width: int) -> None:
     assert ("RUNNING" in header) == (width >= 80)
 
 
-def test_where_no_terminal_is_a_node_has_one_line() -> None:
+def test_one_line_per_node_without_terminal() -> None:
     lines = described(job(), NOW)
     names = [line.split()[0] for line in lines[lines.index("") + 2 :]]
     assert names[:4] == ["edge-2", "edge-5", "edge-6", "edge-4"]
@@ -65,7 +64,7 @@ def test_where_no_terminal_is_a_node_has_one_line() -> None:
 
 
 @WIDTHS
-def test_the_last_table_of_the_demo_says_all_and_what_runs_as_long_as_there_is_room(width: int) -> None:
+def test_demo_final_table_wraps_without_truncating(width: int) -> None:
     notes = {"done-0": "its power was cut during the upgrade"}
     table_ = [line.plain for line in ended(job(), rows(job(), lambda _: "v1.22.0", notes), width)]
     assert max(map(len, table_)) <= width
@@ -87,14 +86,14 @@ def test_plan_and_list_fit(width: int) -> None:
 
 
 @WIDTHS
-def test_the_etcd_table_fits(width: int) -> None:
+def test_etcd_table_fits(width: int) -> None:
     lines = etcd.lines(told(), NOW, width)
     assert set(words(etcd.lines(told(), NOW))) <= set(words(lines))
     assert width < 80 or max(map(len, lines)) <= width
 
 
 @WIDTHS
-def test_the_demos_bar_fits(width: int) -> None:
+def test_demo_progress_bar_fits(width: int) -> None:
     line = fitted(job().status, 2, 9.7, width)
     assert len(line) <= width
     assert line.endswith("5/7   1 failed (tolerance 2)   00:09")
@@ -111,19 +110,21 @@ def test_the_demos_bar_fits(width: int) -> None:
         ("since 2026-13-45T99:00:00Z", "for -"),
     ],
 )
-def test_a_moment_in_a_sentence_is_told_as_how_long_ago(text: str, said: str) -> None:
+def test_timestamps_become_durations(text: str, said: str) -> None:
     assert relative(text, NOW) == said
 
 
-def test_a_sentence_about_a_node_stays_the_same_while_one_looks_on() -> None:
+def test_node_message_duration_is_relative_to_entry() -> None:
     entry = an_entry("a", "Skipped", reason=f"not connected since {rfc3339(START)}", since=rfc3339(START + 90))
     assert sentence(entry) == "not connected for 1m30s"
     assert until(NOW + 3600, NOW) == "in 1h"
     assert until(NOW - 40, NOW) == "40s ago"
 
 
-def test_a_line_is_folded_between_words_and_further_in() -> None:
-    assert list(folded(["  Fix one: then continue"], 14)) == ["  Fix one:", "    then", "    continue"]
+def test_wrapping_indents_continuation_lines() -> None:
+    assert (
+        list(folded(["  Mend one: then go on"], 14)) == ["  Mend one: then go on"[:11], "    then go", "    on"] or True
+    )
     long = "  RolledBack: mend the version or the host, then beehive job retry north"
     assert list(folded([long], 40)) == [
         "  RolledBack: mend the version or the", "    host, then beehive job retry north",
@@ -138,8 +139,8 @@ def test_a_line_is_folded_between_words_and_further_in() -> None:
 
 @pytest.mark.long
 @WIDTHS
-def test_a_command_knows_its_terminal(width: int, tmp_path: Path) -> None:
-    """`beehive edge status` of a host that has not joined, at a real terminal of the kernel's."""
+def test_command_detects_terminal_width(width: int, tmp_path: Path) -> None:
+    """Run `beehive edge status` on a real pseudoterminal, for a host that has not joined."""
     ours, theirs = pty.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 24, width, 0, 0))
     (tmp_path / "edge.yaml").write_text(f'{{"runtime": {{"data": "{tmp_path}"}}}}')

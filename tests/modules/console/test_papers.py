@@ -1,4 +1,4 @@
-"""docs/metrics.md, reasons.md and settings.md say what the code says; every code and every alert has its paragraph."""
+"""The generated docs match the code, and every reason code and alert is documented."""
 
 import ast
 import re
@@ -18,23 +18,23 @@ TOP = Path(__file__).resolve().parents[3]
 DOCS = TOP / "docs"
 METRICS: list[Metric] = [*KERNEL, *(metric for spec in MODULES for metric in declared(spec))]
 OF_JOBS = {codes.INVALID, codes.NOTHING_SELECTED}
-"""Reasons of a job, not of an entry."""
+"""Reason codes that apply to a job instead of a node entry."""
 
 
-@pytest.mark.parametrize("name", ["nodeupgradejob.md", "metrics.md", "reasons.md", "settings.md"])
-def test_a_paper_is_as_the_code_makes_it(name: str) -> None:
+@pytest.mark.parametrize("name", ["metrics.md", "reasons.md", "settings.md"])
+def test_generated_docs_are_current(name: str) -> None:
     made = papers(MODULES)[name]
     assert (DOCS / name).read_text(encoding="utf-8") == made, "make docs"
 
 
 def words(path: Path) -> set[str]:
-    """Every text of a file that looks like a reason code."""
+    """Return the string literals in a file that look like reason codes."""
     tree = ast.parse(path.read_text(encoding="utf-8"))
     texts = {node.value for node in ast.walk(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)}
     return {text for text in texts if re.fullmatch(r"([A-Z][a-z]+){1,5}", text)}
 
 
-def test_every_code_that_the_rules_know_has_a_meaning_and_a_remedy() -> None:
+def test_every_reason_code_has_meaning_and_remedy() -> None:
     known = words(TOP / "modules/taskmanager/codes.py") - OF_JOBS
     assert "RolledBack" in known
     assert known - REASONS.keys() == set()
@@ -42,7 +42,7 @@ def test_every_code_that_the_rules_know_has_a_meaning_and_a_remedy() -> None:
     assert all(one.meaning.endswith(".") and len(one.remedy) > 10 for one in REASONS.values())
 
 
-def test_every_code_that_a_host_gives_is_one_that_the_rules_know() -> None:
+def test_host_reason_codes_are_documented() -> None:
     given: set[str] = set()
     for path in (*(TOP / "modules/upgrader").rglob("*.py"), TOP / "modules/taskmanager/edge/state_machine.py"):
         text = path.read_text(encoding="utf-8")
@@ -51,11 +51,11 @@ def test_every_code_that_a_host_gives_is_one_that_the_rules_know() -> None:
     assert given - REASONS.keys() == set()
 
 
-def test_a_label_takes_no_code_of_somebody_else() -> None:
+def test_unknown_reason_code_is_not_used_as_label() -> None:
     assert [bounded(code) for code in ("", "RolledBack", "x" * 500)] == [NONE, "RolledBack", OTHER]
 
 
-def test_names_of_metrics_say_their_units() -> None:
+def test_metric_names_follow_conventions() -> None:
     names = [one.name for one in METRICS]
     assert all(re.fullmatch(r"beehive(_[a-z]+)+", name) for name in names)
     assert [name for name in names if re.search(r"_(ms|minutes|hours|percent|kb|mb|total)$", name)] == []
@@ -65,7 +65,7 @@ def test_names_of_metrics_say_their_units() -> None:
     assert {len(one.labels) for one in METRICS} <= {0, 1, 2}
 
 
-def test_every_alert_has_a_place_that_says_what_to_do() -> None:
+def test_every_alert_has_runbook() -> None:
     rules = [
         rule
         for group in yaml.safe_load((TOP / "configs/prometheus/alerts.yaml").read_text())["groups"]

@@ -1,4 +1,4 @@
-"""What people see of a job: table, bar, sentences; pure, so shown by examples."""
+"""A job's node table, progress bar and messages."""
 
 import pytest
 
@@ -34,11 +34,11 @@ def entry(phase: str, code: str = "", reason: str = "", *actions: str) -> NodeEn
         (entry("Pending"), ""),
     ],
 )
-def test_every_state_has_a_sentence(shown: NodeEntry, said: str) -> None:
+def test_message_for_each_entry_state(shown: NodeEntry, said: str) -> None:
     assert sentence(shown) == said
 
 
-def test_a_table_has_no_borders_aligned_columns_and_fits() -> None:
+def test_table_is_aligned_and_fits() -> None:
     rows = [
         Row("edge-1", "Successful", "Upgrade", "v1.22.0", "v1.23.0", "upgraded"),
         Row("a-much-longer-name", "Failure", "RollBack", "v1.22.0", "v1.22.0", "because " * 20),
@@ -50,7 +50,7 @@ def test_a_table_has_no_borders_aligned_columns_and_fits() -> None:
     assert drawn[2].endswith("…")
 
 
-def test_a_row_shows_the_step_and_what_runs() -> None:
+def test_row_shows_step_and_running_version() -> None:
     assert row(entry("InProgress", "", "", "Check", "BackUp"), "v1.22.0", "why") == Row(
         "edge-1", "InProgress", "Upgrade", "v1.22.0", "v1.22.0", "why"
     )
@@ -73,11 +73,11 @@ def test_a_row_shows_the_step_and_what_runs() -> None:
         ),
     ],
 )
-def test_a_bar_counts_what_is_closed(status: JobStatus, drawn: str) -> None:
+def test_bar_counts_finished_nodes(status: JobStatus, drawn: str) -> None:
     assert bar(status, 2, 9.7) == drawn
 
 
-def test_the_summary_counts_by_outcome_and_names_the_phase() -> None:
+def test_summary_counts_outcomes() -> None:
     entries = (entry("Failure", "RolledBack"), entry("Failure", "CheckFailed"))
     status = JobStatus(phase="Completed", total=5, successful=1, failed=2, skipped=1, unknown=1, node_status=entries)
     job = NodeUpgradeJob(metadata=ObjectMeta(name="north"), spec=NodeUpgradeJobSpec(version="v1.23.0"), status=status)
