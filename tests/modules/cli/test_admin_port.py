@@ -19,7 +19,7 @@ def kubelet(settings):
 
 @pytest.fixture
 def port(tmp_path, capsys):
-    """Returns the admin port in force on a host with these files."""
+    """Return a function that gives the effective admin port on a host with these files."""
 
     def in_force(files, runtime=None, **upgrader):
         for name, text in files.items():
@@ -49,34 +49,34 @@ def shown(file, capsys):
         ("modules: {edged: {enable: false}}", 10350),
     ],
 )
-def test_the_default_moves_where_edgecore_claims_it(port, text, expected):
+def test_default_moves_if_edgecore_uses_it(port, text, expected):
     assert port({STANDARD: text}) == expected
 
 
-def test_the_default_stays_without_edgecore(port):
+def test_default_stays_without_edgecore(port):
     files = {"etc/kubelet.yaml": "kind: KubeletConfiguration"}
     assert port(files) == port(files, target={"config": "/etc/kubelet.yaml"}) == 10350
 
 
-def test_edgecore_counts_when_its_file_is_elsewhere(port):
+def test_edgecore_is_detected_at_custom_path(port):
     assert port({"opt/edgecore.yaml": kubelet({})}, target={"config": "/opt/edgecore.yaml"}) == 10360
 
 
-def test_edgecore_counts_when_another_program_is_the_target(port):
+def test_edgecore_is_detected_with_other_target(port):
     assert port({STANDARD: kubelet({})}, target={"config": "/edge.yaml"}) == 10360
 
 
-def test_a_port_that_was_set_never_moves(port, monkeypatch):
+def test_explicit_port_never_moves(port, monkeypatch):
     assert port({STANDARD: kubelet({})}, {"admin": {"port": 10350}}) == 10350
     monkeypatch.setenv("BEEHIVE_RUNTIME_ADMIN_PORT", "10350")
     assert port({}) == 10350
 
 
-def test_the_shipped_settings_of_cloud_and_agent_fit_on_one_machine(capsys):
+def test_shipped_cloud_and_edge_ports_differ(capsys):
     assert (shown(CONFIGS / "cloud.yaml", capsys), shown(CONFIGS / "edge.yaml", capsys)) == (10350, 10360)
 
 
-def test_ready_finds_a_port_that_the_kernel_chose(tmp_path, capsys):
+def test_ready_finds_kernel_assigned_port(tmp_path, capsys):
     class Ready(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_response(200)

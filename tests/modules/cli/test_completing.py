@@ -1,4 +1,4 @@
-"""What kubectl asks at TAB: `kubectl_complete-nuj WORDS… BEGUN`; the last line is Cobra's word for "no files"."""
+"""Tab completion for kubectl through `kubectl_complete-nuj`. The last line is Cobra's "no files" directive."""
 
 import pytest
 
@@ -15,7 +15,7 @@ from beehive_cli.completing import kubectl
         ("kubectl_complete-beehive", ["nothing-begins-so"], []),
     ],
 )
-def test_words_follow_those_that_were_typed(
+def test_completions_match_typed_prefix(
     name: str, words: list[str], offered: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert kubectl(name, words) == 0
@@ -25,7 +25,7 @@ def test_words_follow_those_that_were_typed(
     assert all(line.partition("\t")[2] for line in found if offered != ["json"]), "and says what it does"
 
 
-def test_nothing_typed_offers_every_command(capsys: pytest.CaptureFixture[str]) -> None:
+def test_empty_input_offers_all_commands(capsys: pytest.CaptureFixture[str]) -> None:
     kubectl("kubectl_complete-nuj", [])
     found = {line.split("\t")[0] for line in capsys.readouterr().out.splitlines()}
     assert {"create", "watch", "describe", ":4"} <= found

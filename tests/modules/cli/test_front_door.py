@@ -1,4 +1,4 @@
-"""The front door: names, words, exit codes; what is wrong is one sentence, never a traceback."""
+"""The CLI's executable names, arguments and exit codes. Errors are short messages, never tracebacks."""
 
 import json
 import os
@@ -42,18 +42,14 @@ TOP = Path(__file__).resolve().parents[3]
         (["edge", "join"], "--cloud"),
     ],
 )
-def test_a_wrong_word_is_a_usage_error_that_names_the_right_one(
-    arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_usage_errors_suggest_correction(arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(arguments) == EXIT_USAGE
     shown = capsys.readouterr().err
     assert said in shown
     assert "Traceback" not in shown
 
 
-def test_modules_that_cannot_work_without_others_are_refused_with_the_sentences_of_the_router(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_incomplete_module_set_is_rejected(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     data = f"runtime.data={tmp_path / 'data'}"
     assert run(["--mode", "edge", "--modules", "taskmanager", "--set", data]) == EXIT_RUNTIME
     shown = capsys.readouterr().err
@@ -61,7 +57,7 @@ def test_modules_that_cannot_work_without_others_are_refused_with_the_sentences_
     assert "Traceback" not in shown
 
 
-def test_a_fault_of_ours_ends_in_a_sentence_with_its_place(
+def test_internal_error_is_one_line_with_location(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def trip(*_: object, **__: object) -> None:
@@ -75,7 +71,7 @@ def test_a_fault_of_ours_ends_in_a_sentence_with_its_place(
     assert len(shown.splitlines()) == 1
 
 
-def test_help_names_every_command_and_the_exit_codes(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_lists_commands_and_exit_codes(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["--help"]) == EXIT_OK
     shown = capsys.readouterr().out
     for word in ("demo", "token", "edge", "routes", "crd", "config", "keadm", "78"):
@@ -89,9 +85,7 @@ def test_every_command_has_help(command: str, capsys: pytest.CaptureFixture[str]
     assert "Usage: beehive " + command in capsys.readouterr().out
 
 
-def test_a_wrong_configuration_prints_all_problems_and_exits_with_78(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_invalid_config_lists_all_problems_and_exits_78(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "cloud.yaml"
     file.write_text("cloudhub:\n  websocket: {port: 100000}\ntaskmanager:\n  cloud: {flush: 1}\ncloudub: {}\n")
     assert run(["--mode", "cloud", "--config", str(file)]) == EXIT_CONFIG
@@ -104,9 +98,7 @@ def test_a_wrong_configuration_prints_all_problems_and_exits_with_78(
 
 
 @pytest.mark.parametrize("value", ["{", "[x", "2026-13-45"])
-def test_a_value_that_cannot_be_read_is_a_problem_of_the_configuration(
-    value: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_unparsable_set_value_is_config_error(value: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["--mode", "cloud", "--set", f"cloudhub.websocket.port={value}", "--set", "hb.x=1"]) == EXIT_CONFIG
     shown = capsys.readouterr().err
     assert "cloudhub.websocket.port: " in shown
@@ -114,7 +106,7 @@ def test_a_value_that_cannot_be_read_is_a_problem_of_the_configuration(
     assert "Traceback" not in shown
 
 
-def test_config_check_says_what_does_not_fit(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_config_check_reports_inconsistent_settings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "cloud.yaml"
     file.write_text(
         "runtime: {logLevel: loud}\ninformer:\n  lease: {duration: 1s, renewDeadline: 5s, retryPeriod: 9s}\n"
@@ -126,7 +118,7 @@ def test_config_check_says_what_does_not_fit(tmp_path: Path, capsys: pytest.Capt
     ]  # fmt: skip
 
 
-def test_a_token_file_that_is_no_text_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_binary_token_file_is_rejected(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "token"
     file.write_bytes(b"\xff\xfe\x00")
     assert run(["edge", "join", "--cloud", "https://127.0.0.1:1", "--token-file", str(file)]) == EXIT_FAILED
@@ -134,18 +126,18 @@ def test_a_token_file_that_is_no_text_is_refused(tmp_path: Path, capsys: pytest.
 
 
 @pytest.mark.parametrize("command", [["--mode", "edge", "--config"], ["config", "check"], ["config", "show"]])
-def test_a_file_that_cannot_be_read_is_named(command: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_unreadable_config_file_is_named(command: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert run([*command, "/nowhere/edge.yaml"]) == EXIT_CONFIG
     assert "/nowhere/edge.yaml has 1 problem:" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", ["cloud.yaml", "edge.yaml"])
-def test_the_shipped_configurations_are_good(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_shipped_configs_are_valid(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["config", "check", str(TOP / "configs" / name)]) == EXIT_OK
     assert "is good" in capsys.readouterr().out
 
 
-def test_what_config_show_prints_is_a_configuration(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_config_show_output_is_valid_config(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["config", "show", str(TOP / "configs" / "edge.yaml")]) == EXIT_OK
     shown = capsys.readouterr().out
     again = tmp_path / "again.yaml"
@@ -154,9 +146,7 @@ def test_what_config_show_prints_is_a_configuration(tmp_path: Path, capsys: pyte
     assert yaml.safe_load(shown)["upgrader"]["soak"] == "30s"
 
 
-def test_a_join_token_is_never_asked_for_on_the_command_line(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_join_needs_token_file_or_variable(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("BEEHIVE_JOIN_TOKEN", raising=False)
     assert run(["edge", "join", "--cloud", "https://127.0.0.1:1"]) == EXIT_FAILED
     assert "--token-file FILE, or $BEEHIVE_JOIN_TOKEN" in capsys.readouterr().err
@@ -166,9 +156,7 @@ OWNER = "runtime: {{data: {0}}}\nupgrader: {{root: {0}, serviceManager: process}
 
 
 @pytest.mark.parametrize("word", ["confirm", "reject"])
-def test_an_owner_with_nothing_to_decide_is_told_so(
-    word: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_decision_without_waiting_upgrade_fails(word: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "edge.yaml"
     file.write_text(OWNER.format(tmp_path))
     assert run(["edge", word, "--config", str(file)]) == EXIT_FAILED
@@ -176,7 +164,7 @@ def test_an_owner_with_nothing_to_decide_is_told_so(
 
 
 def waiting(tmp_path: Path) -> tuple[Path, Host]:
-    """A host on which job north waits for its owner, and its configuration; no agent runs."""
+    """Return the configuration and a host without an agent, where the job north waits for confirmation."""
     file = tmp_path / "edge.yaml"
     file.write_text(OWNER.format(tmp_path))
     host = Host(load({"upgrader": Config}, Source(text=file.read_text()), others=True)["upgrader"])
@@ -189,7 +177,7 @@ UID = "0a1b2c3d-0000-4000-8000-000000000001"
 
 @pytest.mark.parametrize(("word", "confirmed"), [("confirm", True), ("reject", False)])
 @pytest.mark.parametrize("how", ["beehive", "beehive by name", "keadm"])
-def test_the_owners_word_is_kept_for_the_upgrade_that_waits(
+def test_decision_is_stored_without_agent(
     word: str, confirmed: bool, how: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file, host = waiting(tmp_path)
@@ -207,9 +195,7 @@ def test_the_owners_word_is_kept_for_the_upgrade_that_waits(
     assert word_said.confirmed is confirmed
 
 
-def test_a_word_for_another_job_or_against_the_first_word_is_refused(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_decision_for_other_job_or_reversal_is_rejected(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file, host = waiting(tmp_path)
     assert run(["edge", "confirm", "south", "--config", str(file)]) == EXIT_FAILED
     assert capsys.readouterr().err == "job south does not wait here; job north does\n"
@@ -221,9 +207,7 @@ def test_a_word_for_another_job_or_against_the_first_word_is_refused(
     assert (found.confirmed, found.reason) == (False, "shift")
 
 
-def test_status_without_an_agent_says_so_and_what_the_records_say(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_status_without_agent_reads_records(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file, _ = waiting(tmp_path)
     assert run(["edge", "status", "--config", str(file)]) == EXIT_OK
     shown = capsys.readouterr().out
@@ -237,15 +221,13 @@ def test_status_without_an_agent_says_so_and_what_the_records_say(
     assert (seen["agent"], seen["node"]["waiting"]["job"]) == ("", "north")
 
 
-def test_who_knows_the_socket_only_is_told_that_no_agent_answers(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_socket_option_without_agent_fails(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for command in ("status", "confirm", "reject", "logs"):
         assert run(["edge", command, "--socket", str(tmp_path / "nobody")]) == EXIT_RUNTIME
         assert capsys.readouterr().err.startswith(f"nobody answers at {tmp_path}/nobody: ")
 
 
-def test_crd_prints_what_is_committed(capsys: pytest.CaptureFixture[str]) -> None:
+def test_crd_output_matches_committed_file(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["crd"]) == EXIT_OK
     committed = (TOP / "configs" / "crd" / "nodeupgradejobs.yaml").read_text()
     assert yaml.safe_load(capsys.readouterr().out) == yaml.safe_load(committed)
@@ -258,7 +240,7 @@ def call(name: str, *arguments: str, directory: Path) -> subprocess.CompletedPro
     return subprocess.run((program, *arguments), capture_output=True, text=True, timeout=60, check=False)
 
 
-def test_a_taken_port_is_named_and_ends_the_process_at_once(tmp_path: Path) -> None:
+def test_admin_port_in_use_fails_immediately(tmp_path: Path) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -272,7 +254,7 @@ def test_a_taken_port_is_named_and_ends_the_process_at_once(tmp_path: Path) -> N
 
 @pytest.mark.long
 @pytest.mark.parametrize("which", ["cloudhub.websocket", "cloudhub.https", "admission"])
-def test_a_taken_port_is_named_at_once_although_no_api_server_answers(which: str, tmp_path: Path) -> None:
+def test_port_in_use_fails_without_api_server(which: str, tmp_path: Path) -> None:
     settings = {"informer.server": "http://127.0.0.1:1", "runtime.data": f"{tmp_path}/data", "runtime.admin.port": "0"}
     settings |= {f"{one}.port": "0" for one in ("cloudhub.websocket", "cloudhub.https", "admission")}
     with socket.create_server(("127.0.0.1", 0)) as taken:
@@ -287,7 +269,7 @@ def test_a_taken_port_is_named_at_once_although_no_api_server_answers(which: str
 
 
 @pytest.mark.parametrize("lies", ["a file", "no directory of ours"])
-def test_a_data_directory_that_cannot_be_used_names_its_setting(
+def test_unusable_data_directory_names_setting(
     lies: str, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "edge.yaml"
@@ -307,15 +289,13 @@ def test_a_data_directory_that_cannot_be_used_names_its_setting(
     ]
 
 
-def test_keadm_is_the_same_executable_under_another_name(tmp_path: Path) -> None:
+def test_executable_runs_as_keadm(tmp_path: Path) -> None:
     done = call("keadm", "upgrade", "--help", directory=tmp_path)
     assert done.returncode == EXIT_OK
     assert "edge" in done.stdout
 
 
-def test_a_configuration_is_checked_by_the_word_that_all_other_commands_use(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_config_commands_accept_config_option(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "cloud.yaml"
     file.write_text("runtime: {logLevel: info}\n")
     for words in (["--config", str(file)], [str(file)]):
@@ -328,7 +308,7 @@ def test_a_configuration_is_checked_by_the_word_that_all_other_commands_use(
     assert run(["config", "check", "--config", str(file)]) == EXIT_CONFIG
 
 
-def test_version_is_one_line_or_json(capsys: pytest.CaptureFixture[str]) -> None:
+def test_version_as_text_and_json(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["version"]) == EXIT_OK
     shown = capsys.readouterr().out
     assert shown.startswith("beehive 0.")
@@ -348,7 +328,7 @@ def completed(words: str, shell: str = "bash") -> list[str]:
 
 
 @pytest.mark.long
-def test_a_shell_completes_commands_options_and_never_complains() -> None:
+def test_shell_completion_works_without_errors() -> None:
     assert completed("beehive job desc") == ["describe"]
     assert "--mode" in completed("beehive --mo")
     assert completed("beehive job list -o js") == ["json"]
@@ -356,16 +336,16 @@ def test_a_shell_completes_commands_options_and_never_complains() -> None:
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_the_completion_script_is_one_that_its_shell_takes(shell: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_completion_script_is_generated(shell: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["completion", shell]) == EXIT_OK
     script = capsys.readouterr().out
     assert "_BEEHIVE_COMPLETE" in script
-    if shell == "bash":  # the others are asked in tests/real/test_ship_completion.py
+    if shell == "bash":  # tests/real/test_ship_completion.py covers the other shells
         done = subprocess.run(("bash", "-n"), input=script, capture_output=True, text=True, timeout=30, check=False)
         assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_who_stops_reading_gets_no_complaint() -> None:
+def test_closed_stdout_prints_no_error() -> None:
     with subprocess.Popen((PROGRAM, "crd"), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as one:
         assert one.stdout is not None
         assert one.stderr is not None

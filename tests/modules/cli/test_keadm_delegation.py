@@ -18,7 +18,7 @@ def keadm(directories, *arguments):
 
 @pytest.fixture
 def path(tmp_path):
-    """Ours, a second installation of ours, ours again, and another program."""
+    """Return a PATH with Beehive's keadm, a second installation, the first again, and another keadm."""
     for name in ("second", "other"):
         (tmp_path / name).mkdir()
     shutil.copy(OURS, tmp_path / "second")
@@ -28,7 +28,7 @@ def path(tmp_path):
 
 
 @pytest.mark.parametrize("arguments", [("join", "--token", "a b"), ("upgrade", "cloud"), ("ctl", "get", "pod")])
-def test_a_subcommand_that_it_lacks_goes_to_the_next_keadm(path, arguments):
+def test_unknown_subcommand_goes_to_next_keadm(path, arguments):
     done = keadm(path, *arguments)
     assert (done.returncode, done.stdout) == (7, "".join(f"<{word}>" for word in arguments))
 
@@ -36,11 +36,11 @@ def test_a_subcommand_that_it_lacks_goes_to_the_next_keadm(path, arguments):
 @pytest.mark.parametrize(
     "arguments", [("--help",), ("rollback", "edge", "--help"), ("upgrade", "--force", "edge", "-h")]
 )
-def test_its_own_subcommands_stay(path, arguments):
+def test_own_subcommands_are_not_delegated(path, arguments):
     done = keadm(path, *arguments)
     assert (done.returncode, done.stdout.startswith("usage: keadm")) == (0, True)
 
 
-def test_without_another_keadm_it_is_a_usage_error(path):
+def test_unknown_subcommand_without_other_keadm_is_usage_error(path):
     done = keadm(path[:-1], "join")
     assert (done.returncode, "invalid choice: 'join'" in done.stderr) == (2, True)
