@@ -1,4 +1,4 @@
-"""The embedded API server, in a thread of its own."""
+"""Fixtures that run the embedded API server in its own thread."""
 
 import ssl
 from collections.abc import Iterator
@@ -14,7 +14,7 @@ from tests.modules.demo.embedded import TOKEN, Embedded, embedded
 
 @pytest.fixture(scope="module")
 def running() -> Iterator[Embedded]:
-    """A server with the contract's CRD and Beehive's."""
+    """Run a server with the contract tests' CRD and Beehive's."""
     with embedded(Config(crds=[CRD, crd()], token=TOKEN)) as server:
         yield server
 
@@ -27,12 +27,12 @@ def _client(running: Embedded) -> Iterator[Api]:
 
 @pytest.fixture
 def api(_client: Api) -> Iterator[Api]:
-    """A client of it that tidies up."""
+    """Yield a client, and delete the objects that it created afterwards."""
     yield _client
     _client.tidy()
 
 
 @pytest.fixture
 def forget(running: Embedded) -> Forget:
-    """Make the server forget its history."""
+    """Return a function that discards the server's history."""
     return running.forget

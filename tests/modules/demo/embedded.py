@@ -1,4 +1,4 @@
-"""The embedded API server for tests: in a thread of this process, or as a process of its own."""
+"""Run the embedded API server for tests, in a thread or as a subprocess."""
 
 import asyncio
 import json
@@ -26,7 +26,7 @@ class Embedded:
         self.loop = loop
 
     def forget(self) -> None:
-        """Make it forget its history."""
+        """Discard the server's history."""
         done: Future[None] = Future()
 
         def compact() -> None:
@@ -37,13 +37,13 @@ class Embedded:
         done.result(5)
 
     def client(self) -> httpx.Client:
-        """A client with the token."""
+        """Return a client that sends the token."""
         return httpx.Client(base_url=self.server.address, headers={"Authorization": f"Bearer {TOKEN}"}, timeout=10)
 
 
 @contextmanager
 def embedded(config: Config) -> Iterator[Embedded]:
-    """A server for the length of the block."""
+    """Run a server in a thread for the duration of the block."""
     started: Future[Embedded] = Future()
     stop = asyncio.Event()
 
@@ -73,7 +73,7 @@ def embedded(config: Config) -> Iterator[Embedded]:
 
 @contextmanager
 def subprocess_server(folder: Path, crd: Mapping[str, Any], *arguments: str) -> Iterator[str]:
-    """The address of a server that runs as a process of its own, as the demo runs it."""
+    """Run a server as a subprocess, as the demo does, and yield its address."""
     (folder / "crd.json").write_text(json.dumps(crd))
     (folder / "token").write_text(f"{TOKEN}\n")
     command = [sys.executable, "-m", "modules.demo.apiserver", f"--crd={folder / 'crd.json'}"]

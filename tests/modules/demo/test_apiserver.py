@@ -1,7 +1,7 @@
-"""The embedded API server keeps the contract of a Kubernetes API server."""
+"""The embedded API server passes the Kubernetes API contract tests."""
 
 from tests.contracts.kubernetes import KubernetesContract
 
 
 class TestEmbedded(KubernetesContract):
-    """In memory, over plain HTTP."""
+    """The contract tests against the in-memory server over plain HTTP."""

@@ -1,4 +1,4 @@
-"""Laws of the embedded API server's patches."""
+"""Property and example tests for the embedded API server's patches."""
 
 import copy
 from typing import Any
@@ -27,7 +27,9 @@ def _values(scalars: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
 VALUES = _values(SCALARS)
 DOCUMENTS = st.dictionaries(KEYS, VALUES, min_size=1, max_size=3)
 PLAIN = _values(st.integers(-2, 2))
-"""Without null, booleans and strings: Python's library looks into strings, counts true as 1, finds null anywhere."""
+"""Values without null, booleans or strings, where the jsonpatch library deviates: it indexes into strings, treats true
+as 1 and matches null anywhere.
+"""
 POINTERS = st.lists(st.sampled_from(["a", "b", "c~1d", "e~0f", "0", "1", "-"]), min_size=1, max_size=3).map(
     lambda tokens: "/" + "/".join(tokens)
 )
@@ -46,18 +48,18 @@ OPERATIONS = _operations(VALUES)
 
 
 @given(st.dictionaries(KEYS, PLAIN, min_size=1, max_size=3), _operations(PLAIN))
-def test_what_rfc_6902_allows_ends_as_another_implementation_says(document: Any, operations: Any) -> None:
+def test_json_patch_matches_reference_library(document: Any, operations: Any) -> None:
     into_itself = any(one["op"] == "move" and one["path"].startswith(one["from"]) for one in operations)
     try:
         expected = jsonpatch.apply_patch(copy.deepcopy(document), copy.deepcopy(operations))
     except (jsonpatch.JsonPatchException, jsonpointer.JsonPointerException, TypeError, AttributeError):
-        return  # what is not allowed there may be allowed here: the contract with kube-apiserver says what
+        return  # the contract tests cover the extra patches that Kubernetes accepts
     if not into_itself:
         assert same(patch_json.apply(document, operations), expected)
 
 
 @given(DOCUMENTS, OPERATIONS)
-def test_the_document_stays_as_it_was(document: Any, operations: Any) -> None:
+def test_json_patch_does_not_mutate_document(document: Any, operations: Any) -> None:
     before = copy.deepcopy(document)
     try:
         patch_json.apply(document, operations)
@@ -67,7 +69,7 @@ def test_the_document_stays_as_it_was(document: Any, operations: Any) -> None:
         assert same(document, before)
 
 
-def test_what_is_not_on_the_path_stays_the_identical_object() -> None:
+def test_untouched_parts_keep_identity() -> None:
     document: Any = {"spec": {"x": [1]}, "status": {"nodes": [{"n": 1}, {"n": 2}, {"n": 3}]}}
     changed = patch_json.apply(document, [{"op": "replace", "path": "/status/nodes/1/n", "value": 9}])
     assert changed["spec"] is document["spec"]
@@ -79,7 +81,7 @@ def test_what_is_not_on_the_path_stays_the_identical_object() -> None:
 
 
 @pytest.mark.parametrize("index", ["01x", "+1", "٣", "1.0", "", " 1", "--1", "-"])
-def test_an_index_is_a_plain_number(index: str) -> None:
+def test_invalid_index_is_rejected(index: str) -> None:
     with pytest.raises(patch_json.PatchError):
         patch_json.apply({"a": [1, 2, 3, 4]}, [{"op": "replace", "path": f"/a/{index}", "value": 0}])
 
@@ -104,7 +106,7 @@ def test_an_index_is_a_plain_number(index: str) -> None:
         ({}, {"a": {"bb": {"ccc": None}}}, {"a": {"bb": {}}}),
     ],
 )
-def test_merge_as_in_the_appendix_of_rfc_7386(document: Any, patch: Any, expected: Any) -> None:
+def test_merge_matches_rfc_7386_examples(document: Any, patch: Any, expected: Any) -> None:
     assert same(patch_merge.merge(document, patch), expected)
 
 
@@ -169,13 +171,13 @@ def test_strategic_merge(document: Any, patch: Any, expected: Any) -> None:
     ],
     ids=str,
 )
-def test_strategic_merge_that_makes_no_sense(patch: Any) -> None:
+def test_invalid_strategic_merge_is_rejected(patch: Any) -> None:
     with pytest.raises(patch_merge.MergeError):
         patch_merge.strategic({"items": [{"name": "a"}], "set": ["b"], "map": {"a": 1}}, patch, KEYED)
 
 
 @given(VALUES, VALUES)
-def test_graft_changes_no_value_and_finds_every_equal_part(value: Any, old: Any) -> None:
+def test_graft_preserves_value_and_shares_equal_parts(value: Any, old: Any) -> None:
     grafted = graft(value, old)
     assert same(grafted, value)
     assert (grafted is old) == same(value, old) or not isinstance(old, dict | list)

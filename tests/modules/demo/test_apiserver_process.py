@@ -1,4 +1,4 @@
-"""The embedded API server as a process: its start, its address, its end."""
+"""Startup, serving and shutdown of the embedded API server process."""
 
 import json
 import signal
@@ -19,7 +19,7 @@ from tests.contracts.rollout import CRD, ROLLOUTS
 from tests.modules.demo.embedded import TOKEN, embedded, subprocess_server
 
 
-def test_it_ends_with_its_standard_input_though_watches_are_open(tmp_path: Path) -> None:
+def test_exits_when_stdin_closes_despite_open_watch(tmp_path: Path) -> None:
     headers = {"Authorization": f"Bearer {TOKEN}"}
     with httpx.Client(headers=headers, timeout=10) as client:
         with subprocess_server(tmp_path, CRD) as address:
@@ -32,7 +32,7 @@ def test_it_ends_with_its_standard_input_though_watches_are_open(tmp_path: Path)
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_it_ends_well_at_a_signal(tmp_path: Path, number: signal.Signals) -> None:
+def test_exits_cleanly_on_signal(tmp_path: Path, number: signal.Signals) -> None:
     (tmp_path / "crd.json").write_text(json.dumps(CRD))
     command = [sys.executable, "-m", "modules.demo.apiserver", f"--crd={tmp_path / 'crd.json'}"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
@@ -43,7 +43,7 @@ def test_it_ends_well_at_a_signal(tmp_path: Path, number: signal.Signals) -> Non
     assert (process.returncode, out, err) == (0, "", "")
 
 
-def test_the_crd_may_be_yaml_with_several_documents(tmp_path: Path) -> None:
+def test_crd_file_may_be_multi_document_yaml(tmp_path: Path) -> None:
     other = json.loads(json.dumps(CRD).replace("rollout", "rolldown").replace("Rollout", "Rolldown"))
     (tmp_path / "crd.yaml").write_text(f"---\n{yaml.safe_dump(CRD)}---\n{yaml.safe_dump(other)}---\n")
     command = [sys.executable, "-m", "modules.demo.apiserver", f"--crd={tmp_path / 'crd.yaml'}"]
@@ -66,9 +66,7 @@ def test_the_crd_may_be_yaml_with_several_documents(tmp_path: Path) -> None:
         ("kind: CustomResourceDefinition\n", "not a CustomResourceDefinition: "),
     ],
 )
-def test_a_file_that_is_no_crd_is_named(
-    text: str, why: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_invalid_crd_file_is_named(text: str, why: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "crd.yaml"
     file.write_text(text)
     assert main([f"--crd={file}"]) == 78
@@ -77,7 +75,7 @@ def test_a_file_that_is_no_crd_is_named(
     assert said.count("\n") == 1
 
 
-def test_over_tls_with_a_token(tmp_path: Path) -> None:
+def test_tls_and_token_authentication(tmp_path: Path) -> None:
     authority = trustme.CA()
     leaf = authority.issue_cert("127.0.0.1")
     leaf.private_key_and_cert_chain_pem.write_to_path(str(tmp_path / "serving.pem"))
@@ -93,7 +91,7 @@ def test_over_tls_with_a_token(tmp_path: Path) -> None:
         assert httpx.get(f"{address}/readyz", verify=trust).status_code == 200
 
 
-def test_a_taken_port_is_told(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_port_in_use_is_reported(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "crd.json").write_text(json.dumps(CRD))
     with embedded(Config(crds=[CRD])) as running:
         port = running.server.address.rpartition(":")[2]
@@ -113,7 +111,7 @@ def test_a_taken_port_is_told(tmp_path: Path, capsys: pytest.CaptureFixture[str]
         (json.dumps(CRD).replace(".status.phase", ".status..phase"), "JSONPath"),
     ],
 )
-def test_a_crd_that_cannot_be_served_is_told(
+def test_unsupported_crd_is_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str | None, told: str
 ) -> None:
     path = tmp_path / "crd.json"
@@ -127,7 +125,7 @@ def test_a_crd_that_cannot_be_served_is_told(
     assert len(said.err.splitlines()) == 1
 
 
-def test_hostile_bodies_get_an_answer() -> None:
+def test_malformed_bodies_get_4xx() -> None:
     deep = b'{"apiVersion":"contract.test/v1","kind":"Rollout","spec":{"nested":{"free":%s}}}'
     bodies = [deep % (b'{"a":' * n + b"1" + b"}" * n) for n in (300, 900, 5000, 100_000)]
     bodies += [b'{"kind":"Rollout","apiVersion":"contract.test/v1","metadata":"text"}']

@@ -1,4 +1,4 @@
-"""Rules of the embedded API server: schemas, CEL, cells, selectors, history."""
+"""The embedded API server's pure logic: schemas, CEL, table cells and history."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -41,7 +41,7 @@ VALUES: st.SearchStrategy[Any] = st.recursive(
 
 
 @given(VALUES, VALUES)
-def test_shaping_is_idempotent_and_does_not_depend_on_what_was_stored(value: Any, old: Any) -> None:
+def test_shaping_is_idempotent_and_independent_of_old_value(value: Any, old: Any) -> None:
     stored = shaping.default(shaping.prune(old, SCHEMA), SCHEMA)
     shaped = shaping.default(shaping.prune(value, SCHEMA), SCHEMA)
     assert shaping.default(shaping.prune(shaped, SCHEMA), SCHEMA) is shaped
@@ -50,12 +50,12 @@ def test_shaping_is_idempotent_and_does_not_depend_on_what_was_stored(value: Any
 
 
 @given(VALUES)
-def test_a_value_has_no_faults_beside_itself(value: Any) -> None:
+def test_unchanged_value_has_no_errors(value: Any) -> None:
     assert list(causes(value, SCHEMA, value)) == []
 
 
 @given(VALUES, VALUES)
-def test_only_changed_parts_are_faulted(value: Any, old: Any) -> None:
+def test_ratcheting_adds_no_errors(value: Any, old: Any) -> None:
     grafted = shaping.graft(value, old)
     assert set(causes(grafted, SCHEMA, old)) <= set(causes(value, SCHEMA))
 
@@ -93,7 +93,7 @@ def test_cel(expression: str, expected: Any) -> None:
      "'a'.matches(1)",
      "int('x')", "self.?z.value()", "1 in 2", "!1"],
 )  # fmt: skip
-def test_cel_that_has_no_value(expression: str) -> None:
+def test_cel_evaluation_errors(expression: str) -> None:
     evaluate, _ = compiled(expression)
     with pytest.raises(CelError):
         evaluate({"self": {"k": [1]}})
@@ -104,17 +104,17 @@ def test_cel_that_has_no_value(expression: str) -> None:
     ["", "1 +", "self.", "self.frobnicate()", "frobnicate(1)", "a b", "has(1)", "self.all(x)", "'open", "1 = 1",
      "#", "(1", "[1"],
 )  # fmt: skip
-def test_cel_that_is_not_covered_is_refused_when_it_is_read(expression: str) -> None:
+def test_unsupported_cel_is_rejected_at_compile_time(expression: str) -> None:
     with pytest.raises(UnsupportedRuleError):
         compiled(expression)
 
 
-def test_which_variables_a_rule_reads() -> None:
+def test_variables_read_by_rule() -> None:
     assert compiled("self.a == oldSelf.a")[1] == {"self", "oldSelf"}
     assert compiled("self.all(oldSelf, oldSelf > 1)")[1] == {"self"}
 
 
-def test_a_rule_with_an_optional_old_self_is_judged_at_creation() -> None:
+def test_optional_old_self_rule_runs_on_create() -> None:
     rule = {"rule": "oldSelf.hasValue() || self > 1", "optionalOldSelf": True, "message": "m"}
     schema = {"properties": {"a": {"type": "integer", "x-kubernetes-validations": [rule]}}}
     rules = Rules(schema)
@@ -123,7 +123,7 @@ def test_a_rule_with_an_optional_old_self_is_judged_at_creation() -> None:
     assert Optional(True, 1).present
 
 
-def test_a_rule_does_not_judge_again_what_is_stored() -> None:
+def test_rule_skips_unchanged_values() -> None:
     rule = {"rule": "self.n > 1", "message": "too small"}
     part = {"type": "object", "properties": {"n": {"type": "integer"}}, "x-kubernetes-validations": [rule]}
     schema = {"properties": {"a": part, "b": part}}
@@ -132,7 +132,7 @@ def test_a_rule_does_not_judge_again_what_is_stored() -> None:
     assert [cause.field for cause in found] == ["b"]
 
 
-def test_a_rule_of_items_finds_the_old_item_by_its_key() -> None:
+def test_old_list_item_is_matched_by_key() -> None:
     item = {
         "type": "object",
         "properties": {"name": {"type": "string"}, "n": {"type": "integer"}},
@@ -163,7 +163,7 @@ def test_ages(seconds: int, told: str) -> None:
     assert cells.age((now - timedelta(seconds=seconds)).isoformat(), now) == told
 
 
-def test_ages_that_are_none() -> None:
+def test_invalid_and_future_ages() -> None:
     now = datetime(2026, 1, 2, tzinfo=UTC)
     assert cells.age("soon", now) == "<invalid>"
     assert cells.age((now + timedelta(hours=1)).isoformat(), now) == "<invalid>"
@@ -184,13 +184,13 @@ def test_jsonpath(path: str, found: list[Any]) -> None:
 
 
 @pytest.mark.parametrize("path", ["a", ".a..b", ".l[?(@.n>1)]", ".a.", "$.a"])
-def test_jsonpath_that_is_not_covered(path: str) -> None:
+def test_unsupported_jsonpath_is_rejected(path: str) -> None:
     with pytest.raises(ValueError, match="JSONPath"):
         cells.steps(path)
 
 
 @given(st.integers(1, 6), st.integers(0, 20), st.integers(0, 25))
-def test_a_reader_of_history_gets_every_change_or_is_told_that_it_cannot(length: int, changes: int, since: int) -> None:
+def test_history_returns_all_changes_or_410(length: int, changes: int, since: int) -> None:
     history = History(length)
     for version in range(1, changes + 1):
         history.record(Change(version, None, Stored(version, {})))

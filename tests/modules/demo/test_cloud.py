@@ -1,4 +1,4 @@
-"""The demo's cloud: its ports are its own from when they were asked for."""
+"""The demo's cloud keeps its ports reserved for as long as it exists."""
 
 import gc
 import socket
@@ -9,7 +9,7 @@ import pytest
 from modules.demo.cloud import Cloud
 
 
-def test_a_port_is_the_clouds_before_it_listens_and_between_two_starts(tmp_path: Path) -> None:
+def test_ports_stay_reserved_between_starts(tmp_path: Path) -> None:
     cloud = Cloud(tmp_path, {})
     assert cloud.websocket_port != cloud.https_port
     for port in (cloud.websocket_port, cloud.https_port):
@@ -23,7 +23,7 @@ def test_a_port_is_the_clouds_before_it_listens_and_between_two_starts(tmp_path:
                 pass
 
 
-def test_the_ports_are_given_back_with_it(tmp_path: Path) -> None:
+def test_ports_are_released_with_cloud(tmp_path: Path) -> None:
     cloud = Cloud(tmp_path, {})
     port = cloud.websocket_port
     del cloud

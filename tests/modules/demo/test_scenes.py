@@ -1,4 +1,4 @@
-"""What a scene promises is looked at, host by host."""
+"""The demo checks each host's outcome against the scenario's expectations."""
 
 from typing import Any
 
@@ -34,11 +34,11 @@ def played(scene: Scene, phase: str = "", hosts: dict[str, Any] | None = None, *
 
 
 @pytest.mark.parametrize("name", list(SCENES))
-def test_a_scene_that_ends_as_told_is_good(name: str) -> None:
+def test_expected_outcome_has_no_deviations(name: str) -> None:
     assert played(SCENES[name]).wrong() == []
 
 
-def test_every_way_in_which_it_may_end_otherwise_is_said() -> None:
+def test_each_deviation_is_reported() -> None:
     scene = SCENES["rollback"]
     assert played(scene, phase="Failure").wrong() == ["the job is Failure, not Completed"]
     assert played(scene, edge_2="Successful").wrong() == ["edge-2 is Successful, not Failure/RolledBack"]
@@ -51,5 +51,5 @@ def test_every_way_in_which_it_may_end_otherwise_is_said() -> None:
     ]
 
 
-def test_what_to_try_next_is_another_scene() -> None:
+def test_suggestions_are_other_scenarios() -> None:
     assert all(name not in _others(name) and len(set(_others(name))) == 2 for name in SCENES)
