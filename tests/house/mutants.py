@@ -1,7 +1,7 @@
-"""`make mutants [K=words]`: put one fault at a time into a copy of the house, and see that a test turns red.
+"""`make mutants [K=words]`: apply one mutation at a time to a copy of the project and check that a test fails.
 
-The faults are in `mutants.toml`. One that no test notices is a hole in the tests; one whose line is no longer there is
-found by `test_mutants.py`.
+The mutations are in `mutants.toml`. One that no test detects shows a gap in the tests. `test_mutants.py` finds those
+whose line no longer exists.
 """
 
 # ruff: noqa: T201
@@ -22,21 +22,21 @@ from tests.house.tree import relative, tracked
 FILE = Path(__file__).with_name("mutants.toml")
 WORKERS = 2
 LIMIT = 300.0
-"""Seconds for the tests of one mutant; a fault that makes them hang is noticed too."""
+"""The timeout in seconds for one mutant's tests. A mutation that makes them hang counts as detected."""
 PARTS = ("beehive", "modules", "cmd", "tests", "configs", "shipping", "benchmarks", "pyproject.toml")
 
 
 class Mutant(NamedTuple):
-    """One fault of one line."""
+    """A mutation of one line."""
 
     why: str
-    """What the line is there for."""
+    """The purpose of the original line."""
     file: str
     old: str
-    """The line without its indentation; it stands exactly once in the file."""
+    """The original line without its indentation. It must occur exactly once in the file."""
     new: str
     tests: tuple[str, ...]
-    """Where a test must turn red, as pytest takes it."""
+    """The pytest paths or node IDs, of which at least one test must fail."""
 
     @property
     def name(self) -> str:
@@ -44,18 +44,18 @@ class Mutant(NamedTuple):
 
 
 def load(file: Path = FILE) -> list[Mutant]:
-    """All faults. Raises KeyError for one that is not whole."""
+    """Load all mutants. Raise KeyError if one lacks a field."""
     read = tomllib.loads(file.read_text(encoding="utf-8"))
     return [Mutant(one["why"], one["file"], one["old"], one["new"], tuple(one["tests"])) for one in read["mutant"]]
 
 
 def lines_of(mutant: Mutant, text: str) -> list[int]:
-    """The indices of the line that it changes; a good mutant has one."""
+    """Return the indices of the lines that match the mutant. A valid mutant matches exactly one."""
     return [index for index, line in enumerate(text.splitlines()) if line.strip() == mutant.old]
 
 
 def spoilt(mutant: Mutant, text: str) -> str:
-    """The file with the fault in it. Raises ValueError where the line is not there exactly once."""
+    """Return the text with the mutation applied. Raise ValueError unless its line occurs exactly once."""
     lines = text.splitlines()
     found = lines_of(mutant, text)
     if len(found) != 1:
@@ -66,7 +66,7 @@ def spoilt(mutant: Mutant, text: str) -> str:
 
 
 def copy_to(place: Path) -> None:
-    """The house as it is now, tracked or new."""
+    """Copy the project's tracked and new files to `place`."""
     for path in tracked(*PARTS):
         target = place / relative(path)
         target.parent.mkdir(parents=True, exist_ok=True)
@@ -74,7 +74,7 @@ def copy_to(place: Path) -> None:
 
 
 def tested(place: Path, tests: Sequence[str], *options: str) -> str:
-    """`green`, `red`, or what kept the tests from running."""
+    """Run the tests and return `green`, `red`, or the reason why they could not run."""
     command = [sys.executable, "-B", "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider", *options, *tests]
     try:
         done = subprocess.run(command, cwd=place, capture_output=True, text=True, timeout=LIMIT, check=False)
@@ -86,7 +86,7 @@ def tested(place: Path, tests: Sequence[str], *options: str) -> str:
 
 
 def judge(mutant: Mutant, place: Path) -> str:
-    """Spoil, test, mend."""
+    """Apply the mutation, run its tests and restore the file."""
     path = place / mutant.file
     whole = path.read_text(encoding="utf-8")
     path.write_text(spoilt(mutant, whole), encoding="utf-8")
@@ -97,7 +97,7 @@ def judge(mutant: Mutant, place: Path) -> str:
 
 
 def main(words: Sequence[str]) -> int:
-    """Exit code 0 if every fault was noticed."""
+    """Run the selected mutants. Return 0 if the tests detected all of them."""
     chosen = [mutant for mutant in load() if all(word in mutant.name for word in words)]
     with tempfile.TemporaryDirectory(prefix="beehive-mutants-") as directory:
         places: queue.SimpleQueue[Path] = queue.SimpleQueue()

@@ -1,4 +1,4 @@
-"""No file imports itself around, not even late inside a function: whoever reads one may begin with what it imports."""
+"""There are no import cycles, even through imports inside functions."""
 
 import ast
 from collections.abc import Iterable, Mapping
@@ -14,7 +14,7 @@ ROOTS = {"beehive": TOP / "beehive", "modules": TOP / "modules", "beehive_cli": 
 
 
 def files() -> dict[str, Path]:
-    """Dotted name -> file, of the whole product."""
+    """Return the path of every source file by its dotted module name."""
     found = {}
     for root, folder in ROOTS.items():
         for path in folder.rglob("*.py"):
@@ -24,7 +24,7 @@ def files() -> dict[str, Path]:
 
 
 def imported(text: str, known: Iterable[str]) -> set[str]:
-    """What a file imports of these, wherever in it."""
+    """Return the modules in `known` that the source imports anywhere."""
     names = set(known)
     found: set[str] = set()
     for node in ast.walk(ast.parse(text)):
@@ -37,7 +37,7 @@ def imported(text: str, known: Iterable[str]) -> set[str]:
 
 
 def circle(graph: Mapping[str, set[str]]) -> list[str]:
-    """The first one; empty where there is none."""
+    """Return the first cycle in the graph, or an empty list."""
     try:
         TopologicalSorter(graph).prepare()
     except CycleError as error:
@@ -45,7 +45,7 @@ def circle(graph: Mapping[str, set[str]]) -> list[str]:
     return []
 
 
-def test_nothing_imports_itself_around() -> None:
+def test_no_import_cycles() -> None:
     known = files()
     graph = {name: imported(path.read_text(encoding="utf-8"), known) - {name} for name, path in known.items()}
     named = {f"beehive_cli.{file}" for file, _ in COMMANDS.values()}
@@ -64,6 +64,6 @@ def test_nothing_imports_itself_around() -> None:
         ("import b", "import json", False),
     ],
 )
-def test_a_circle_would_be_found(one: str, two: str, round_: bool) -> None:
+def test_cycle_detection(one: str, two: str, round_: bool) -> None:
     graph = {"a": imported(one, ("a", "b")), "b": imported(two, ("a", "b"))}
     assert bool(circle(graph)) is round_

@@ -1,4 +1,4 @@
-"""What an edge process imports: it must start quickly and stay small (architecture.md 3, libraries.md 1)."""
+"""An edge process must start quickly and stay small, so it imports none of the cloud's libraries."""
 
 import json
 import subprocess
@@ -26,7 +26,7 @@ print(json.dumps({"modules": sorted({name.partition(".")[0] for name in sys.modu
 """
 
 
-def test_an_edge_process_imports_nothing_that_belongs_to_the_cloud() -> None:
+def test_edge_process_imports_no_cloud_libraries() -> None:
     done = subprocess.run((sys.executable, "-c", _PROBE), capture_output=True, text=True, check=True, timeout=60)
     seen = json.loads(done.stdout)
     assert seen["made"] == 4

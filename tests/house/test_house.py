@@ -1,4 +1,4 @@
-"""The house keeps its own rules: sizes, names, places. Each test names the files that break one."""
+"""Project-wide rules for sizes, names and locations. A failing test lists the files that break the rule."""
 
 import ast
 import re
@@ -14,7 +14,7 @@ from tests.house.tree import SOURCE, TOP, functions, relative, tracked
 PYTHON = tracked(*SOURCE, ending=".py")
 
 
-def test_there_is_a_house_to_look_at() -> None:
+def test_source_files_are_found() -> None:
     assert len(PYTHON) > 50
 
 
@@ -27,18 +27,18 @@ def test_functions_are_short() -> None:
 
 
 @pytest.mark.parametrize("word", ["utils", "util", "helpers", "helper", "common", "misc"])
-def test_nothing_is_named_for_not_having_a_name(word: str) -> None:
+def test_no_generic_module_names(word: str) -> None:
     assert [relative(path) for path in PYTHON if word in path.with_suffix("").parts] == []
 
 
-def test_cmd_has_no_init_and_hides_no_package() -> None:
-    """`pdb` imports the standard module `cmd`: with an __init__.py ours would win (architecture.md 8)."""
+def test_cmd_does_not_shadow_standard_module() -> None:
+    """`pdb` imports the standard module `cmd`, which this directory would shadow if it had an __init__.py."""
     assert not (TOP / "cmd" / "__init__.py").exists()
     ours = {path.name for path in (TOP / "cmd").iterdir()} - {"__pycache__"}
     assert ours == {"beehive_cli"}
 
 
-def test_no_dependency_brings_a_package_of_our_names() -> None:
+def test_no_dependency_shadows_our_packages() -> None:
     ours = ("beehive", "modules", "beehive_cli")
     clashes = [
         f"{found.metadata['Name']}: {file}"
@@ -50,7 +50,7 @@ def test_no_dependency_brings_a_package_of_our_names() -> None:
     assert clashes == []
 
 
-def test_nothing_builds_a_shell_command() -> None:
+def test_no_shell_commands() -> None:
     shells = re.compile(
         r"shell\s*=\s*True|os\.system|os\.popen|create_subprocess_shell|['\"](ba)?sh['\"],\s*['\"]-c['\"]"
     )
@@ -58,7 +58,7 @@ def test_nothing_builds_a_shell_command() -> None:
     assert found == []
 
 
-def test_every_kernel_file_is_under_the_kernels_import_contract() -> None:
+def test_import_contract_covers_all_core_files() -> None:
     contracts = tomllib.loads((TOP / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
     listed = next(one["source_modules"] for one in contracts if one["name"].startswith("The kernel knows neither"))
     assert set(listed) == {f"beehive.{path.stem}" for path in (TOP / "beehive").glob("*.py") if path.stem != "__init__"}
@@ -71,10 +71,10 @@ ALLOWED_BREADTH = {
     "modules/cloudhub": "seams: one request, one message of a peer",
     "modules/demo": "the demo's own server, a seam per request",
 }
-"""Where `except Exception` may stand (architecture.md 9); other seams use `beehive.error_boundary`."""
+"""The paths where `except Exception` is allowed. Other code uses `beehive.error_boundary`."""
 
 
-def test_everything_is_caught_only_where_one_bad_thing_must_spoil_only_itself() -> None:
+def test_broad_except_only_where_allowed() -> None:
     broad = [
         relative(path)
         for path in PYTHON
@@ -90,8 +90,8 @@ def _catches_everything(kind: ast.expr | None) -> bool:
     return kind is None or (isinstance(kind, ast.Name) and kind.id in ("Exception", "BaseException"))
 
 
-def test_nothing_names_a_registry_a_lock_of_it_or_a_place_of_one_machine() -> None:
-    """A clone must work anywhere; addresses belong to the machine's own settings."""
+def test_no_registry_addresses_or_local_paths() -> None:
+    """A clone must work on any machine, so such addresses belong in the machine's own configuration."""
     words = ("pypi" + ".org", "files.python" + "hosted", "proxy." + "golang", "registry." + "npmjs", "/wo" + "rk/")
     texts = [path for path in tracked() if path.suffix in {".py", ".md", ".toml", ".lock", ".yaml", ".sh", ".mod", ""}]
     found = [
@@ -113,12 +113,12 @@ def test_every_kubeedge_vector_is_used_by_a_test() -> None:
 
 
 def _patterns(tests: str) -> set[str]:
-    """How tests name vectors: whole, with a gap (`ws_{name}`), or as a family (`ws_upstream_*.json`)."""
+    """Return patterns for the vector names in tests: literal, f-string (`ws_{name}`) or glob (`ws_upstream_*.json`)."""
     written = re.findall(r'"((?:ws|admission|file|rule|cr|http|captured)_[^"\s]+)"', tests)
     return {re.sub(r"\\\{.*?\\\}|\\\*", ".+", re.escape(one.removesuffix(".json"))) for one in written}
 
 
-def test_a_vector_that_no_test_names_is_found() -> None:
+def test_unused_vector_is_detected() -> None:
     named = _patterns('vector("cr_one")  vector(f"rule_{case}")  glob("ws_up_*.json")')
     for name, is_named in (
         ("cr_one", True),

@@ -1,4 +1,4 @@
-"""What the lock files name is all that is installed, today as on the day of a dependency's next release."""
+"""An installation contains exactly the locked packages, even after a dependency publishes a new release."""
 
 import re
 import subprocess
@@ -7,13 +7,13 @@ import sys
 from tests.house.tree import TOP, relative, tracked
 
 
-def test_the_lock_leaves_out_nothing_that_a_package_needs() -> None:
+def test_lock_satisfies_all_requirements() -> None:
     looked = subprocess.run([sys.executable, "-m", "pip", "check"], capture_output=True, text=True, check=False)
     assert looked.returncode == 0, looked.stdout
 
 
-def test_no_install_from_a_lock_lets_pip_choose_versions() -> None:
-    """Since python-socks 3.2.2 pip took that for picows' ``python-socks[asyncio]`` and refused the locked 3.2.1."""
+def test_locked_installs_use_no_deps() -> None:
+    """Without --no-deps, pip chose python-socks 3.2.2 for picows' extra and rejected the locked 3.2.1."""
     installs = [
         (relative(path), line.strip())
         for path in tracked("Makefile", "*.py", "*.sh", "Dockerfile")

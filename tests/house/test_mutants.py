@@ -1,4 +1,4 @@
-"""The list of faults cannot rot: each line is still there, each fault still is one, each test still exists."""
+"""Keep the mutant list current: each line still exists, each mutation compiles, and each test file exists."""
 
 from pathlib import Path
 
@@ -11,18 +11,18 @@ from tests.house.tree import TOP
 ALL = load()
 
 
-def test_the_kernel_has_its_share() -> None:
+def test_core_has_enough_mutants_and_names_are_unique() -> None:
     assert sum(mutant.file.startswith("beehive/") for mutant in ALL) >= 15
     assert len({mutant.name for mutant in ALL}) == len(ALL)
 
 
 @pytest.mark.parametrize("promise", range(1, 12))
-def test_each_promise_of_the_product_has_a_line_whose_loss_is_noticed(promise: int) -> None:
+def test_each_guarantee_has_a_mutant(promise: int) -> None:
     assert any(mutant.why.startswith(f"promise {promise}: ") for mutant in ALL)
 
 
 @pytest.mark.parametrize("mutant", ALL, ids=lambda mutant: mutant.name)
-def test_each_fault_still_is_one(mutant: Mutant) -> None:
+def test_mutant_still_applies(mutant: Mutant) -> None:
     text = (TOP / mutant.file).read_text(encoding="utf-8")
     assert len(lines_of(mutant, text)) == 1
     assert mutant.old != mutant.new
@@ -41,7 +41,7 @@ def fault(old: str, new: str, tests: str = "test_one.py") -> Mutant:
     return Mutant("it is right", "one.py", old, new, (tests,))
 
 
-def test_a_line_that_is_gone_or_doubled_is_refused() -> None:
+def test_missing_or_duplicate_line_is_rejected() -> None:
     assert spoilt(fault("return 1", "return 3"), SOURCE) == SOURCE.replace("return 1", "return 3")
     for old, times in (("return 5", 0), ("return 1", 2)):
         with pytest.raises(ValueError, match=f"stands {times} times"):
@@ -57,10 +57,10 @@ def test_a_line_that_is_gone_or_doubled_is_refused() -> None:
         (fault("return 1", "return (", "test_one.py"), "pytest ended with 2"),
     ],
 )
-def test_only_a_failing_test_counts_and_the_file_is_mended(
+def test_only_test_failure_counts_and_file_is_restored(
     tmp_path: Path, mutant: Mutant, verdict: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # it starts sooner
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # for a faster start
     (tmp_path / "one.py").write_text(SOURCE)
     (tmp_path / "test_one.py").write_text(TEST)
     assert mutants.judge(mutant, tmp_path).startswith(verdict)

@@ -1,4 +1,4 @@
-"""The golden table of who says what to whom: a change of the conversation shows in the diff of `routes.txt`."""
+"""A golden-file test of the routing table, so that every routing change appears in the diff of `routes.txt`."""
 
 import itertools
 import re
@@ -12,7 +12,7 @@ from modules.registry import MODULES
 GOLDEN = Path(__file__).with_name("routes.txt")
 
 
-def test_the_conversation_is_the_one_that_was_reviewed(pytestconfig: pytest.Config) -> None:
+def test_routing_table_matches_golden_file(pytestconfig: pytest.Config) -> None:
     now = "\n".join(table(MODULES, mode) for mode in ("cloud", "edge"))
     if pytestconfig.getoption("--rewrite"):
         GOLDEN.write_text(now, encoding="utf-8")
@@ -20,7 +20,7 @@ def test_the_conversation_is_the_one_that_was_reviewed(pytestconfig: pytest.Conf
 
 
 @pytest.mark.parametrize("mode", ["cloud", "edge"])
-def test_the_diagram_has_every_module_and_every_arrow_of_the_table(mode: str) -> None:
+def test_diagram_matches_routing_table(mode: str) -> None:
     drawn, arrows = mermaid(MODULES, mode), 0
     for _, message, said, got in lines(MODULES, mode):
         for sender, receiver in itertools.product(said.split(", "), got.split(", ")):
@@ -33,7 +33,7 @@ def test_the_diagram_has_every_module_and_every_arrow_of_the_table(mode: str) ->
     assert drawn.startswith(f"%% mode {mode}")
 
 
-def test_start_order_is_that_of_the_architecture() -> None:
+def test_module_start_order() -> None:
     assert [spec.name for spec in MODULES] == [
         "informer", "etcdmanager", "admission", "digests", "upgrader", "taskmanager", "cloudhub", "edgehub",
         "control",

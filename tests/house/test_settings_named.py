@@ -1,4 +1,4 @@
-"""A sentence that tells people to change a setting names one that exists."""
+"""Every setting that a message or docstring mentions must exist."""
 
 import ast
 import re
@@ -13,7 +13,7 @@ SECTIONS = sections(MODULES)
 SETTINGS = {path for name, kind in SECTIONS.items() for path in environment_names(kind, name).values()}
 NAMED = re.compile(rf"(?<![\w./-])(?:{'|'.join(SECTIONS)})(?:\.[a-z]\w*)+")
 OTHERS = ("control.sock", "admission.k8s.io")
-"""A file and an API group."""
+"""A file name and an API group that look like settings."""
 
 
 def sentences() -> Iterator[tuple[str, str]]:
@@ -23,15 +23,15 @@ def sentences() -> Iterator[tuple[str, str]]:
                 yield f"{relative(path)}:{node.lineno}", node.value
 
 
-def test_every_setting_that_is_named_exists() -> None:
+def test_mentioned_settings_exist() -> None:
     named = [(where, name) for where, text in sentences() for name in NAMED.findall(text) if name not in OTHERS]
     assert len(named) > 20
     wrong = [one for one in named if not any(f"{path}.".startswith(f"{one[1]}.") for path in SETTINGS)]
     assert wrong == []
 
 
-def test_what_makes_a_test_whole_is_not_taken_for_a_setting() -> None:
-    """The programs that a test starts have its environment, and refuse what looks like a setting and is none."""
+def test_test_variables_are_not_rejected_as_settings() -> None:
+    """Programs that tests start inherit the environment, and they reject unknown variables that resemble settings."""
     papers = (TOP / "docs" / "contributing.md").read_text(encoding="utf-8")
     knobs = dict.fromkeys(re.findall(r"`(BEEHIVE_[A-Z_]+)=", papers), "5")
     assert len(knobs) > 4

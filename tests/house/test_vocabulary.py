@@ -1,4 +1,4 @@
-"""Every message: one tag, frozen, plain, and a docstring that says who says it and what to do if it is lost."""
+"""Every message type is frozen and uniquely tagged. Commands and events document what happens if they are lost."""
 
 import importlib
 import inspect
@@ -21,13 +21,13 @@ KINDS = sorted(
 )
 
 
-def test_there_is_a_vocabulary() -> None:
+def test_message_types_are_found() -> None:
     assert len(KINDS) > 30
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda one: one.__name__)
 class TestEachMessage:
-    def test_is_frozen_keyword_only_and_outside_the_collector(self, kind: type[Message]) -> None:
+    def test_is_frozen_keyword_only_and_untracked_by_gc(self, kind: type[Message]) -> None:
         settings = kind.__struct_config__
         assert settings.frozen
         assert not settings.gc
@@ -35,13 +35,12 @@ class TestEachMessage:
             one.kind is inspect.Parameter.KEYWORD_ONLY for one in inspect.signature(kind).parameters.values()
         )
 
-    def test_is_tagged_with_its_topic_and_name(self, kind: type[Message]) -> None:
-        file = kind.__module__.rpartition(".")[2]
-        topic = {"message": "runtime", "kubernetes": "objects"}.get(file, file)  # tags keep their released names
+    def test_tag_is_topic_and_name(self, kind: type[Message]) -> None:
+        topic = "runtime" if kind.__module__ == "beehive.message" else kind.__module__.rpartition(".")[2]
         kebab = "".join(f"-{letter.lower()}" if letter.isupper() else letter for letter in kind.__name__).lstrip("-")
         assert kind.__struct_config__.tag == f"{topic}.{kebab}"
 
-    def test_says_what_to_do_if_it_is_lost(self, kind: type[Message]) -> None:
+    def test_docstring_covers_message_loss(self, kind: type[Message]) -> None:
         text = inspect.getdoc(kind) or ""
         assert issubclass(kind, Request) or "lost" in text, text
 

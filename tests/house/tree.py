@@ -1,4 +1,4 @@
-"""What the house tests look at: the files that git knows, measured."""
+"""List and measure the project's files for the architecture tests."""
 
 import ast
 import subprocess
@@ -16,7 +16,7 @@ class Function(NamedTuple):
 
 
 def tracked(*folders: str, ending: str = "") -> list[Path]:
-    """Tracked and new files below the folders, as git sees them."""
+    """Return the tracked and new, unignored files below these directories."""
     listed = subprocess.run(
         ["git", "ls-files", "--cached", "--others", "--exclude-standard", "--", *folders],
         cwd=TOP, capture_output=True, text=True, check=True,
@@ -29,7 +29,7 @@ def relative(path: Path) -> str:
 
 
 def functions(path: Path) -> Iterator[Function]:
-    """Every function with its length: body lines without the docstring."""
+    """Yield every function with its length in lines, excluding the docstring."""
     for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             first = node.body[0]
