@@ -1,6 +1,6 @@
-"""A process of one module, for what only a real process shows: `python -m tests.kernel.program KIND MODE DIRECTORY`.
+"""A one-module program for tests that need a real process: `python -m tests.kernel.program KIND MODE DIRECTORY`.
 
-The module says `ready` on stdout; what it does when told to stop is its KIND.
+The module prints `ready` on stdout. KIND selects how it behaves afterwards.
 """
 
 # ruff: noqa: T201
@@ -29,7 +29,7 @@ class Settings(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Plain:
-    """Ends when its messages end."""
+    """A module that stops when its inbox closes."""
 
     accepts: Kinds = ()
     sends: Kinds = ()
@@ -47,14 +47,14 @@ class Plain:
 
 
 class Deaf(Plain):
-    """Does not see that its messages have ended."""
+    """A module that ignores the closing of its inbox."""
 
     async def live(self, endpoint: Endpoint) -> None:
         await asyncio.Event().wait()
 
 
 class Stubborn(Plain):
-    """Not even cancelling ends it."""
+    """A module that ignores cancellation."""
 
     async def live(self, endpoint: Endpoint) -> None:
         while True:
@@ -65,7 +65,7 @@ class Stubborn(Plain):
 
 
 class Blocking(Plain):
-    """Holds the loop for ever."""
+    """A module that blocks the event loop."""
 
     async def live(self, endpoint: Endpoint) -> None:
         await asyncio.sleep(0.1)
@@ -73,7 +73,7 @@ class Blocking(Plain):
 
 
 class Threaded(Plain):
-    """Leaves a thread behind that waits for ever."""
+    """A module that leaves a blocked thread behind."""
 
     async def live(self, endpoint: Endpoint) -> None:
         waiting = asyncio.ensure_future(asyncio.to_thread(threading.Event().wait))
@@ -82,14 +82,14 @@ class Threaded(Plain):
 
 
 class Broken(Plain):
-    """Fails before it is ready."""
+    """A module that fails before it is ready."""
 
     async def run(self, endpoint: Endpoint) -> None:
         raise OSError("no such device")
 
 
 class Making(Plain):
-    """Leaves a cycle that is old already, and says when it is found."""
+    """A module that creates a reference cycle in the oldest generation and reports when it is collected."""
 
     async def live(self, endpoint: Endpoint) -> None:
         found = asyncio.Event()

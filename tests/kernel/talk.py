@@ -1,4 +1,4 @@
-"""A small conversation for the kernel's tests."""
+"""Message types and helpers for the core's tests."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -22,11 +22,11 @@ class Double(Request[int], frozen=True, kw_only=True, gc=False, tag="talk.double
 
 
 class Unsaid(Command, frozen=True, kw_only=True, gc=False, tag="talk.unsaid"):
-    """Nobody declares it."""
+    """A command that no module declares."""
 
 
 def pair(capacity: int = 4) -> tuple[Endpoint, Endpoint, Bus]:
-    """`caller` says everything to `owner`."""
+    """Return the endpoints `caller` and `owner` and their bus. `owner` accepts everything that `caller` sends."""
     bus = Bus(
         (
             Declaration("caller", sends=(Do, Done), asks=(Double,)),
@@ -38,7 +38,7 @@ def pair(capacity: int = 4) -> tuple[Endpoint, Endpoint, Bus]:
 
 
 async def drain(endpoint: Endpoint, on: Callable[[Envelope], Awaitable[None] | None] = lambda _: None) -> list[object]:
-    """Take messages until they end; requests are doubled."""
+    """Receive until the inbox closes and return the messages. Reply to each Double with twice its value."""
     heard: list[object] = []
     async for envelope in endpoint.messages():
         heard.append(envelope.body)
@@ -51,6 +51,6 @@ async def drain(endpoint: Endpoint, on: Callable[[Envelope], Awaitable[None] | N
 
 
 async def settle() -> None:
-    """Let everything that can run now run."""
+    """Yield to the event loop until all ready tasks have run."""
     for _ in range(20):
         await asyncio.sleep(0)

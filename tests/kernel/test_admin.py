@@ -1,4 +1,4 @@
-"""Probes and metrics over real HTTP, also while the loop hangs."""
+"""Probes and metrics over real HTTP, including while the event loop is blocked."""
 
 import asyncio
 import urllib.error
@@ -39,7 +39,7 @@ async def get(admin: Admin, path: str) -> tuple[int, str]:
     return await asyncio.to_thread(fetch, admin.port, path)
 
 
-async def test_readyz_says_which_part_waits_for_what(house: tuple[Supervisor, Admin]) -> None:
+async def test_readyz_shows_wait_reasons(house: tuple[Supervisor, Admin]) -> None:
     supervisor, admin = house
     supervisor.keepers[0].endpoint.waiting_for("the API server at https://127.0.0.1:1: connection refused")
     said = "[-] owner waits for the API server at https://127.0.0.1:1: connection refused\nnot ready\n"
@@ -49,14 +49,14 @@ async def test_readyz_says_which_part_waits_for_what(house: tuple[Supervisor, Ad
     assert await get(admin, "/readyz?verbose") == (200, "[+] owner ready\nready\n")
 
 
-async def test_metrics_are_pulled_from_the_inboxes(house: tuple[Supervisor, Admin]) -> None:
+async def test_metrics_include_inbox_statistics(house: tuple[Supervisor, Admin]) -> None:
     status, text = await get(house[1], "/metrics")
     assert status == 200
     assert 'beehive_inbox_depth{module="owner"} 1.0' in text.splitlines()
     assert 'beehive_messages_taken_total{module="owner"} 0.0' in text.splitlines()
 
 
-async def test_readyz_tells_a_warning_of_a_module_that_works(house: tuple[Supervisor, Admin]) -> None:
+async def test_verbose_readyz_shows_warnings(house: tuple[Supervisor, Admin]) -> None:
     class Warned:
         warning = "cloudcore also writes the status of job north"
 
@@ -68,17 +68,17 @@ async def test_readyz_tells_a_warning_of_a_module_that_works(house: tuple[Superv
     assert await get(house[1], "/readyz") == (200, "ready\n")
 
 
-async def test_livez_fails_while_the_loop_hangs(
+async def test_livez_fails_while_loop_is_blocked(
     house: tuple[Supervisor, Admin], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert await get(house[1], "/livez") == (200, "ok\n")
-    monkeypatch.setattr(admin_module, "_LOOP_TIMEOUT", 0.1)
-    with ThreadPoolExecutor() as pool:  # whose result is waited for by the loop's own thread: the loop hangs
+    monkeypatch.setattr(admin_module, "_PATIENCE", 0.1)
+    with ThreadPoolExecutor() as pool:  # waiting for the result blocks the event loop
         asked = pool.submit(fetch, house[1].port, "/livez")
         assert asked.result() == (503, "the event loop did not respond for 0.1 s\n")
 
 
-async def test_other_paths_are_told_what_there_is(house: tuple[Supervisor, Admin]) -> None:
+async def test_unknown_path_lists_routes(house: tuple[Supervisor, Admin]) -> None:
     said = "there is /livez, /readyz?verbose, /metrics, and on this machine /trace, POST /trace?on|off, /story?id=N\n"
     assert await get(house[1], "/") == (404, said)
 
@@ -87,10 +87,8 @@ async def test_other_paths_are_told_what_there_is(house: tuple[Supervisor, Admin
     ("address", "shown", "asked"),
     [("::1", "[::1]", "[::1]"), ("::", "[::]", "[::1]"), ("0.0.0.0", "0.0.0.0", "127.0.0.1")],
 )
-async def test_it_listens_on_both_kinds_of_addresses(
-    house: tuple[Supervisor, Admin], address: str, shown: str, asked: str
-) -> None:
-    """A pod of an IPv6-only cluster has no other kind."""
+async def test_listens_on_ipv4_and_ipv6(house: tuple[Supervisor, Admin], address: str, shown: str, asked: str) -> None:
+    """A Pod in an IPv6-only cluster has no IPv4 address."""
     admin = Admin(house[0], asyncio.get_running_loop(), address, 0)
     try:
         assert admin.address == f"{shown}:{admin.port}"
@@ -99,7 +97,7 @@ async def test_it_listens_on_both_kinds_of_addresses(
         admin.close()
 
 
-async def test_a_taken_port_is_named(house: tuple[Supervisor, Admin]) -> None:
+async def test_port_in_use_is_named(house: tuple[Supervisor, Admin]) -> None:
     supervisor, admin = house
     with pytest.raises(
         RuntimeFailedError, match=rf"Port {admin.port} on 127.0.0.1 is taken .* set runtime\.admin\.port"

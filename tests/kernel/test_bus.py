@@ -1,4 +1,4 @@
-"""Sending, publishing and asking: what is promised to each side, also when an inbox is full or closed."""
+"""The guarantees of send, publish and ask, including when an inbox is full or closed."""
 
 import asyncio
 import gc
@@ -13,7 +13,7 @@ from tests.kernel.talk import Do, Done, Double, Unsaid, drain, pair, settle
 pytestmark = pytest.mark.virtual_time
 
 
-async def test_messages_come_in_the_order_in_which_they_were_sent() -> None:
+async def test_messages_arrive_in_order() -> None:
     caller, owner, _ = pair(capacity=3)
     taking = asyncio.create_task(drain(owner))
     for n in range(50):
@@ -22,7 +22,7 @@ async def test_messages_come_in_the_order_in_which_they_were_sent() -> None:
     assert await taking == [Do(n=n) for n in range(50)]
 
 
-async def test_order_is_kept_through_a_full_inbox_with_several_who_wait() -> None:
+async def test_order_is_kept_with_waiting_senders() -> None:
     caller, owner, _ = pair(capacity=2)
     sending = [asyncio.ensure_future(caller.send(Do(n=n), patience=100)) for n in range(10)]
     await settle()
@@ -33,7 +33,7 @@ async def test_order_is_kept_through_a_full_inbox_with_several_who_wait() -> Non
     assert await taking == [Do(n=n) for n in range(10)]
 
 
-async def test_a_later_send_does_not_overtake_one_that_waits() -> None:
+async def test_later_send_does_not_overtake_waiting_sender() -> None:
     caller, owner, _ = pair(capacity=1)
     await caller.send(Do(n=0))
     first = asyncio.ensure_future(caller.send(Do(n=1)))
@@ -48,7 +48,7 @@ async def test_a_later_send_does_not_overtake_one_that_waits() -> None:
     assert await taking == [Do(n=1), Do(n=2)]
 
 
-async def test_impatience_withdraws_the_message_and_says_whose_inbox_was_full() -> None:
+async def test_send_timeout_withdraws_message_and_names_inbox() -> None:
     caller, owner, _ = pair(capacity=1)
     await caller.send(Do(n=0))
     begun = asyncio.get_running_loop().time()
@@ -61,21 +61,21 @@ async def test_impatience_withdraws_the_message_and_says_whose_inbox_was_full() 
     assert await drain(owner) == [Do(n=0)]
 
 
-async def test_a_sender_let_in_at_the_very_moment_when_its_patience_ends_is_not_told_that_it_was_refused() -> None:
+async def test_sender_admitted_at_its_deadline_succeeds() -> None:
     caller, owner, _ = pair(capacity=1)
     loop = asyncio.get_running_loop()
     await caller.send(Do(n=0))
     heard: list[object] = []
     sending = asyncio.ensure_future(caller.send(Do(n=1), patience=5))
     await settle()
-    loop.call_at(loop.time() + 5 - 1e-10, lambda: heard.append(next(owner.inbox.take()).body))  # in the same turn
+    loop.call_at(loop.time() + 5 - 1e-10, lambda: heard.append(next(owner.inbox.take()).body))  # same loop iteration
     await sending
     assert loop.time() == pytest.approx(5)
     owner.inbox.close()
     assert heard + await drain(owner) == [Do(n=0), Do(n=1)]
 
 
-async def test_a_cancelled_sender_leaves_nothing_behind() -> None:
+async def test_cancelled_send_is_withdrawn() -> None:
     caller, owner, _ = pair(capacity=1)
     await caller.send(Do(n=0))
     waiting = asyncio.ensure_future(caller.send(Do(n=1)))
@@ -87,7 +87,7 @@ async def test_a_cancelled_sender_leaves_nothing_behind() -> None:
     assert await drain(owner) == [Do(n=0)]
 
 
-async def test_a_subscriber_that_was_full_learns_exactly_how_many_events_it_missed() -> None:
+async def test_lagged_reports_exact_missed_count() -> None:
     caller, owner, _ = pair(capacity=4)
     for n in range(100):
         caller.publish(Done(n=n))
@@ -96,7 +96,7 @@ async def test_a_subscriber_that_was_full_learns_exactly_how_many_events_it_miss
     assert owner.inbox.statistics().missed == 96
 
 
-async def test_after_lagged_the_count_begins_anew() -> None:
+async def test_missed_count_resets_after_lagged() -> None:
     caller, owner, _ = pair(capacity=1)
     caller.publish(Done(n=0))
     caller.publish(Done(n=1))
@@ -108,7 +108,7 @@ async def test_after_lagged_the_count_begins_anew() -> None:
     assert heard == [Done(n=0), Lagged(missed=1), Done(n=2), Lagged(missed=2)]
 
 
-async def test_an_answer_comes_to_who_asked() -> None:
+async def test_replies_reach_their_requesters() -> None:
     caller, owner, bus = pair()
     taking = asyncio.create_task(drain(owner))
     assert await asyncio.gather(*(caller.ask(Double(n=n)) for n in range(40))) == [2 * n for n in range(40)]
@@ -117,7 +117,7 @@ async def test_an_answer_comes_to_who_asked() -> None:
     assert len(await taking) == 40
 
 
-async def test_no_answer_in_time_is_an_error_at_exactly_that_time() -> None:
+async def test_request_times_out_at_its_deadline() -> None:
     caller, owner, bus = pair()
     loop = asyncio.get_running_loop()
     slow, quick = caller.ask(Double(n=1), timeout=7), caller.ask(Double(n=2), timeout=3)
@@ -131,7 +131,7 @@ async def test_no_answer_in_time_is_an_error_at_exactly_that_time() -> None:
     assert owner.inbox.statistics().depth == 2
 
 
-async def test_a_question_that_nobody_waits_for_any_more_is_not_handled() -> None:
+async def test_timed_out_request_is_not_delivered() -> None:
     caller, owner, _ = pair()
     with pytest.raises(RequestTimeoutError):
         await caller.ask(Double(n=1), timeout=1)
@@ -140,7 +140,7 @@ async def test_a_question_that_nobody_waits_for_any_more_is_not_handled() -> Non
     assert await drain(owner) == [Do(n=2)]
 
 
-async def test_a_late_answer_is_dropped_and_the_replier_is_told() -> None:
+async def test_late_reply_returns_false() -> None:
     caller, owner, _ = pair()
     asked = caller.ask(Double(n=1), timeout=1)
     envelope = next(owner.inbox.take())
@@ -149,7 +149,7 @@ async def test_a_late_answer_is_dropped_and_the_replier_is_told() -> None:
     assert owner.reply(envelope, 2) is False
 
 
-async def test_waiting_for_a_place_counts_against_the_timeout() -> None:
+async def test_waiting_for_space_counts_against_timeout() -> None:
     caller, owner, bus = pair(capacity=1)
     await caller.send(Do(n=0))
     with pytest.raises(RequestTimeoutError):
@@ -160,7 +160,7 @@ async def test_waiting_for_a_place_counts_against_the_timeout() -> None:
     assert len(bus.questions) == 0
 
 
-async def test_a_question_that_waited_for_a_place_is_answered() -> None:
+async def test_request_is_answered_after_waiting_for_space() -> None:
     caller, owner, _ = pair(capacity=1)
     await caller.send(Do(n=0))
     asked = asyncio.ensure_future(caller.ask(Double(n=21)))
@@ -171,7 +171,7 @@ async def test_a_question_that_waited_for_a_place_is_answered() -> None:
     assert await taking == [Do(n=0), Double(n=21)]
 
 
-async def test_who_asked_a_module_that_failed_is_told_at_once() -> None:
+async def test_owner_failure_fails_request_immediately() -> None:
     caller, owner, _ = pair()
     asked = caller.ask(Double(n=1), timeout=1000)
     for _ in owner.inbox.take():
@@ -182,7 +182,7 @@ async def test_who_asked_a_module_that_failed_is_told_at_once() -> None:
     assert asyncio.get_running_loop().time() < 1
 
 
-async def test_nothing_can_be_said_to_a_module_that_has_stopped() -> None:
+async def test_send_and_ask_fail_after_owner_stops() -> None:
     caller, owner, _ = pair()
     owner.inbox.close()
     with pytest.raises(UndeliverableError, match="owner has stopped"):
@@ -193,7 +193,7 @@ async def test_nothing_can_be_said_to_a_module_that_has_stopped() -> None:
     assert await drain(owner) == []
 
 
-async def test_who_waits_in_line_is_told_when_the_owner_stops() -> None:
+async def test_waiting_senders_fail_when_owner_stops() -> None:
     caller, owner, _ = pair(capacity=1)
     await caller.send(Do(n=0))
     sending = asyncio.ensure_future(caller.send(Do(n=1)))
@@ -206,7 +206,7 @@ async def test_who_waits_in_line_is_told_when_the_owner_stops() -> None:
         await asking
 
 
-async def test_what_was_not_taken_when_the_owner_stopped_fails_for_who_asked() -> None:
+async def test_queued_request_fails_when_owner_stops() -> None:
     caller, owner, _ = pair()
     asked = caller.ask(Double(n=1))
     owner.inbox.close()
@@ -215,7 +215,7 @@ async def test_what_was_not_taken_when_the_owner_stopped_fails_for_who_asked() -
         await asked
 
 
-async def test_an_undeclared_message_is_refused_with_the_senders_name() -> None:
+async def test_undeclared_message_is_rejected() -> None:
     caller, owner, _ = pair()
     with pytest.raises(UndeliverableError, match="caller does not declare that it sends Unsaid"):
         await caller.send(Unsaid())
@@ -223,13 +223,13 @@ async def test_an_undeclared_message_is_refused_with_the_senders_name() -> None:
         owner.publish(Done(n=1))
 
 
-async def test_a_command_is_not_a_question() -> None:
+async def test_reply_to_command_is_rejected() -> None:
     _, owner, _ = pair()
     with pytest.raises(ValueError, match="Do from caller is not a request"):
         owner.reply(Envelope("caller", Do(n=1)), 2)
 
 
-async def test_ids_and_causes_exist_only_while_a_tracer_looks_on() -> None:
+async def test_ids_are_assigned_only_while_tracing() -> None:
     caller, owner, bus = pair()
     await caller.send(Do(n=0))
     assert next(owner.inbox.take()).id == 0
@@ -247,14 +247,14 @@ async def test_ids_and_causes_exist_only_while_a_tracer_looks_on() -> None:
     assert next(owner.inbox.take()).id == 0
 
 
-async def test_a_dead_consumer_bounds_the_memory_of_its_inbox() -> None:
+async def test_stalled_subscriber_inbox_is_bounded() -> None:
     caller, owner, _ = pair(capacity=8)
     for n in range(10_000):
         caller.publish(Done(n=n))
     assert len(owner.inbox.queue) <= 9
 
 
-async def test_ten_thousand_asks_leave_nothing_for_the_collector() -> None:
+async def test_completed_requests_leak_no_envelopes() -> None:
     caller, owner, bus = pair(capacity=64)
     taking = asyncio.create_task(drain(owner))
     for n in range(10_000):
@@ -268,8 +268,8 @@ async def test_ten_thousand_asks_leave_nothing_for_the_collector() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("ends", ["no answer", "stopped", "failed", "cancelled"])
-async def test_a_question_that_waited_for_a_place_in_vain_leaves_nothing(ends: str) -> None:
-    """Its error holds the frames that it went through; were its envelope in one of them, nothing could free them."""
+async def test_failed_waiting_request_leaks_nothing(ends: str) -> None:
+    """The error references its traceback's frames. If one of them held the envelope, the cycle could not be freed."""
     before = errors_alive()
     caller, owner, bus = pair(capacity=1)
     await caller.send(Do(n=0))
@@ -288,8 +288,8 @@ async def test_a_question_that_waited_for_a_place_in_vain_leaves_nothing(ends: s
     del asked
     owner.inbox.close()
     owner.inbox.empty("has stopped")
-    await asyncio.sleep(10)  # what failed before its deadline is forgotten then
-    assert errors_alive() == before  # those of other tests, whose frames pytest may keep
+    await asyncio.sleep(10)  # a request that failed early is dropped at its deadline
+    assert errors_alive() == before  # pytest may keep errors from other tests alive
     assert len(bus.questions) == 0
 
 
@@ -298,7 +298,7 @@ def errors_alive() -> int:
     return sum(isinstance(one, RequestTimeoutError | PeerFailedError) for one in gc.get_objects())
 
 
-async def test_an_alarm_comes_at_its_time_and_not_before() -> None:
+async def test_timer_fires_at_its_deadline() -> None:
     caller, owner, _ = pair()
     from beehive.environment import Environment  # noqa: PLC0415
 

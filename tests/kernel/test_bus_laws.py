@@ -1,4 +1,4 @@
-"""Whatever senders, askers, the owner and time do in whatever order: what the bus promises holds."""
+"""Property tests of the bus's guarantees under any interleaving of senders, the receiver and time."""
 
 import asyncio
 from collections import deque
@@ -24,7 +24,7 @@ ENDS = {None, InboxFullError, RequestTimeoutError, PeerFailedError, Undeliverabl
 
 
 class Talk(RuleBasedStateMachine):
-    """Two senders and one owner; every step runs until nothing can run any more."""
+    """Two senders and one receiver. After each step, the event loop runs until it is idle."""
 
     @initialize(capacity=st.integers(1, 4))
     def begin(self, capacity: int) -> None:
@@ -56,7 +56,7 @@ class Talk(RuleBasedStateMachine):
                 self.loop.close()
 
     async def _all_end(self) -> None:
-        """With the inbox closed and emptied and time passed, everything that was begun has ended."""
+        """Drain the closed inbox, let time pass, and check that every operation has finished."""
         self._take(1000)
         self.owner.inbox.empty("has stopped")
         await asyncio.sleep(1000)
@@ -80,7 +80,7 @@ class Talk(RuleBasedStateMachine):
     def settle(self) -> None:
         self.run(self._settle())
 
-    # ---- what they do ------------------------------------------------------------------------------------------
+    # ---- rules ------------------------------------------------------------------------------------------------------
 
     @rule(name=st.sampled_from(SENDERS), many=st.integers(1, 4), bound=st.booleans(), patience=PATIENCE)
     def send(self, name: str, many: int, bound: bool, patience: float) -> None:
@@ -120,7 +120,7 @@ class Talk(RuleBasedStateMachine):
     @precondition(lambda self: not self.owner.inbox.closed)
     @rule(name=st.sampled_from(SENDERS), many=st.integers(1, 3), asks=st.booleans())
     def think_better_of_it(self, name: str, many: int, asks: bool) -> None:
-        """Cancelled in the turn in which it was begun, before it could take a step."""
+        """Start operations and cancel them in the same loop iteration, before their first step."""
 
         async def say() -> None:
             for _ in range(many):
@@ -150,7 +150,7 @@ class Talk(RuleBasedStateMachine):
 
     @rule(many=st.integers(1, 4))
     def take_one_by_one(self, many: int) -> None:
-        """As a module does, which is given up in the middle of its work now and then."""
+        """Receive through `messages()` and abandon the iterator partway, as a failing module does."""
 
         async def some() -> None:
             messages = self.owner.messages()
@@ -183,7 +183,7 @@ class Talk(RuleBasedStateMachine):
             assert not self._task(body.n).cancelled(), "withdrawn and delivered"
             self.taken.add(body.n)
             line = self.in_order[envelope.source]
-            while line[0] != body.n:  # what came before it from the same sender was withdrawn
+            while line[0] != body.n:  # earlier messages from this sender must have been withdrawn
                 assert self._end_of(self._task(line.popleft())) is not None, "overtaken"
             line.popleft()
             if isinstance(body, Double):
@@ -228,7 +228,7 @@ class Talk(RuleBasedStateMachine):
         self.run(end())
         self.settle()
 
-    # ---- what always holds -------------------------------------------------------------------------------------
+    # ---- invariants -------------------------------------------------------------------------------------------------
 
     def _task(self, n: int) -> "asyncio.Future[Any]":
         return self.sent.get(n) or self.asked[n]

@@ -1,4 +1,4 @@
-"""What caused a message: what its sender had in hand, or had when it began the task that said it."""
+"""A traced message's cause is the message that its sender was handling, or was handling when it started the task."""
 
 import asyncio
 from pathlib import Path
@@ -19,18 +19,18 @@ pytestmark = pytest.mark.virtual_time
 
 
 def chain() -> tuple[Endpoint, Endpoint, Bus]:
-    """`first` says Do to `middle`, which says Done to `last`."""
+    """Build a bus on which `first` sends Do to `middle`, which publishes Done to `last`."""
     declared = (Declaration("first", sends=(Do,)), Declaration("middle", (Do,), (Done,)), Declaration("last", (Done,)))
     bus = Bus(declared, dict.fromkeys(("first", "middle", "last"), 8))
     return Endpoint("first", bus), Endpoint("middle", bus), bus
 
 
 def causes(record: TraceBuffer) -> dict[str, int]:
-    """By the text of the message."""
+    """Return the cause of each posted message, by the name of its type."""
     return {entry.text.partition(" ")[0]: entry.cause for entry in record.entries if entry.what == "posted"}
 
 
-async def test_what_a_task_says_later_was_caused_by_what_it_was_begun_for() -> None:
+async def test_task_inherits_cause_from_its_creation() -> None:
     first, middle, bus = chain()
     record = TraceBuffer()
     bus.trace(record)
@@ -49,8 +49,8 @@ async def test_what_a_task_says_later_was_caused_by_what_it_was_begun_for() -> N
     assert said == [(2, 'Done {"type":"talk.done","n":2}'), (1, 'Done {"type":"talk.done","n":1}')]
 
 
-async def test_what_a_task_beside_says_was_not_caused_by_what_is_in_hand() -> None:
-    """As news from a socket."""
+async def test_background_task_does_not_inherit_current_message() -> None:
+    """An example is a task that reads from a socket."""
     first, middle, bus = chain()
     record = TraceBuffer()
     bus.trace(record)
@@ -69,7 +69,7 @@ async def test_what_a_task_beside_says_was_not_caused_by_what_is_in_hand() -> No
 
 
 @pytest.mark.parametrize("hears", ["messages", "batches"])
-async def test_the_last_words_of_a_module_were_caused_by_no_message(hears: str) -> None:
+async def test_messages_after_inbox_closes_have_no_cause(hears: str) -> None:
     first, middle, bus = chain()
     record = TraceBuffer()
     bus.trace(record)
@@ -86,8 +86,8 @@ async def test_the_last_words_of_a_module_were_caused_by_no_message(hears: str) 
     assert causes(record) == {"Do": 0, "Done": 0}
 
 
-async def test_an_alarm_among_messages_has_none_in_hand_and_was_caused_by_none() -> None:
-    """Were its work to fail, the message before it would be named for it, and its asker told that it failed."""
+async def test_timer_has_no_current_message_or_cause() -> None:
+    """Otherwise a failure in the timer's work would be blamed on the previous message and fail its request."""
     bus = Bus(
         (Declaration("caller", asks=(Double,)), Declaration("owner", (Double,), (Done,)), Declaration("last", (Done,))),
         {"caller": 4, "owner": 4, "last": 4},
@@ -112,7 +112,7 @@ async def test_an_alarm_among_messages_has_none_in_hand_and_was_caused_by_none()
     ]
 
 
-async def test_what_was_in_hand_before_a_trace_began_is_in_no_record() -> None:
+async def test_cause_does_not_carry_over_to_new_trace() -> None:
     first, middle, bus = chain()
     bus.trace(TraceBuffer())
     await first.send(Do(n=1))
@@ -125,7 +125,7 @@ async def test_what_was_in_hand_before_a_trace_began_is_in_no_record() -> None:
     assert causes(record) == {"Done": 0}
 
 
-async def test_a_module_begins_anew_without_the_message_that_it_failed_on() -> None:
+async def test_dropped_message_is_no_longer_a_cause() -> None:
     first, middle, bus = chain()
     record = TraceBuffer()
     bus.trace(record)
@@ -137,8 +137,8 @@ async def test_a_module_begins_anew_without_the_message_that_it_failed_on() -> N
     assert causes(record)["Done"] == 0
 
 
-async def test_the_story_of_a_task_leads_from_its_start_to_the_last_report(world: Environment, tmp_path: Path) -> None:
-    """The edge's own task manager and bus: each step is done in a task of the upgrader."""
+async def test_task_trace_leads_from_start_to_final_report(world: Environment, tmp_path: Path) -> None:
+    """Use the real edge task manager and bus, where each step runs in a task of the upgrader."""
     record = TraceBuffer()
     teller = Teller(world, tmp_path)
     teller.house = House(world, tmp_path, lambda side: record if side == "a" else None)

@@ -1,4 +1,4 @@
-"""What only one process can have is taken before the first module runs, so that its lack is said at once."""
+"""Exclusive resources such as ports are claimed before the first module runs, so that conflicts fail at once."""
 
 import asyncio
 import contextlib
@@ -18,7 +18,7 @@ from beehive.runtime import AdminConfig, Config, Process
 
 
 class Waits:
-    """Never ready: it waits for an API server that is away."""
+    """A module that waits for an unavailable API server and never becomes ready."""
 
     accepts: Kinds = ()
     sends: Kinds = ()
@@ -31,7 +31,7 @@ class Waits:
 
 
 class Listens(Waits):
-    """Needs a port."""
+    """A module that needs a port."""
 
     def __init__(self, port: int) -> None:
         self.port = port
@@ -80,14 +80,14 @@ def is_free(port: int) -> bool:
     return False
 
 
-async def test_a_taken_port_is_said_at_once_whatever_the_module_before_waits_for(tmp_path: Path) -> None:
+async def test_port_conflict_fails_before_earlier_module_is_ready(tmp_path: Path) -> None:
     with taken() as port:
         one = process(tmp_path, Waits, lambda: Listens(port))
         with pytest.raises(RuntimeFailedError, match=f"port {port}: Address already in use"):
             await asyncio.wait_for(one.run(), 5)
 
 
-async def test_what_was_claimed_is_given_back_when_another_claim_fails(tmp_path: Path) -> None:
+async def test_claims_are_released_when_another_claim_fails(tmp_path: Path) -> None:
     with taken() as free:
         pass
     with taken() as port:
@@ -97,12 +97,12 @@ async def test_what_was_claimed_is_given_back_when_another_claim_fails(tmp_path:
     assert is_free(free)
 
 
-async def test_a_module_that_never_came_to_run_gives_back_what_it_claimed(tmp_path: Path) -> None:
+async def test_unstarted_module_releases_its_claim(tmp_path: Path) -> None:
     with taken() as free:
         pass
     one = process(tmp_path, Waits, lambda: Listens(free))
     running = asyncio.ensure_future(one.run())
-    while is_free(free):  # noqa: ASYNC110 - the port is what is looked at
+    while is_free(free):  # noqa: ASYNC110 - polls the port
         await asyncio.sleep(0.01)
     assert one.supervisor.waits() == {"module-0": "the API server", "module-1": "its start"}
     running.cancel()
@@ -111,7 +111,7 @@ async def test_a_module_that_never_came_to_run_gives_back_what_it_claimed(tmp_pa
     assert is_free(free)
 
 
-async def test_the_instance_that_claimed_is_the_first_to_run(tmp_path: Path) -> None:
+async def test_claiming_instance_runs_first(tmp_path: Path) -> None:
     with taken() as free:
         pass
     made: list[Listens] = []
@@ -124,7 +124,7 @@ async def test_the_instance_that_claimed_is_the_first_to_run(tmp_path: Path) -> 
     running = asyncio.ensure_future(one.run())
     await one.supervisor.keepers[0].endpoint.is_ready.wait()
     assert one.supervisor.keepers[0].module is made[-1]
-    assert len(made) == 2  # the other one only declared what the module says
+    assert len(made) == 2  # the first instance only supplied the declarations
     running.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await running
@@ -132,9 +132,7 @@ async def test_the_instance_that_claimed_is_the_first_to_run(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("failure", [OSError("no such device"), ConfigError("x", [Problem("file", "a", "b")])])
-async def test_a_module_that_cannot_be_made_ends_the_process_before_any_runs(
-    tmp_path: Path, failure: Exception
-) -> None:
+async def test_constructor_failure_stops_process_before_any_module_runs(tmp_path: Path, failure: Exception) -> None:
     made = 0
 
     def make() -> Module:

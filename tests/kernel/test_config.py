@@ -1,4 +1,4 @@
-"""Configuration: strict, every problem at once, each with its line and path."""
+"""Configuration loading is strict and reports all problems at once, each with its line and path."""
 
 from typing import Any, Literal
 
@@ -42,18 +42,18 @@ def problems(text: str, **more: Any) -> list[tuple[str, str, str]]:
 
 
 @pytest.mark.parametrize("text", ["", "# nothing\n", "hub:\n", "{}", "hub: {}\n"])
-def test_nothing_said_means_the_defaults(text: str) -> None:
+def test_empty_config_uses_defaults(text: str) -> None:
     assert read(text) == {"hub": Hub(), "tasks": Tasks()}
 
 
-def test_values_arrive_in_their_types() -> None:
+def test_values_are_converted_to_their_types() -> None:
     said = read("hub:\n  websocket: {port: 1, idleAfter: 5m}\n  names: [a, b]\ntasks: {flush: 250ms}\n")
     assert said["hub"] == Hub(websocket=Websocket(port=1, idle_after=Duration(300)), names=("a", "b"))
     assert said["tasks"].flush == 0.25
     assert isinstance(said["tasks"].flush, Duration)
 
 
-def test_all_problems_are_said_at_once_with_line_and_path() -> None:
+def test_all_problems_are_reported_with_line_and_path() -> None:
     text = """hub:
   websocket:
     port: 100000
@@ -76,7 +76,7 @@ hubb:
     ]
 
 
-def test_the_text_for_people_counts_and_lists_in_the_order_of_the_file() -> None:
+def test_error_text_lists_problems_in_file_order() -> None:
     with pytest.raises(ConfigError) as caught:
         read("tasks:\n  flush: 1\nhub:\n  open: maybe\n")
     assert str(caught.value).splitlines() == [
@@ -99,13 +99,13 @@ def test_the_text_for_people_counts_and_lists_in_the_order_of_the_file() -> None
         ("hub: \x00", "file", "not YAML: "),
     ],
 )
-def test_what_is_not_settings_is_refused(text: str, where: str, said: str) -> None:
+def test_malformed_document_is_rejected(text: str, where: str, said: str) -> None:
     found = problems(text)
     assert found[0][0] == where
     assert found[0][2].startswith(said)
 
 
-def test_an_unquoted_version_that_yaml_takes_for_a_number_is_refused_not_changed() -> None:
+def test_unquoted_numeric_version_is_rejected() -> None:
     assert problems("tasks: {version: 1.20}") == [
         ("line 1", "tasks.version", "1.2 does not fit: expected `str`, got `float`")
     ]
@@ -120,12 +120,12 @@ def test_an_unquoted_version_that_yaml_takes_for_a_number_is_refused_not_changed
         ("BEEHIVE_HUB_ANYTHING_ELSE", "no such setting"),
     ],
 )
-def test_a_name_in_the_environment_that_looks_like_one_of_ours_must_be_one(name: str, text: str) -> None:
+def test_misspelled_variable_is_rejected(name: str, text: str) -> None:
     assert problems("", environment={name: "2s"}) == [(name, "", text)]
 
 
-def test_the_variables_that_kubernetes_makes_of_services_are_left_alone() -> None:
-    """Of `beehive`, `beehive-hub`, and `beehive-hub-websocket`, one of whose is spelled as a setting of ours."""
+def test_kubernetes_service_variables_are_ignored() -> None:
+    """Kubernetes sets variables for each Service. One for `beehive-hub-websocket` has the name of a setting."""
     services: dict[str, str] = {}
     for name in ("BEEHIVE", "BEEHIVE_HUB", "BEEHIVE_HUB_WEBSOCKET", "BEEHIVE_TASKS_FLUSH"):
         services |= {f"{name}_SERVICE_HOST": "10.0.0.1", f"{name}_SERVICE_PORT": "10000"}
@@ -137,7 +137,7 @@ def test_the_variables_that_kubernetes_makes_of_services_are_left_alone() -> Non
 @pytest.mark.parametrize(
     "name", ["BEEHIVE_JOIN_TOKEN", "BEEHIVE_HUBRIS", "BEEHIVE_", "BEEHIVE", "XBEEHIVE_TASKS_FLUHS"]
 )
-def test_other_names_in_the_environment_are_somebody_elses(name: str) -> None:
+def test_unrelated_variables_are_ignored(name: str) -> None:
     assert read("", {name: "x"}) == {"hub": Hub(), "tasks": Tasks()}
 
 
@@ -150,18 +150,18 @@ def test_other_names_in_the_environment_are_somebody_elses(name: str) -> None:
         ("", {}, "default"),
     ],
 )
-def test_where_a_setting_comes_from_can_be_said(text: str, more: dict[str, Any], expected: str) -> None:
+def test_source_of_setting_is_reported(text: str, more: dict[str, Any], expected: str) -> None:
     assert where(SECTIONS, Source("cloud.yaml", text, **more), "tasks.flush") == expected
 
 
-def test_the_environment_overrides_the_file_and_flags_override_both() -> None:
+def test_precedence_is_flags_then_environment_then_file() -> None:
     text = "hub: {websocket: {port: 1}}\ntasks: {flush: 1s}"
     environment = {"BEEHIVE_HUB_WEBSOCKET_PORT": "2", "BEEHIVE_TASKS_FLUSH": "2s", "BEEHIVE_PORT_10000_TCP": "tcp://1"}
     said = read(text, environment, {"tasks.flush": "3s"})
     assert (said["hub"].websocket.port, said["tasks"].flush) == (2, 3)
 
 
-def test_a_wrong_value_names_the_variable_or_the_flag() -> None:
+def test_invalid_value_names_variable_or_flag() -> None:
     assert problems("", environment={"BEEHIVE_TASKS_FLUSH": "2"}, flags={"hub.open": "maybe", "hub.opne": "true"}) == [
         ("--hub.open", "hub.open", "'maybe' does not fit: expected `bool`, got `str`"),
         ("BEEHIVE_TASKS_FLUSH", "tasks.flush", '"2" has no unit; write 2s'),
@@ -188,19 +188,19 @@ def test_every_setting_has_a_variable() -> None:
         ("[" * 3000, ("file", "", "not YAML that can be read: nested too deeply")),
     ],
 )
-def test_what_yaml_itself_cannot_make_a_value_of_is_a_problem(text: str, said: tuple[str, str, str]) -> None:
+def test_yaml_construction_errors_are_reported(text: str, said: tuple[str, str, str]) -> None:
     where, path, sentence = problems(text)[0]
     assert (where, path) == said[:2]
     assert sentence.startswith(said[2])
 
 
 @pytest.mark.parametrize("value", ["{", "[x", "2026-13-45", "&a *b", "\t", "!!binary x"])
-def test_a_flag_or_a_variable_that_is_no_yaml_is_a_problem(value: str) -> None:
+def test_unparsable_flag_or_variable_is_reported(value: str) -> None:
     found = problems("", flags={"hub.websocket.port": value}, environment={"BEEHIVE_TASKS_FLUSH": value})
     assert sorted(problem[1] for problem in found) == ["hub.websocket.port", "tasks.flush"]
 
 
-def test_a_flag_of_a_section_that_nobody_has_is_a_problem() -> None:
+def test_flag_for_unknown_section_is_rejected() -> None:
     assert problems("", flags={"hb.websocket.port": "1"}) == [
         ("flag", "hb.websocket.port", "no such setting; did you mean hub.websocket.port?")
     ]
@@ -219,7 +219,7 @@ class Api(Struct, frozen=True, rename="camel"):
     level: Literal["low", "high"] = "low"
 
 
-def test_settings_that_do_not_fit_each_other_are_said_with_the_rest() -> None:
+def test_inconsistent_settings_are_reported_with_other_problems() -> None:
     text = "api:\n  level: loud\n  lease:\n    renewAfter: 20s\n"
     with pytest.raises(ConfigError) as caught:
         load({"api": Api}, Source("cloud.yaml", text))
@@ -229,21 +229,21 @@ def test_settings_that_do_not_fit_each_other_are_said_with_the_rest() -> None:
     ]
 
 
-def test_a_misfit_that_the_defaults_have_part_in_names_what_was_set() -> None:
+def test_conflict_with_default_points_to_given_line() -> None:
     with pytest.raises(ConfigError, match=r"line 2 +api\.lease\.renewAfter: must be less than duration"):
         load({"api": Api}, Source("cloud.yaml", "api:\n  lease: {duration: 5s}\n"))
 
 
 @given(st.text(max_size=200))
-def test_no_text_makes_it_fail_in_any_other_way(text: str) -> None:
+def test_arbitrary_text_raises_only_config_error(text: str) -> None:
     try:
         read(text)
     except ConfigError as error:
-        assert error.problems  # noqa: PT017 - most texts are configuration, and then nothing is raised
+        assert error.problems  # noqa: PT017 - valid input raises nothing
 
 
 @given(st.floats(0.001, 10_000).map(lambda seconds: round(seconds, 3)), st.sampled_from(["ms", "s", "m", "h", "d"]))
-def test_a_duration_is_what_was_written(number: float, unit: str) -> None:
+def test_duration_parsing(number: float, unit: str) -> None:
     factor = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}[unit]
     assert Duration.parse(f"{number:f}{unit}") == pytest.approx(number * factor)
 
@@ -251,16 +251,16 @@ def test_a_duration_is_what_was_written(number: float, unit: str) -> None:
 @pytest.mark.parametrize(
     ("seconds", "said"), [(90, "90s"), (120, "2m"), (3600, "1h"), (7 * 86400, "7d"), (0.25, "0.25s"), (0, "0s")]
 )
-def test_a_duration_is_told_as_it_would_be_written(seconds: float, said: str) -> None:
+def test_duration_format_round_trips(seconds: float, said: str) -> None:
     assert Duration(seconds).spoken() == said
     assert Duration.parse(said) == seconds
 
 
 @pytest.mark.parametrize("wrong", ["", "s", "1 s", "-1s", "1sec", "1S", "1e3s", None, True, [], "٣s"])
-def test_what_is_not_a_duration_is_refused(wrong: object) -> None:
+def test_invalid_duration_is_rejected(wrong: object) -> None:
     with pytest.raises(ValueError, match=r"duration|unit"):
         Duration.parse(wrong)
 
 
-def test_the_sections_really_use_camel_case() -> None:
+def test_sections_use_camel_case() -> None:
     assert [field.encode_name for field in msgspec.structs.fields(Websocket)] == ["port", "idleAfter"]

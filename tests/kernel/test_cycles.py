@@ -1,4 +1,4 @@
-"""A whole look for garbage is begun when the loop rests, and now and then though it never does."""
+"""A full garbage collection runs when the event loop is idle, and occasionally even if it never is."""
 
 import asyncio
 import contextlib
@@ -18,7 +18,7 @@ from tests.kernel.test_process import running
 
 
 class Word(Command, frozen=True, kw_only=True, gc=False, tag="test.word"):
-    """Something that waits."""
+    """A message that keeps an inbox non-empty."""
 
 
 @pytest.mark.parametrize(
@@ -35,12 +35,12 @@ class Word(Command, frozen=True, kw_only=True, gc=False, tag="test.word"):
         (0, 70, False, True),
     ],
 )
-def test_when_one_is_due(age: float, younger: int, rests: bool, due: bool) -> None:
+def test_when_collection_is_due(age: float, younger: int, rests: bool, due: bool) -> None:
     assert is_due(age, younger, rests=rests) is due
 
 
 class Knot:
-    """Garbage that only a look finds."""
+    """A reference cycle, which only the garbage collector can free."""
 
     def __init__(self) -> None:
         self.itself = self
@@ -62,7 +62,7 @@ def closing() -> Iterator[contextlib.ExitStack]:
 
 
 def an_old_knot() -> "weakref.ref[Knot]":
-    """No look at what is young finds it."""
+    """Return a weak reference to an unreachable cycle in the oldest generation."""
     knot = Knot()
     gc.collect(1)
     gc.collect(1)
@@ -70,15 +70,13 @@ def an_old_knot() -> "weakref.ref[Knot]":
 
 
 async def make_much() -> None:
-    """Some twenty looks at what is young."""
+    """Run twenty collections of the young generations."""
     for _ in range(20):
         gc.collect(1)
         await asyncio.sleep(0)
 
 
-async def test_it_looks_when_the_loop_rests_and_sets_aside_what_survives(
-    bus: Bus, closing: contextlib.ExitStack
-) -> None:
+async def test_collects_when_idle_and_freezes_survivors(bus: Bus, closing: contextlib.ExitStack) -> None:
     gc.collect()
     closing.callback(GcScheduler(bus, asyncio.get_running_loop()).close)
     knot = an_old_knot()
@@ -86,7 +84,7 @@ async def test_it_looks_when_the_loop_rests_and_sets_aside_what_survives(
     assert gc.get_freeze_count() > 1000
 
 
-async def test_it_does_not_look_while_a_message_waits(bus: Bus, closing: contextlib.ExitStack) -> None:
+async def test_no_collection_while_message_is_queued(bus: Bus, closing: contextlib.ExitStack) -> None:
     gc.collect()
     inbox = bus.inboxes["a"]
     inbox.accept(Envelope("b", Word()))
@@ -98,8 +96,8 @@ async def test_it_does_not_look_while_a_message_waits(bus: Bus, closing: context
     await until(lambda: knot() is None)
 
 
-async def test_a_lull_is_no_rest(bus: Bus, closing: contextlib.ExitStack) -> None:
-    """A job has them while a write is answered, and while its last Events are written."""
+async def test_short_pause_is_not_idle(bus: Bus, closing: contextlib.ExitStack) -> None:
+    """A running job has short pauses while it waits for a write and while its last Events are written."""
     ticks: list[int] = []
 
     def clock() -> float:
@@ -117,7 +115,7 @@ async def test_a_lull_is_no_rest(bus: Bus, closing: contextlib.ExitStack) -> Non
     assert ticks.count(0) >= 30
 
 
-async def test_what_is_set_aside_is_looked_at_again(bus: Bus, closing: contextlib.ExitStack) -> None:
+async def test_frozen_objects_are_collected_later(bus: Bus, closing: contextlib.ExitStack) -> None:
     now = 0.0
     closing.callback(GcScheduler(bus, asyncio.get_running_loop(), lambda: now).close)
     kept = Knot()
@@ -133,13 +131,13 @@ async def test_what_is_set_aside_is_looked_at_again(bus: Bus, closing: contextli
 
 async def until(condition: Callable[[], bool]) -> None:
     async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110 - the collector's own timer decides
+        while not condition():  # noqa: ASYNC110 - waits for the scheduler's timer
             await asyncio.sleep(0.01)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(("mode", "ours"), [("cloud", True), ("edge", False)])
-async def test_the_cloud_does_and_the_edge_leaves_it_to_python(mode: str, ours: bool, tmp_path: Path) -> None:
+async def test_only_cloud_mode_schedules_collections(mode: str, ours: bool, tmp_path: Path) -> None:
     async with running("making", mode, tmp_path) as one:
         await one.says("ready")
         await one.says(f"threshold {ours}")

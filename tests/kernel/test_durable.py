@@ -1,4 +1,4 @@
-"""What was said to be done is on the disk: also the folders that were made for it on the way."""
+"""A durable write also syncs the directories that were created for it."""
 
 import os
 from collections.abc import Callable
@@ -14,7 +14,7 @@ from modules.edgehub import identity, join
 
 @pytest.fixture
 def synced(monkeypatch: pytest.MonkeyPatch) -> list[Path]:
-    """Every folder and file that was synced since, by the path that it had then."""
+    """Record the path of every file and directory at the time that it is synced."""
     found: list[Path] = []
     fsync = os.fsync
 
@@ -43,9 +43,7 @@ def begun(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("act", [stored, asked, kept, begun])
-def test_the_folders_made_on_the_way_are_as_durable_as_what_lies_in_them(
-    tmp_path: Path, synced: list[Path], act: Callable[[Path], None]
-) -> None:
+def test_created_parent_directories_are_synced(tmp_path: Path, synced: list[Path], act: Callable[[Path], None]) -> None:
     act(tmp_path / "etc" / "pki")
     for name, parent in (("etc", tmp_path), ("pki", tmp_path / "etc")):
         assert parent in synced, f"the name {name} may be lost, and all below it"

@@ -1,4 +1,4 @@
-"""A module's own numbers, and how they are exposed."""
+"""Module metrics and their Prometheus exposition."""
 
 from typing import Any, ClassVar
 
@@ -47,7 +47,7 @@ def test_gauges_counters_and_histograms_are_exposed_with_their_labels() -> None:
     ]
 
 
-def test_a_derived_number_is_found_out_at_each_scrape() -> None:
+def test_derived_metric_is_computed_at_each_scrape() -> None:
     module, ages = Numbered(JOBS), [1.0]
     module.figures.derived(JOBS, lambda: {("Init",): ages[0]})
     assert 'beehive_some_jobs{phase="Init"} 1.0' in exposed(module)
@@ -55,7 +55,7 @@ def test_a_derived_number_is_found_out_at_each_scrape() -> None:
     assert 'beehive_some_jobs{phase="Init"} 5.0' in exposed(module)
 
 
-def test_one_family_of_two_modules_is_exposed_once() -> None:
+def test_family_shared_by_two_modules_is_exposed_once() -> None:
     one, two = Numbered(JOBS), Numbered(JOBS)
     one.figures.set(JOBS, 1, "Init")
     two.figures.set(JOBS, 2, "Completed")
@@ -64,12 +64,12 @@ def test_one_family_of_two_modules_is_exposed_once() -> None:
     assert {'beehive_some_jobs{phase="Init"} 1.0', 'beehive_some_jobs{phase="Completed"} 2.0'} <= set(lines)
 
 
-def test_what_a_module_merely_counts_is_shown_by_its_name() -> None:
+def test_plain_counters_are_exposed_by_name() -> None:
     class Counting:
         counters: ClassVar = {"passes": 7}
 
     assert 'beehive_counted_total{module="owner",what="passes"} 7.0' in exposed(Counting())
 
 
-def test_every_process_says_what_it_is() -> None:
+def test_build_info_is_exposed() -> None:
     assert any(line.startswith("beehive_build_info{python=") and line.endswith(" 1.0") for line in exposed())

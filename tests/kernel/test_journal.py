@@ -1,4 +1,4 @@
-"""A record is the old one or the new one, whole."""
+"""Journal writes are atomic: a record is always either the complete old one or the complete new one."""
 
 import errno
 import os
@@ -18,19 +18,19 @@ class Record(Struct):
     steps: list[str] = []
 
 
-def test_what_was_saved_is_loaded_by_the_next_process(tmp_path: Path) -> None:
+def test_saved_record_is_loaded_by_new_journal(tmp_path: Path) -> None:
     Journal(tmp_path / "j").save("task", Record("a", ["Check"]))
     assert Journal(tmp_path / "j").load("task", Record) == Record("a", ["Check"])
 
 
-def test_there_is_nothing_where_nothing_was_saved(tmp_path: Path) -> None:
+def test_missing_record_loads_as_none(tmp_path: Path) -> None:
     journal = Journal(tmp_path / "j")
     assert journal.load("task", Record) is None
     assert journal.keys() == []
     journal.forget("task")
 
 
-def test_forgetting_removes_it(tmp_path: Path) -> None:
+def test_forget_removes_record(tmp_path: Path) -> None:
     journal = Journal(tmp_path)
     journal.save("a", Record("a"))
     journal.save("b", Record("b"))
@@ -39,7 +39,7 @@ def test_forgetting_removes_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b'{"name": "a', b"\x00" * 64, b'{"steps": []}', b"[1]"])
-def test_a_file_that_is_no_record_is_set_aside_and_kept(tmp_path: Path, content: bytes) -> None:
+def test_corrupt_record_is_quarantined(tmp_path: Path, content: bytes) -> None:
     journal = Journal(tmp_path)
     (tmp_path / "task.json").write_bytes(content)
     assert journal.load("task", Record) is None
@@ -50,7 +50,7 @@ def test_a_file_that_is_no_record_is_set_aside_and_kept(tmp_path: Path, content:
 
 
 def replaced_by(path: Path, what: str, patch: pytest.MonkeyPatch) -> None:
-    """Something else stands where the record was."""
+    """Replace the record with a directory, a symlink, a FIFO or a file that another user owns."""
     if what == "folder":
         path.unlink()
         path.mkdir()
@@ -67,9 +67,7 @@ def replaced_by(path: Path, what: str, patch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("what", ["folder", "link", "pipe", "a stranger's"])
-def test_what_nobody_of_ours_wrote_is_never_read_but_set_aside(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, what: str
-) -> None:
+def test_untrusted_file_is_quarantined_unread(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, what: str) -> None:
     journal = Journal(tmp_path)
     journal.save("task", Record("theirs"))
     replaced_by(tmp_path / "task.json", what, monkeypatch)
@@ -82,7 +80,7 @@ def test_what_nobody_of_ours_wrote_is_never_read_but_set_aside(
 
 
 @pytest.mark.parametrize("shortage", [errno.EMFILE, errno.ENFILE, errno.ENOMEM])
-def test_a_good_record_that_this_process_cannot_open_now_is_there_for_the_next_one(
+def test_resource_shortage_does_not_quarantine_record(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, shortage: int
 ) -> None:
     Journal(tmp_path).save("task", Record("in progress"))
@@ -98,7 +96,7 @@ def test_a_good_record_that_this_process_cannot_open_now_is_there_for_the_next_o
 
 
 class ReadOnlyFiles(Files):
-    """A disk that was mounted anew after a fault: nothing can be changed on it."""
+    """A file system that was remounted read-only after an error."""
 
     def rename(self, source: Path, target: Path) -> None:
         raise OSError(errno.EROFS, "Read-only file system")
@@ -107,7 +105,7 @@ class ReadOnlyFiles(Files):
         raise OSError(errno.EROFS, "Read-only file system")
 
 
-def test_a_bad_record_on_a_read_only_disk_ends_nobody(tmp_path: Path) -> None:
+def test_corrupt_record_on_read_only_disk_is_tolerated(tmp_path: Path) -> None:
     (tmp_path / "task.json").write_bytes(b"half")
     journal = Journal(tmp_path, ReadOnlyFiles())
     assert journal.load("task", Record) is None
@@ -119,7 +117,7 @@ def test_a_bad_record_on_a_read_only_disk_ends_nobody(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("there", ["a file", "a link to nowhere"])
-def test_a_folder_that_is_none_holds_no_records_and_says_so_when_one_is_saved(tmp_path: Path, there: str) -> None:
+def test_invalid_directory_loads_nothing_and_fails_save(tmp_path: Path, there: str) -> None:
     place = tmp_path / "journal"
     if there == "a file":
         place.write_text("")
@@ -132,26 +130,26 @@ def test_a_folder_that_is_none_holds_no_records_and_says_so_when_one_is_saved(tm
         journal.save("task", Record("new"))
 
 
-def test_unknown_fields_of_a_newer_schema_are_no_fault(tmp_path: Path) -> None:
+def test_unknown_fields_are_ignored(tmp_path: Path) -> None:
     (tmp_path / "task.json").write_bytes(b'{"name": "a", "later": 1}')
     assert Journal(tmp_path).load("task", Record) == Record("a")
 
 
 @pytest.mark.parametrize("key", ["", "../a", "a/b", ".hidden", "a\0", "a" * 300, "ä"])
-def test_a_key_that_could_leave_the_directory_is_refused(tmp_path: Path, key: str) -> None:
+def test_unsafe_key_is_rejected(tmp_path: Path, key: str) -> None:
     with pytest.raises(ValueError, match="cannot be the name of a record"):
         Journal(tmp_path).save(key, Record("a"))
     assert list(tmp_path.iterdir()) == []
 
 
-def test_files_are_for_their_owner_only(tmp_path: Path) -> None:
+def test_files_are_private(tmp_path: Path) -> None:
     Journal(tmp_path / "j").save("task", Record("secret"))
     assert stat.S_IMODE((tmp_path / "j").stat().st_mode) == 0o700
     assert stat.S_IMODE((tmp_path / "j" / "task.json").stat().st_mode) == 0o600
 
 
 class FullFiles(Files):
-    """A disk that is full after the first bytes of a file."""
+    """A disk that fills up after the first bytes of a file."""
 
     def write(self, path: Path, data: bytes, mode: int) -> None:
         super().write(path, data[:3], mode)
@@ -159,7 +157,7 @@ class FullFiles(Files):
 
 
 @pytest.mark.parametrize("call", ["fsync", "replace", "write"])
-def test_when_the_disk_is_full_the_old_record_stands_and_nothing_is_left_beside_it(
+def test_full_disk_keeps_old_record_and_leaves_no_temporary_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str
 ) -> None:
     Journal(tmp_path).save("task", Record("old"))
@@ -179,7 +177,7 @@ def test_when_the_disk_is_full_the_old_record_stands_and_nothing_is_left_beside_
     assert [path.name for path in tmp_path.iterdir()] == ["task.json"]
 
 
-def test_the_order_is_write_sync_rename_sync_of_the_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_durable_write_syncs_file_renames_then_syncs_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     done: list[str] = []
     real_sync, real_replace = os.fsync, Path.replace
 

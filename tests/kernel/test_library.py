@@ -21,7 +21,7 @@ def test_documented_program_runs(tmp_path):
     assert (done.returncode, done.stdout) == (0, "total: 42\n"), done.stderr
 
 
-def test_every_export_resolves_and_nothing_else_does():
+def test_only_listed_exports_resolve():
     assert [getattr(beehive, name).__name__ for name in beehive.__all__] == beehive.__all__
     assert not hasattr(beehive, "Supervisor")
 

@@ -1,4 +1,4 @@
-"""Log lines: one each, for people or programs, whatever is in them."""
+"""Each log record is exactly one line of text or JSON, whatever it contains."""
 
 import json
 import logging
@@ -29,13 +29,13 @@ def test_values_with_spaces_are_quoted() -> None:
 
 
 @pytest.mark.parametrize("hostile", ["edge\n2026-01-01T00:00:00Z INFO forged", "\x1b[31mred", "a\rb", "\u2028"])
-def test_no_value_can_begin_a_line_or_steer_a_terminal(hostile: str) -> None:
+def test_newlines_and_control_characters_are_escaped(hostile: str) -> None:
     line = TextFormatter().format(record(f"message {hostile}", node=hostile))
     assert len(line.splitlines()) == 1
     assert "\x1b" not in line
 
 
-def test_json_is_one_object_a_line() -> None:
+def test_json_is_one_object_per_line() -> None:
     line = JsonFormatter().format(
         record("node\ndispatched", name="beehive.kernel", node="edge-8", attempt=1, odd={1: 2})
     )

@@ -1,4 +1,4 @@
-"""What systemd hears: that a process is ready when all its modules are, and alive as long as its loop turns."""
+"""systemd notifications: READY when all modules are ready, and WATCHDOG for as long as the event loop runs."""
 
 import asyncio
 import contextlib
@@ -47,7 +47,7 @@ async def process(
 
 
 @pytest.mark.long
-async def test_a_process_says_that_it_is_ready_and_then_that_it_lives(channel: socket.socket, tmp_path: Path) -> None:
+async def test_sends_ready_then_watchdog(channel: socket.socket, tmp_path: Path) -> None:
     async with process("good", channel, tmp_path):
         words = [await word(channel) for _ in range(4)]
     assert words.count("READY=1") == 1
@@ -55,7 +55,7 @@ async def test_a_process_says_that_it_is_ready_and_then_that_it_lives(channel: s
 
 
 @pytest.mark.long
-async def test_nobody_who_asks_for_no_sign_of_life_gets_one(channel: socket.socket, tmp_path: Path) -> None:
+async def test_no_watchdog_messages_unless_requested(channel: socket.socket, tmp_path: Path) -> None:
     async with process("good", channel, tmp_path, watchdog=""):
         assert await word(channel) == "READY=1"
         with pytest.raises(TimeoutError):
@@ -63,7 +63,7 @@ async def test_nobody_who_asks_for_no_sign_of_life_gets_one(channel: socket.sock
 
 
 @pytest.mark.long
-async def test_a_loop_that_stands_still_is_silent(channel: socket.socket, tmp_path: Path) -> None:
+async def test_blocked_loop_stops_watchdog_messages(channel: socket.socket, tmp_path: Path) -> None:
     async with process("blocking", channel, tmp_path):
         heard = await word(channel)
         deadline = time.monotonic() + 20
@@ -74,14 +74,14 @@ async def test_a_loop_that_stands_still_is_silent(channel: socket.socket, tmp_pa
 
 
 @pytest.mark.long
-async def test_a_process_that_is_never_ready_does_not_say_so(channel: socket.socket, tmp_path: Path) -> None:
+async def test_failed_start_sends_no_ready(channel: socket.socket, tmp_path: Path) -> None:
     async with process("broken", channel, tmp_path) as ended:
         assert await ended.wait() == 70
     with pytest.raises(BlockingIOError):
         channel.recv(100)
 
 
-def test_children_inherit_nothing_of_it() -> None:
+def test_notify_variables_are_removed_from_environment() -> None:
     environment = {"NOTIFY_SOCKET": "/run/x", "WATCHDOG_USEC": "60000000", "WATCHDOG_PID": "7", "PATH": "/bin"}
     assert service_manager(environment, pid=7).every == 30.0
     assert environment == {"PATH": "/bin"}
@@ -91,16 +91,16 @@ def test_children_inherit_nothing_of_it() -> None:
     "environment",
     [{}, {"WATCHDOG_USEC": "60000000", "WATCHDOG_PID": "8"}, {"WATCHDOG_USEC": "soon"}, {"WATCHDOG_USEC": ""}],
 )
-def test_a_watchdog_that_is_meant_for_another_or_is_none_is_left_alone(environment: dict[str, str]) -> None:
+def test_foreign_or_invalid_watchdog_is_ignored(environment: dict[str, str]) -> None:
     assert service_manager(environment, pid=7).every == 0.0
 
 
 @pytest.mark.parametrize("address", ["", "/nowhere/at/all", "@nobody", "/" + "x" * 200])
-def test_a_manager_that_does_not_hear_is_no_fault(address: str) -> None:
+def test_unreachable_notify_socket_is_ignored(address: str) -> None:
     ServiceManager(address).say("READY=1")
 
 
-def test_an_abstract_address_is_heard(tmp_path: Path) -> None:
+def test_abstract_socket_address(tmp_path: Path) -> None:
     name = f"beehive-{tmp_path.name}-{os.getpid()}"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listening:
         listening.bind(f"\0{name}")

@@ -1,4 +1,4 @@
-"""No answer is ever lost: of many asks each ends in exactly one way, and nothing of them stays."""
+"""Under load, every request has exactly one outcome and leaves no state behind."""
 
 import asyncio
 import gc
@@ -24,7 +24,7 @@ EACH = 40
 
 
 @pytest.mark.parametrize(("capacity", "seed"), [(3, 1), (1024, 2)])
-async def test_every_ask_ends_in_exactly_one_way(capacity: int, seed: int) -> None:
+async def test_every_request_has_one_outcome(capacity: int, seed: int) -> None:
     caller, owner, bus = pair(capacity)
     chance, ended, loop = random.Random(seed), Counter[str](), asyncio.get_running_loop()
 
@@ -71,8 +71,8 @@ async def test_every_ask_ends_in_exactly_one_way(capacity: int, seed: int) -> No
     await answering
 
 
-async def test_a_dead_consumer_bounds_the_memory_of_all_who_speak_to_it() -> None:
-    """An owner that takes nothing for an hour, while others go on sending, asking and publishing to it."""
+async def test_stalled_receiver_bounds_sender_memory() -> None:
+    """The receiver takes nothing for an hour while other modules keep sending, requesting and publishing."""
     caller, owner, bus = pair(capacity=8)
     few, loop, ended = 16, asyncio.get_running_loop(), Counter[str]()
 
@@ -112,7 +112,7 @@ async def test_a_dead_consumer_bounds_the_memory_of_all_who_speak_to_it() -> Non
 
 @pytest.mark.long
 @pytest.mark.parametrize("loop", [uvloop.new_event_loop, asyncio.new_event_loop])
-def test_of_a_million_asks_in_real_time_each_ends_in_exactly_one_way(
+def test_million_real_time_requests_have_one_outcome_each(
     loop: Callable[[], asyncio.AbstractEventLoop],
 ) -> None:
     with asyncio.Runner(loop_factory=loop) as runner:
@@ -121,8 +121,8 @@ def test_of_a_million_asks_in_real_time_each_ends_in_exactly_one_way(
     assert set(ended) == {"answer", "NoAnswer", "PeerFailed", "cancelled"}
 
 
-async def test_many_who_wait_cost_little_though_each_has_its_own_deadline() -> None:
-    """With a look through all of them whenever one is over there would be 5,000 looks at up to 5,000."""
+async def test_request_deadlines_are_checked_in_batches() -> None:
+    """Scanning all requests at each deadline would take 5,000 scans of up to 5,000 requests."""
     questions, loop, looks, many = PendingRequests(), asyncio.get_running_loop(), 0, 5_000
     futures: list[asyncio.Future[int]] = [loop.create_future() for _ in range(many)]
     for n, future in enumerate(futures):

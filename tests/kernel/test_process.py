@@ -1,4 +1,4 @@
-"""Signals, exit codes and what does not want to end, in real processes and on both event loops."""
+"""Signals, exit codes and modules that fail to stop, in real processes on both event loops."""
 
 import asyncio
 import contextlib
@@ -12,7 +12,7 @@ import pytest
 
 TOP = Path(__file__).resolve().parents[2]
 MODES = pytest.mark.parametrize("mode", ["cloud", "edge"])
-"""uvloop and asyncio."""
+"""Cloud mode uses uvloop, and edge mode uses asyncio's default loop."""
 
 
 class Running:
@@ -28,7 +28,7 @@ class Running:
             assert (await self._process.stdout.readline()).decode().strip() == line, await self.log()
 
     async def logs(self, words: str) -> None:
-        """Waits until the log has these words."""
+        """Wait until the log contains this text."""
         assert self._process.stderr
         async with asyncio.timeout(20):
             while words not in self._stderr:
@@ -64,7 +64,7 @@ async def running(kind: str, mode: str, directory: Path) -> AsyncIterator[Runnin
 
 
 @MODES
-async def test_sigterm_drains_and_ends_well(mode: str, tmp_path: Path) -> None:
+async def test_sigterm_drains_and_exits_0(mode: str, tmp_path: Path) -> None:
     async with running("good", mode, tmp_path) as one:
         await one.says("ready")
         one.tell()
@@ -74,7 +74,7 @@ async def test_sigterm_drains_and_ends_well(mode: str, tmp_path: Path) -> None:
 
 
 @MODES
-async def test_a_second_signal_ends_at_once_with_70(mode: str, tmp_path: Path) -> None:
+async def test_second_signal_exits_70_immediately(mode: str, tmp_path: Path) -> None:
     async with running("deaf", mode, tmp_path) as one:
         await one.says("ready")
         one.tell(signal.SIGINT)
@@ -83,13 +83,13 @@ async def test_a_second_signal_ends_at_once_with_70(mode: str, tmp_path: Path) -
         begun = time.monotonic()
         one.tell()
         assert await one.ends() == 70
-        assert time.monotonic() - begun < 10  # its own time to stop is 60 s
+        assert time.monotonic() - begun < 10  # the module's stop timeout is 60 s
         assert await one.log() == "Received a second stop signal: exiting at once.\n"
 
 
 @pytest.mark.long
 @MODES
-async def test_a_blocked_loop_is_named_and_a_second_signal_still_ends_it(mode: str, tmp_path: Path) -> None:
+async def test_blocked_loop_is_logged_and_second_signal_exits(mode: str, tmp_path: Path) -> None:
     async with running("blocking", mode, tmp_path) as one:
         await one.says("ready")
         await one.logs("event loop is blocked    by=worker")
@@ -101,7 +101,7 @@ async def test_a_blocked_loop_is_named_and_a_second_signal_still_ends_it(mode: s
         assert "in live" in await one.log()
 
 
-async def test_a_module_that_ignores_its_cancelling_is_left_behind(tmp_path: Path) -> None:
+async def test_uncancellable_module_is_abandoned(tmp_path: Path) -> None:
     async with running("stubborn", "edge", tmp_path) as one:
         await one.says("ready")
         one.tell()
@@ -111,7 +111,7 @@ async def test_a_module_that_ignores_its_cancelling_is_left_behind(tmp_path: Pat
         assert "a task or thread did not stop; exiting without it" in log
 
 
-async def test_a_thread_that_does_not_end_is_left_behind(tmp_path: Path) -> None:
+async def test_stuck_thread_is_abandoned(tmp_path: Path) -> None:
     async with running("threaded", "edge", tmp_path) as one:
         await one.says("ready")
         one.tell()
@@ -120,7 +120,7 @@ async def test_a_thread_that_does_not_end_is_left_behind(tmp_path: Path) -> None
         assert 'left="a thread"' in await one.log()
 
 
-async def test_what_cannot_start_ends_with_70_and_one_sentence(tmp_path: Path) -> None:
+async def test_failed_start_exits_70_without_traceback(tmp_path: Path) -> None:
     async with running("broken", "edge", tmp_path) as one:
         assert await one.ends() == 70
         log = await one.log()

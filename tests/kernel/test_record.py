@@ -1,4 +1,4 @@
-"""The causal story of one message, and how things are told."""
+"""The trace buffer: causal chains of messages, their formatting, redaction and size limits."""
 
 import asyncio
 
@@ -18,13 +18,13 @@ pytestmark = pytest.mark.virtual_time
 
 
 async def relay(endpoint: Endpoint) -> None:
-    """Takes Do, says Done for each."""
+    """Publish a Done for each Do."""
     async for envelope in endpoint.messages():
         if isinstance(envelope.body, Do):
             endpoint.publish(Done(n=envelope.body.n))
 
 
-async def test_a_story_tells_what_came_before_and_what_followed() -> None:
+async def test_trace_shows_causes_and_effects() -> None:
     bus = Bus(
         (
             Declaration("a", sends=(Do,)),
@@ -50,7 +50,7 @@ async def test_a_story_tells_what_came_before_and_what_followed() -> None:
     await relaying
 
 
-def test_a_record_is_bounded() -> None:
+def test_buffer_is_bounded() -> None:
     record = TraceBuffer(most=3)
     for n in range(10):
         record.posted("b", Envelope("a", Do(n=n), None, n + 1, n))
@@ -58,17 +58,17 @@ def test_a_record_is_bounded() -> None:
     assert record.story(10)[0] == "#7 (no longer in the buffer)"
 
 
-def test_told_leaves_out_what_is_default() -> None:
+def test_default_fields_are_omitted() -> None:
     assert told(Done(n=0)) == '{"type":"talk.done"}'
 
 
-def test_an_error_is_described_by_its_leaf() -> None:
+def test_exception_group_is_described_by_its_leaf() -> None:
     assert describe(ExceptionGroup("two", [ExceptionGroup("one", [RejectedError("no such image")])])) == "no such image"
     assert describe(KeyError("x")) == "KeyError: 'x'"
     assert describe(ValueError()) == "ValueError: no further text"
 
 
-# ---- what stays secret, and what is bounded ------------------------------------------------------------------------
+# ---- redaction and limits -------------------------------------------------------------------------------------------
 
 
 class Credentials(Struct, frozen=True, gc=False):
@@ -83,7 +83,7 @@ class Keep(Command, frozen=True, kw_only=True, gc=False, tag="record.keep"):
     text: str = ""
 
 
-def test_bytes_and_what_stands_under_a_secret_name_are_struck_out() -> None:
+def test_bytes_and_secret_fields_are_redacted() -> None:
     kept = Keep(data={"ca.key": b"-----BEGIN"}, registry=Credentials(token="hunter2", host="registry"))
     assert told(kept) == (
         '{"type":"record.keep","data":{"ca.key":"(10 bytes)"},"registry":{"token":"(redacted)","host":"registry"}}'
@@ -95,7 +95,7 @@ def test_secret_names(name: str) -> None:
     assert "hunter2" not in told({"outer": [{name: "hunter2"}, {name: ["hunter2"]}]})
 
 
-def test_an_entry_is_short_whatever_the_message_is() -> None:
+def test_large_message_is_truncated() -> None:
     record = TraceBuffer()
     for body in (Keep(names=tuple(f"node-{n}" for n in range(5000))), Keep(text="x" * 100_000)):
         record.posted("b", Envelope("a", body, None, 1, 0))
@@ -104,12 +104,12 @@ def test_an_entry_is_short_whatever_the_message_is() -> None:
 
 
 def chain(record: TraceBuffer, long: int, cause: int = 0) -> None:
-    """Each message causes the next."""
+    """Record a chain of messages in which each causes the next."""
     for n in range(cause + 1, cause + long + 1):
         record.posted("b", Envelope("a", Do(n=n), None, n, n - 1))
 
 
-def test_a_module_that_talks_to_itself_for_ever_has_a_story_too() -> None:
+def test_long_causal_chain_is_truncated() -> None:
     record = TraceBuffer()
     chain(record, 10_000)
     middle = record.story(5_000)
@@ -119,7 +119,7 @@ def test_a_module_that_talks_to_itself_for_ever_has_a_story_too() -> None:
     assert middle[-1] == "… and at least 1 more"
 
 
-def test_a_story_tells_of_the_message_and_not_of_its_siblings() -> None:
+def test_trace_excludes_sibling_messages() -> None:
     record = TraceBuffer(clock=iter(range(100)).__next__)
     for number, cause in ((1, 0), (2, 1), (3, 1), (4, 2), (5, 3), (6, 2)):
         record.posted("b", Envelope("a", Do(n=number), None, number, cause))
@@ -127,11 +127,11 @@ def test_a_story_tells_of_the_message_and_not_of_its_siblings() -> None:
     assert lines == ["#1 +0.000s", "  #2 +1.000s", "    #4 +3.000s", "    #6 +5.000s"]
 
 
-def test_a_message_of_which_nothing_is_known() -> None:
+def test_unknown_message_id() -> None:
     assert TraceBuffer().story(7) == ["#7 (no longer in the buffer)"]
 
 
-async def test_lagged_has_its_number_like_every_other_message() -> None:
+async def test_lagged_gets_an_id() -> None:
     caller, owner, bus = pair(capacity=1)
     record = TraceBuffer()
     bus.trace(record)

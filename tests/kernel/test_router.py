@@ -1,4 +1,4 @@
-"""The start-up checks: each refusal is a sentence that names the modules."""
+"""The router's startup checks. Each error names the modules involved."""
 
 import pytest
 
@@ -85,7 +85,7 @@ class Ask3(Request[int], frozen=True, kw_only=True, tag="router.ask3"):
         ),
     ],
 )
-def test_an_impossible_set_of_modules_is_refused(declarations: list[Declaration], said: list[str]) -> None:
+def test_invalid_declarations_are_rejected(declarations: list[Declaration], said: list[str]) -> None:
     assert complaints(declarations) == said
 
 
@@ -102,17 +102,17 @@ def test_an_impossible_set_of_modules_is_refused(declarations: list[Declaration]
         pytest.param([Declaration("a", accepts=(Do,), sends=(Do,))], id="a command to oneself"),
     ],
 )  # fmt: skip
-def test_a_possible_set_of_modules_is_accepted(declarations: list[Declaration]) -> None:
+def test_valid_declarations_are_accepted(declarations: list[Declaration]) -> None:
     assert complaints(declarations) == []
 
 
-def test_what_an_absent_module_would_own_is_no_complaint() -> None:
+def test_messages_of_excluded_modules_are_allowed() -> None:
     lonely = [Declaration("a", sends=(Do,), asks=(Ask,), accepts=(Done,))]
     assert len(complaints(lonely)) == 3
     assert complaints(lonely, absent=(Do, Ask, Done)) == []
 
 
-def test_the_table_names_one_owner_and_all_subscribers() -> None:
+def test_table_lists_owner_and_subscribers() -> None:
     table = routes(
         [Declaration("a", sends=(Done, Do)), Declaration("b", accepts=(Do, Done)), Declaration("c", accepts=(Done,))]
     )

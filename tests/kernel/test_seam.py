@@ -1,4 +1,4 @@
-"""One bad thing spoils only itself: it is set aside, counted, logged under the id that is in the answer."""
+"""An ErrorBoundary contains one item's exception, counts it, and logs it under an incident ID."""
 
 import asyncio
 import logging
@@ -23,13 +23,13 @@ def handled(seam: ErrorBoundary, item: int) -> Guard:
     return outcome
 
 
-def test_what_goes_well_leaves_no_trace(seam: ErrorBoundary, caplog: pytest.LogCaptureFixture) -> None:
+def test_success_is_not_logged_or_counted(seam: ErrorBoundary, caplog: pytest.LogCaptureFixture) -> None:
     outcome = handled(seam, 1)
     assert (outcome.incident, outcome.error, seam.set_aside) == ("", None, 0)
     assert caplog.records == []
 
 
-def test_a_bug_is_set_aside_and_the_next_item_is_handled(seam: ErrorBoundary, caplog: pytest.LogCaptureFixture) -> None:
+def test_exception_is_contained_and_logged(seam: ErrorBoundary, caplog: pytest.LogCaptureFixture) -> None:
     outcomes = [handled(seam, item) for item in (0, 1, 0)]
     assert [outcome.incident for outcome in outcomes] == ["incident-1", "", "incident-2"]
     assert isinstance(outcomes[0].error, ZeroDivisionError)
@@ -40,7 +40,7 @@ def test_a_bug_is_set_aside_and_the_next_item_is_handled(seam: ErrorBoundary, ca
     assert first.exc_info is not None
 
 
-async def test_being_cancelled_is_nothing_to_set_aside(seam: ErrorBoundary) -> None:
+async def test_cancellation_propagates(seam: ErrorBoundary) -> None:
     async def work() -> None:
         with seam.guarding():
             await asyncio.Event().wait()
@@ -54,7 +54,7 @@ async def test_being_cancelled_is_nothing_to_set_aside(seam: ErrorBoundary) -> N
 
 
 @pytest.mark.parametrize("ending", [KeyboardInterrupt, SystemExit, GeneratorExit])
-def test_what_ends_a_process_is_nothing_to_set_aside(seam: ErrorBoundary, ending: type[BaseException]) -> None:
+def test_exit_exceptions_propagate(seam: ErrorBoundary, ending: type[BaseException]) -> None:
     with pytest.raises(ending), seam.guarding():
         raise ending
     assert seam.set_aside == 0

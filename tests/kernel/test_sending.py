@@ -1,4 +1,4 @@
-"""`sender`, which binds a route once, is `send` in every other way."""
+"""`sender`, which resolves a route once and otherwise behaves like `send`; batches; and waiting senders."""
 
 import asyncio
 import gc
@@ -18,7 +18,7 @@ from tests.kernel.talk import Do, Done, Double, Unsaid, drain, pair, settle
 pytestmark = pytest.mark.virtual_time
 
 
-async def test_a_sender_and_send_share_one_order() -> None:
+async def test_sender_and_send_share_one_order() -> None:
     caller, owner, _ = pair(capacity=3)
     send = caller.sender(Do)
     taking = asyncio.create_task(drain(owner))
@@ -28,7 +28,7 @@ async def test_a_sender_and_send_share_one_order() -> None:
     assert await taking == [Do(n=n) for n in range(50)]
 
 
-async def test_a_sender_waits_in_line_and_is_impatient_like_send() -> None:
+async def test_sender_waits_and_times_out_like_send() -> None:
     caller, owner, _ = pair(capacity=1)
     send = caller.sender(Do)
     await send(Do(n=0))
@@ -44,7 +44,7 @@ async def test_a_sender_waits_in_line_and_is_impatient_like_send() -> None:
     assert await drain(owner) == [Do(n=0)]
 
 
-async def test_a_sender_of_what_is_not_declared_is_refused_at_once() -> None:
+async def test_sender_for_undeclared_type_is_rejected() -> None:
     caller, owner, _ = pair()
     with pytest.raises(UndeliverableError, match="caller does not declare that it sends Unsaid"):
         caller.sender(Unsaid)
@@ -52,7 +52,7 @@ async def test_a_sender_of_what_is_not_declared_is_refused_at_once() -> None:
         owner.sender(Do)
 
 
-async def test_who_was_left_out_of_the_process_is_told_from_who_was_never_declared() -> None:
+async def test_excluded_receiver_has_its_own_error() -> None:
     bus = Bus((Declaration("caller", sends=(Do,), asks=(Double,)),), {"caller": 4})
     caller = Endpoint("caller", bus)
     for say in (lambda: caller.sender(Do), lambda: caller.send(Do(n=1)), lambda: caller.ask(Double(n=1))):
@@ -60,14 +60,14 @@ async def test_who_was_left_out_of_the_process_is_told_from_who_was_never_declar
             say()
 
 
-async def test_who_would_wait_for_an_event_in_vain_can_know_it() -> None:
+async def test_may_hear_reports_whether_publisher_exists() -> None:
     _, owner, _ = pair()
     assert owner.may_hear(Done)
     bus = Bus((Declaration("owner", accepts=(Done,)),), {"owner": 4})
     assert not Endpoint("owner", bus).may_hear(Done)
 
 
-async def test_a_tracer_sees_what_a_sender_that_was_bound_before_says() -> None:
+async def test_tracer_sees_previously_bound_sender() -> None:
     caller, owner, bus = pair()
     send = caller.sender(Do)
     await send(Do(n=1))
@@ -81,7 +81,7 @@ async def test_a_tracer_sees_what_a_sender_that_was_bound_before_says() -> None:
     assert await drain(owner) == [Do(n=n) for n in (1, 2, 3)]
 
 
-async def test_batches_give_all_that_is_there_and_remember_what_is_in_hand() -> None:
+async def test_batch_yields_all_messages_and_tracks_current() -> None:
     caller, owner, _ = pair(capacity=8)
     for n in range(5):
         await caller.send(Do(n=n))
@@ -94,7 +94,7 @@ async def test_batches_give_all_that_is_there_and_remember_what_is_in_hand() -> 
     assert owner.inbox.taken == 5
 
 
-async def test_a_batch_leaves_out_questions_that_nobody_asks_any_more_and_gives_their_place_away() -> None:
+async def test_batch_skips_cancelled_requests_and_frees_space() -> None:
     caller, owner, _ = pair(capacity=2)
     gone = asyncio.ensure_future(caller.ask(Double(n=1)))
     await caller.send(Do(n=2))
@@ -108,8 +108,8 @@ async def test_a_batch_leaves_out_questions_that_nobody_asks_any_more_and_gives_
     assert (owner.inbox.stale, owner.inbox.taken, owner.inbox.gone) == (1, 2, 3)
 
 
-async def test_nothing_is_in_hand_while_a_module_waits_for_messages() -> None:
-    """What fails between two messages does not spoil the last one; for an alarm see test_causes."""
+async def test_no_current_message_while_waiting() -> None:
+    """A failure between two messages must not be blamed on the previous one. test_causes.py covers timers."""
     caller, owner, _ = pair()
     taking = asyncio.create_task(drain(owner))
     assert await caller.ask(Double(n=1)) == 2
@@ -124,7 +124,7 @@ def in_hand(endpoint: Endpoint) -> object:
     return endpoint.inbox.in_hand and endpoint.inbox.in_hand.body
 
 
-async def test_what_is_counted_as_taken_is_exact_in_the_middle_of_a_batch() -> None:
+async def test_taken_count_is_exact_within_batch() -> None:
     caller, owner, _ = pair(capacity=8)
     for n in range(8):
         await caller.send(Do(n=n))
@@ -139,7 +139,7 @@ async def test_what_is_counted_as_taken_is_exact_in_the_middle_of_a_batch() -> N
     assert owner.inbox.statistics().depth == 0
 
 
-async def test_one_turn_of_the_loop_is_all_that_a_talkative_module_takes() -> None:
+async def test_self_sending_module_yields_to_others() -> None:
     """A module that sends to itself must not keep others from running."""
     bus = Bus((Declaration("one", accepts=(Do,), sends=(Do,)),), {"one": 4})
     one = Endpoint("one", bus)
@@ -163,7 +163,7 @@ async def test_one_turn_of_the_loop_is_all_that_a_talkative_module_takes() -> No
     assert 50 <= taken <= 200
 
 
-async def test_an_owner_cancelled_in_its_sleep_leaves_a_gate_that_opens_again() -> None:
+async def test_inbox_works_after_waiting_receiver_is_cancelled() -> None:
     caller, owner, _ = pair(capacity=2)
     first = asyncio.create_task(drain(owner))
     await settle()
@@ -178,8 +178,8 @@ async def test_an_owner_cancelled_in_its_sleep_leaves_a_gate_that_opens_again() 
 
 
 @pytest.mark.parametrize("say", ["send", "sender", "ask"])
-async def test_who_is_cancelled_before_its_first_step_leaves_nothing_in_line(say: str) -> None:
-    """As the rest of a task group, when the first of it fails in the turn in which all were begun."""
+async def test_cancellation_before_first_step_withdraws_message(say: str) -> None:
+    """This happens to a task group's tasks when its first task fails in the iteration in which all were created."""
     caller, owner, _ = pair(capacity=1)
     await caller.send(Do(n=0))
     if say == "ask":
@@ -192,7 +192,7 @@ async def test_who_is_cancelled_before_its_first_step_leaves_nothing_in_line(say
     assert await drain(owner) == [Do(n=0)]
 
 
-async def test_who_is_cancelled_in_the_turn_in_which_a_place_is_freed_is_not_let_in() -> None:
+async def test_cancelled_sender_is_not_admitted_to_freed_space() -> None:
     caller, owner, _ = pair(capacity=1)
     await caller.send(Do(n=0))
     asyncio.ensure_future(caller.send(Do(n=1))).cancel()
@@ -202,7 +202,7 @@ async def test_who_is_cancelled_in_the_turn_in_which_a_place_is_freed_is_not_let
 
 
 @pytest.mark.parametrize("say", ["send", "sender", "publish", "ask"])
-async def test_an_owner_asleep_is_woken_also_when_tracing_was_switched_meanwhile(say: str) -> None:
+async def test_receiver_wakes_after_tracing_is_toggled(say: str) -> None:
     caller, owner, bus = pair()
     taking = asyncio.create_task(drain(owner))
     await settle()
@@ -228,12 +228,13 @@ async def test_an_owner_asleep_is_woken_also_when_tracing_was_switched_meanwhile
     ],
     ids=["send", "ask"],
 )
-async def test_a_long_line_costs_each_who_stands_in_it_no_more_than_a_short_one(
+async def test_cost_per_waiting_sender_is_constant(
     say: Callable[[Endpoint, int], Awaitable[object]],
 ) -> None:
-    """Thousands of nodes may speak to one module at once; medians, for others use this machine, too.
+    """Thousands of nodes may send to one module at once.
 
-    Without the garbage collector, whose work grows with all that the other tests left.
+    Medians are compared because the machine may be shared. The garbage collector is disabled, because its work depends
+    on what other tests left behind.
     """
 
     async def cost(many: int) -> float:
@@ -257,7 +258,7 @@ async def test_a_long_line_costs_each_who_stands_in_it_no_more_than_a_short_one(
 
 
 @pytest.mark.parametrize("ends", ["emptied", "begun anew"])
-async def test_a_batch_that_somebody_still_goes_through_ends_when_its_messages_are_gone(ends: str) -> None:
+async def test_old_batch_ends_when_its_messages_are_gone(ends: str) -> None:
     caller, owner, _ = pair(capacity=8)
     for n in range(5):
         await caller.send(Do(n=n))

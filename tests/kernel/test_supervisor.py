@@ -1,4 +1,4 @@
-"""Start in order, keep, restart, give up, stop in reverse."""
+"""The supervisor starts modules in order, restarts them, gives up on them and stops them in reverse order."""
 
 import asyncio
 from collections.abc import Callable
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.virtual_time
 
 
 class Heard:
-    """An observer that remembers."""
+    """An observer that records its calls."""
 
     def __init__(self) -> None:
         self.failures: list[tuple[str, str, object]] = []
@@ -45,7 +45,7 @@ class Heard:
 
 
 class Plain:
-    """A module that writes into a diary when it starts, handles and ends."""
+    """A module that records when it starts, handles a message and stops."""
 
     accepts: Kinds = ()
     sends: Kinds = ()
@@ -64,7 +64,7 @@ class Plain:
         self.diary.append(f"{self.name} ends")
 
     async def prepare(self, endpoint: Endpoint) -> None:
-        """Before it is ready."""
+        """Do nothing. Subclasses override this to act before the module is ready."""
 
     async def handle(self, endpoint: Endpoint, envelope: Envelope) -> None:
         self.diary.append(f"{self.name} takes {type(envelope.body).__name__}")
@@ -76,7 +76,7 @@ def _clean_diary() -> None:
 
 
 class House:
-    """A supervisor over some modules, and a caller who can say Do and Double to whoever accepts them."""
+    """A supervisor with some modules, and a caller that can send them Do and Double."""
 
     def __init__(self, *makes: tuple[str, Callable[[], Any], Kinds], policy: Policy | None = None) -> None:
         declared = [Declaration(name, accepts) for name, _, accepts in makes]
@@ -96,7 +96,7 @@ class House:
         return asyncio.create_task(self.supervisor.run(self.stop))
 
 
-async def test_each_is_ready_before_the_next_starts_and_they_end_in_reverse() -> None:
+async def test_modules_start_in_order_and_stop_in_reverse() -> None:
     class Slow(Plain):
         async def prepare(self, endpoint: Endpoint) -> None:
             await asyncio.sleep(5)
@@ -114,7 +114,7 @@ async def test_each_is_ready_before_the_next_starts_and_they_end_in_reverse() ->
     ]  # fmt: skip
 
 
-async def test_all_are_told_that_the_process_drains() -> None:
+async def test_draining_is_published_on_stop() -> None:
     house = House(("one", lambda: Plain("one"), (Draining,)))
     running = house.start()
     await settle()
@@ -124,7 +124,7 @@ async def test_all_are_told_that_the_process_drains() -> None:
 
 
 class Brittle(Plain):
-    """Fails on every Do with n == 13, and answers Double."""
+    """A module that fails on any message with n == 13 and otherwise replies to Double."""
 
     async def handle(self, endpoint: Endpoint, envelope: Envelope) -> None:
         await super().handle(endpoint, envelope)
@@ -134,7 +134,7 @@ class Brittle(Plain):
             endpoint.reply(envelope, envelope.body.n * 2)
 
 
-async def test_a_poison_message_fails_once_and_the_rest_of_the_inbox_is_kept() -> None:
+async def test_poison_message_fails_once_and_inbox_is_kept() -> None:
     house = House(("one", lambda: Brittle("one"), (Do,)), ("watcher", lambda: Plain("watcher"), (ModuleFailed,)))
     running = house.start()
     await settle()
@@ -149,7 +149,7 @@ async def test_a_poison_message_fails_once_and_the_rest_of_the_inbox_is_kept() -
     assert house.heard.failures == [("one", "thirteen", Do(n=13))]
 
 
-async def test_who_asked_with_a_poison_message_is_told_at_once() -> None:
+async def test_poison_request_fails_immediately() -> None:
     house = House(("one", lambda: Brittle("one"), (Double,)))
     running = house.start()
     await settle()
@@ -161,7 +161,7 @@ async def test_who_asked_with_a_poison_message_is_told_at_once() -> None:
     await running
 
 
-async def test_pauses_grow_and_more_than_the_policy_bears_ends_the_process() -> None:
+async def test_backoff_grows_until_supervisor_gives_up() -> None:
     house = House(("one", lambda: Brittle("one"), (Do,)), policy=Policy(most=3, period=60))
     running = house.start()
     await settle()
@@ -174,7 +174,7 @@ async def test_pauses_grow_and_more_than_the_policy_bears_ends_the_process() -> 
     assert house.heard.pauses == [0.5, 1.0, 2.0]
 
 
-async def test_failures_that_lie_far_apart_are_borne_for_ever() -> None:
+async def test_infrequent_failures_are_tolerated() -> None:
     house = House(("one", lambda: Brittle("one"), (Do,)), policy=Policy(most=2, period=60))
     running = house.start()
     for _ in range(20):
@@ -187,7 +187,7 @@ async def test_failures_that_lie_far_apart_are_borne_for_ever() -> None:
     assert len(house.heard.failures) == 20
 
 
-async def test_what_fails_before_the_process_was_ready_ends_it_at_once() -> None:
+async def test_failure_before_ready_stops_process() -> None:
     class Broken(Plain):
         async def prepare(self, endpoint: Endpoint) -> None:
             raise OSError("no such device")
@@ -198,7 +198,7 @@ async def test_what_fails_before_the_process_was_ready_ends_it_at_once() -> None
     assert Plain.diary == ["good starts", "bad starts", "good ends"]
 
 
-async def test_a_module_that_knows_it_cannot_go_on_ends_the_process_with_its_own_sentence() -> None:
+async def test_runtime_failed_error_stops_process_with_its_message() -> None:
     class Taken(Plain):
         async def prepare(self, endpoint: Endpoint) -> None:
             async with asyncio.TaskGroup() as group:
@@ -212,7 +212,7 @@ async def test_a_module_that_knows_it_cannot_go_on_ends_the_process_with_its_own
         await house.start()
 
 
-async def test_settings_that_only_the_module_can_judge_end_the_process_as_a_wrong_configuration() -> None:
+async def test_module_config_error_propagates() -> None:
     class Misconfigured(Plain):
         async def prepare(self, endpoint: Endpoint) -> None:
             raise ConfigError("cloud.yaml", [Problem("setting", "one.port", "is taken by another setting")])
@@ -222,7 +222,7 @@ async def test_settings_that_only_the_module_can_judge_end_the_process_as_a_wron
         await house.start()
 
 
-async def test_a_module_that_never_becomes_ready_ends_the_process_and_says_what_it_waited_for() -> None:
+async def test_start_timeout_reports_wait_reason() -> None:
     class Never(Plain):
         async def prepare(self, endpoint: Endpoint) -> None:
             endpoint.waiting_for("a miracle")
@@ -234,7 +234,7 @@ async def test_a_module_that_never_becomes_ready_ends_the_process_and_says_what_
     assert house.heard.stuck_ones == ["one"]
 
 
-async def test_a_start_that_says_what_it_waits_for_is_not_hung() -> None:
+async def test_reporting_wait_reason_extends_start_timeout() -> None:
     class Patient(Plain):
         async def prepare(self, endpoint: Endpoint) -> None:
             for _ in range(60):
@@ -251,7 +251,7 @@ async def test_a_start_that_says_what_it_waits_for_is_not_hung() -> None:
     await running
 
 
-async def test_stopping_while_one_still_starts_starts_no_other() -> None:
+async def test_stop_during_startup_starts_no_more_modules() -> None:
     class Slow(Plain):
         async def prepare(self, endpoint: Endpoint) -> None:
             await asyncio.sleep(25)
@@ -264,7 +264,7 @@ async def test_stopping_while_one_still_starts_starts_no_other() -> None:
     assert "two starts" not in Plain.diary
 
 
-async def test_a_module_that_does_not_end_is_cancelled_after_its_time_and_the_others_still_end() -> None:
+async def test_module_is_cancelled_after_stop_timeout() -> None:
     class Deaf(Plain):
         async def run(self, endpoint: Endpoint) -> None:
             endpoint.ready()
@@ -283,7 +283,7 @@ async def test_a_module_that_does_not_end_is_cancelled_after_its_time_and_the_ot
         await asked
 
 
-async def test_a_module_that_ends_by_itself_is_started_again() -> None:
+async def test_module_that_returns_early_is_restarted() -> None:
     class Weary(Plain):
         async def run(self, endpoint: Endpoint) -> None:
             endpoint.ready()

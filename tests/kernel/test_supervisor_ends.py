@@ -1,4 +1,4 @@
-"""Modules that never become ready again, never end, or fail while they end."""
+"""Modules that do not become ready after a restart, do not stop, or fail while stopping."""
 
 import asyncio
 
@@ -20,7 +20,7 @@ def _clean_diary() -> None:
 
 
 class FailsAtTheEnd(Plain):
-    """Raises when its messages have ended."""
+    """A module that raises after its inbox closes."""
 
     error: Exception = ValueError("cannot flush")
 
@@ -29,7 +29,7 @@ class FailsAtTheEnd(Plain):
         raise self.error
 
 
-async def test_what_fails_while_it_ends_is_told_and_neither_started_again_nor_in_the_way_of_others() -> None:
+async def test_failure_during_stop_is_reported_without_restart() -> None:
     house = House(
         ("first", lambda: Plain("first"), (ModuleFailed,)), ("bad", lambda: FailsAtTheEnd("bad"), ()),
         ("last", lambda: Plain("last"), ()),
@@ -45,7 +45,7 @@ async def test_what_fails_while_it_ends_is_told_and_neither_started_again_nor_in
     ]  # fmt: skip
 
 
-async def test_what_would_end_the_process_is_no_longer_needed_for_that_while_it_ends() -> None:
+async def test_fatal_error_during_stop_is_only_reported() -> None:
     class Fatal(FailsAtTheEnd):
         error = RuntimeFailedError("the port is gone")
 
@@ -57,7 +57,7 @@ async def test_what_would_end_the_process_is_no_longer_needed_for_that_while_it_
     assert [text for _, text, _ in house.heard.failures] == ["the port is gone"]
 
 
-async def test_who_asked_what_failed_while_it_ended_is_told() -> None:
+async def test_failure_during_stop_fails_pending_requests() -> None:
     class Handles(Plain):
         async def handle(self, endpoint: Endpoint, envelope: Envelope) -> None:
             if endpoint.inbox.closed:
@@ -76,7 +76,7 @@ async def test_who_asked_what_failed_while_it_ended_is_told() -> None:
     ]  # fmt: skip
 
 
-async def test_a_stop_in_the_pause_before_a_restart_ends_it_there() -> None:
+async def test_stop_during_backoff_cancels_restart() -> None:
     class Fails(Plain):
         async def handle(self, endpoint: Endpoint, envelope: Envelope) -> None:
             raise ValueError("no")
@@ -94,7 +94,7 @@ async def test_a_stop_in_the_pause_before_a_restart_ends_it_there() -> None:
 
 
 class HangsAfterAFailure(Plain):
-    """Its first life fails on a message, its others prepare for ever, with or without saying so."""
+    """A module that fails on a message and then never becomes ready. It reports a wait every `signs` seconds."""
 
     def __init__(self, name: str, lives: list[str], signs: float) -> None:
         super().__init__(name)
@@ -110,7 +110,7 @@ class HangsAfterAFailure(Plain):
         raise ValueError("no")
 
 
-async def test_a_restart_that_never_becomes_ready_is_a_failure_and_ends_the_process_at_last() -> None:
+async def test_restart_timeout_counts_as_failure() -> None:
     lives: list[str] = []
     house = House(("one", lambda: HangsAfterAFailure("one", lives, 1e9), (Do,)), policy=Policy(most=2, period=600))
     running = house.start()
@@ -124,7 +124,7 @@ async def test_a_restart_that_never_becomes_ready_is_a_failure_and_ends_the_proc
     assert asyncio.get_running_loop().time() == pytest.approx(0.5 + 30 + 1 + 30, abs=0.1)
 
 
-async def test_a_restart_that_says_what_it_waits_for_is_not_hung() -> None:
+async def test_reporting_wait_reason_extends_restart_timeout() -> None:
     lives: list[str] = []
     house = House(("one", lambda: HangsAfterAFailure("one", lives, 20), (Do,)))
     running = house.start()
@@ -137,7 +137,7 @@ async def test_a_restart_that_says_what_it_waits_for_is_not_hung() -> None:
     await running
 
 
-async def test_a_module_that_was_ready_and_waits_again_is_not_hung() -> None:
+async def test_ready_module_may_wait_indefinitely() -> None:
     class Waits(Plain):
         async def handle(self, endpoint: Endpoint, envelope: Envelope) -> None:
             if envelope.body == Do(n=1):
@@ -157,7 +157,7 @@ async def test_a_module_that_was_ready_and_waits_again_is_not_hung() -> None:
     await running
 
 
-async def test_a_time_out_of_its_own_is_told_as_what_it_is() -> None:
+async def test_module_timeout_error_is_not_mistaken_for_start_timeout() -> None:
     class TimesOut(Plain):
         async def handle(self, endpoint: Endpoint, envelope: Envelope) -> None:
             async with asyncio.timeout(3):
@@ -174,7 +174,7 @@ async def test_a_time_out_of_its_own_is_told_as_what_it_is() -> None:
     assert [text for _, text, _ in house.heard.failures] == ["", ""]
 
 
-async def test_a_module_that_cannot_be_cancelled_is_left_behind_and_the_others_still_end() -> None:
+async def test_uncancellable_module_does_not_block_shutdown() -> None:
     release = asyncio.Event()
 
     class Stubborn(Plain):
@@ -199,7 +199,7 @@ async def test_a_module_that_cannot_be_cancelled_is_left_behind_and_the_others_s
     await settle()
 
 
-async def test_a_module_cancelled_by_somebody_else_is_started_again() -> None:
+async def test_stray_cancellation_restarts_module() -> None:
     class Cancels(Plain):
         async def handle(self, endpoint: Endpoint, envelope: Envelope) -> None:
             task = asyncio.ensure_future(asyncio.Event().wait())
@@ -218,20 +218,20 @@ async def test_a_module_cancelled_by_somebody_else_is_started_again() -> None:
 
 
 class Gone(Plain):
-    """Knows on its first message that the process cannot go on."""
+    """A module that raises a fatal error on its first message."""
 
     async def handle(self, endpoint: Endpoint, envelope: Envelope) -> None:
         raise RuntimeFailedError("the device is gone")
 
 
-async def test_who_asks_what_was_given_up_is_told_at_once_and_does_not_hold_up_the_end() -> None:
+async def test_request_to_failed_module_does_not_delay_shutdown() -> None:
     told: list[str] = []
 
     class Asks(Plain):
         async def run(self, endpoint: Endpoint) -> None:
             endpoint.ready()
             async for _ in endpoint.messages():
-                """Its last work needs the one that is gone."""
+                """Wait for shutdown, whose final step needs the failed module."""
             try:
                 await house.caller.ask(Double(n=1), timeout=1000)
             except PeerFailedError as error:
@@ -250,7 +250,7 @@ async def test_who_asks_what_was_given_up_is_told_at_once_and_does_not_hold_up_t
     assert asyncio.get_running_loop().time() < 1
 
 
-async def test_who_asked_what_was_never_started_is_told_when_the_process_ends() -> None:
+async def test_request_to_unstarted_module_fails_on_stop() -> None:
     class Slow(Plain):
         async def prepare(self, endpoint: Endpoint) -> None:
             await asyncio.sleep(25)
@@ -266,7 +266,7 @@ async def test_who_asked_what_was_never_started_is_told_when_the_process_ends() 
     await running
 
 
-async def test_the_end_of_one_is_noticed_while_a_later_one_still_starts() -> None:
+async def test_fatal_error_is_noticed_while_later_module_starts() -> None:
     class Patient(Plain):
         async def prepare(self, endpoint: Endpoint) -> None:
             while True:
@@ -280,4 +280,4 @@ async def test_the_end_of_one_is_noticed_while_a_later_one_still_starts() -> Non
     with pytest.raises(RuntimeFailedError, match="the device is gone"):
         await asyncio.wait_for(running, timeout=3600)
     assert not house.supervisor.was_ready
-    assert asyncio.get_running_loop().time() == pytest.approx(10, abs=0.1)  # what `patient` has to end
+    assert asyncio.get_running_loop().time() == pytest.approx(10, abs=0.1)  # the stop timeout of `patient`

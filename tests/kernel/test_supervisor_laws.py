@@ -1,6 +1,7 @@
-"""A house whose modules ask downhill and send uphill through tiny inboxes, fail on poison, are stopped at any moment.
+"""Property tests of supervised modules with tiny inboxes, poison messages and a stop at any moment.
 
-It never locks up, every ask ends, what was taken in is handled once and in order, and a stop ends everything.
+Requests go to earlier modules and commands to later ones. The system never deadlocks, every request finishes, each
+accepted message is handled once and in order, and a stop ends all tasks.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ from tests.fakes.virtual_time import VirtualLoop, virtual_world
 from tests.kernel.test_supervisor import Heard
 
 NAMES = ("back", "middle", "front")
-"""In the order of starting: each asks the one before it."""
+"""The start order. Each module sends requests to the one before it."""
 
 
 class ToBack(Command, frozen=True, kw_only=True, gc=False, tag="house.to-back"):
@@ -62,16 +63,17 @@ BELOW: dict[str, str] = {"middle": "back", "front": "middle"}
 
 
 class Poisoned(Exception):  # noqa: N818
-    """What poison does."""
+    """The exception that a poison message causes."""
 
 
 MOST_WORK = 0.1
-"""Seconds that one message takes. All of a run, and the pauses before restarts, fit into the time to stop; so whoever
-does not end in that time waits for somebody who will never answer."""
+"""The seconds that one message takes. All messages of a run and the restart delays fit within the stop timeout, so a
+module that exceeds it must be deadlocked.
+"""
 
 
 class Floor:
-    """Asks the floor below before it answers; the lowest tells the highest, though that may be full."""
+    """A module that forwards each request to the one below it. The lowest sends a command to the highest."""
 
     def __init__(self, name: str, heard: Callable[[str, str, int], None]) -> None:
         self.name, self._heard = name, heard
@@ -150,7 +152,7 @@ class Living(RuleBasedStateMachine):
             self.loop.close()
 
     def ends(self) -> None:
-        """Told to stop at this moment, whatever is going on."""
+        """Stop the supervisor now and check that everything finishes."""
         begun = self.loop.time()
         self.stop.set()
         self.loop.run_until_complete(asyncio.wait((self.running,), timeout=300))
@@ -168,7 +170,7 @@ class Living(RuleBasedStateMachine):
         assert len(self.bus.questions) == 0
         assert {task.get_name() for task in asyncio.all_tasks(self.loop)} == set()
 
-    # ---- what happens ------------------------------------------------------------------------------------------
+    # ---- rules ------------------------------------------------------------------------------------------------------
 
     @rule(name=st.sampled_from(NAMES), poison=POISON)
     def send(self, name: str, poison: str) -> None:
@@ -191,7 +193,7 @@ class Living(RuleBasedStateMachine):
     @precondition(lambda self: not self.running.done())
     @rule(name=st.sampled_from(NAMES))
     def one_cannot_go_on(self, name: str) -> None:
-        """While the others have a question left to answer, for which they may need it."""
+        """Fail one module fatally while the others have pending requests that may depend on it."""
         for other in NAMES:
             if other != name:
                 self.send(other, "")
@@ -215,7 +217,7 @@ class Living(RuleBasedStateMachine):
 
     @rule()
     def quiet(self) -> None:
-        """After a long time everything that was taken in was handled, and what is left waits for nothing."""
+        """Let a long time pass, then check that every accepted message was handled and nothing is waiting."""
         self.passes(1000)
         assert all(task.done() for task in (*self.sending.values(), *self.asking.values()))
         if self.running.done():
@@ -225,7 +227,7 @@ class Living(RuleBasedStateMachine):
             assert (sending.exception() is None) == (n in handled)
         assert set(self.supervisor.waits().values()) == {""}
 
-    # ---- what always holds -------------------------------------------------------------------------------------
+    # ---- invariants -------------------------------------------------------------------------------------------------
 
     @invariant()
     def handled_once_and_in_order(self) -> None:

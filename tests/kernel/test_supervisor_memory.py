@@ -1,4 +1,4 @@
-"""A module that failed is gone: neither it nor what it had in hand outlives its successor's first moment."""
+"""A failed module instance and its current message are freed once the next instance runs."""
 
 import asyncio
 import gc
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.virtual_time
 
 
 class Heavy(Plain):
-    """Fails on 13; its asker's envelope and itself are in the frames of its error."""
+    """A module that fails on 13, so that its error's traceback references the module and the envelope."""
 
     async def handle(self, endpoint: Endpoint, envelope: Envelope) -> None:
         if envelope.body.n == 13:
@@ -26,7 +26,7 @@ class Heavy(Plain):
 
 
 @pytest.mark.parametrize("asked", [False, True])
-async def test_an_instance_that_failed_is_freed_when_the_next_one_runs(asked: bool) -> None:
+async def test_failed_instance_is_freed_after_restart(asked: bool) -> None:
     made: list[weakref.ref[Heavy]] = []
 
     def make() -> Heavy:

@@ -1,4 +1,4 @@
-"""Tracing switched while running, over real HTTP; what it shows and to whom."""
+"""Toggling and reading the trace over real HTTP, and the access control for those routes."""
 
 import asyncio
 import http.client
@@ -46,7 +46,7 @@ async def house() -> AsyncIterator[House]:
     admin.close()
 
 
-async def test_tracing_begins_and_ends_while_running_and_its_record_stays(house: House) -> None:
+async def test_trace_can_be_toggled_and_stays_readable(house: House) -> None:
     assert await house.request("GET", "/trace") == (
         200,
         "tracing is off, and nothing was recorded; POST /trace?on starts it\n",
@@ -64,7 +64,7 @@ async def test_tracing_begins_and_ends_while_running_and_its_record_stays(house:
     assert (status, story) == (200, '#1 +0.000s caller -> owner  Do {"type":"talk.do","n":2}\n')
 
 
-async def test_a_story_has_the_answer(house: House) -> None:
+async def test_trace_includes_reply(house: House) -> None:
     await house.request("POST", "/trace?on")
     assert await house.caller.ask(Double(n=21)) == 42
     _, story = await house.request("GET", "/story?id=1")
@@ -74,7 +74,7 @@ async def test_a_story_has_the_answer(house: House) -> None:
     assert second.endswith("s int 42")
 
 
-async def test_switching_on_twice_keeps_the_record(house: House) -> None:
+async def test_enabling_twice_keeps_buffer(house: House) -> None:
     await house.request("POST", "/trace?on")
     await house.say(1)
     await house.request("POST", "/trace?on")
@@ -93,13 +93,13 @@ async def test_switching_on_twice_keeps_the_record(house: House) -> None:
         ("GET", "/story?id=1", 404), ("POST", "/story?id=1", 404), ("POST", "/metrics", 404), ("POST", "/livez", 404),
     ],
 )  # fmt: skip
-async def test_what_is_not_meant_changes_nothing(house: House, method: str, path: str, status: int) -> None:
+async def test_other_requests_do_not_enable_tracing(house: House, method: str, path: str, status: int) -> None:
     assert (await house.request(method, path))[0] == status
     assert house.caller._watch.tracer is None
 
 
 @pytest.mark.parametrize("number", ["", "x", "-1", "1.5", "%D9%A1", "9" * 30, "1&id=2", "%31"])
-async def test_only_a_number_is_a_number(house: House, number: str) -> None:
+async def test_invalid_message_id_is_rejected(house: House, number: str) -> None:
     await house.request("POST", "/trace?on")
     assert (await house.request("GET", f"/story?id={number}"))[0] == 400
     assert await house.request("GET", "/story?id=99999") == (200, "#99999 (no longer in the buffer)\n")
@@ -113,7 +113,7 @@ async def test_only_a_number_is_a_number(house: House, number: str) -> None:
         ("Origin", "http://evil.example"), ("Origin", "null"), ("Origin", "http://127.0.0.1:10350"),
     ],
 )  # fmt: skip
-async def test_a_page_in_a_browser_and_a_rebound_name_are_refused(house: House, header: str, value: str) -> None:
+async def test_browser_origin_and_dns_rebinding_are_rejected(house: House, header: str, value: str) -> None:
     for method, path in (("POST", "/trace?on"), ("GET", "/trace"), ("GET", "/story?id=1")):
         assert (await house.request(method, path, **{header: value}))[0] == 403
     assert house.caller._watch.tracer is None
@@ -135,15 +135,13 @@ def asked(remote: str, host: str) -> AdminRequest:
         ("127.0.0.1", "[::1", False), ("127.0.0.1", "[127.0.0.1", False), ("127.0.0.1", "", False),
     ],
 )  # fmt: skip
-def test_who_is_local(remote: str, host: str, is_local: bool) -> None:
+def test_local_request_detection(remote: str, host: str, is_local: bool) -> None:
     assert asked(remote, host).is_local is is_local
 
 
-async def test_a_loop_that_hangs_is_told_and_the_switch_does_not_hang(
-    house: House, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_trace_routes_return_503_while_loop_is_blocked(house: House, monkeypatch: pytest.MonkeyPatch) -> None:
     await house.request("POST", "/trace?on")
-    monkeypatch.setattr(admin_module, "_LOOP_TIMEOUT", 0.1)
-    with ThreadPoolExecutor() as pool:  # whose results are waited for by the loop's own thread: the loop hangs
+    monkeypatch.setattr(admin_module, "_PATIENCE", 0.1)
+    with ThreadPoolExecutor() as pool:  # waiting for the results blocks the event loop
         asking = [pool.submit(house.fetch, *asked, {}) for asked in (("GET", "/trace"), ("GET", "/story?id=1"))]
         assert [one.result() for one in asking] == [(503, "the event loop did not respond for 0.1 s\n")] * 2

@@ -9,7 +9,7 @@ from tests.fakes.virtual_time import START, Deadlock, VirtualLoop
 pytestmark = pytest.mark.virtual_time
 
 
-async def test_an_hour_passes_at_once_and_exactly(world: Environment) -> None:
+async def test_sleep_advances_virtual_time_instantly(world: Environment) -> None:
     begun, real = world.now(), time.monotonic()
     await asyncio.sleep(3600)
     assert (begun, world.now()) == (START, START + 3600)
@@ -29,14 +29,14 @@ async def _after(delay: int, order: list[int]) -> None:
     order.append(delay)
 
 
-async def test_work_in_a_thread_does_not_let_time_leap() -> None:
+async def test_thread_work_does_not_advance_virtual_time() -> None:
     loop = asyncio.get_running_loop()
     async with asyncio.timeout(10):
         await loop.run_in_executor(None, time.sleep, 0.05)
     assert loop.time() < 1
 
 
-def test_waiting_for_nothing_is_a_deadlock() -> None:
+def test_waiting_forever_raises_deadlock() -> None:
     async def stuck() -> None:
         await asyncio.Event().wait()
 

@@ -1,4 +1,4 @@
-"""Who holds the loop, and how long messages wait."""
+"""The watchdog's detection of a blocked event loop, and the age of queued messages."""
 
 import asyncio
 import ctypes
@@ -29,7 +29,7 @@ from tests.kernel.test_supervisor import Heard
 
 
 class Blocks(Heard):
-    """What the watchdog said; `named` is set when it said that the holder holds the loop."""
+    """An observer that records stalls. `named` is set once a stall is attributed to `holder`."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -43,7 +43,7 @@ class Blocks(Heard):
 
 
 class Noting(Watchdog):
-    """Keeps the longest delay: the next look replaces it sooner than a test may see it."""
+    """A watchdog that keeps the longest delay, because the next check may overwrite it before a test reads it."""
 
     longest = 0.0
 
@@ -55,7 +55,7 @@ Hold = Callable[[threading.Event], object]
 
 
 class Holder:
-    """Holds the loop in its own way when it takes a message."""
+    """A module that blocks the event loop with the given function when it receives a message."""
 
     accepts: Kinds = (Do,)
     sends: Kinds = ()
@@ -96,7 +96,7 @@ TASKS: list["asyncio.Task[None]"] = []
 
 
 @pytest.mark.parametrize("hold", [sleeps, decodes, spawns, calls_back])
-async def test_who_holds_the_loop_is_named_with_the_place(hold: Hold) -> None:
+async def test_blocking_module_and_location_are_reported(hold: Hold) -> None:
     blocks = Blocks()
     bus = Bus((Declaration("holder", (Do,)), Declaration("caller", sends=(Do,))), {"holder": 4, "caller": 4})
     supervisor = Supervisor(bus, Environment(), observer=blocks)
@@ -123,8 +123,8 @@ async def test_who_holds_the_loop_is_named_with_the_place(hold: Hold) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("library", [ctypes.PyDLL, ctypes.CDLL], ids=["lock held", "lock free"])
-async def test_a_stall_a_little_over_the_limit_is_counted(library: type[ctypes.CDLL]) -> None:
-    """`PyDLL` keeps the interpreter's lock, as a look for garbage or a decoder does: no thread runs meanwhile."""
+async def test_stall_just_over_limit_is_counted(library: type[ctypes.CDLL]) -> None:
+    """`PyDLL` holds the GIL, as garbage collection or a decoder does, so no other thread runs during the call."""
     blocks = Blocks()
     watchdog = Watchdog(Supervisor(Bus((), {}), Environment(), observer=blocks), asyncio.get_running_loop(), limit=1)
     with closing(watchdog):
@@ -133,7 +133,7 @@ async def test_a_stall_a_little_over_the_limit_is_counted(library: type[ctypes.C
     assert watchdog.stalls == len(blocks.blocks) >= 1
 
 
-async def test_a_stall_that_begins_right_after_a_look_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stall_right_after_check_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     loop, blocks, stalls = asyncio.get_running_loop(), Blocks(), [400_000]
     hold = ctypes.PyDLL(None).usleep
     monkeypatch.setattr(Ages, "mark", lambda *_: stalls and loop.call_soon(hold, stalls.pop()))
@@ -142,8 +142,8 @@ async def test_a_stall_that_begins_right_after_a_look_is_counted(monkeypatch: py
 
 
 @pytest.mark.long
-async def test_a_watchdog_that_is_late_itself_blames_no_loop(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A busy loop takes the interpreter's lock back before the thread has it."""
+async def test_late_watchdog_thread_reports_no_stall(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A busy event loop can reacquire the GIL before the watchdog's thread gets it."""
     plain, blocks, woke = threading.Event.wait, Blocks(), list[float]()
 
     def oversleeps(event: threading.Event, seconds: float | None = None) -> bool:
@@ -160,7 +160,7 @@ async def test_a_watchdog_that_is_late_itself_blames_no_loop(monkeypatch: pytest
     assert blocks.blocks == []
 
 
-async def test_a_loop_that_gets_no_cpu_is_nobodys_fault(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_cpu_starvation_is_reported_as_overload(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Starved, "seconds", lambda _: 60.0)
     blocks = Blocks()
     watchdog = Watchdog(Supervisor(Bus((), {}), Environment(), observer=blocks), asyncio.get_running_loop(), limit=0.1)
@@ -170,8 +170,8 @@ async def test_a_loop_that_gets_no_cpu_is_nobodys_fault(monkeypatch: pytest.Monk
 
 
 @pytest.mark.long
-def test_the_kernel_tells_how_long_a_thread_had_no_cpu() -> None:
-    """Two that work on one CPU must wait for each other."""
+def test_run_queue_wait_is_measured() -> None:
+    """Two busy processes that are pinned to one CPU must wait for each other."""
     busy = (
         "import os, time; os.sched_setaffinity(0, {%d}); end = time.monotonic() + 1\nwhile time.monotonic() < end: pass"
     )
@@ -189,7 +189,7 @@ def test_the_kernel_tells_how_long_a_thread_had_no_cpu() -> None:
     assert 0.05 < starved.seconds() < 60
 
 
-async def test_a_loop_that_turns_is_left_alone() -> None:
+async def test_responsive_loop_reports_no_stall() -> None:
     blocks = Blocks()
     bus = Bus((Declaration("holder", (Do,)),), {"holder": 4})
     watchdog = Watchdog(
@@ -217,7 +217,7 @@ def take(inbox: Inbox, many: int = 1) -> None:
         pass
 
 
-async def test_the_oldest_message_is_as_old_as_the_first_mark_that_saw_it() -> None:
+async def test_age_counts_from_first_sample_with_message() -> None:
     inbox = Inbox("one", 100)
     ages = Ages({"one": inbox})
     put(inbox)
@@ -231,7 +231,7 @@ async def test_the_oldest_message_is_as_old_as_the_first_mark_that_saw_it() -> N
     assert ages.oldest(25) == {"one": 0}
 
 
-async def test_an_inbox_that_nobody_empties_needs_one_mark_for_each_message_and_no_more() -> None:
+async def test_stalled_inbox_adds_no_duplicate_samples() -> None:
     inbox = Inbox("one", 100)
     ages = Ages({"one": inbox})
     put(inbox, 3)
@@ -248,7 +248,7 @@ async def test_an_inbox_that_nobody_empties_needs_one_mark_for_each_message_and_
 
 @settings(max_examples=60)
 @given(st.lists(st.tuples(st.sampled_from(["put", "take", "wait", "mark"]), st.integers(1, 5)), max_size=60))
-def test_an_age_is_never_too_high_and_short_by_no_more_than_the_time_between_marks(
+def test_age_is_underestimated_by_at_most_sample_interval(
     steps: list[tuple[str, int]],
 ) -> None:
     inbox = Inbox("one", 8)
