@@ -24,7 +24,7 @@ OTHER = Denied(
 
 
 def question(request: PatchJobStatus | PatchJob | PatchNode, deleting: bool) -> tuple[PatchOperation, ...]:
-    """Return the patch operations for the CRD check. Nodes need none, nor do non-status writes to a deleted job."""
+    """Return the patch operations for the CRD check. Nodes need none, nor do non-status writes during deletion."""
     match request:
         case PatchJobStatus():
             return (_OF_A_STATUS,)
