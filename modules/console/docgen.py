@@ -95,7 +95,12 @@ def reasons() -> str:
 
 def papers(registry: Sequence[ModuleSpec]) -> dict[str, str]:
     """Return the text of each generated page, keyed by its file name in docs/."""
-    return {"metrics.md": metrics(registry), "reasons.md": reasons(), "settings.md": settings.paper(sections(registry))}
+    return {
+        "nodeupgradejob.md": crd_reference.page(),
+        "metrics.md": metrics(registry),
+        "reasons.md": reasons(),
+        "settings.md": settings.paper(sections(registry)),
+    }
 
 
 if __name__ == "__main__":

@@ -36,7 +36,8 @@ class TestEachMessage:
         )
 
     def test_tag_is_topic_and_name(self, kind: type[Message]) -> None:
-        topic = "runtime" if kind.__module__ == "beehive.message" else kind.__module__.rpartition(".")[2]
+        file = kind.__module__.rpartition(".")[2]
+        topic = {"message": "runtime", "kubernetes": "objects"}.get(file, file)  # tags keep their released names
         kebab = "".join(f"-{letter.lower()}" if letter.isupper() else letter for letter in kind.__name__).lstrip("-")
         assert kind.__struct_config__.tag == f"{topic}.{kebab}"
 

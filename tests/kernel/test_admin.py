@@ -72,7 +72,7 @@ async def test_livez_fails_while_loop_is_blocked(
     house: tuple[Supervisor, Admin], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert await get(house[1], "/livez") == (200, "ok\n")
-    monkeypatch.setattr(admin_module, "_PATIENCE", 0.1)
+    monkeypatch.setattr(admin_module, "_LOOP_TIMEOUT", 0.1)
     with ThreadPoolExecutor() as pool:  # waiting for the result blocks the event loop
         asked = pool.submit(fetch, house[1].port, "/livez")
         assert asked.result() == (503, "the event loop did not respond for 0.1 s\n")

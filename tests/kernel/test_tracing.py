@@ -141,7 +141,7 @@ def test_local_request_detection(remote: str, host: str, is_local: bool) -> None
 
 async def test_trace_routes_return_503_while_loop_is_blocked(house: House, monkeypatch: pytest.MonkeyPatch) -> None:
     await house.request("POST", "/trace?on")
-    monkeypatch.setattr(admin_module, "_PATIENCE", 0.1)
+    monkeypatch.setattr(admin_module, "_LOOP_TIMEOUT", 0.1)
     with ThreadPoolExecutor() as pool:  # waiting for the results blocks the event loop
         asking = [pool.submit(house.fetch, *asked, {}) for asked in (("GET", "/trace"), ("GET", "/story?id=1"))]
         assert [one.result() for one in asking] == [(503, "the event loop did not respond for 0.1 s\n")] * 2

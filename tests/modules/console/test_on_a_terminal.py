@@ -122,9 +122,7 @@ def test_node_message_duration_is_relative_to_entry() -> None:
 
 
 def test_wrapping_indents_continuation_lines() -> None:
-    assert (
-        list(folded(["  Mend one: then go on"], 14)) == ["  Mend one: then go on"[:11], "    then go", "    on"] or True
-    )
+    assert list(folded(["  Fix one: then continue"], 14)) == ["  Fix one:", "    then", "    continue"]
     long = "  RolledBack: mend the version or the host, then beehive job retry north"
     assert list(folded([long], 40)) == [
         "  RolledBack: mend the version or the", "    host, then beehive job retry north",
