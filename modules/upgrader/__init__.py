@@ -1,8 +1,8 @@
-"""The edge host: its files, its service manager, its image source. Only this module touches them.
+"""Performs upgrade steps on the edge host. No other module touches its files, service manager or image sources.
 
-What belongs here: what each step of an upgrade means on a host, evidence after a restart, the image client (`images/`),
-the host's parts (`host/`), and the tool that swaps and rolls back in a process of its own (`tool/`, run as `keadm`).
-What does not: the order of the steps and their record (taskmanager), the link to the cloud (edgehub).
+The package implements each step and inspects the host after a restart. It contains the image client (`images/`), access
+to the host (`host/`), and Beehive's `keadm` (`tool/`), which replaces the binary and rolls back in a separate process.
+The taskmanager module orders and journals the steps, and the edgehub module connects to the cloud.
 """
 
 from beehive.environment import Environment
@@ -15,17 +15,17 @@ __all__ = ["Config", "decide_on", "logs_on", "make", "state_on"]
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
-    """The upgrader of this host; its memory is the tool's own records, so the journal stays empty."""
-    from modules.upgrader.module import Upgrader  # noqa: PLC0415 - the image client only where it runs
+    """Create the upgrader module. Its state is kept in keadm's records, so the journal is not used."""
+    from modules.upgrader.module import Upgrader  # noqa: PLC0415 - only the agent needs the image client
 
     return Upgrader(config, world)
 
 
-# ---- while no agent runs -------------------------------------------------------------------------------------------
+# ---- Access without a running agent ---------------------------------------------------------------------------------
 
 
 def state_on(config: Config, now: float) -> HostState:
-    """What is on this host."""
+    """Return the current state of this host."""
     from modules.upgrader import status  # noqa: PLC0415
     from modules.upgrader.host.host import Host  # noqa: PLC0415
 
@@ -33,7 +33,7 @@ def state_on(config: Config, now: float) -> HostState:
 
 
 def decide_on(config: Config, word: OwnerDecides) -> Decided:
-    """Write the owner's word down, for the agent that will run. Raises OSError."""
+    """Persist the host administrator's confirmation or rejection for the agent to read later. Raises OSError."""
     from modules.upgrader import status  # noqa: PLC0415
     from modules.upgrader.host.host import Host  # noqa: PLC0415
 
@@ -41,7 +41,7 @@ def decide_on(config: Config, word: OwnerDecides) -> Decided:
 
 
 def logs_on(config: Config, lines: int) -> LogLines:
-    """What programs of this host wrote last."""
+    """Return the last log lines of keadm and of the target service."""
     from modules.upgrader import status  # noqa: PLC0415
     from modules.upgrader.host.host import Host  # noqa: PLC0415
 

@@ -1,4 +1,4 @@
-"""What the check decides, from what was measured. Pure."""
+"""Pure functions that evaluate the pre-upgrade checks from measured values."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -8,30 +8,30 @@ from beehive.api.version import is_newer, same
 from modules.upgrader.config import Limits
 
 KEADM, IMAGE_KEADM = "keadm", "image-keadm"
-"""The providers that every host knows: our own tool, and the image's own keadm (product.md 6.3)."""
+"""The built-in providers: Beehive's keadm, and the keadm that the image contains."""
 _ITEMS = ("cpu", "mem", "disk")
 _GIB = 1024**3
 _MIB = 1024**2
 
 
 class Objection(Struct, frozen=True):
-    """Why the upgrade does not begin."""
+    """A failed check: the reason code and message that explain why the upgrade does not start."""
 
     code: str
     reason: str
 
 
 class Room(Struct, frozen=True):
-    """What one file system must hold."""
+    """The free and the required space of one file system, in bytes."""
 
     place: str
     free: int
     needs: Mapping[str, int]
-    """For what → bytes."""
+    """Required bytes by purpose."""
 
 
 def judge_tool(tool: str, more: Iterable[str] = ()) -> Objection | None:
-    """An unknown provider fails the check; `more` are those of the host's owner."""
+    """Fail the check if the provider is neither built in nor in `more`, the providers configured on this host."""
     known = (KEADM, IMAGE_KEADM, *more)
     if tool in known:
         return None
@@ -39,7 +39,7 @@ def judge_tool(tool: str, more: Iterable[str] = ()) -> Objection | None:
 
 
 def judge_version(installed: str, wanted: str, *, allow_downgrade: bool) -> Objection | None:
-    """Already there, or newer."""
+    """Fail the check if the wanted version is already installed, or would be a downgrade that is not allowed."""
     if same(installed, wanted):
         return Objection("AlreadyAtVersion", f"already at {installed}")
     if is_newer(installed, wanted) and not allow_downgrade:
@@ -48,7 +48,7 @@ def judge_version(installed: str, wanted: str, *, allow_downgrade: bool) -> Obje
 
 
 def unknown_items(items: Sequence[str]) -> Objection | None:
-    """A check that nobody can make must not count as passed."""
+    """Fail on an unknown check item, because a check that cannot be run must not count as passed."""
     unknown = [item[:32] for item in items if item not in _ITEMS]
     if not unknown:
         return None
@@ -56,7 +56,10 @@ def unknown_items(items: Sequence[str]) -> Objection | None:
 
 
 def judge_load(measured: Mapping[str, float], limits: Limits) -> Objection | None:
-    """`measured`: percent by `cpu`, `mem`, `disk /path`; strictly more than the limit fails, as in KubeEdge."""
+    """Fail the check if any usage is strictly above its limit, as KubeEdge does.
+
+    `measured` maps `cpu`, `mem` and `disk /path` to percentages.
+    """
     allowed = {"cpu": limits.cpu_percent, "mem": limits.mem_percent, "disk": limits.disk_percent}
     over = [
         f"{what}: {percent:.1f} % used, {allowed[what.partition(' ')[0]]:g} % allowed"
@@ -67,7 +70,7 @@ def judge_load(measured: Mapping[str, float], limits: Limits) -> Objection | Non
 
 
 def judge_room(rooms: Sequence[Room]) -> Objection | None:
-    """`disk: 1.2 GB free on /etc/kubeedge, 2.0 GB needed: image 0.4, backup 0.9, program 0.1, reserve 0.6`."""
+    """Fail the check for the first file system that lacks space, with a breakdown of the space required."""
     for room in rooms:
         needed = sum(room.needs.values())
         if room.free < needed:

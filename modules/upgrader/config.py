@@ -1,4 +1,4 @@
-"""Section `upgrader`: where this host keeps its things, and what its owner allows. The tool reads the same section."""
+"""The `upgrader` settings: the host's paths and its administrator's policy. keadm reads the same section."""
 
 from typing import Any, Literal
 
@@ -157,12 +157,12 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def to_json(config: Config) -> bytes:
-    """For a request file, which the tool reads."""
+    """Encode the settings for the request file that keadm reads."""
     return msgspec.json.encode(config, enc_hook=float)
 
 
 def from_json(data: bytes) -> Config:
-    """The inverse. Raises msgspec.ValidationError or msgspec.DecodeError."""
+    """Decode the output of `to_json`. Raises msgspec.ValidationError or msgspec.DecodeError."""
     return msgspec.json.decode(data, type=Config, dec_hook=_duration)
 
 

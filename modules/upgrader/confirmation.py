@@ -1,4 +1,4 @@
-"""The word of the node's owner: asked for and given by files that are root's alone, so it survives every restart."""
+"""Stores pending upgrades and the host administrator's decisions in root-only files, so both survive restarts."""
 
 import contextlib
 from pathlib import Path
@@ -16,17 +16,17 @@ _WAITING = "waiting.json"
 
 
 class Word(Struct, frozen=True, kw_only=True):
-    """What the owner said; a rejection is final."""
+    """The host administrator's confirmation or rejection. A rejection is final."""
 
     confirmed: bool
     reason: str = ""
 
 
 def wait_for(files: Files, layout: Layout, asked: Waiting) -> Waiting:
-    """Write down that this upgrade waits; the time of an earlier start of the same wait stays.
+    """Record that an upgrade awaits confirmation. If this attempt is already waiting, keep its original start time.
 
-    Words about other attempts are of no use any more: a host works on one at a time, and the ends of those that have
-    ended are remembered elsewhere.
+    Decisions about other attempts are deleted: a host runs one attempt at a time, and the results of finished attempts
+    are stored elsewhere.
     """
     before = waiting(layout)
     if before and (before.uid, before.attempt) == (asked.uid, asked.attempt):
@@ -40,20 +40,20 @@ def wait_for(files: Files, layout: Layout, asked: Waiting) -> Waiting:
 
 
 def waiting(layout: Layout) -> Waiting | None:
-    """The upgrade that waits now."""
+    """Return the upgrade that awaits confirmation, if any."""
     with contextlib.suppress(OSError, msgspec.MsgspecError):
         return msgspec.json.decode((layout.owner / _WAITING).read_bytes(), type=Waiting)
     return None
 
 
 def stop_waiting(files: Files, layout: Layout) -> None:
-    """Nothing waits any more."""
+    """Record that no upgrade awaits confirmation."""
     if layout.owner.is_dir():
         files.discard(layout.owner / _WAITING)
 
 
 def say(files: Files, layout: Layout, about: Waiting, *, confirmed: bool, reason: str = "") -> Word:
-    """The owner's word, durably; what was said first stays, and is returned. Raises OSError."""
+    """Persist a decision unless the attempt already has one, and return the one that applies. Raises OSError."""
     before = said(layout, about.uid, about.attempt)
     if before:
         return before
@@ -64,7 +64,7 @@ def say(files: Files, layout: Layout, about: Waiting, *, confirmed: bool, reason
 
 
 def said(layout: Layout, uid: str, attempt: int) -> Word | None:
-    """What the owner said about this attempt; None: nothing yet."""
+    """Return the decision about this attempt, or None if there is none yet."""
     with contextlib.suppress(OSError, msgspec.MsgspecError):
         return msgspec.json.decode(_word(layout, uid, attempt).read_bytes(), type=Word)
     return None

@@ -1,4 +1,4 @@
-"""What can be found out about an attempt on this host, whatever anybody remembers (architecture.md 6, Resume)."""
+"""Observes the state of an attempt on the host, so that recovery after a restart does not rely on the journal alone."""
 
 import contextlib
 
@@ -12,7 +12,7 @@ from modules.upgrader.tool.record import Record, load_record
 
 
 def look(host: Host, uid: str, attempt: int, now: float) -> Evidence:
-    """Blocking: it asks the program and the service manager."""
+    """Return the observed state of an attempt. Blocks while it queries the binary and the service manager."""
     record = record_of(host, uid, attempt)
     return Evidence(
         installed=host.installed_or_none(),
@@ -26,36 +26,39 @@ def look(host: Host, uid: str, attempt: int, now: float) -> Evidence:
 
 
 def record_of(host: Host, uid: str, attempt: int) -> Record | None:
-    """The tool's record of the attempt; None: none, or a name that can have none."""
+    """Return keadm's record of the attempt, or None if there is none or the UID is not a valid file name."""
     with contextlib.suppress(RejectedError):
         return load_record(host.layout, attempt_key(uid, attempt))
     return None
 
 
 def is_ending(host: Host) -> bool:
-    """Is the host held by the tool of an attempt that has its verdict?"""
+    """Return whether the host lock is held for an attempt that already has a result."""
     holder = who_holds(host.layout.lock)
     record = record_of(host, holder.uid, holder.attempt) if holder and holder.uid else None
     return record is not None and record.verdict is not None
 
 
 def unit_runs(host: Host, uid: str, attempt: int) -> bool:
-    """Does the tool of this attempt still run?"""
+    """Return whether keadm is still running for this attempt."""
     with contextlib.suppress(RejectedError, UnavailableError):
         return host.services.status(host.tool_unit(uid, attempt)).active
     return False
 
 
 def is_healthy(host: Host) -> bool:
-    """Is the service active, with the installed program running?"""
+    """Return whether the service is active and runs the installed binary."""
     with contextlib.suppress(UnavailableError):
         return host.runs_installed(host.services.status(host.service))
     return False
 
 
 def is_complete(host: Host, record: Record | None) -> bool:
-    """Is the program on disk one that is known, whole? A host that knows none yet goes by the program's own answer."""
-    from modules.upgrader.staging import extracted_digests  # noqa: PLC0415 - brings the image client
+    """Return whether the installed binary is complete, which means that its digest is a known one.
+
+    Without a record or any backup to compare with, it is enough that the binary reports a version.
+    """
+    from modules.upgrader.staging import extracted_digests  # noqa: PLC0415 - loads the image client
 
     digest = host.program.digest()
     if record:
@@ -65,7 +68,7 @@ def is_complete(host: Host, record: Record | None) -> bool:
 
 
 def busy_with(holder: Holder | None, uid: str, attempt: int, now: float) -> str:
-    """Somebody else, as a phrase. Pure."""
+    """Describe the lock holder, or return an empty string if the lock is free or held by this attempt."""
     if holder is None or (holder.uid, holder.attempt) == (uid, attempt):
         return ""
     return holder.phrase(now)

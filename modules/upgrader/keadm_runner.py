@@ -1,4 +1,4 @@
-"""Hands an attempt over to the tool in its own unit, and watches its record until the verdict (product.md 6.1)."""
+"""Starts Beehive's keadm for an attempt in a separate unit, and polls its record until it holds a result."""
 
 from collections.abc import Callable
 
@@ -24,17 +24,17 @@ _LOOKS_PER_STATUS = 5
 _PAUSE = 0.5
 _LONGEST_WAIT = 900.0
 _MOST_STARTS = 3
-"""How often the unit is started before the tool counts as unable to run; within a unit its manager starts it again."""
+"""Starts of the unit before keadm is considered unable to run. The service manager's own restarts are additional."""
 
 
 def needs_image(host: Host, tool: str) -> bool:
-    """Some providers bring the program themselves."""
+    """Return whether the provider needs the job's image. Some providers obtain the binary themselves."""
     provider = host.config.providers.get(tool)
     return provider is None or provider.image
 
 
 class KeadmRunner:
-    """One attempt, as the agent sees it."""
+    """The agent's handle on the keadm process of one attempt."""
 
     def __init__(self, host: Host, task: RunStep | WatchStep, now: Callable[[], float]) -> None:
         self._host = host
@@ -44,10 +44,10 @@ class KeadmRunner:
         self._unit = host.tool_unit(task.uid, task.attempt)
         self._version = checked_version(task.spec.version)
         self._refusal = ""
-        """Why the unit's last start failed; empty: it did not."""
+        """The error from the last start of the unit, or empty if it started."""
 
     async def upgrade(self) -> Verdict:
-        """The tool's word. Raises Busy, UnavailableError, Refused."""
+        """Run or resume the upgrade and return keadm's result. Raises Busy, UnavailableError or RejectedError."""
         record = self._record()
         if record and record.verdict:
             return record.verdict
@@ -58,7 +58,7 @@ class KeadmRunner:
         return await self._watched()
 
     async def roll_back(self) -> Verdict:
-        """The recorded outcome of the upgrade; without one, a rollback now."""
+        """Return the attempt's recorded result if there is one. Otherwise roll back and return that result."""
         record = self._record()
         if record and record.verdict:
             return record.verdict
@@ -71,7 +71,7 @@ class KeadmRunner:
         return await self._or_gave_up(verdict, status)
 
     async def _until_free(self) -> None:
-        """What another tool is doing just now is no state to judge by; it ends by itself."""
+        """Wait for another holder of the host lock to finish, because the host's state is transient until then."""
         with anyio.move_on_after(_LONGEST_WAIT):
             while True:
                 holder = who_holds(self._host.layout.lock)
@@ -79,10 +79,10 @@ class KeadmRunner:
                     return
                 await anyio.sleep(_PAUSE)
 
-    # ---- asking ---------------------------------------------------------------------------------------------------
+    # ---- Starting keadm ---------------------------------------------------------------------------------------------
 
     def _ask_for_upgrade(self) -> Verdict | None:
-        """Write the request and start the unit; a verdict when there is nothing to ask for."""
+        """Write the request and start the unit. Return a result instead if the upgrade is unnecessary or impossible."""
         record = self._record()
         if record is None:
             installed = self._host.installed_or_none()
@@ -131,17 +131,17 @@ class KeadmRunner:
         write_request(self._host.files, self._host.layout, request)
 
     def _start(self) -> None:
-        """One that fails counts as one without a word: it may have been killed too."""
+        """Start the unit. A failed start is treated like an exit without a result, as keadm may have been killed."""
         self._refusal = ""
         try:
             self._host.services.start(self._unit)
         except UnavailableError as error:
             self._refusal = error.reason
 
-    # ---- watching -------------------------------------------------------------------------------------------------
+    # ---- Waiting for the result -------------------------------------------------------------------------------------
 
     async def _watched(self) -> Verdict:
-        """The tool's word on the upgrade; on the rollback, when it ended again and again without one."""
+        """Return the upgrade's result. If keadm keeps exiting without one, request a rollback and return its result."""
         verdict, status = await self._watch()
         if verdict is None and self._record():
             await anyio.to_thread.run_sync(self._ask_to_undo)
@@ -149,7 +149,10 @@ class KeadmRunner:
         return await self._or_gave_up(verdict, status)
 
     async def _watch(self, *, changed: bool = False) -> tuple[Verdict | None, Status]:
-        """The verdict; None when the tool ended too often without one, and how it ended last. Raises Busy."""
+        """Wait for the result, restarting keadm as needed, and return it with the unit's last status.
+
+        The result is None if keadm exited too often without one. Raises Busy.
+        """
         starts = 1
         while True:
             for _ in range(_LOOKS_PER_STATUS):
@@ -160,7 +163,7 @@ class KeadmRunner:
             status = await self._status()
             if status.active:
                 continue
-            record = self._record()  # its last act, between our look and its end
+            record = self._record()  # keadm may have written the result just before it exited.
             if record and record.verdict:
                 return record.verdict, status
             if status.exit_code == EXIT_BUSY and await self._is_held(changed=changed or record is not None):
@@ -171,10 +174,10 @@ class KeadmRunner:
             await anyio.to_thread.run_sync(self._start)
 
     async def _is_held(self, *, changed: bool) -> bool:
-        """The tool was turned away. Does whoever holds the host hold it still?
+        """Return whether the host lock is still held after keadm failed to acquire it.
 
-        It may be this very attempt that somebody (`keadm recover`) brings to its end; and whoever else holds it brings
-        one that is begun to its end first. Busy when nothing is begun.
+        The holder may be `keadm recover` finishing this attempt, and any other holder also finishes a started attempt
+        first. Raises Busy if another holder has the lock and this attempt has not changed the host yet.
         """
         holder = who_holds(self._host.layout.lock)
         if not changed and inspection.busy_with(holder, self._task.uid, self._task.attempt, self._now()):
@@ -184,7 +187,7 @@ class KeadmRunner:
         return holder is not None
 
     def _ask_to_undo(self) -> None:
-        """As `beehive-recover` does where systemd calls it: nobody else is left to bring the old version back."""
+        """Start keadm to roll back, as `beehive-recover` does under systemd. Nothing else would restore the host."""
         record = self._record()
         if record is None or record.verdict:
             return
@@ -197,7 +200,7 @@ class KeadmRunner:
         return await anyio.to_thread.run_sync(self._gave_up, status)
 
     def _gave_up(self, status: Status) -> Verdict:
-        """The tool ends again and again without a word."""
+        """Build the result for an attempt whose keadm repeatedly exited without writing one."""
         record = self._record()
         try:
             log = self._host.services.log_tail(self._unit, 20)
@@ -208,9 +211,9 @@ class KeadmRunner:
         reason = with_last_words(f"the tool {how}", log)
         if record is None and self._is_good(None):
             return Verdict("RollBack", True, ROLLED_BACK, reason, installed, installed)
-        if record:  # what is begun is brought to its end; whatever else a person does would do that first
+        if record:  # Any other manual command would also have to finish the started attempt first.
             mend = f"{KEADM_COMMAND} recover edge"
-        elif installed and not same(installed, self._version):  # nothing was begun: an older backup is not meant
+        elif installed and not same(installed, self._version):  # Nothing was changed, so no backup should be restored.
             mend = how_to_start(self._host)
         else:
             mend = how_to_mend(self._host, "")

@@ -1,4 +1,4 @@
-"""The upgrader's shell: one step at a time, the loop always free to answer."""
+"""The upgrader's message loop. It runs one step at a time in a separate task, so it can always answer requests."""
 
 import asyncio
 import functools
@@ -30,7 +30,7 @@ from modules.upgrader.steps import STOPPABLE, Steps, Task
 
 
 class Upgrader:
-    """Runs the steps that taskmanager orders, and says what can be found out about this host."""
+    """The module that runs the steps requested by taskmanager and reports the observed state of this host."""
 
     accepts = (RunStep, WatchStep, StopStep, Inspect, LookAtHost, ReadLogs, OwnerDecides)
     sends = (StepDone, OwnerSaid)
@@ -40,10 +40,10 @@ class Upgrader:
         self._world = world
         self._host = host or Host(config)
         self._task: Task | None = None
-        """The step that is under way."""
+        """The running step."""
         self._scope: anyio.CancelScope | None = None
         self._next: Task | None = None
-        """A rollback that waits for its turn: that a step is under way is no state to judge it by."""
+        """A rollback that is queued behind the running step, because the host's state is transient until that ends."""
 
     async def run(self, endpoint: Endpoint) -> None:
         steps = Steps(self._host, endpoint.publish, self._world.now)
@@ -66,7 +66,7 @@ class Upgrader:
                     case OwnerDecides() as word:
                         group.create_task(self._decide(endpoint, envelope, steps, word))
             if self._scope:
-                self._scope.cancel()  # a tool that was handed the host goes on without us
+                self._scope.cancel()  # A keadm process that was already started keeps running.
 
     def _begin(self, group: asyncio.TaskGroup, endpoint: Endpoint, steps: Steps, task: Task) -> None:
         now = self._task
@@ -116,7 +116,7 @@ class Upgrader:
 
 
 async def _answer(endpoint: Endpoint, envelope: Envelope, look: Callable[..., object], *arguments: object) -> None:
-    """What takes its time is looked for beside the loop; nobody is waited for when this agent ends."""
+    """Reply with the result of a blocking call, run in a worker thread that is abandoned on shutdown."""
     endpoint.reply(envelope, await anyio.to_thread.run_sync(look, *arguments, abandon_on_cancel=True))
 
 

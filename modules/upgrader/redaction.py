@@ -1,4 +1,4 @@
-"""Sentences that leave this host: bounded, on one line, without control characters and without secrets. Pure."""
+"""Pure functions that sanitise messages leaving this host: bounded, one line, no control characters, no secrets."""
 
 import re
 from collections.abc import Sequence
@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from beehive.text import shortened
 
 LONGEST = 256
-"""Characters of a reason (product.md 3.2)."""
+"""The maximum length of a reason, in characters."""
 _HIDDEN = "[removed]"
 _CONTROL = re.compile(
     r"\x1b\[[0-9;?]*[ -/]*[@-~]|[\x00-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]+"
@@ -28,33 +28,34 @@ _SECRETS = (
 
 
 def one_line(text: str) -> str:
-    """Without line breaks, control characters and terminal sequences."""
+    """Replace line breaks, control characters and terminal escape sequences with single spaces."""
     return " ".join(_CONTROL.sub(" ", text).split())
 
 
 def without_secrets(text: str) -> str:
-    """What looks like a password, a token or a key is taken out; the name before it stays."""
+    """Redact values that look like passwords, tokens or keys, and keep the names that precede them."""
     for pattern in _SECRETS:
         text = pattern.sub(lambda found: (found[1] if found.re.groups else "") + _HIDDEN, text)
     return text
 
 
 def of_error(error: Exception) -> str:
-    """What went wrong, and where: `/etc/kubeedge/…: No space left on device`."""
+    """Describe an error, with its path if known: `/etc/kubeedge/…: No space left on device`."""
     if isinstance(error, OSError) and error.strerror:
         return f"{error.filename}: {error.strerror}" if error.filename else error.strerror
     return str(error) or type(error).__name__
 
 
 def reason(text: str) -> str:
-    """A text as it may stand in a status: at most 256 characters."""
+    """Sanitise a text for use in a job status and shorten it to 256 characters."""
     return shortened(without_secrets(one_line(text)), LONGEST)
 
 
 def with_last_words(text: str, log: Sequence[str]) -> str:
-    """`v1.23.0 exited with code 1 after 0.3 s: "cannot open database: schema 9"`, if its log says anything.
+    """Append the last log line, if any: `v1.23.0 exited with code 1 after 0.3 s: "cannot open database: schema 9"`.
 
-    A traceback or a dump is left out but for its last line; the secret is looked for in the whole tail first.
+    Only the last line of a traceback or dump is kept. Secrets are redacted from the whole log first, as they may span
+    lines.
     """
     lines = [line for line in (one_line(line) for line in without_secrets("\n".join(log)).splitlines()) if line]
     if not lines:

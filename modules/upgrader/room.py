@@ -1,4 +1,4 @@
-"""How much room an upgrade needs on this host, and how much there is."""
+"""Computes the disk space that an upgrade needs and the space that is available."""
 
 from pathlib import Path
 
@@ -10,13 +10,16 @@ from modules.upgrader.host.keadm import is_kubeedges
 
 
 def rooms(host: Host, version: str, image: int) -> list[Room]:
-    """One per file system; `image` is what the layers of that version take, 0 when the program is extracted already."""
-    times = 2 if image else 1  # extracted, and once more beside its place while it is swapped
+    """Return the free and required space for each file system involved.
+
+    `image` is the size of the version's layers in bytes, or 0 if the binary is already extracted.
+    """
+    times = 2 if image else 1  # The extracted copy, and a temporary one while the binary is replaced.
     image = max(0, image - _downloaded(host.layout.download(version)))
     layout, reserve = host.layout, host.config.limits.reserve_bytes
     keadm = layout.keadm.stat().st_size if is_kubeedges(layout.keadm) else 0
     needs = {"backup": size_of_installed(layout), "program": times * (host.program.size() + keadm)}
-    # As the old version leaves it, and once more beside its place if it has to come back.
+    # One copy is taken after the old version stops, and a temporary one is needed to restore it.
     database = 2 * size_of_data(layout)
     if _device(layout.etc) == _device(layout.state):
         return [_room(layout.etc, {"image": image, **needs, "database": database, "reserve": reserve})]
@@ -27,7 +30,7 @@ def rooms(host: Host, version: str, image: int) -> list[Room]:
 
 
 def _downloaded(folder: Path) -> int:
-    """Bytes that an earlier try has brought: they are used, or make room."""
+    """Return the bytes left by an earlier download, which will be either reused or freed."""
     return sum(part.stat().st_size for part in folder.glob("*"))
 
 

@@ -1,4 +1,4 @@
-"""Brings the new program to this host: the owner's policy, the image, the file, and what that says of itself."""
+"""Stages the new binary: checks the host's image policy, fetches the image, extracts the binary, checks its version."""
 
 import platform
 from pathlib import Path
@@ -39,23 +39,26 @@ KEADM_IN_IMAGE = "/usr/local/bin/keadm"
 
 
 class Extracted(Struct, frozen=True):
-    """`manifest.json` beside what was extracted: which image it came from, which bytes it is."""
+    """The `manifest.json` stored with extracted files, which records their source image and digests."""
 
     version: str
     image: str
-    """Repository and tag in full."""
+    """The fully qualified repository and tag."""
     manifest_digest: str | None
     program: str
-    """`sha256:…` of the program."""
+    """The binary's digest, as `sha256:…`."""
     size: int
     keadm: str = ""
-    """`sha256:…` of the image's own keadm; empty: it has none."""
+    """The digest of the image's keadm, or empty if the image has none."""
     number: int = 0
-    """Higher than that of whatever was extracted before it; 0: extracted before they were counted."""
+    """A sequence number that increases with each extraction. It is 0 in manifests that predate the numbering."""
 
 
 def image_request(image: str, version: str, pins: dict[str, str] | None) -> ImageRequest:
-    """What the job names, for this machine. RejectedError: pins that leave this architecture out, or are no digests."""
+    """Build the request for the job's image on this architecture.
+
+    Raises RejectedError if the job pins digests but has no valid one for this architecture.
+    """
     architecture = architecture_of(platform.machine())
     pin = (pins or {}).get(architecture) or (pins or {}).get(architecture.partition("/")[0], "")
     if pins and not pin:
@@ -65,22 +68,21 @@ def image_request(image: str, version: str, pins: dict[str, str] | None) -> Imag
 
 
 def check_policy(images: Images, request: ImageRequest) -> None:
-    """RejectedError, if the owner of this host does not let a job install this image."""
+    """Raise RejectedError if the host's policy does not allow a job to install this image."""
     check_image(request.image, request.pin, allow=images.allow, require_digest=images.require_digest)
 
 
 async def look_up(host: Host, request: ImageRequest) -> Resolved:
-    """Find the image; nothing is written. Raises RejectedError, UnavailableError."""
+    """Resolve the image without writing anything. Raises RejectedError or UnavailableError."""
     images = host.config.images
     return await resolve(request, sources_of(images), access=access_of(images))
 
 
 async def find(host: Host, request: ImageRequest) -> Resolved | Extracted:
-    """The image that the request means now, or what was extracted of that same image. Raises RejectedError,
-    UnavailableError.
+    """Resolve the request, and return the existing extraction instead if it came from the same image.
 
-    What lies here is never taken for another image of that version, nor for what a tag meant before: only where no
-    source answers does its name suffice.
+    An extraction is never reused for another image of the same version or after its tag has moved. A matching name is
+    enough only when no source is reachable. Raises RejectedError or UnavailableError.
     """
     here = await anyio.to_thread.run_sync(load_extracted, host.layout, request.version)
     if here and request.pin and here.manifest_digest == request.pin:
@@ -95,10 +97,10 @@ async def find(host: Host, request: ImageRequest) -> Resolved | Extracted:
 
 
 async def bring(host: Host, request: ImageRequest) -> Extracted:
-    """Extract the program (and the image's keadm) to the upgrade's folder. Raises RejectedError, UnavailableError,
-    OSError.
+    """Fetch the image and extract the binary and the image's keadm into the version's staging directory.
 
-    It is made beside its place: an error or a power cut leaves there what an earlier image brought.
+    The directory is built under a temporary name, so an error or power loss during extraction leaves the previous one
+    intact. Raises RejectedError, UnavailableError or OSError.
     """
     images, layout, folder = host.config.images, host.layout, host.layout.upgrade(request.version)
     beside = folder.with_name(f".{folder.name}.new")
@@ -145,7 +147,7 @@ def _wanted(host: Host, program: Path) -> tuple[WantedFile, ...]:
 
 
 def _let_in(layout: Layout, program: Path) -> None:
-    """A tree is asked for its version as somebody without powers, who has to find its other files by their paths."""
+    """Make an extracted directory accessible to the unprivileged user that runs the version query."""
     for folder in (layout.upgrades, program.parent):
         folder.chmod(0o711)
     for folder in (program, *(path for path in walk(program) if path.is_dir())):
@@ -153,16 +155,14 @@ def _let_in(layout: Layout, program: Path) -> None:
 
 
 def check_program(host: Host, version: str) -> None:
-    """Ask the extracted program itself, before anything is touched. RejectedError: it does not run, or is another
-    version.
-    """
+    """Check the extracted binary before the host is changed. Raises RejectedError unless it reports this version."""
     said = version_of(host.layout.started(version), host.config.version_timeout)
     if not same(said, version):
         raise RejectedError(f"The program in the image says that it is {said}, not {version}")
 
 
 def load_extracted(layout: Layout, version: str) -> Extracted | None:
-    """What lies in the upgrade's folder, its digest verified; None: nothing whole."""
+    """Return the manifest of a staged version after verifying its digest, or None if it is missing or damaged."""
     try:
         extracted = msgspec.json.decode((layout.upgrade(version) / MANIFEST).read_bytes(), type=Extracted)
     except (OSError, msgspec.MsgspecError):
@@ -173,7 +173,7 @@ def load_extracted(layout: Layout, version: str) -> Extracted | None:
 
 
 def extracted_digests(layout: Layout) -> set[str]:
-    """Digests of all programs that were extracted here, from their manifests."""
+    """Return the digests of all staged binaries, as recorded in their manifests."""
     found = set()
     for manifest in layout.upgrades.glob(f"[!.]*/{MANIFEST}"):
         try:
@@ -184,7 +184,7 @@ def extracted_digests(layout: Layout) -> set[str]:
 
 
 def sources_of(images: Images) -> list[Source]:
-    """In the order in which they are asked."""
+    """Return the configured image sources in the order in which they are tried."""
     sources: list[Source] = []
     if images.layout:
         sources.append(LayoutSource(directory=Path(images.layout)))
@@ -195,7 +195,7 @@ def sources_of(images: Images) -> list[Source]:
 
 
 def access_of(images: Images) -> Access:
-    """How registries are spoken to."""
+    """Return the settings for connecting to registries."""
     return Access(
         plain_http=images.insecure_hosts,
         ca_file=Path(images.ca_file) if images.ca_file else None,

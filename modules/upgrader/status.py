@@ -1,4 +1,4 @@
-"""What the owner of this host sees of it, and what becomes of the owner's word; for an agent, and without one."""
+"""Reports host state and logs and records confirmations for the host administrator, with or without a running agent."""
 
 import contextlib
 
@@ -12,11 +12,11 @@ from modules.upgrader.redaction import one_line, without_secrets
 from modules.upgrader.tool.record import Record, all_records
 
 _NOBODY_WAITS = "there are no valid upgrade tasks to execute"
-"""KubeEdge's own words (spec/kubeedge.md 7.8)."""
+"""The same message that KubeEdge returns in this case."""
 
 
 def state_of(host: Host, now: float) -> HostState:
-    """Blocking: it asks the program and the service manager."""
+    """Return the state of the host. Blocks while it queries the binary and the service manager."""
     status = Status()
     with contextlib.suppress(BeehiveError):
         status = host.services.status(host.service)
@@ -34,7 +34,7 @@ def state_of(host: Host, now: float) -> HostState:
 
 
 def decide(host: Host, word: OwnerDecides) -> Decided:
-    """Write the owner's word down for the upgrade that waits. Raises OSError; without its answer nothing was said."""
+    """Persist the administrator's decision on the waiting upgrade. Raises OSError if it could not be stored."""
     asked = confirmation.waiting(host.layout)
     if asked is None:
         return Decided(problem=_NOBODY_WAITS)
@@ -49,7 +49,7 @@ def decide(host: Host, word: OwnerDecides) -> Decided:
 
 
 def logs_of(host: Host, lines: int) -> LogLines:
-    """The last lines of the last tool and of the target, in this order. Blocking."""
+    """Return the last log lines of the latest keadm run, followed by those of the target service. Blocks."""
     found: list[str] = []
     records = list(all_records(host.layout).values())
     services = [host.service]

@@ -1,4 +1,4 @@
-"""What each step of an upgrade means on a host. Each is idempotent, and ends in a StepDone."""
+"""Implements the steps of an upgrade on a host. Each step is idempotent and returns a `StepDone`."""
 
 import contextlib
 import logging
@@ -35,15 +35,15 @@ from modules.upgrader.tool.result import ROLLBACK_FAILED
 
 Task: TypeAlias = RunStep | WatchStep
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP)
-"""The steps that change nothing of what runs here; the others are the tool's, and end by themselves."""
+"""The steps that do not affect the running service. The others are run by keadm and cannot be cancelled."""
 _LOOK_AGAIN = 2.0
 _LOOK_SOON = 0.05
 _LETTING_GO = 10.0
-"""Seconds that a tool has between its verdict and its end; it tells the verdict to EdgeCore and to the cloud there."""
+"""Seconds to wait for keadm to exit after it records its result. It notifies EdgeCore and the cloud in that time."""
 
 
 class Outcome(Struct, frozen=True):
-    """How a step ended, before it becomes a message."""
+    """The result of a step, before it is converted to a `StepDone` message."""
 
     ok: bool = True
     code: str = ""
@@ -53,7 +53,7 @@ class Outcome(Struct, frozen=True):
 
 
 class Steps:
-    """The steps of this host. Raises nothing but cancellation: a bug fails its step."""
+    """The runner of upgrade steps. An unexpected exception fails its step, and only cancellation propagates."""
 
     def __init__(self, host: Host, publish: Callable[[OwnerSaid], None], now: Callable[[], float] = time.time) -> None:
         self._host = host
@@ -70,7 +70,7 @@ class Steps:
         }
 
     async def run(self, task: Task) -> StepDone:
-        """Do it, or find that it is done."""
+        """Run a step, or detect that it has already completed, and return its result."""
         with self._seam.guarding(job=task.job, step=task.step) as guard:
             outcome = await self._outcome(task)
         if guard.error:
@@ -126,9 +126,13 @@ class Steps:
         return Outcome(from_version=installed, to_version=version)
 
     async def _until_let_go(self) -> None:
-        """A tool that has its verdict is at its end: its attempt may have been reported, and keeps nobody else away."""
+        """Wait for a keadm that has recorded its result to exit.
+
+        Its attempt may already have been reported, so its lock must not make the next attempt fail as busy.
+        """
         with anyio.move_on_after(_LETTING_GO):
-            while await anyio.to_thread.run_sync(inspection.is_ending, self._host):  # noqa: ASYNC110 - another process ends
+            # polls another process
+            while await anyio.to_thread.run_sync(inspection.is_ending, self._host):  # noqa: ASYNC110
                 await anyio.sleep(_LOOK_SOON)
 
     def _check_free(self, task: Task) -> None:
@@ -137,7 +141,7 @@ class Steps:
             raise Busy(holder or Holder(), self._now())
 
     def _clean_up(self, task: Task, installed: str) -> None:
-        """Before anything is measured: a disk that is full of what others left would refuse every check for ever."""
+        """Delete leftovers of earlier attempts before measuring, or a disk filled by them would fail every check."""
         host, version = self._host, task.spec.version
         with contextlib.suppress(Busy, OSError), held(host.layout.lock, self._holder(task)):
             sweep(host, version)
@@ -172,7 +176,7 @@ class Steps:
         asked = Waiting(job=task.job, uid=task.uid, attempt=task.attempt, version=version, since=self._now())
         confirmation.wait_for(host.files, layout, asked)
         while (word := confirmation.said(layout, task.uid, task.attempt)) is None:
-            with anyio.move_on_after(_LOOK_AGAIN):  # it may be written by another process too
+            with anyio.move_on_after(_LOOK_AGAIN):  # Poll as well, because another process may write the decision.
                 await self._spoke.wait()
             self._spoke = anyio.Event()
         confirmation.stop_waiting(host.files, layout)
@@ -182,11 +186,11 @@ class Steps:
         return Outcome(False, "Rejected", word.reason or "rejected by the node's owner")
 
     def owner_spoke(self) -> None:
-        """There may be a word for the upgrade that waits."""
+        """Wake the waiting step to check for the administrator's decision."""
         self._spoke.set()
 
     def stopped(self, task: Task) -> None:
-        """It was called off: nobody is asked any more. (An agent that merely ends takes up the same wait again.)"""
+        """Withdraw the confirmation request of a cancelled step. After a mere restart, the agent resumes the wait."""
         layout = self._host.layout
         asked = confirmation.waiting(layout)
         if asked and (asked.uid, asked.attempt) == (task.uid, task.attempt):
@@ -231,7 +235,8 @@ class Steps:
 
     def _with_down_time(self, task: Task, outcome: Outcome) -> Outcome:
         record = inspection.record_of(self._host, task.uid, task.attempt)
-        if outcome.code == ROLLBACK_FAILED or not (record and record.down):  # what is still down has no such time
+        # A service that is still down has no final downtime.
+        if outcome.code == ROLLBACK_FAILED or not (record and record.down):
             return outcome
         down = f"{self._host.service.name} was down for {record.down:.1f} s"
         why = shortened(sentence(outcome.reason), LONGEST - len(down) - 2)
@@ -239,7 +244,7 @@ class Steps:
 
 
 def _of_verdict(step: str, verdict: Verdict) -> Outcome:
-    """A rollback that went well is a failed `Upgrade`, and a successful `RollBack`."""
+    """Convert keadm's result. A successful rollback is a failure of `Upgrade` but a success of `RollBack`."""
     ok = verdict.ok and step in (verdict.step, ROLL_BACK)
     return Outcome(ok, verdict.code, verdict.reason, verdict.from_version, verdict.to_version)
 

@@ -1,4 +1,4 @@
-"""The program of a version on this host's disk: what is here already, or an image's, if there is room for it."""
+"""Ensures that a version's binary is staged, by reusing an earlier extraction or fetching the image if space allows."""
 
 import anyio.to_thread
 
@@ -10,9 +10,10 @@ from modules.upgrader.room import rooms
 
 
 async def supply(host: Host, request: ImageRequest) -> staging.Extracted | Objection:
-    """What was extracted, now or before, and said its version; or why there is no room. Raises Refused, Unavailable.
+    """Return the staged binary after checking its version, or the check failure if disk space is short.
 
-    The same image is never fetched twice: a fleet that tries again would fetch it ten thousand times.
+    An image is never fetched twice, because a retried job would repeat the download on every node. Raises RejectedError
+    or UnavailableError.
     """
     staging.check_policy(host.config.images, request)
     found = await staging.find(host, request)

@@ -1,1 +1,1 @@
-"""The parts of a host: its places, files, services and programs, and who holds it."""
+"""Access to the host: its paths, files, services and binaries, and the lock that serialises upgrades."""

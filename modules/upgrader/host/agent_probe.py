@@ -1,6 +1,6 @@
-"""Asks a running Beehive itself, on its own socket, which version it is (product.md 6.2).
+"""Queries a running Beehive agent for its version over its control socket.
 
-A nonce comes back, so that the answer is of now; and the kernel says which process gave it.
+An echoed nonce proves that the response is fresh, and the socket's peer credentials identify the responding process.
 """
 
 import secrets
@@ -24,8 +24,9 @@ class _Answer(Struct):
 
 
 def version_by_word(place: Path, pid: int, timeout: float) -> str:
-    """What the process `pid` answers at `place`. RejectedError when it does not within `timeout` seconds, or somebody
-    else does.
+    """Return the version that process `pid` reports on the socket at `place`.
+
+    Raises RejectedError if there is no valid response within `timeout` seconds, or if another process responds.
     """
     nonce = secrets.token_hex(16)
     question = msgspec.json.encode({"ask": "hello", "nonce": nonce})
@@ -36,7 +37,7 @@ def version_by_word(place: Path, pid: int, timeout: float) -> str:
 
 
 def _asked(place: Path, question: bytes, timeout: float) -> tuple[bytes, Peer]:
-    """It may have to open its socket first."""
+    """Send the request, retrying until the timeout because the agent may not have opened its socket yet."""
     deadline = time.monotonic() + timeout
     while True:
         try:

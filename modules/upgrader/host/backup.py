@@ -1,4 +1,7 @@
-"""The backup of one version: program, configuration, database, and a manifest of their digests. Complete or absent."""
+"""Creates and verifies backups of a version: binary, configuration, database, unit files and a manifest of digests.
+
+A backup is either complete or absent.
+"""
 
 import contextlib
 import stat
@@ -31,40 +34,40 @@ class SavedFile(Struct, frozen=True):
 
     role: Role
     name: str
-    """In the backup's folder, the name of a file or of a tree; empty: there was none, and a rollback leaves none."""
+    """The file or directory name within the backup. Empty if the original did not exist; a rollback leaves none."""
     origin: str
-    """Where it came from, below the host's root."""
+    """The original path, relative to the host's root."""
     size: int = 0
     sha256: str = ""
     access: tuple[int, int, int] | None = None
-    """Owner, group and mode of the file there; None: not known, a unit, or a tree, in which each file has its own."""
+    """The original's owner, group and mode. None if unknown, for a unit file, or for a directory tree."""
 
 
 class Backup(Struct, frozen=True):
-    """What `manifest.json` says."""
+    """The content of a backup's `manifest.json`."""
 
     version: str
     files: tuple[SavedFile, ...]
     enablement: str = ""
-    """Whether the service started at boot, in systemd's words; empty: there was no systemd to ask."""
+    """systemd's `UnitFileState`, which says whether the service started at boot. Empty without systemd."""
     number: int = 0
-    """Higher than that of every backup made before it; 0: made before they were counted."""
+    """A sequence number that increases with each backup. It is 0 in backups that predate the numbering."""
     replaced: bool = False
-    """Made by a rollback, of what it took away: only who names this version is brought back to it."""
+    """Whether a rollback made this backup of the version it removed. If so, it is restored only when named."""
 
     def file(self, role: Role) -> SavedFile | None:
-        """The file of this role; None: the target has none, or had none."""
+        """Return the saved file with this role, or None if the target had none."""
         return next((file for file in self.files if file.role == role and file.name), None)
 
     @property
     def executable(self) -> SavedFile:
-        """The program; every whole backup has one."""
+        """Return the saved binary, which every complete backup has."""
         found = self.file("executable")
         assert found
         return found
 
     def summary(self) -> str:
-        """`3 files, 41.0 MB`."""
+        """Return a summary such as `3 files, 41.0 MB`."""
         kept = [file for file in self.files if file.name]
         return f"{len(kept)} files, {sum(file.size for file in kept) / 1_000_000:.1f} MB"
 
@@ -78,10 +81,10 @@ def make_backup(
     replaced: bool = False,
     place: Path | None = None,
 ) -> Backup:
-    """Save the installed version, built beside and renamed: a cut leaves the whole backup or none.
+    """Back up the installed version under a temporary name and rename it, so a crash leaves no partial backup.
 
-    `place`: another folder among the backups than the version's. Raises RejectedError (damaged database, missing
-    program), Unavailable, OSError.
+    `place` overrides the version's default directory and must be inside the backup directory. Raises RejectedError for
+    a damaged database or missing binary, UnavailableError or OSError.
     """
     place = place or layout.backup(version)
     beside = place.with_name(f".{place.name}.new")
@@ -105,9 +108,9 @@ def make_backup(
 
 
 def save_program_ahead(files: Files, layout: Layout) -> None:
-    """Copy the installed program while the service still runs: the next backup takes it, if it is the same by then.
+    """Copy the installed binary while the service still runs. The next backup uses the copy if it still matches.
 
-    Where that fails nothing is left, and the backup copies it itself.
+    On failure the partial copy is removed, and the backup copies the binary itself.
     """
     with contextlib.suppress(OSError):
         files.directory(layout.backups)
@@ -120,7 +123,7 @@ def save_program_ahead(files: Files, layout: Layout) -> None:
 
 
 def load_backup(layout: Layout, version: str, place: Path | None = None) -> Backup:
-    """The backup of a version, every digest verified. RejectedError, with the reason, if it is not whole."""
+    """Load a version's backup and verify every digest. Raises RejectedError if it is missing or damaged."""
     place = place or layout.backup(version)
     try:
         backup = msgspec.json.decode((place / MANIFEST).read_bytes(), type=Backup)
@@ -151,10 +154,11 @@ def _verified(layout: Layout, place: Path, backup: Backup, file: SavedFile) -> S
 
 
 def _is_rewritten_by_kubeedge(place: Path, backup: Backup, file: SavedFile) -> bool:
-    """KubeEdge's `keadm backup edge` overwrites the database, the configuration and last the program in this directory.
+    """Return whether KubeEdge's `keadm backup edge` replaced this file with a valid copy.
 
-    A program that was written after both the manifest and this file shows that such a run completed; its digest must
-    still match. That keadm copies the database while EdgeCore writes to it, so the content is checked as well.
+    That command overwrites the database, the configuration and last the binary in this directory. A binary written
+    after both the manifest and this file shows that such a run completed; its digest must still match. KubeEdge's keadm
+    copies the database while EdgeCore writes to it, so the content is checked as well.
     """
     copy = place / file.name
     manifest, written, program = (
@@ -169,7 +173,7 @@ def _is_rewritten_by_kubeedge(place: Path, backup: Backup, file: SavedFile) -> b
 
 
 def give_back(files: Files, layout: Layout, backup: Backup) -> None:
-    """Give the files in their places the owners and modes that they had: a copy's owner is who could make it."""
+    """Apply the recorded owners and modes to the restored files, since a copy may be owned by the user who made it."""
     for role, place in _roles(layout):
         file = backup.file(role)
         if file and file.access and place.is_file() and _access(place) != file.access:
@@ -177,7 +181,7 @@ def give_back(files: Files, layout: Layout, backup: Backup) -> None:
 
 
 def backup_digests(layout: Layout) -> set[str]:
-    """Digests of the programs in all backups, from their manifests."""
+    """Return the digests of the binaries in all backups, as recorded in their manifests."""
     found = set()
     for manifest in layout.backups.glob(f"*/{MANIFEST}"):
         try:
@@ -189,14 +193,14 @@ def backup_digests(layout: Layout) -> set[str]:
 
 
 def size_of_installed(layout: Layout) -> int:
-    """Bytes that a backup of the installed version takes."""
+    """Return the size in bytes of a backup of the installed version."""
     rest = layout.config.stat().st_size if layout.config and layout.config.is_file() else 0
     tool = layout.keadm.stat().st_size if _has_tool(layout) else 0
     return rest + tool + size_of_data(layout) + program_of(Files(), layout).size()
 
 
 def size_of_data(layout: Layout) -> int:
-    """Bytes that one copy of the database takes, with what is only in its log."""
+    """Return the size in bytes of one copy of the database, including its write-ahead log."""
     place = layout.database
     files = (place, place.with_name(f"{place.name}-wal")) if place else ()
     return sum(file.stat().st_size for file in files if file.is_file())
@@ -235,15 +239,15 @@ def _access(place: Path) -> tuple[int, int, int]:
 
 
 def _has_tool(layout: Layout) -> bool:
-    """A file of its own: where it is a link, it is a part of what it leads to."""
+    """Return whether keadm is a separate regular file. A symlink belongs to the installation that it points to."""
     return layout.keadm.is_file() and not layout.keadm.is_symlink() and layout.keadm != layout.executable
 
 
 def _save_unit(files: Files, layout: Layout, directory: Path, origin: str) -> SavedFile:
-    """`edgecore.service`, and a drop-in as `edgecore.service.d-10-limits.conf`."""
+    """Save a unit file as `edgecore.service`, or a drop-in as `edgecore.service.d-10-limits.conf`."""
     place = layout.below(origin)
     name = place.name if place.suffix != ".conf" else f"{place.parent.name}-{place.name}"
-    if not place.is_file():  # a unit in /dev/null, or removed since
+    if not place.is_file():  # The unit is masked (linked to /dev/null) or has been removed.
         return SavedFile("unit", "", origin)
     files.copy(place, directory / name)
     return SavedFile("unit", name, origin, place.stat().st_size, digest_of(directory / name))

@@ -1,4 +1,4 @@
-"""Copies a database so that the copy is whole: SQLite by its backup API, other files as they are (spec K4)."""
+"""Copies and restores the target's database consistently: SQLite through its backup API, other files byte for byte."""
 
 import contextlib
 from pathlib import Path
@@ -12,14 +12,14 @@ _SIBLINGS = ("-wal", "-shm", "-journal")
 
 
 def is_sqlite(path: Path) -> bool:
-    """By its first bytes."""
+    """Return whether the file starts with SQLite's magic bytes."""
     with path.open("rb") as file:
         return file.read(len(_MAGIC)) == _MAGIC
 
 
 def is_intact(copy: Path) -> bool:
-    """Does this copy, which no process writes to, pass SQLite's integrity check?"""
-    import sqlite3  # noqa: PLC0415 - an idle agent needs none
+    """Return whether a copy that no process writes to passes SQLite's integrity check."""
+    import sqlite3  # noqa: PLC0415 - an idle agent does not need sqlite3
 
     try:
         with contextlib.closing(sqlite3.connect(f"{copy.absolute().as_uri()}?immutable=1", uri=True)) as database:
@@ -29,8 +29,9 @@ def is_intact(copy: Path) -> bool:
 
 
 def copy_database(files: Files, source: Path, target: Path) -> None:
-    """Put a whole copy at `target`, durably. RejectedError when the source is damaged; raises UnavailableError,
-    OSError.
+    """Write a consistent, durable copy to `target`.
+
+    Raises RejectedError if the source is damaged, and otherwise UnavailableError or OSError.
     """
     if is_sqlite(source):
         files.build(target, lambda beside: _back_up(source, beside))
@@ -39,10 +40,11 @@ def copy_database(files: Files, source: Path, target: Path) -> None:
 
 
 def restore_database(files: Files, source: Path, target: Path) -> None:
-    """Put a copy back. Raises OSError: then the database that is there is as whole as it was.
+    """Replace the database with a saved copy. Raises OSError; a failure to copy leaves the current database intact.
 
-    A log belongs to one database: what is there needs its own until the copy lies beside it, and the copy must never
-    meet it. After a cut between the two the restoring has no end in its record, and is done again.
+    The current database needs its WAL and journal files until the copy is ready, but SQLite must never apply them to
+    the copy. They are therefore removed between the copy and the rename. After a crash at that point, the record shows
+    an unfinished restore and the restore is repeated.
     """
 
     def copied(beside: Path) -> None:
@@ -55,7 +57,7 @@ def restore_database(files: Files, source: Path, target: Path) -> None:
 
 
 def set_aside(files: Files, database: Path) -> None:
-    """There was no database before: what the failed version made is kept under another name, for people."""
+    """Rename a database that the failed version created, where none existed before, to keep it for inspection."""
     if database.exists():
         files.rename(database, database.with_name(f"{database.name}.failed"))
     for sibling in _SIBLINGS:
@@ -65,9 +67,12 @@ def set_aside(files: Files, database: Path) -> None:
 
 
 def _back_up(source: Path, beside: Path) -> None:
-    """Opened for writing, though nothing is written: who was killed in a transaction left half of it in the file, and
-    SQLite takes that back before it reads."""
-    import sqlite3  # noqa: PLC0415 - an idle agent needs none
+    """Check the source's integrity and copy it with SQLite's backup API.
+
+    The source is opened read-write because SQLite must first roll back any transaction that a killed process left
+    incomplete.
+    """
+    import sqlite3  # noqa: PLC0415 - an idle agent does not need sqlite3
 
     try:
         with (
@@ -82,5 +87,6 @@ def _back_up(source: Path, beside: Path) -> None:
             old.backup(new)
     except sqlite3.Error as error:
         damaged = error.sqlite_errorcode & 0xFF in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
-        kind = RejectedError if damaged else UnavailableError  # a full disk, for one, says nothing about the data
+        # Other errors, such as a full disk, do not mean that the data is damaged.
+        kind = RejectedError if damaged else UnavailableError
         raise kind(f"Database {source} cannot be copied: {error}") from error

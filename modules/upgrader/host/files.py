@@ -1,4 +1,4 @@
-"""The port of `beehive.files` with what backup and swap need beside it."""
+"""Extends `beehive.files` with the operations needed to back up and replace a binary."""
 
 import contextlib
 import hashlib
@@ -15,10 +15,10 @@ _LONGEST_SYNC = 60.0
 
 
 class Files(files.Files):
-    """The disk of this host."""
+    """File operations on this host's disk."""
 
     def copy(self, source: Path, target: Path, like: Path | None = None) -> None:
-        """Copy the content and sync it; mode, owner and extended attributes are those of `like`, or of the source."""
+        """Copy and sync a file, taking mode, owner and extended attributes from `like` or else from the source."""
         with source.open("rb") as reader:
             descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
             with files.named(target), os.fdopen(descriptor, "wb") as writer:
@@ -28,7 +28,7 @@ class Files(files.Files):
                 os.fsync(writer.fileno())
 
     def make(self, path: Path, build: Callable[[Path], None]) -> None:
-        """Let `build` write the file, then sync it."""
+        """Call `build` to write the file, then set its mode to 0600 and sync it."""
         build(path)
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
         try:
@@ -38,11 +38,11 @@ class Files(files.Files):
             os.close(descriptor)
 
     def link(self, path: Path, target: str) -> None:
-        """Make a symlink; durable after `sync`."""
+        """Create a symlink. It is durable once its directory is synced."""
         path.symlink_to(target)
 
     def adopt(self, path: Path, like: Path) -> None:
-        """Give a folder the mode, the owner and the extended attributes of another."""
+        """Apply the mode, owner and extended attributes of `like` to a directory."""
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
         try:
             _adopt(like, descriptor)
@@ -50,7 +50,7 @@ class Files(files.Files):
             os.close(descriptor)
 
     def give(self, path: Path, user: int, group: int, mode: int) -> None:
-        """Change a file's owner, group and mode."""
+        """Set a file's mode and, when running as root, its owner and group."""
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
         try:
             if os.geteuid() == 0:
@@ -61,30 +61,30 @@ class Files(files.Files):
             os.close(descriptor)
 
     def sync_all(self) -> None:
-        """Make durable whatever others have written: they sync what they like, and nobody knows where it lies.
+        """Sync all file systems, because an external command may have left unsynced writes anywhere.
 
-        A file system that does not answer, as a dead server's, holds nobody up for longer than a minute.
+        Waits at most one minute, so an unresponsive mount such as a dead NFS server cannot block the caller.
         """
         syncing = threading.Thread(target=os.sync, name="sync", daemon=True)
         syncing.start()
         syncing.join(_LONGEST_SYNC)
 
     def remove_tree(self, path: Path) -> None:
-        """Remove a directory with all in it; nothing happens where there is none."""
+        """Remove a directory recursively if it exists."""
         with contextlib.suppress(FileNotFoundError):
             shutil.rmtree(path)
 
     def install(self, source: Path, target: Path, like: Path | None = None) -> None:
-        """Put a copy in the place of another file, durably; after an error the old one stands."""
+        """Replace `target` with a copy of `source`, atomically and durably."""
         self.beside(target, lambda new: self.copy(source, new, like))
 
     def build(self, path: Path, build: Callable[[Path], None]) -> None:
-        """As `replace`, for a file that somebody else writes."""
+        """Replace a file atomically with one that the `build` callback writes."""
         self.beside(path, lambda new: self.make(new, build))
 
 
 def digest_of(path: Path) -> str:
-    """`sha256:…` of a file's content, or an empty text where there is no regular file that can be read."""
+    """Return the `sha256:…` digest of a file, or an empty string if the path is missing or is a directory."""
     try:
         with path.open("rb") as file:
             return f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"
@@ -95,9 +95,11 @@ def digest_of(path: Path) -> str:
 def _adopt(like: Path, descriptor: int) -> None:
     found = like.stat()
     if os.geteuid() == 0:
-        with contextlib.suppress(PermissionError):  # the agent has not the power; a backup's manifest names the owner
+        # The agent lacks CAP_CHOWN. The backup's manifest records the owner instead.
+        with contextlib.suppress(PermissionError):
             os.fchown(descriptor, found.st_uid, found.st_gid)
     os.fchmod(descriptor, found.st_mode & 0o7777)
-    with contextlib.suppress(OSError):  # file systems without them; a label that only its own service may set
+    # The file system may lack extended attributes, or a security label may be protected.
+    with contextlib.suppress(OSError):
         for name in os.listxattr(like):
             os.setxattr(descriptor, name, os.getxattr(like, name))

@@ -1,4 +1,4 @@
-"""One host, put together from its configuration."""
+"""Assembles the paths, file access and service manager of a host from its settings."""
 
 import contextlib
 import os
@@ -26,7 +26,7 @@ _TOOL_RESTARTS = 3
 
 
 class Host:
-    """Its places, its disk, its services."""
+    """The host being upgraded: its paths, files, installed binary and services."""
 
     def __init__(self, config: Config, *, files: Files | None = None, services: ServiceManager | None = None) -> None:
         self.services = services or _services(config, Layout(config))
@@ -37,32 +37,32 @@ class Host:
         self.service = Service(config.target.service, _start_command(config, self.layout))
 
     def tool_unit(self, uid: str, attempt: int) -> Service:
-        """The tool's own unit for one attempt (product.md 6.1)."""
+        """Return the service definition that runs keadm for one attempt."""
         key = unit_key(uid, attempt)
         program = self.config.tool or (sys.executable, "-m", "modules.upgrader.tool")
         argv = (*program, "upgrade", "edge", "--force", "--request", str(self.layout.request(key)))
-        ours = str(Path(modules.__file__).parents[1])  # where it is found, however this process found it
+        ours = str(Path(modules.__file__).parents[1])  # Let the child import the same code as this process.
         path = os.pathsep.join((ours, *filter(None, (os.environ.get("PYTHONPATH"),))))
         return Service(f"beehive-tool@{key}", argv, _TOOL_RESTARTS, () if self.config.tool else (("PYTHONPATH", path),))
 
     def back_up(self, version: str, *, replaced: bool = False, place: Path | None = None) -> Backup:
-        """Save the installed version, with the service's unit. Raises RejectedError, UnavailableError, OSError."""
+        """Back up the installed version and its unit files. Raises RejectedError, UnavailableError or OSError."""
         unit = self.services.unit(self.service)
         return make_backup(self.files, self.layout, version, unit, replaced=replaced, place=place)
 
     def installed(self) -> str:
-        """What the installed program answers. RejectedError if it does not."""
+        """Return the version of the installed binary. Raises RejectedError if it cannot be determined."""
         return version_of(self.layout.executable, self.config.version_timeout)
 
     def installed_or_none(self) -> str:
-        """The same, or an empty text."""
+        """Return the version of the installed binary, or an empty string if it cannot be determined."""
         try:
             return self.installed()
         except RejectedError:
             return ""
 
     def running(self, status: Status) -> str:
-        """What the running program answers. RejectedError if it does not, or is not the one that is installed."""
+        """Return the running process's version. Raises RejectedError if it is unknown or not the installed binary."""
         if not self.runs_program(status):
             raise RejectedError(f"{self.service.name} (pid {status.pid}) does not run {self.layout.executable}")
         if self.layout.control:
@@ -71,7 +71,7 @@ class Host:
         return version_of_running(status.pid, self.config.target, self.layout.executable, timeout)
 
     def running_or_none(self) -> str:
-        """What runs now, in a word or two; empty: nothing does, or nobody can tell."""
+        """Briefly describe what the service runs. Return an empty string if it is stopped or its state is unknown."""
         try:
             status = self.services.status(self.service)
         except UnavailableError:
@@ -84,18 +84,18 @@ class Host:
             return f"pid {status.pid}, another program"
 
     def runs_installed(self, status: Status) -> bool:
-        """Is the service active, with the program that lies at the target's place now?"""
+        """Return whether the service is active and runs the currently installed binary."""
         if not (status.active and self.runs_program(status)):
             return False
         if not self.layout.runs_from:
             return True
-        try:  # it runs a copy of itself: which one only it can say
+        try:  # The process runs an unpacked copy, which only its version can identify.
             return same(self.running(status), self.installed())
         except RejectedError:
             return False
 
     def check_unit(self) -> None:
-        """RejectedError when the service's unit starts another program than the one that we would replace."""
+        """Raise RejectedError if the service's unit starts a binary other than the one an upgrade would replace."""
         starts = self.services.unit(self.service).starts
         if starts and self.layout.below(starts).resolve() != self.layout.executable.resolve():
             raise RejectedError(
@@ -104,17 +104,17 @@ class Host:
             )
 
     def runs_program(self, status: Status) -> bool:
-        """Does the service's process run the program that lies at the target's place now (or a copy of it)?"""
+        """Return whether the service's process runs the installed file, or one that matches `runsFrom`."""
         return runs_from(status.pid, self.config.target, self.layout.executable, self.layout.runs_from)
 
 
 def _with_executable(config: Config, services: ServiceManager) -> Config:
-    """The target's program is the one that its unit starts, never a guess (product.md 6.2)."""
+    """Fill in an unset `target.executable` with the binary that the service's unit starts."""
     if config.target.executable:
         return config
     with contextlib.suppress(UnavailableError):
         starts = services.unit(Service(config.target.service)).starts
-        if PurePosixPath(starts).name == PurePosixPath(EXECUTABLE).name:  # and not a shell that starts it
+        if PurePosixPath(starts).name == PurePosixPath(EXECUTABLE).name:  # Ignore wrappers such as a shell.
             return replace(config, target=replace(config.target, executable=starts))
     return config
 

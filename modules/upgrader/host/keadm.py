@@ -16,7 +16,7 @@ _log = logging.getLogger("beehive.tool")
 
 
 def is_kubeedges(path: Path) -> bool:
-    """Is this KubeEdge's keadm, in a regular file? Beehive's keadm, a wrapper script and a symlink are not."""
+    """Return whether the path is a regular file with KubeEdge's keadm, not Beehive's keadm, a script or a symlink."""
     if path.is_symlink() or not path.is_file():
         return False
     with path.open("rb") as file:

@@ -1,9 +1,9 @@
-"""A parent process for one service on a host without systemd: it waits for its child and writes down how it ended.
+"""Supervises one service on a host without systemd: waits for the child process and records how it exited.
 
-Run as a file (`python -I -S keeper.py SPEC`), with the standard library only: small, quick to start, independent of
-the installation that it outlives. SPEC is JSON: `argv`, `log`, `state` (a file that this process keeps up to date),
-`restarts` (how often to start it again after it was killed or failed) and `no_restart` (exit codes that mean: enough).
-It returns as soon as the child runs, or says on stderr why it cannot.
+Run it as a script (`python -I -S keeper.py SPEC`). It uses only the standard library, so it is small, starts quickly
+and survives the replacement of the installation. SPEC is a JSON file with `argv`, `log`, `state` (a file that the
+supervisor keeps up to date), `restarts` (the maximum number of restarts) and `no_restart` (exit codes that prevent a
+restart). The command returns once the child is running, or prints the error to stderr.
 """
 
 import json
@@ -19,9 +19,10 @@ _stopping = False
 
 
 def start_ticks(pid: int) -> int:
-    """When a process started, in ticks since boot: with the pid it names one process for ever; 0 when it is gone."""
+    """Return a process's start time in ticks since boot, or 0 if it is gone. This guards against PID reuse."""
     try:
-        with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:  # noqa: PTH123 - light
+        # avoids importing pathlib
+        with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:  # noqa: PTH123
             fields = file.read().rpartition(")")[2].split()
     except OSError:
         return 0
@@ -36,7 +37,7 @@ def main() -> int:
         os.close(writer)
         with os.fdopen(reader) as result:
             problem = result.read()
-        print(problem, file=sys.stderr, end="")  # noqa: T201 - its whole interface
+        print(problem, file=sys.stderr, end="")  # noqa: T201 - stderr is how the caller learns of the error
         return 1 if problem else 0
     os.close(reader)
     os.setsid()
@@ -49,7 +50,7 @@ def main() -> int:
 
 
 def _stop(_number: int, _frame: FrameType | None) -> None:
-    global _stopping  # noqa: PLW0603 - a signal handler has nothing else to write to
+    global _stopping  # noqa: PLW0603 - set by the signal handler
     _stopping = True
 
 

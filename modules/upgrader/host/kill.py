@@ -1,4 +1,4 @@
-"""Ends a group of processes of another user without the right to signal everybody's (CAP_KILL)."""
+"""Kills another user's process group without the CAP_KILL capability."""
 
 import contextlib
 import os
@@ -9,15 +9,15 @@ import sys
 _SETRESUID = {
     "x86_64": 117, "aarch64": 147, "riscv64": 147, "loongarch64": 147, "ppc64le": 164, "s390x": 208,
 }  # fmt: skip
-"""Numbers of the system call (Linux's uapi/asm/unistd.h). The C library's own function is for all threads at once."""
+"""System call numbers from Linux's uapi/asm/unistd.h. libc's `setresuid` is not used, as it affects all threads."""
 _SETRESUID_32 = 208
-"""For programs of 32 bits on arm and x86, whatever the kernel's own name is."""
+"""The number for 32-bit ARM and x86 processes, whatever machine name the kernel reports."""
 
 
 def end_group(group: int, user: int | None) -> None:
-    """SIGKILL for all of the group; silently when none is left. `user`: whose processes they are, None: our own.
+    """Send SIGKILL to a process group if it still exists. `user` owns the processes; None means the current user.
 
-    Raises PermissionError where we may neither signal them nor become their user.
+    Raises PermissionError if this process can neither signal them nor switch to their user.
     """
     with contextlib.suppress(ProcessLookupError):
         try:
@@ -29,11 +29,14 @@ def end_group(group: int, user: int | None) -> None:
 
 
 def _as_user(group: int, user: int) -> None:
-    """This thread is that user for one call. Its real id stays ours, so they can't signal us meanwhile."""
+    """Kill the group with this thread's effective UID set to `user`.
+
+    The real UID is unchanged, so that user's processes cannot signal this one in the meantime.
+    """
     number = _SETRESUID_32 if sys.maxsize < 2**32 else _SETRESUID.get(platform.machine())
     if number is None:
         raise PermissionError(f"on {platform.machine()} processes of user {user} are ended only with CAP_KILL")
-    import ctypes  # noqa: PLC0415 - for the hardened unit alone
+    import ctypes  # noqa: PLC0415 - needed only under the hardened unit
 
     call = ctypes.CDLL(None, use_errno=True).syscall
     before = os.geteuid()

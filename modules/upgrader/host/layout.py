@@ -1,4 +1,4 @@
-"""Where things lie on a host (spec/kubeedge.md 8, 11.3). Pure: paths only."""
+"""Computes the paths that Beehive and KubeEdge use on a host, without any I/O."""
 
 from pathlib import Path
 
@@ -7,12 +7,12 @@ from modules.upgrader.host.names import checked_name, checked_version
 
 KEADM = "keadm"
 EXECUTABLE = "/usr/local/bin/edgecore"
-"""Where KubeEdge puts it."""
+"""KubeEdge's default path for EdgeCore."""
 MANIFEST = "manifest.json"
 
 
 class Layout:
-    """All places of one host."""
+    """The paths of one host."""
 
     def __init__(self, config: Config) -> None:
         self.root = Path(config.root)
@@ -20,9 +20,9 @@ class Layout:
         self.report = self.etc / "upgrade_report.json"
         self.lock = self.etc / "idempotency_record"
         self.backups = self.etc / "backup"
-        # What the last rollback to the version that was there replaced: hidden, for it is no backup to go back to.
+        # The files replaced by the last rollback to the already installed version. Hidden, as it is no rollback target.
         self.replaced = self.backups / ".replaced"
-        # The program of a backup that is about to be made.
+        # The binary, copied in advance for the next backup.
         self.ahead = self.backups / ".program.new"
         self.upgrades = self.etc / "upgrade"
         self.executable = self.below(config.target.executable or EXECUTABLE)
@@ -30,7 +30,7 @@ class Layout:
         self.keadm = self.below("/usr/local/bin/keadm")
         self.link = self.below(config.target.link) if config.target.link else None
         self.tool_link = self.below(config.target.tool_link) if config.target.tool_link else None
-        # The name of file or folder in backups and upgrades.
+        # The name of the binary or its directory within backup and staging directories.
         self.program = self.link.parent.name if self.link else self.executable.name
         self.config = self.below(config.target.config) if config.target.config else None
         self.database = self.below(config.target.database) if config.target.database else None
@@ -45,38 +45,38 @@ class Layout:
         self.logs = self.below(config.logs)
 
     def below(self, path: str) -> Path:
-        """A path of the host as a path of this machine."""
+        """Resolve an absolute host path under the configured root."""
         return self.root / path.lstrip("/")
 
     def backup(self, version: str) -> Path:
-        """The backup of a version."""
+        """Return the backup directory of a version."""
         return self.backups / checked_version(version)
 
     def upgrade(self, version: str) -> Path:
-        """What was extracted for an upgrade to a version."""
+        """Return the staging directory of a version."""
         return self.upgrades / checked_version(version)
 
     def artefact(self, version: str) -> Path:
-        """The new program, extracted: a file, or a folder."""
+        """Return the staged binary of a version, which is a file or a directory."""
         return self.upgrade(version) / self.program
 
     def download(self, version: str) -> Path:
-        """What has come so far of the image of a version."""
+        """Return the directory for partial downloads of a version's image."""
         return self.downloads / checked_version(version)
 
     def started(self, version: str) -> Path:
-        """What the service would start of it."""
+        """Return the executable that the service would start from the staged version."""
         artefact = self.artefact(version)
         return artefact / self.executable.relative_to(self.link) if self.link else artefact
 
     def record(self, key: str) -> Path:
-        """The tool's record of an attempt."""
+        """Return the path of keadm's record of an attempt."""
         return self.records / f"{checked_name(key)}.json"
 
     def saved_database(self, key: str) -> Path:
-        """The database as it was when the old version had stopped."""
+        """Return the path of the database copy taken after the old version stopped."""
         return self.records / f"{checked_name(key)}.database"
 
     def request(self, unit: str) -> Path:
-        """What the agent asks of the tool."""
+        """Return the path of the agent's request to keadm."""
         return self.requests / f"{checked_name(unit)}.json"

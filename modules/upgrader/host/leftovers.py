@@ -1,4 +1,4 @@
-"""Processes that a killed tool left behind: found by a mark in their environment, which their children inherit."""
+"""Finds and kills the processes left by a killed keadm, using an environment variable that they all inherit."""
 
 import contextlib
 import os
@@ -14,20 +14,20 @@ _PAUSE = 0.02
 
 
 def mark(key: str) -> dict[str, str]:
-    """The environment by which processes of an attempt on a host are found again; `key` names both."""
+    """Return the environment that marks an attempt's processes. `key` identifies both the host and the attempt."""
     return {_MARK: key}
 
 
 def unmarked(environment: Mapping[str, str]) -> dict[str, str]:
-    """For what is to outlive the attempt: the target itself, when a provider starts it."""
+    """Remove the marker for a process that must outlive the attempt, such as a service started by a provider."""
     return {name: value for name, value in environment.items() if name != _MARK}
 
 
 def end_leftovers(key: str, patience: float = 5.0) -> int:
-    """SIGKILL for every process of the attempt; how many there were. Returns when none is left.
+    """Kill all processes of the attempt, wait until they are gone, and return their number.
 
-    All are stopped before the first is ended: a shell would go on with its next command when one has ended.
-    Raises RejectedError when one does not end in `patience` seconds: nobody may work beside it.
+    All are stopped before any is killed, because a shell would otherwise continue with its next command. Raises
+    RejectedError if one remains after `patience` seconds, since it is unsafe to continue while it runs.
     """
     stopped: set[int] = set()
     deadline = time.monotonic() + patience
@@ -50,7 +50,7 @@ def _marked(key: str) -> Iterator[int]:
 
 
 def _has_mark(place: Path, key: str) -> bool:
-    """One that has ended and was not waited for has no environment any more; one of a container has another root."""
+    """Return whether a process has the marker. Zombies (no environment) and containers (another root) never match."""
     try:
         if f"{_MARK}={key}".encode() not in (place / "environ").read_bytes().split(b"\0"):
             return False
@@ -60,7 +60,7 @@ def _has_mark(place: Path, key: str) -> bool:
 
 
 def _send(pid: int, key: str, what: signal.Signals) -> None:
-    """By a handle, so that a process that got the number meanwhile is not meant."""
+    """Signal a marked process through a pidfd, so that a reused PID is never signalled."""
     with contextlib.suppress(ProcessLookupError):
         handle = os.pidfd_open(pid)
         try:

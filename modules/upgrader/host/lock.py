@@ -1,7 +1,7 @@
-"""One at a time on this host: `flock` on KubeEdge's `idempotency_record`, with its holder inside (product.md 6.2).
+"""Serialises upgrades on a host with an `flock` on KubeEdge's `idempotency_record` file.
 
-The lock is the kernel's and is gone with its holder; the content only says who it is. A file that a killed process left
-behind blocks nobody.
+The kernel releases the lock when its holder exits, so a file left by a killed process does not block Beehive. The
+file's content only describes the holder.
 """
 
 import contextlib
@@ -21,20 +21,20 @@ _PAUSE = 0.025
 
 
 class Holder(Struct, frozen=True, kw_only=True):
-    """Who holds this host."""
+    """A description of the process that holds the host lock."""
 
     job: str = ""
-    """Empty: a person."""
+    """The job's name, or empty for a manual command."""
     uid: str = ""
     attempt: int = 0
     step: str = ""
     pid: int = 0
     boot: str = ""
     since: float = 0.0
-    """Seconds since the epoch."""
+    """When the lock was acquired, in seconds since the epoch."""
 
     def phrase(self, now: float) -> str:
-        """`job north, attempt 1, pid 4021, step Upgrade, since 12 s`."""
+        """Return a description such as `job north, attempt 1, pid 4021, step Upgrade, since 12 s`."""
         who = f"job {self.job}, attempt {self.attempt}" if self.job else "somebody on this host"
         parts = [who, f"pid {self.pid}" if self.pid else "", f"step {self.step}" if self.step else ""]
         if self.since:
@@ -42,8 +42,8 @@ class Holder(Struct, frozen=True, kw_only=True):
         return ", ".join(part for part in parts if part)
 
 
-class Busy(BeehiveError):  # noqa: N818 - the answer, as `Refused`
-    """Somebody else holds this host (exit 3)."""
+class Busy(BeehiveError):  # noqa: N818 - named after its reason code
+    """Another process holds the host lock. Commands exit with code 3."""
 
     def __init__(self, holder: Holder, now: float) -> None:
         self.holder = holder
@@ -53,21 +53,21 @@ class Busy(BeehiveError):  # noqa: N818 - the answer, as `Refused`
 
 
 class Lock:
-    """Held until it is released or its process ends."""
+    """The acquired host lock, held until it is released or the process exits."""
 
     def __init__(self, path: Path, descriptor: int) -> None:
         self._path = path
         self._descriptor = descriptor
 
     def say(self, holder: Holder) -> None:
-        """Write down who holds it, and what for; on a full disk nobody is told, and the work goes on."""
+        """Write the holder's description to the lock file. Errors such as a full disk are ignored."""
         data = msgspec.json.encode(holder) + b"\n"
         with contextlib.suppress(OSError):
             os.pwrite(self._descriptor, data, 0)
             os.ftruncate(self._descriptor, len(data))
 
     def release(self) -> None:
-        """The file goes first: KubeEdge's own keadm takes its mere existence for a lock. A second time is nothing."""
+        """Delete the file and release the lock. KubeEdge's keadm treats the file's existence as a lock. Idempotent."""
         if self._descriptor < 0:
             return
         with contextlib.suppress(FileNotFoundError):
@@ -78,7 +78,7 @@ class Lock:
 
 @contextlib.contextmanager
 def held(path: Path, holder: Holder) -> Iterator[Lock]:
-    """Hold the host, or raise Busy at once."""
+    """Hold the host lock for the duration of the context. Raises Busy if another process holds it."""
     lock = _take(path, holder)
     try:
         lock.say(holder)
@@ -89,9 +89,9 @@ def held(path: Path, holder: Holder) -> Iterator[Lock]:
 
 @contextlib.contextmanager
 def lent(path: Path) -> Iterator[None]:
-    """Held as before, under another name: for a KubeEdge's keadm, which must find no file at this one, and makes it.
+    """Rename the lock file temporarily, so that KubeEdge's keadm can create its own at the usual path.
 
-    Whoever calls this holds the lock.
+    The caller must hold the lock, and keeps holding it under the other name.
     """
     path.rename(_aside(path))
     try:
@@ -101,7 +101,7 @@ def lent(path: Path) -> Iterator[None]:
 
 
 def who_holds(path: Path) -> Holder | None:
-    """Who holds the host now; None: nobody."""
+    """Return the current holder of the host lock, or None if it is free."""
     return _who_holds(_aside(path)) or _who_holds(path)
 
 
@@ -121,10 +121,10 @@ def _who_holds(path: Path) -> Holder | None:
 
 
 def _take(path: Path, holder: Holder) -> Lock:
-    """Tries a few times: who only looks (`who_holds`) has the lock for a moment too."""
+    """Acquire the lock or raise Busy. Retries briefly, because `who_holds` also takes the lock for a moment."""
     found = Holder()
     for _ in range(_TRIES):
-        if lending := _who_holds(_aside(path)):  # and no file may be made here
+        if lending := _who_holds(_aside(path)):  # The usual path must stay free for KubeEdge's keadm.
             found = lending
             time.sleep(_PAUSE)
             continue
@@ -139,10 +139,10 @@ def _take(path: Path, holder: Holder) -> Lock:
         lending = _who_holds(_aside(path))
         if _is_still(path, descriptor) and lending is None:
             with contextlib.suppress(FileNotFoundError):
-                _aside(path).unlink()  # of somebody who was killed while it was lent
+                _aside(path).unlink()  # Left by a holder that was killed inside `lent`.
             return Lock(path, descriptor)
         found = lending or found
-        os.close(descriptor)  # its last holder took the file away between our open and our lock, or has lent it
+        os.close(descriptor)  # The previous holder deleted or renamed the file between the open and the flock.
     raise Busy(found, holder.since)
 
 

@@ -1,4 +1,4 @@
-"""Names that come from somebody else and become part of a path: one check for all of them. Pure."""
+"""Validates externally supplied names before they become part of a path."""
 
 import re
 import sys
@@ -15,7 +15,7 @@ KEADM_COMMAND = "keadm" if getattr(sys, "frozen", False) and Path(sys.executable
 
 
 def checked_name(text: str) -> str:
-    """The text if it can be one part of a path, and a part of a unit's name; otherwise RejectedError."""
+    """Return the text if it is safe as a path component and in a unit name. Raises RejectedError otherwise."""
     if not _NAME.fullmatch(text):
         raise RejectedError(
             f"{text[:_LONGEST_SHOWN]!r} cannot be the name of a file; use letters, digits, '.', '_', '-', '+'"
@@ -24,17 +24,17 @@ def checked_name(text: str) -> str:
 
 
 def checked_version(text: str) -> str:
-    """The version as it names folders (`1.12.1` → `v1.12.1`); RejectedError if it is none."""
+    """Return the version as used in directory names (`1.12.1` → `v1.12.1`). Raises RejectedError if it is invalid."""
     if not is_version(text):
         raise RejectedError(f"{text[:_LONGEST_SHOWN]!r} is not a version; write one like v1.23.0")
     return checked_name(normalised(text))
 
 
 def attempt_key(uid: str, attempt: int) -> str:
-    """Name of all records of one attempt."""
+    """Return the key under which an attempt's records are stored."""
     return checked_name(f"{uid}-{attempt}")
 
 
 def unit_key(uid: str, attempt: int) -> str:
-    """The short name of an attempt: `{uid8}-{attempt}`, in the name of the tool's unit (product.md 6.1)."""
+    """Return the short key used in the name of keadm's unit: the UID's first 8 characters and the attempt number."""
     return checked_name(f"{uid[:8]}-{attempt}")

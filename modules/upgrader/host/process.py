@@ -1,4 +1,4 @@
-"""The service manager of a host without systemd: a keeper process for each service (`keeper.py`), and /proc."""
+"""Manages services on a host without systemd, using one supervisor process per service (`keeper.py`) and /proc."""
 
 import contextlib
 import os
@@ -24,11 +24,11 @@ _STARTING = 30.0
 _POLL = 0.01
 _AFTER_KILL = 10.0
 _ENOUGH = (0, 1, 2, 3, 78)
-"""Exit codes with which a process means it: starting it again would change nothing (`beehive/errors.py`)."""
+"""Deliberate exit codes, after which a restart would change nothing (see `beehive/errors.py`)."""
 
 
 class _State(Struct, frozen=True):
-    """What the keeper wrote."""
+    """The content of a supervisor's state file."""
 
     keeper: int = 0
     keeper_ticks: int = 0
@@ -41,16 +41,16 @@ class _State(Struct, frozen=True):
     signal: int = 0
     lasted: float | None = None
     again: bool = False
-    """It ended, and the keeper is about to start it again."""
+    """Whether the process has exited and the supervisor is about to restart it."""
 
     @property
     def run(self) -> str:
-        """`Status.run`."""
+        """Return an identifier of the latest start, for `Status.run`."""
         return f"{self.keeper}.{self.keeper_ticks}.{self.restarts}" if self.keeper else ""
 
 
 class ProcessServices:
-    """`ServiceManager` for hosts that are a directory, or have no systemd."""
+    """The `ServiceManager` for hosts without systemd and for hosts simulated in a directory."""
 
     def __init__(self, running: Path, logs: Path, *, stop_timeout: float) -> None:
         self._running = running
@@ -76,7 +76,7 @@ class ProcessServices:
     def stop(self, service: Service) -> None:
         state = self._load(service)
         if state.keeper and keeper.start_ticks(state.keeper) == state.keeper_ticks:
-            _signal(state.keeper, signal.SIGTERM)  # from now on it starts nothing again
+            _signal(state.keeper, signal.SIGTERM)  # Tell the supervisor not to restart the service.
         self._end(service, signal.SIGTERM)
         if self._wait(service, self._stop_timeout):
             return
@@ -90,7 +90,7 @@ class ProcessServices:
             return Status(active=True, pid=state.pid, restarts=state.restarts, run=state.run)
         if state.pid and _runs(state.keeper, state.keeper_ticks):
             state = self._seen(service, state)
-        if state.pid and _runs(state.pid, state.ticks):  # it was started again just now
+        if state.pid and _runs(state.pid, state.ticks):  # The service has just been restarted.
             return Status(active=True, pid=state.pid, restarts=state.restarts, run=state.run)
         return Status(
             active=state.again and _runs(state.keeper, state.keeper_ticks),
@@ -121,12 +121,12 @@ class ProcessServices:
         return Unit()
 
     def reload(self) -> None:
-        """There are no units."""
+        """Do nothing, as this manager has no unit files."""
 
     def enable(self, service: Service, *, at_boot: bool) -> None:
-        """Nothing is started at boot here."""
+        """Do nothing, as this manager starts nothing at boot."""
 
-    # ---- inside ---------------------------------------------------------------------------------------------------
+    # ---- Helpers ----------------------------------------------------------------------------------------------------
 
     def _state_file(self, service: Service) -> Path:
         return self._running / f"{checked_name(service.name.replace('@', '_'))}.json"
@@ -145,7 +145,7 @@ class ProcessServices:
         return state if state.boot == boot_id() else msgspec.structs.replace(state, pid=0, keeper=0, exit_code=None)
 
     def _seen(self, service: Service, before: _State) -> _State:
-        """The process is gone and its keeper lives: wait the moment until that has written how it ended."""
+        """Wait up to two seconds for the supervisor to record how the process exited, and return the new state."""
         deadline = time.monotonic() + 2.0
         while (now := self._load(service)) == before and time.monotonic() < deadline:
             if not _runs(before.keeper, before.keeper_ticks):
@@ -169,17 +169,17 @@ class ProcessServices:
 
 
 def boot_id() -> str:
-    """Of this boot of the machine: a pid means nothing after the next."""
+    """Return the kernel's boot ID. A recorded PID is only meaningful within the same boot."""
     return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
 
 
 def uptime() -> float:
-    """Seconds since this boot, time asleep included; nobody can set this clock."""
+    """Return the seconds since boot, including suspend. Setting the system clock does not affect this value."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 def _keep(service: Service, spec: Path) -> None:
-    """Start the service's keeper; it returns when the service runs."""
+    """Start the service's supervisor and return once the service is running."""
     command = [sys.executable, "-I", "-S", keeper.__file__, str(spec)]
     environment = unmarked(os.environ) | dict(service.environment)
     try:

@@ -1,4 +1,4 @@
-"""How busy and how full this host is."""
+"""Measures the host's CPU, memory and disk usage."""
 
 import os
 import time
@@ -10,7 +10,7 @@ _INTERVAL = 0.1
 
 
 def cpu_percent() -> float:
-    """Use of all processors over 0.1 s."""
+    """Return the usage of all CPUs in percent, sampled over 0.1 seconds."""
     first = _cpu_ticks()
     time.sleep(_INTERVAL)
     second = _cpu_ticks()
@@ -19,7 +19,7 @@ def cpu_percent() -> float:
 
 
 def mem_percent() -> float:
-    """Use of the memory, without what the kernel can free."""
+    """Return the memory usage in percent, excluding memory that the kernel can reclaim."""
     try:
         lines = Path("/proc/meminfo").read_text(encoding="ascii").splitlines()
         found = {name: int(rest.split()[0]) for name, _, rest in (line.partition(":") for line in lines)}
@@ -29,14 +29,14 @@ def mem_percent() -> float:
 
 
 def disk_percent(path: Path) -> float:
-    """Use of the file system that holds `path`, as `df` counts it."""
+    """Return the usage in percent of the file system that holds `path`, computed as `df` does."""
     found = _file_system(path)
     used = found.f_blocks - found.f_bfree
     return 100.0 * used / (used + found.f_bavail) if used + found.f_bavail else 100.0
 
 
 def disk_free(path: Path) -> int:
-    """Bytes that may still be written to the file system that holds `path` (or will)."""
+    """Return the available bytes on the file system that holds `path`, which need not exist yet."""
     found = _file_system(path)
     return found.f_bavail * found.f_frsize
 
@@ -51,7 +51,7 @@ def _file_system(path: Path) -> os.statvfs_result:
 
 
 def _cpu_ticks() -> tuple[int, int]:
-    """All ticks and the idle ones (idle and iowait)."""
+    """Return the total and the idle CPU ticks. Idle includes iowait."""
     try:
         numbers = [int(text) for text in Path("/proc/stat").read_text(encoding="ascii").split("\n", 1)[0].split()[1:9]]
     except (OSError, ValueError) as error:

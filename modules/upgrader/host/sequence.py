@@ -1,4 +1,4 @@
-"""Which of several things of ours was made last: by a number in each. A clock may be set, or stand in 1970 at boot."""
+"""Orders manifests and records by sequence number, because the clock may be changed or start at 1970 after a boot."""
 
 from collections.abc import Iterable
 from pathlib import Path
@@ -8,18 +8,18 @@ from msgspec import Struct
 
 
 class _Numbered(Struct):
-    """What a manifest and a record have in common."""
+    """The sequence number field that manifests and records share."""
 
     number: int = 0
 
 
 def age_of(path: Path) -> tuple[int, int]:
-    """Grows from one file to the next that is made; of what has no number, made before we counted, by its time."""
+    """Return a sort key that is larger for newer files. Files without a number are ordered by modification time."""
     return _number(path), _written(path)
 
 
 def next_number(others: Iterable[Path]) -> int:
-    """For what is made after all the others."""
+    """Return a sequence number higher than that of any of the given files."""
     return 1 + max((_number(path) for path in others), default=0)
 
 

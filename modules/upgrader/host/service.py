@@ -1,4 +1,4 @@
-"""The service manager's port: two implementations (`systemd.py`, `process.py`), one contract test for both."""
+"""The service manager interface. `systemd.py` and `process.py` implement it and share one contract test."""
 
 import signal as signals
 from typing import Protocol
@@ -7,83 +7,83 @@ from msgspec import Struct
 
 
 class Service(Struct, frozen=True):
-    """A service, or one run of the tool."""
+    """The definition of a service, or of one keadm run."""
 
     name: str
-    """Without `.service`."""
+    """The unit name without `.service`."""
     argv: tuple[str, ...] = ()
-    """How the process manager starts it; under systemd the unit says it."""
+    """The command line. Only the process manager uses it; systemd reads the unit."""
     restarts: int = 0
-    """How often the process manager starts it again after a failure; under systemd the unit says it."""
+    """The maximum number of restarts after a failure. Only the process manager uses it; systemd reads the unit."""
     environment: tuple[tuple[str, str], ...] = ()
-    """What the process manager adds to its own environment for it."""
+    """Variables that the process manager adds to the inherited environment."""
 
 
 class Status(Struct, frozen=True):
-    """What the service manager knows of a service now."""
+    """The current state of a service, as reported by its manager."""
 
     active: bool = False
     pid: int = 0
-    """Of its main process while it is active."""
+    """The PID of the main process while the service is active."""
     restarts: int = 0
-    """How often it was started again by its manager since somebody started it."""
+    """The number of automatic restarts since the last explicit start."""
     exit_code: int | None = None
-    """Of its last main process, if that ended by itself and anybody saw it."""
+    """The exit code of the last main process, if it exited normally and the exit was observed."""
     signal: int = 0
-    """Number of the signal that ended it."""
+    """The number of the signal that terminated the process."""
     lasted: float | None = None
-    """Seconds from its start to its end."""
+    """Seconds from the start of the process to its exit."""
     run: str = ""
-    """Names its last start in this boot, by whomever; empty: none is known."""
+    """An identifier of the latest start in this boot, whoever caused it. Empty if none is known."""
 
 
 class Unit(Struct, frozen=True):
-    """How a service is started, as its manager knows it; empty where there are no units."""
+    """A service's unit configuration. All fields are empty if the manager has no units."""
 
     files: tuple[str, ...] = ()
-    """The unit file, then its drop-ins, as paths of the host."""
+    """The host paths of the unit file, followed by its drop-ins."""
     enablement: str = ""
-    """Whether it starts at boot, in systemd's words: `enabled`, `disabled`, `static`, …"""
+    """systemd's `UnitFileState`, such as `enabled`, `disabled` or `static`."""
     starts: str = ""
-    """The program that it starts, as a path of the host; empty: it cannot be told."""
+    """The host path of the binary that the unit starts, or empty if unknown."""
 
 
 class ServiceManager(Protocol):
-    """Starts and stops services; blocking. Every method raises `Unavailable` with a sentence when it could not.
+    """A blocking interface for starting and stopping services. Every method raises UnavailableError on failure.
 
-    That is a word to go by: a manager that is silent for a moment has been waited for.
+    Callers need not retry, because implementations already wait out a briefly unresponsive manager.
     """
 
     def start(self, service: Service) -> None:
-        """Start it unless it is active; returns when its process runs (or has ended again already)."""
+        """Start the service unless it is active. Return once its process is running or has already exited."""
 
     def launch(self, service: Service) -> None:
-        """Start it as soon as nothing that must come before is still under way; does not wait for that."""
+        """Queue a start that follows the service's pending dependencies, and return without waiting for them."""
 
     def stop(self, service: Service) -> None:
-        """End it, by force if it will not; returns when it has ended. Nothing happens when it does not run."""
+        """Stop the service if it is running, killing it if necessary, and wait until it has exited."""
 
     def status(self, service: Service) -> Status:
-        """What is known of it; an unknown service is not active."""
+        """Return the service's status. An unknown service is reported as inactive."""
 
     def log_tail(self, service: Service, lines: int) -> list[str]:
-        """The last lines that it wrote since its last start, oldest first."""
+        """Return the last log lines since the service's latest start, oldest first."""
 
     def forget(self, service: Service) -> None:
-        """Keep nothing about a service that has ended."""
+        """Discard the state kept for a service that has exited."""
 
     def unit(self, service: Service) -> Unit:
-        """How it is started; empty where the manager has no files for that."""
+        """Return the service's unit configuration, which is empty if the manager has no unit files."""
 
     def reload(self) -> None:
-        """Read all units again."""
+        """Reload all unit files."""
 
     def enable(self, service: Service, *, at_boot: bool) -> None:
-        """Start it at boot, or not."""
+        """Enable or disable starting the service at boot."""
 
 
 def ended(status: Status) -> str:
-    """How it ended, as the second half of a sentence: `exited with code 1 after 0.3 s`."""
+    """Describe how the process exited, to follow a subject: `exited with code 1 after 0.3 s`."""
     digits = 1 if (status.lasted or 0.0) >= 0.1 else 2
     after = f" after {status.lasted:.{digits}f} s" if status.lasted is not None else ""
     if status.signal:

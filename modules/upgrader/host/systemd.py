@@ -1,4 +1,4 @@
-"""The service manager of most hosts: `systemctl` and `journalctl`, called with argument lists."""
+"""Manages services through `systemctl` and `journalctl`, which are run without a shell."""
 
 import contextlib
 import subprocess
@@ -15,7 +15,7 @@ _ASKING = 20.0
 _RELOADING = 90.0
 _SPARE = 15.0
 _SILENCE = 15.0
-"""Seconds for which systemd may not answer: it starts itself anew when it is upgraded, and drops whoever asks."""
+"""Seconds for which systemd may be unresponsive. It drops requests while it re-executes after its own upgrade."""
 _POLL = 0.1
 _FEW = 20
 _ACTIVE = ("active", "activating", "reloading", "deactivating")
@@ -24,25 +24,25 @@ _SHOWN = (
     "ExecMainExitTimestampMonotonic,InvocationID"
 )
 _OF_UNIT = "FragmentPath,DropInPaths,UnitFileState,ExecStart"
-_EXITED = "1"  # CLD_EXITED; the others (killed, dumped) mean that ExecMainStatus is a signal
+_EXITED = "1"  # CLD_EXITED. For CLD_KILLED and CLD_DUMPED, ExecMainStatus is a signal number.
 _KILLED = ("2", "3")
 _BOOTED = Path("/run/systemd/system")
-"""There where systemd is at work (sd_booted(3))."""
+"""This directory exists if the host was booted with systemd (see sd_booted(3))."""
 _BY_SYSTEMD = range(200, 244)
-"""Exit codes with which systemd says that it could not execute the program (systemd.exec(5))."""
+"""Exit codes that systemd uses when it cannot execute the binary (see systemd.exec(5))."""
 
 
 class SystemdServices:
-    """`ServiceManager` by systemd. Time limits of start and stop are the unit's; ours only guard against silence."""
+    """The systemd `ServiceManager`. The unit's timeouts govern start and stop; those here guard against hangs."""
 
     def __init__(self, *, start_timeout: float, stop_timeout: float, out_of_order: bool = False) -> None:
         self._start_timeout = start_timeout
-        # For who runs in a unit that the service is ordered after, and would wait for itself.
+        # A caller running in a unit that the service is ordered after would otherwise wait for itself.
         self._start = ("systemctl", "start", *(("--job-mode=ignore-dependencies",) if out_of_order else ()))
         self._stop_timeout = stop_timeout
 
     def start(self, service: Service) -> None:
-        self.forget(service)  # one that failed too often refuses to start
+        self.forget(service)  # A unit that has hit its start limit cannot start until it is reset.
         try:
             self._insist(service, self._start, self._start_timeout + _SPARE)
         except UnavailableError as error:
@@ -75,7 +75,7 @@ class SystemdServices:
         said = _journal(lines, (f"_SYSTEMD_INVOCATION_ID={run}",)) if run else []
         if said:
             return said
-        # The journal could not tell any more to which run the lines of so short a life belong.
+        # journald may fail to attribute the output of a very short-lived process to its invocation.
         began = self._shown(service, "ExecMainStartTimestamp")
         since = (f"--since={began}",) if began else ()
         return _journal(lines, (*since, f"_SYSTEMD_UNIT={_unit(service)}"))
@@ -96,19 +96,21 @@ class SystemdServices:
         _run(("systemctl", "enable" if at_boot else "disable", "--quiet", _unit(service)), _RELOADING)
 
     def _insist(self, service: Service, order: Sequence[str], timeout: float) -> None:
-        """Give an order once more that failed though the service has not ended: systemd may not have heard it."""
+        """Run a systemctl command, and retry once if it failed without the service exiting: systemd may have lost
+        it.
+        """
         end = time.monotonic() + timeout
         try:
             _run((*order, _unit(service)), timeout)
         except UnavailableError:
-            status = self.status(service)  # it answers again
+            status = self.status(service)  # Waits until systemd responds again.
             left = end - time.monotonic()
             if status.exit_code is not None or status.signal or left <= 0:
                 raise
             _run((*order, _unit(service)), left)
 
     def _ended_at_once(self, service: Service) -> bool:
-        """It did start: the rest is for who asks for its status."""
+        """Return whether the binary was executed and has already exited, which callers learn from the status."""
         with contextlib.suppress(UnavailableError):
             code = self.status(service).exit_code
             return code is not None and code not in _BY_SYSTEMD
@@ -121,7 +123,7 @@ class SystemdServices:
         return _properties(_show(name, service)).get(name, "")
 
     def _why(self, service: Service, said: str) -> str:
-        """`systemctl` itself only says that it failed; the rest is in the journal."""
+        """Return the cause of a failed start from the journal, because `systemctl` only reports that it failed."""
         with contextlib.suppress(UnavailableError):
             run = self._last_run(service)
             of_systemd = _journal(_FEW, (f"INVOCATION_ID={run}",)) if run else []
@@ -134,7 +136,7 @@ class SystemdServices:
 
 
 def has_unit(name: str) -> bool:
-    """Is there a systemd, and does it know this unit (or template)?"""
+    """Return whether systemd is available and knows this unit or template."""
     try:
         _run(("systemctl", "cat", name), _ASKING)
     except UnavailableError:
@@ -143,12 +145,12 @@ def has_unit(name: str) -> bool:
 
 
 def read_status(text: str) -> Status:
-    """What `systemctl show` says, one `Name=value` a line."""
+    """Parse a status from the `Name=value` lines of `systemctl show`."""
     shown = _properties(text)
     code, status = shown.get("ExecMainCode", ""), _number(shown, "ExecMainStatus")
     began, end = _number(shown, "ExecMainStartTimestampMonotonic"), _number(shown, "ExecMainExitTimestampMonotonic")
     active = shown.get("ActiveState") in _ACTIVE
-    # In a pause between two runs, for as long as its unit says, the last one is known (two states since systemd 254).
+    # The last exit is also known during the delay before a restart, which has two substates since systemd 254.
     ended = not active or shown.get("SubState", "").startswith("auto-restart")
     return Status(
         active=active,
@@ -162,7 +164,9 @@ def read_status(text: str) -> Status:
 
 
 def read_unit(text: str) -> Unit:
-    """As `read_status`; drop-ins that systemd makes up itself (in /run) are nobody's to keep."""
+    """Parse a unit from the output of `systemctl show`. Runtime files under /run are omitted, as they need no
+    backup.
+    """
     shown = _properties(text)
     files = [shown.get("FragmentPath", ""), *shown.get("DropInPaths", "").split()]
     # ExecStart={ path=/usr/bin/edgecore ; argv[]=/usr/bin/edgecore --config … ; … }
@@ -173,7 +177,7 @@ def read_unit(text: str) -> Unit:
 
 
 def _show(names: str, service: Service) -> str:
-    """Properties of a unit. Raises UnavailableError when systemd has been silent for too long."""
+    """Return the named properties of a unit. Raises UnavailableError if systemd stays unresponsive."""
     end = time.monotonic() + _SILENCE
     while True:
         try:
@@ -185,7 +189,7 @@ def _show(names: str, service: Service) -> str:
 
 
 def _journal(lines: int, which: Sequence[str]) -> list[str]:
-    """The last lines, oldest first; what was said a moment ago may not have been written yet."""
+    """Return the last matching journal lines, oldest first, after asking journald to flush pending messages."""
     with contextlib.suppress(UnavailableError):
         _run(("journalctl", "--sync"), _ASKING)
     text = _run(("journalctl", "--no-pager", "--quiet", "--output=cat", f"--lines={lines}", *which), _ASKING)

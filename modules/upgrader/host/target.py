@@ -1,4 +1,4 @@
-"""What is upgraded: a program that is one file, or one that is a tree behind a symlink (product.md 6.3)."""
+"""Copies and replaces the upgrade target, which is either a single binary or a directory tree behind a symlink."""
 
 import contextlib
 import os
@@ -15,43 +15,46 @@ _DIGITS = 12
 
 
 class Program(Protocol):
-    """The installed program. `source` is always a copy as it lies in a backup or in an upgrade's folder."""
+    """The installed program. A `source` argument is always a copy in a backup or staging directory."""
 
     def digest(self) -> str:
-        """Of what is installed; an empty text: nothing that is whole."""
+        """Return the digest of the installed program, or an empty string if it is missing."""
 
     def digest_of(self, source: Path) -> str:
-        """Of a copy; an empty text where there is none."""
+        """Return the digest of a copy, or an empty string if it is missing."""
 
     def size(self) -> int:
-        """Bytes of what is installed; 0 where nothing is."""
+        """Return the size of the installed program in bytes, or 0 if it is missing."""
 
     def save(self, copy: Path) -> int:
-        """Copy what is installed into a folder that is not in its place yet; the copy's bytes."""
+        """Copy the installed program into a backup under construction, and return the size of the copy in bytes."""
 
     def bring(self, source: Path, version: str) -> None:
-        """Whatever can be done while the service still runs. May be done again; changes nothing of what runs."""
+        """Prepare the replacement without affecting the running service. Idempotent."""
 
     def swap(self, source: Path, version: str, *, like_installed: bool) -> None:
-        """Put it in the place of what is installed, durably; after an error the old one stands."""
+        """Replace the installed program with `source`, atomically and durably."""
 
     def trust(self) -> None:
-        """What is installed has proved itself: tools are started from it from now on."""
+        """Mark the installed version as verified, so that keadm is started from it in future."""
 
     def sweep(self) -> None:
-        """Take away what a cut left beside its place."""
+        """Remove temporary files left by an interrupted replacement."""
 
     def forget_others(self, keep: int, newest_first: Sequence[str]) -> None:
-        """Keep what is installed and the newest others, `keep` in all. The digests say which was used last."""
+        """Delete old versions, keeping the installed one and the newest others, `keep` in total.
+
+        `newest_first` lists digests in order of most recent use.
+        """
 
 
 def program_of(files: Files, layout: Layout) -> Program:
-    """By the target's configuration."""
+    """Return the implementation that matches the configured target."""
     return TreeProgram(files, layout) if layout.link else FileProgram(files, layout)
 
 
 class FileProgram:
-    """One file: written beside, synced, renamed."""
+    """A program that is a single file, replaced by writing a temporary file, syncing it and renaming it."""
 
     def __init__(self, files: Files, layout: Layout) -> None:
         self._files = files
@@ -71,25 +74,25 @@ class FileProgram:
         return copy.stat().st_size
 
     def bring(self, source: Path, version: str) -> None:
-        """Nothing: it is written beside its place when it is swapped."""
+        """Do nothing, as `swap` writes the temporary file."""
 
     def swap(self, source: Path, version: str, *, like_installed: bool) -> None:
         del version
         self._files.install(source, self._place, self._place if like_installed else None)
 
     def trust(self) -> None:
-        """The tool is no part of it."""
+        """Do nothing, as keadm is not part of a single-file target."""
 
     def sweep(self) -> None:
         for left in self._place.parent.glob(f".{self._place.name}.new"):
             self._files.remove(left)
 
     def forget_others(self, keep: int, newest_first: Sequence[str]) -> None:
-        """There are none."""
+        """Do nothing, as only one version is installed at a time."""
 
 
 class TreeProgram:
-    """A folder `{version}-{digest}` beside others, and a symlink that says which of them is installed."""
+    """A program kept in sibling directories named `{version}-{digest}`, with a symlink to the installed one."""
 
     def __init__(self, files: Files, layout: Layout) -> None:
         assert layout.link
@@ -120,7 +123,7 @@ class TreeProgram:
         self._brought(source, version)
 
     def swap(self, source: Path, version: str, *, like_installed: bool) -> None:
-        del like_installed  # a tree's modes and owners are its own
+        del like_installed  # A tree keeps its own modes and owners.
         self._point(self._link, self._brought(source, version))
 
     def trust(self) -> None:
@@ -143,22 +146,22 @@ class TreeProgram:
         age = {digest: place for place, digest in reversed(list(enumerate(newest_first)))}
         others.sort(key=lambda tree: age.get(digest_of_tree(tree), len(newest_first)))
         for tree in others[room:]:
-            with contextlib.suppress(OSError):  # the next attempt tries again
+            with contextlib.suppress(OSError):  # The next attempt retries the removal.
                 self._remove(tree)
 
     def _installed(self) -> Path | None:
-        """The folder that the symlink names; None: it names none that is here."""
+        """Return the directory that the symlink points to, or None if it does not exist."""
         return self._target_of(self._link)
 
     def _target_of(self, link: Path) -> Path | None:
         try:
-            tree = self._trees / Path(os.readlink(link)).name  # noqa: PTH115 - a name beside it, whatever stands before
+            tree = self._trees / Path(os.readlink(link)).name  # noqa: PTH115 - only the last component is used
         except OSError:
             return None
         return tree if tree.is_dir() and not tree.is_symlink() else None
 
     def _brought(self, source: Path, version: str) -> Path:
-        """The whole tree in a folder of its own beside the installed one; made unless it is there."""
+        """Return a version directory with the same content as `source`, creating it if there is none."""
         digest = digest_of_tree(source)
         if not digest:
             raise RejectedError(f"There is no program at {source}")
@@ -166,7 +169,7 @@ class TreeProgram:
         if found:
             return found
         name, installed = f"{version}-{digest.partition(':')[2][:_DIGITS]}", self._installed()
-        # Whatever runs from a folder is never taken away, damaged or not.
+        # Never overwrite the installed directory, even if it is damaged, because processes may run from it.
         tree = self._trees / (f"{name}-again" if installed and installed.name == name else name)
         self._copy(source, tree)
         return tree
@@ -192,13 +195,13 @@ class TreeProgram:
         self._files.sync(link.parent)
 
     def _whole(self) -> Iterator[Path]:
-        """Folders that hold such a program, finished ones only."""
+        """Yield the complete version directories."""
         for tree in self._trees.glob("[!.]*"):
             if tree.is_dir() and not tree.is_symlink() and (tree / self._executable).is_file():
                 yield tree
 
     def _remove(self, tree: Path) -> None:
-        """Out of sight first: half a tree is never there, and the next attempt sweeps what a cut leaves."""
+        """Rename a tree to a temporary name and delete it, so a crash leaves only files that `sweep` removes."""
         beside = tree.with_name(f".{tree.name}.new")
         self._files.remove_tree(beside)
         self._files.rename(tree, beside)
@@ -207,6 +210,6 @@ class TreeProgram:
 
 
 def _behind(place: Path, root: Path) -> Path:
-    """The file itself where its place is a symlink, which stays one; links that leave the root are not followed."""
+    """Resolve a symlinked binary so that replacing it preserves the link. Links leaving the root are not followed."""
     real = place.resolve()
     return real if place.is_symlink() and real.is_relative_to(root.resolve()) else place

@@ -1,4 +1,4 @@
-"""A folder of files as one thing: its digest, its size, a copy that is whole."""
+"""Computes the digest and size of a directory tree, and copies it durably."""
 
 import hashlib
 import os
@@ -10,7 +10,7 @@ from modules.upgrader.host.files import Files, digest_of
 
 
 def digest_of_tree(folder: Path) -> str:
-    """`sha256:…` of names, kinds, contents and who may execute what; an empty text where there is no such folder."""
+    """Return a `sha256:…` digest over names, file types, contents and executability, or "" if there is no directory."""
     if folder.is_symlink() or not folder.is_dir():
         return ""
     found = hashlib.sha256()
@@ -20,20 +20,20 @@ def digest_of_tree(folder: Path) -> str:
 
 
 def size_of_tree(folder: Path) -> int:
-    """Bytes of all its files."""
+    """Return the total size of the tree's files in bytes."""
     return sum(path.lstat().st_size for path in walk(folder) if not path.is_dir()) if folder.is_dir() else 0
 
 
 def copy_tree(files: Files, source: Path, target: Path) -> None:
-    """A durable copy of all of it; `target` must not be there. Every single step can be cut.
+    """Copy a tree durably to `target`, which must not exist. A crash at any step leaves a partial copy.
 
-    Modes, owners and extended attributes are the source's; links are copied as links.
+    Modes, owners and extended attributes are preserved, and symlinks are copied as symlinks.
     """
     files.make_directory(target)
     for path in walk(source):
         copy = target / path.relative_to(source)
         if path.is_symlink():
-            files.link(copy, os.readlink(path))  # noqa: PTH115 - as it stands there
+            files.link(copy, os.readlink(path))  # noqa: PTH115 - keeps the link text unchanged
         elif path.is_dir():
             files.make_directory(copy)
         else:
@@ -45,7 +45,7 @@ def copy_tree(files: Files, source: Path, target: Path) -> None:
 
 
 def walk(folder: Path) -> Iterator[Path]:
-    """Everything below it, parents first, in an order that is always the same; links are not followed."""
+    """Yield all entries below a directory in a stable order, parents first, without following symlinks."""
     for path in sorted(folder.iterdir()):
         yield path
         if path.is_dir() and not path.is_symlink():

@@ -1,4 +1,4 @@
-"""Puts a service's unit back as its backup holds it: the unit file, its drop-ins, and whether it starts at boot."""
+"""Restores a service's unit file, drop-ins and enablement from a backup."""
 
 from pathlib import Path, PurePosixPath
 
@@ -23,10 +23,10 @@ def restore_unit(
     *,
     aside: bool,
 ) -> bool:
-    """Put the files of a backup back that lies at `source`, and say to systemd what changed; True: something had.
+    """Restore the unit from the backup at `source`, reload systemd if needed, and return whether anything changed.
 
-    `aside`: drop-ins that the backup does not know are renamed, for they came with what is taken back.
-    Raises RejectedError, Unavailable, OSError.
+    With `aside`, unit files and drop-ins that are not in the backup are renamed to `*.failed`, because they came with
+    the version being rolled back. Raises RejectedError, UnavailableError or OSError.
     """
     saved = [file for file in backup.files if file.role == "unit" and file.name]
     if not saved:
@@ -48,12 +48,12 @@ def restore_unit(
         services.reload()
     enabled = enable_as(services, service, now.enablement, backup.enablement)
     if enabled:
-        files.sync_all()  # systemctl makes its links and goes
+        files.sync_all()  # systemctl does not sync the symlinks it creates.
     return enabled or bool(changed or strange)
 
 
 def enable_as(services: ServiceManager, service: Service, now: str, before: str) -> bool:
-    """Start it at boot, or not, as it was; states that systemd has no word for stay as they are."""
+    """Restore whether the service starts at boot, and return whether it changed. States like `static` are ignored."""
     if before in _AT_BOOT and now not in _AT_BOOT:
         services.enable(service, at_boot=True)
     elif before in _NOT_AT_BOOT and now in _AT_BOOT:
@@ -64,7 +64,7 @@ def enable_as(services: ServiceManager, service: Service, now: str, before: str)
 
 
 def _place(layout: Layout, origin: str) -> Path:
-    """Where systemd looks for units, and nowhere else."""
+    """Resolve the path of a saved unit file. Raises RejectedError if it is outside systemd's unit directories."""
     path = PurePosixPath(origin)
     if ".." in path.parts or not any(path.is_relative_to(folder) for folder in _FOLDERS):
         raise RejectedError(f"The backup names a unit file at {origin}, where no unit belongs")
@@ -72,7 +72,7 @@ def _place(layout: Layout, origin: str) -> Path:
 
 
 def is_current(layout: Layout, backup: Backup, unit_files: tuple[str, ...]) -> bool:
-    """Does the backup hold the configuration and the unit as they are now?"""
+    """Return whether the backup matches the current configuration and unit files."""
     config = backup.file("config")
     if layout.config and digest_of(layout.config) != (config.sha256 if config else ""):
         return False

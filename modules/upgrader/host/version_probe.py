@@ -22,7 +22,7 @@ from modules.upgrader.host import buildinfo
 from modules.upgrader.host.kill import end_group
 
 _NOBODY = 64321
-"""A user id that owns nothing: below those that systemd gives away, above those of people."""
+"""A UID that owns nothing: above the range for regular users, within the range of systemd's dynamic users."""
 _MOST = 64 * 1024
 _BUSY_PAUSE = 0.05
 _ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8", "HOME": "/"}
@@ -60,7 +60,7 @@ _QUERIES = {
 
 
 def version_in(output: str) -> str:
-    """The first version that a program's answer names (`KubeEdge v1.23.0` → `v1.23.0`); empty: none. Pure."""
+    """Return the first version in a program's output (`KubeEdge v1.23.0` → `v1.23.0`), or an empty string."""
     found = _FOUND.search(output)
     if found is None:
         return ""
@@ -68,9 +68,7 @@ def version_in(output: str) -> str:
 
 
 def version_of(program: Path, timeout: float) -> str:
-    """Return the version of the program at this path. Raises RejectedError with the reason if it cannot be
-    determined.
-    """
+    """Return the version of the program at this path. Raises RejectedError if it cannot be determined."""
     try:
         descriptor = os.open(program, os.O_RDONLY | os.O_CLOEXEC)
     except OSError as error:
@@ -92,7 +90,7 @@ def version_of_running(pid: int, target: Target, executable: Path, timeout: floa
 
 
 def runs_from(pid: int, target: Target, executable: Path, copies: Sequence[str] = ()) -> bool:
-    """Does this process run the file that lies at the target's place now, or a copy of a program at one of `copies`?"""
+    """Return whether the process runs the installed file, or a file whose path matches a pattern in `copies`."""
     try:
         if target.format == "elf":
             running, placed = os.stat(f"/proc/{pid}/exe"), executable.stat()  # noqa: PTH116
@@ -104,7 +102,9 @@ def runs_from(pid: int, target: Target, executable: Path, copies: Sequence[str] 
 
 
 def _version(descriptor: int, name: str, timeout: float) -> str:
-    """Takes ownership of the descriptor, so the file that is inspected is also the one that is run."""
+    """Return the version of an open file and close it. The descriptor ensures that the inspected file is the one
+    run.
+    """
     try:
         info = buildinfo.read_build_info(descriptor)
         return version_in(info.kubeedge_version()) or _ask(
@@ -149,7 +149,7 @@ def _sealed_file(content: bytes) -> Iterator[int]:
 
 
 def _end(child: "subprocess.Popen[bytes]", command: str, user: int | None) -> None:
-    """Raises RejectedError where it may not be ended: then nobody waits for it either."""
+    """Kill and reap the child's process group. Raises RejectedError, without waiting, if that is not permitted."""
     assert child.stdout is not None
     child.stdout.close()
     try:
@@ -162,7 +162,10 @@ def _end(child: "subprocess.Popen[bytes]", command: str, user: int | None) -> No
 def _started(
     descriptors: list[int], argv: list[str], timeout: float, user: int | None, confine: Callable[[], None]
 ) -> "subprocess.Popen[bytes]":
-    """Between its fork and its exec, a child of another thread holds what we were writing a moment ago: ETXTBSY."""
+    """Start the sandboxed child, retrying on ETXTBSY.
+
+    Between fork and exec, another thread's child may still hold a write descriptor for the newly written file.
+    """
     deadline = time.monotonic() + timeout
     while True:
         try:
@@ -190,7 +193,7 @@ def _started(
 
 
 def _read(child: "subprocess.Popen[bytes]", deadline: float) -> tuple[str, bool]:
-    """What it says until it ends, says enough, or has no time left; and whether it was in time."""
+    """Read the child's output until EOF, the size limit or the deadline. Also return whether the deadline was met."""
     assert child.stdout is not None
     said = b""
     with selectors.DefaultSelector() as selector:
