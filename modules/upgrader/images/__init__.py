@@ -1,10 +1,10 @@
-"""The image client: verified files out of OCI images, from registries, mirrors, local layouts and archives.
+"""The image client, which extracts verified files from OCI images in registries, mirrors, layouts and archives.
 
-    found = await resolve(request, sources, access=access)              # sizes and digests, nothing written
-    done = await fetch(request, files, sources, work, access=access)    # the wanted files, complete, at their places
+    found = await resolve(request, sources, access=access)  # returns sizes and digests; writes nothing
+    done = await fetch(request, files, sources, work, access=access)  # installs the requested files
 
-`Refused` is permanent (a hostile or wrong image, a policy), `Unavailable` may pass (`work` keeps what was downloaded).
-Importing this package imports neither httpx nor zstandard: they come with the first use.
+`RejectedError` is permanent: the image is malicious, wrong or not allowed. `UnavailableError` is transient, and `work`
+keeps the partial download. httpx and zstandard are imported on first use, not with this package.
 """
 
 from modules.upgrader.images.fetch import fetch, resolve

@@ -1,4 +1,4 @@
-"""Images in a local tar file: an OCI layout in a tar, or what `docker save` writes."""
+"""Reads images from a local tar file, which is either an OCI layout or the output of `docker save`."""
 
 import hashlib
 import posixpath
@@ -23,7 +23,7 @@ _LINKS: Final = 5
 
 
 class ArchiveFiles:
-    """The files of a tar archive, read once for their places."""
+    """An index of the files in a tar archive, built by scanning it once for their offsets."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
@@ -69,7 +69,7 @@ class ArchiveFiles:
 
 
 class _Saved(msgspec.Struct, rename="pascal"):
-    """One image in a `manifest.json` of `docker save`."""
+    """One image in the `manifest.json` that `docker save` writes."""
 
     config: str
     repo_tags: tuple[str, ...] | None
@@ -80,7 +80,7 @@ _SAVED = msgspec.json.Decoder(tuple[_Saved, ...])
 
 
 class DockerImages:
-    """One repository in an archive of `docker save`. It keeps no manifest, so no digest can be pinned."""
+    """One repository in a `docker save` archive. The format keeps no registry manifest, so no digest can be pinned."""
 
     def __init__(self, name: str, files: ArchiveFiles, repository: Repository, limits: Limits) -> None:
         self.name = name
@@ -101,7 +101,7 @@ class DockerImages:
         return self._blobs[blob.digest]
 
     def _document(self, reference: str) -> tuple[bytes, str]:
-        """Write the manifest that the archive lacks; its layers are verified by the configuration's digests."""
+        """Synthesise the manifest that the archive lacks. Layers are verified against the configuration's digests."""
         if reference.startswith("sha256:"):
             raise RejectedError(
                 f"{self.name} comes from 'docker save' and keeps no digest; use an OCI archive for a pin."
@@ -134,7 +134,7 @@ class DockerImages:
 
 
 def read_archive(file: Path, repository: Repository, limits: Limits) -> Images:
-    """Tell which kind of archive it is. Blocking."""
+    """Detect the archive's format and return its images. Blocks."""
     files = ArchiveFiles(file)
     for name, kind in (("index.json", LayoutImages), ("manifest.json", DockerImages)):
         try:

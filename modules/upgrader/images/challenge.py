@@ -1,4 +1,4 @@
-"""What a registry asks for with 401: `WWW-Authenticate` (RFC 9110 11.6.1, distribution's token protocol). Pure."""
+"""Parses a registry's `WWW-Authenticate` challenges (RFC 9110, 11.6.1) and its token server's responses."""
 
 import base64
 import re
@@ -15,10 +15,10 @@ _LONGEST: Final = 8192
 
 
 class Challenge(msgspec.Struct, frozen=True):
-    """One way to prove who one is."""
+    """One authentication challenge."""
 
     scheme: str
-    """In lower case."""
+    """The scheme's name in lower case."""
     parameters: dict[str, str]
 
 
@@ -31,7 +31,7 @@ _TOKEN: Final = msgspec.json.Decoder(_Token)
 
 
 def parse(header: str) -> list[Challenge]:
-    """All challenges of a header; what cannot be understood ends the list."""
+    """Return the challenges in a header, stopping at the first part that cannot be parsed."""
     found: list[Challenge] = []
     at, text = 0, header[:_LONGEST]
     while scheme := _SCHEME.match(text, at):
@@ -46,7 +46,7 @@ def parse(header: str) -> list[Challenge]:
 
 
 def token_address(challenge: Challenge, repository: str) -> str:
-    """Where to get a bearer token that may pull from `repository`."""
+    """Return the URL from which to request a bearer token for pulling from `repository`."""
     realm = challenge.parameters.get("realm", "")
     parts = urlsplit(realm)
     if parts.scheme not in ("http", "https") or not parts.hostname or parts.username is not None:
@@ -59,7 +59,7 @@ def token_address(challenge: Challenge, repository: str) -> str:
 
 
 def read_token(body: bytes) -> str:
-    """The token in a token server's answer."""
+    """Return the token in a token server's response. Raises RejectedError if there is no valid one."""
     try:
         answer = _TOKEN.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
@@ -71,5 +71,5 @@ def read_token(body: bytes) -> str:
 
 
 def basic(username: str, password: str) -> str:
-    """The value of an `Authorization` header."""
+    """Return an `Authorization` header value for basic authentication."""
     return "Basic " + base64.b64encode(f"{username}:{password}".encode()).decode()

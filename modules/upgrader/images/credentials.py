@@ -1,6 +1,6 @@
-"""Who we are at private registries: a file in the form of docker's `config.json`, read when a registry asks.
+"""Reads registry credentials from a file in the format of Docker's `config.json` when a registry requires them.
 
-Nothing of its content is ever part of a sentence, a log or a request file.
+The file's content never appears in an error message, a log or a request file.
 """
 
 import base64
@@ -14,7 +14,7 @@ from modules.upgrader.images.reference import address_of
 
 
 class Credentials(msgspec.Struct, frozen=True, kw_only=True):
-    """A name and a password at one registry."""
+    """A username and password for one registry."""
 
     username: str
     password: str
@@ -39,9 +39,10 @@ _WHOLE_REGISTRY = ("", "v1", "v2")
 
 
 def parse(data: bytes) -> dict[str, Credentials]:
-    """By the `host[:port]` that is connected to. Raises ValueError, without a word of the content.
+    """Return credentials by the `host[:port]` to connect to. Raises ValueError, which never quotes the content.
 
-    What is no name and password (a token of a credential helper), or is for a part of a registry only, is left out.
+    Entries without a username and password, such as credential helper tokens, are skipped. So are entries that apply to
+    only part of a registry.
     """
     try:
         logins = _FILE.decode(data).auths
@@ -66,7 +67,7 @@ def _pair(login: _Login) -> tuple[str, str, str]:
 
 
 def credentials_for(address: str, file: Path | None) -> Credentials | None:
-    """Those for one registry; None: no file is set, or it has none. RejectedError, if it cannot be read. Blocking."""
+    """Return a registry's credentials, or None if there are none. Blocks. Raises RejectedError for an unusable file."""
     if file is None:
         return None
     try:

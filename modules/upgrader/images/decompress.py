@@ -1,4 +1,4 @@
-"""Unpacks layers as a stream: gzip, zstd or plain, told by their first bytes, verified and bounded on the way."""
+"""Streams gzip, zstd and uncompressed layers, detecting the format by magic bytes and checking digest and size."""
 
 import hashlib
 import zlib
@@ -11,12 +11,12 @@ from modules.upgrader.images.tar import Read
 CHUNK: Final = 256 * 1024
 _GZIP: Final = b"\x1f\x8b"
 _ZSTD: Final = b"\x28\xb5\x2f\xfd"
-_ZSTD_SKIPPABLE: Final = b"\x2a\x4d\x18"  # with 0x50 to 0x5f before it
+_ZSTD_SKIPPABLE: Final = b"\x2a\x4d\x18"  # Preceded by a byte from 0x50 to 0x5f.
 _LARGEST_WINDOW: Final = 1 << 27
 
 
 class Measured:
-    """Passes a stream on, and knows the digest and size of what went through."""
+    """A stream wrapper that computes the digest of the data read and enforces a size limit."""
 
     def __init__(self, read: Read, limit: int, what: str, checkpoint: Callable[[], None]) -> None:
         self._read = read
@@ -37,7 +37,7 @@ class Measured:
         return data
 
     def drain(self) -> None:
-        """Read what is left, so that the digest is that of the whole stream."""
+        """Read the remaining data, so that the digest covers the whole stream."""
         while self.read():
             pass
 
@@ -48,11 +48,11 @@ class Measured:
 
 
 BLOCK_WORTH_ASKING: Final = 4096
-"""Reads up to this size do not ask whether the caller still wants the answer."""
+"""Reads of up to this many bytes skip the cancellation check."""
 
 
 def unpacked(read: Read) -> Read:
-    """The stream without its compression."""
+    """Return a reader of the decompressed stream."""
     head = read(CHUNK)
     while 0 < len(head) < len(_ZSTD) and (more := read(CHUNK)):
         head += more
@@ -65,7 +65,7 @@ def unpacked(read: Read) -> Read:
 
 
 class _Pushback:
-    """A stream whose beginning was looked at."""
+    """A stream that first returns the bytes already read to detect its format."""
 
     def __init__(self, head: bytes, read: Read) -> None:
         self._head = head
@@ -79,7 +79,7 @@ class _Pushback:
 
 
 class _Gzip:
-    """One or more gzip members one after the other, as parallel compressors and eStargz write them."""
+    """A reader of one or more concatenated gzip members, as parallel compressors and eStargz write them."""
 
     def __init__(self, source: _Pushback) -> None:
         self._source = source
@@ -117,7 +117,7 @@ class _Gzip:
 def _zstd(source: _Pushback) -> Read:
     import zstandard  # noqa: PLC0415 - only for layers that need it
 
-    # A frame that ends early looks like an end: the digest of the unpacked layer, checked at its end, tells.
+    # A truncated frame looks like a normal end of stream. The digest of the uncompressed layer detects it.
     decompressor = zstandard.ZstdDecompressor(max_window_size=_LARGEST_WINDOW)
     stream = decompressor.stream_reader(cast("IO[bytes]", source), read_across_frames=True)
 

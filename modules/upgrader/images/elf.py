@@ -1,6 +1,6 @@
-"""Is this file a program for this machine? Read from the first bytes of its ELF header. Pure.
+"""Checks from its ELF header that a file is an executable for this machine.
 
-A tag that held the wrong architecture has stopped real nodes (spec/users.md 48): checked before anything is touched.
+Tags that point to the wrong architecture have taken down real nodes, so this is checked before the host is changed.
 """
 
 from typing import Final, NamedTuple
@@ -13,7 +13,7 @@ _PROGRAM_TYPES: Final = (2, 3)  # ET_EXEC, ET_DYN (position independent)
 
 
 class Machine(NamedTuple):
-    """The three fields of an ELF header that say which processors run it."""
+    """The three ELF header fields that identify the processor architecture."""
 
     bits: int
     order: str
@@ -34,7 +34,7 @@ _MACHINES: Final[dict[str, Machine]] = {
 
 
 def machine(header: bytes) -> Machine | None:
-    """Read the machine of an ELF program from its first 20 bytes; None: not an ELF program."""
+    """Return the architecture from a file's first 20 bytes, or None if it is not an ELF executable."""
     bits = {1: 32, 2: 64}.get(header[4] if len(header) >= HEADER_SIZE else 0)
     order = {1: "little", 2: "big"}.get(header[5] if len(header) >= HEADER_SIZE else 0)
     if bits is None or order is None or not header.startswith(_MAGIC):
@@ -45,7 +45,7 @@ def machine(header: bytes) -> Machine | None:
 
 
 def check_elf(header: bytes, path: str, architecture: str) -> None:
-    """Refuse a file that the kernel of this host would not run. `architecture` as images spell it, `arm/v7`."""
+    """Raise RejectedError unless the header matches `architecture`, an OCI name such as `arm/v7`."""
     wanted = _MACHINES.get(architecture.partition("/")[0])
     if wanted is None:
         raise RejectedError(f"Programs for {architecture} cannot be told from others; set this file's check to 'any'.")

@@ -1,4 +1,4 @@
-"""From a request to files on this host: the first source that has the image, its layers, the wanted files."""
+"""Finds the first source that has an image, downloads its layers and extracts the requested files."""
 
 import errno
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -27,7 +27,7 @@ _T = TypeVar("_T")
 
 
 class _Brought(msgspec.Struct, frozen=True):
-    """An image whose layers are on this host."""
+    """An image whose layers are available locally."""
 
     found: Found
     layers: tuple[Layer, ...]
@@ -41,7 +41,7 @@ async def resolve(
     access: Access = _DEFAULT_ACCESS,
     limits: Limits = _DEFAULT_LIMITS,
 ) -> Resolved:
-    """Find the image and its sizes; nothing is written. Raises `RejectedError`, `UnavailableError`."""
+    """Resolve the image's digests and size without writing anything. Raises RejectedError or UnavailableError."""
 
     async def use(images: Images) -> Resolved:
         return (await look(images, request, limits)).image
@@ -58,10 +58,10 @@ async def fetch(
     access: Access = _DEFAULT_ACCESS,
     limits: Limits = _DEFAULT_LIMITS,
 ) -> Fetched:
-    """Place the wanted files, all or none; sources are tried in their order.
+    """Install either all of the requested files or none, trying the sources in order.
 
-    `work` is a directory of this client's own, for one call at a time: after `UnavailableError` (or a cancellation) it
-    keeps what was downloaded and the next call goes on from there; after success and `RejectedError` it is empty.
+    `work` is a private download directory for one call at a time. After UnavailableError or cancellation it keeps the
+    partial download for the next call to resume. After success or RejectedError it is emptied.
     """
     wanted = tuple(files)
     check_files(wanted)
@@ -86,7 +86,7 @@ async def _first(
     limits: Limits,
     use: Callable[[Images], Awaitable[_T]],
 ) -> _T:
-    """What the first source gives that can; if none can, what was wrong with each."""
+    """Return the result of `use` for the first source that succeeds, or raise the combined errors of all."""
     repository = parse_repository(request.image)
     tag_of(request.version)
     if request.pin:
@@ -108,7 +108,7 @@ async def _first(
 def _sum(
     problems: Sequence[RejectedError | UnavailableError], repository: Repository
 ) -> RejectedError | UnavailableError:
-    """One error for all sources; it may pass if one of them may."""
+    """Combine the errors of all sources into one, which is transient if any of them is."""
     if not problems:
         return RejectedError(
             f"This host has no source for images of {repository.host}; set upgrader.images.registry, or a mirror."
@@ -124,7 +124,7 @@ def _sum(
 @asynccontextmanager
 async def _opened(source: Source, repository: Repository, access: Access, limits: Limits) -> AsyncIterator[Images]:
     if isinstance(source, RegistrySource):
-        from modules.upgrader.images import registry  # noqa: PLC0415 - brings httpx
+        from modules.upgrader.images import registry  # noqa: PLC0415 - loads httpx
 
         address = source.host or repository.address
         async with registry.opened(address, source.prefix + repository.path, access, limits) as images:

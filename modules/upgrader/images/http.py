@@ -1,6 +1,6 @@
-"""HTTP to one registry: who may be spoken to without TLS, redirects, authentication, and what errors mean.
+"""The HTTP client for one registry: TLS policy, redirects, authentication and error mapping.
 
-The only file that knows httpx, which is imported with the first use.
+httpx is imported on first use.
 """
 
 import ssl
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
 _REDIRECTS: Final = (301, 302, 303, 307, 308)
 _MOST_HOPS: Final = 5
 _MAY_PASS: Final = (408, 425, 429, 500, 502, 503, 504)
-_CERTIFICATE_DATES: Final = (9, 10)  # not yet, no longer valid: a wrong clock on this side looks the same
+_CERTIFICATE_DATES: Final = (9, 10)  # Not yet valid, or expired. A wrong local clock causes the same errors.
 
 
 class RegistryHttp:
-    """Requests to one registry, with the authorisation that it asked for."""
+    """A client for one registry that authenticates when the registry requires it."""
 
     def __init__(
         self, address: str, repository: str, access: Access, limits: Limits, client: "httpx.AsyncClient"
@@ -42,7 +42,7 @@ class RegistryHttp:
 
     @asynccontextmanager
     async def get(self, path: str, headers: dict[str, str]) -> AsyncIterator["httpx.Response"]:
-        """The answer (200 or 206) to `GET path`, its body not yet read."""
+        """Yield the 200 or 206 response to `GET path`, with its body still unread."""
         with _translated(self._address):
             response = await self._answer(self._base + path, headers)
             try:
@@ -120,7 +120,7 @@ class RegistryHttp:
 
 
 async def read_bounded(response: "httpx.Response", limit: int) -> bytes:
-    """A whole body that must be small."""
+    """Read a whole response body. Raises RejectedError if it exceeds `limit` bytes."""
     pieces, size = [], 0
     async for piece in response.aiter_raw():
         size += len(piece)
@@ -132,7 +132,7 @@ async def read_bounded(response: "httpx.Response", limit: int) -> bytes:
 
 @asynccontextmanager
 async def opened(address: str, repository: str, access: Access, limits: Limits) -> AsyncIterator[RegistryHttp]:
-    """A registry to ask; its connections are closed at the end."""
+    """Yield a client for a registry and close its connections afterwards."""
     import httpx  # noqa: PLC0415
 
     context = await anyio.to_thread.run_sync(_tls, access)
@@ -167,8 +167,8 @@ def _meaning(response: "httpx.Response", address: str) -> RejectedError | Unavai
     return RejectedError(f"Registry {address} answers with HTTP {status}.")
 
 
-class _translated:  # noqa: N801 - reads as a verb where it is used
-    """Turns httpx's errors into ours."""
+class _translated:  # noqa: N801 - named like a function, as context managers usually are
+    """A context manager that converts httpx's exceptions to RejectedError or UnavailableError."""
 
     def __init__(self, address: str) -> None:
         self._address = address

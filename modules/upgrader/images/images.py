@@ -1,4 +1,4 @@
-"""What every source of images can do."""
+"""The interface that every image source implements."""
 
 from pathlib import Path
 from typing import Protocol
@@ -9,24 +9,24 @@ from modules.upgrader.images.unpack import Extent
 
 
 class ImageNotFoundError(RejectedError):
-    """The source works and has no such thing."""
+    """The source is reachable but does not have the requested image or blob."""
 
 
 class Images(Protocol):
-    """One repository at one source. Each method raises `ImageNotFoundError`, `RejectedError` or `Unavailable`."""
+    """One repository at one source. Methods raise ImageNotFoundError, RejectedError or UnavailableError."""
 
     name: str
-    """For people: where this is."""
+    """A description of the source for messages."""
     received: int
-    """Bytes of layers that came over the network."""
+    """The number of layer bytes received over the network."""
     keeps_digests: bool
-    """Whether its documents are the ones that other sources hand out under the same digest."""
+    """Whether the source preserves original manifests, so that their digests match those at other sources."""
 
     async def document(self, reference: str) -> tuple[bytes, str]:
-        """The index or manifest of a tag or digest, and the media type under which it is handed out ("": unsaid)."""
+        """Return the index or manifest for a tag or digest, and its declared media type, which may be empty."""
 
     async def small(self, blob: Descriptor) -> bytes:
-        """A blob that is held in memory: the configuration. Its size and digest have been verified."""
+        """Return a small blob, such as the image configuration, after verifying its size and digest."""
 
     async def layer(self, blob: Descriptor, work: Path) -> Extent:
-        """A blob that is on this host afterwards. Its size and digest have been verified while it came."""
+        """Make a layer available locally, verify its size and digest, and return its location."""

@@ -1,4 +1,4 @@
-"""Puts files at their places whole: written beside, synced, renamed, the folder synced. All of them or none."""
+"""Installs extracted files. All are written under temporary names, checked and synced before any is renamed."""
 
 import contextlib
 import hashlib
@@ -14,7 +14,7 @@ from modules.upgrader.images.request import PlacedFile, WantedFile
 
 
 class Staged:
-    """One file on its way: `.NAME.part` beside its place, readable by nobody else."""
+    """A file being written as `.NAME.part` next to its destination, private to its owner until it is complete."""
 
     def __init__(self, file: WantedFile, made: list[Path]) -> None:
         self.file = file
@@ -38,14 +38,14 @@ class Staged:
             rest = rest[os.write(self._handle, rest) :]
 
     def complete(self) -> None:
-        """All is written: bring it to the disk. Not at the end for all: a folder has more files than may be open."""
+        """Set the mode, then sync and close the file now, as a directory may exceed the limit on open files."""
         self._open()
         os.fchmod(self._handle, self.file.mode & 0o777)
         os.fsync(self._handle)
         self._shut()
 
     def finish(self, architecture: str) -> PlacedFile:
-        """Check what was written; nothing is at the place yet."""
+        """Validate the written content and describe it. The file is not renamed yet."""
         if self.file.policy == "elf":
             check_elf(self._head, self.file.path, architecture)
         digest = f"sha256:{self._hash.hexdigest()}"
@@ -67,7 +67,7 @@ class Staged:
 
 
 class Staging:
-    """All files of one image on their way; leaving it without `commit` leaves the disk as it was."""
+    """A context manager for the files being extracted from one image. Leaving it without `commit` removes them."""
 
     def __init__(self) -> None:
         self.files: list[Staged] = []
@@ -80,7 +80,7 @@ class Staging:
         return staged
 
     def commit(self, architecture: str) -> tuple[PlacedFile, ...]:
-        """Every file is checked and on the disk before the first is renamed."""
+        """Validate all files, then rename them to their destinations and sync the directories."""
         placed = tuple(staged.finish(architecture) for staged in self.files)
         for staged in self.files:
             staged.beside.rename(staged.file.to)
@@ -101,7 +101,7 @@ class Staging:
 
 
 def sync_folder(folder: Path) -> None:
-    """Bring the names in a folder to the disk."""
+    """Sync a directory's entries to disk."""
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(handle)
@@ -110,7 +110,7 @@ def sync_folder(folder: Path) -> None:
 
 
 def make_folders(folder: Path, made: list[Path]) -> None:
-    """Make what is missing of a folder, for its owner only; each one is added to `made`."""
+    """Create a directory and its missing parents with mode 0700, and append each new one to `made`."""
     for path in reversed(list(_missing(folder))):
         path.mkdir(mode=0o700)
         made.append(path)

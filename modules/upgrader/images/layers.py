@@ -1,10 +1,10 @@
-"""Which file is at a path of an image: layers laid over each other, links followed inside the image only. Pure.
+"""Overlays an image's layers in memory to find the file at a path. Links are resolved only within the image.
 
-OCI image specification, "Image Layer Filesystem Changeset": entries of a layer replace what lies below them, `.wh.NAME`
-takes NAME of the layers below away, `.wh..wh..opq` all of a folder. Nothing here has a path of the host.
+This follows "Image Layer Filesystem Changeset" in the OCI image specification: a layer's entries replace those of lower
+layers, `.wh.NAME` removes NAME, and `.wh..wh..opq` empties a directory. Host paths are never involved.
 
-Where unpackers disagree about what a path means (a name twice in one layer, an entry below a symlink), the place is
-*contested*, and a wanted file that depends on it is refused.
+Unpackers disagree about some cases, such as a duplicate name in one layer or an entry below a symlink. Such a path is
+marked as *contested*, and a requested file that depends on it is rejected.
 """
 
 from collections import deque
@@ -16,7 +16,7 @@ from modules.upgrader.images.request import Limits
 from modules.upgrader.images.tar import Kind, Member
 
 Place = tuple[int, int]
-"""Number of the layer, number of the member in it."""
+"""The index of a layer and the index of a member within it."""
 _WHITEOUT: Final = ".wh."
 _OPAQUE: Final = ".wh..wh..opq"
 _MOST_LINKS: Final = 40
@@ -25,14 +25,14 @@ _STEPS_PER_ENTRY: Final = 32
 
 
 class Node:
-    """What is at one path, as far as the layers so far say."""
+    """The entry at one path, according to the layers applied so far."""
 
     __slots__ = ("children", "contested", "executable", "kind", "layer", "place", "size", "target")
 
     def __init__(self, kind: Kind | Literal["missing"], layer: int) -> None:
         self.kind = kind
         self.layer = layer
-        """The last layer that names it or something below it."""
+        """The last layer that contains this path or a path below it."""
         self.place: Place = (0, 0)
         self.size = 0
         self.executable = False
@@ -41,7 +41,7 @@ class Node:
         self.children: dict[str, Node] = {}
 
     def twin(self, layer: int) -> "Node":
-        """Another name for the same content."""
+        """Return a node with the same content, for a hard link."""
         node = Node(self.kind, layer)
         node.place, node.size, node.target, node.contested = self.place, self.size, self.target, self.contested
         node.executable = self.executable
@@ -49,7 +49,7 @@ class Node:
 
 
 class Tree:
-    """The files of an image. Give it the layers from the lowest up, then `find` in it."""
+    """The file tree of an image. Call `apply` for each layer, lowest first, and then look up paths with `find`."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
@@ -61,14 +61,14 @@ class Tree:
         self._steps = 0
 
     def apply(self, members: Iterable[Member]) -> None:
-        """Lay one more layer over the others."""
+        """Apply a layer on top of the previous ones."""
         layer, entries = self._layers, []
         self._layers += 1
         for number, member in enumerate(members):
             parts = self._parts(member)
             *above, last = parts or [""]
             if parts and parts[0].startswith(".wh..wh.") and parts != [_OPAQUE]:
-                continue  # bookkeeping of an old storage driver at the top of a layer
+                continue  # Metadata that the old AUFS storage driver left at the top of a layer.
             if any(part.startswith(_WHITEOUT) for part in above):
                 raise RejectedError(f"The image has an entry below the removal mark of another: {_shown(member.name)}.")
             if last.startswith(_WHITEOUT):
@@ -79,7 +79,7 @@ class Tree:
             self._add(layer, parts, number, member)
 
     def find(self, path: str) -> Node:
-        """The regular file that a program in the image would open at `path`."""
+        """Return the regular file that a process in the image would open at `path`, or raise RejectedError."""
         way = f"{path} in the image"
         node = self._walk(self._root, _split(path), way)
         if node is None:
@@ -94,11 +94,11 @@ class Tree:
         return node
 
     def has(self, path: str) -> bool:
-        """Is there anything at `path`, whatever it is?"""
+        """Return whether an entry of any type exists at `path`."""
         return self._walk(self._root, _split(path), "") is not None
 
     def below(self, path: str) -> list[str]:
-        """All that lies below a folder and is no folder itself, as paths from there; each is to be found by `find`."""
+        """Return the relative paths of all non-directory entries below a directory, to be resolved with `find`."""
         way = f"{path} in the image"
         folder = self._walk(self._root, _split(path), way)
         if folder is None or folder.kind != "folder":
@@ -179,7 +179,7 @@ class Tree:
         return node
 
     def _folder(self, parts: list[str], layer: int) -> Node | None:
-        """The folder at `parts`, made where it is missing; None if something else is on the way."""
+        """Return the directory at `parts`, creating it if needed, or None if a component is not a directory."""
         node = self._root
         for part in parts:
             below = node.children.get(part)
@@ -193,7 +193,7 @@ class Tree:
         return node
 
     def _contest(self, parts: list[str], layer: int) -> None:
-        """An entry lies below something that is no folder: one unpacker follows it, another replaces it."""
+        """Mark an entry below a non-directory as contested: some unpackers follow that parent and others replace it."""
         node, depth = self._root, 0
         while (below := node.children.get(parts[depth])) and below.kind == "folder":
             node, depth = below, depth + 1
@@ -209,7 +209,7 @@ class Tree:
             followed.children[parts[-1]] = ghost
 
     def _walk(self, start: Node, parts: list[str], way: str, *, last: bool = True) -> Node | None:
-        """Follow a path as the kernel would with the image as its root. With `way`: refuse contested places."""
+        """Resolve a path as the kernel would with the image as root. If `way` is set, reject contested paths."""
         stack, todo, links = [start], deque(parts), 0
         while todo:
             part = todo.popleft()

@@ -1,4 +1,4 @@
-"""Images in a local OCI layout: a directory, or a tar file that holds one."""
+"""Reads images from a local OCI layout, stored in a directory or a tar file."""
 
 import hashlib
 from pathlib import Path
@@ -19,10 +19,10 @@ _NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
 
 
 class Files(Protocol):
-    """Files by their name below the top of a layout."""
+    """Access to a layout's files by relative path."""
 
     def find(self, name: str) -> Extent:
-        """Where the file is; `ImageNotFoundError` if it is not."""
+        """Return the location of a file. Raises ImageNotFoundError if it does not exist."""
 
 
 class DirectoryFiles:
@@ -42,7 +42,7 @@ class DirectoryFiles:
 
 
 def read_layout(directory: Path, repository: Repository, limits: Limits) -> "LayoutImages":
-    """A directory's images. UnavailableError: it is not there, as a disk that is not mounted. Blocking."""
+    """Open a layout directory. Blocks. Raises UnavailableError if it is missing, as its disk may not be mounted yet."""
     index = directory / "index.json"
     if not index.exists():
         raise UnavailableError(f"There is no {index}.")
@@ -88,7 +88,7 @@ class LayoutImages:
         return found[0]
 
     def _fit(self, entry: Descriptor, tag: str) -> str:
-        """How an entry names the image: by `name` in full, by its `tag` alone, or "" not at all."""
+        """Return how an index entry matches the image: "name" for the full name, "tag" for the tag alone, or ""."""
         names = [text for key in _NAMES if (text := (entry.annotations or {}).get(key))]
         if any(_is_name(text, self._repository, tag) for text in names):
             return "name"
@@ -116,7 +116,7 @@ class LayoutImages:
 
 
 def read_all(extent: Extent, limit: int) -> bytes:
-    """The bytes of a small file."""
+    """Read a small file. Raises RejectedError if it exceeds `limit` bytes."""
     if extent.size > limit:
         raise RejectedError(f"{extent.file} holds {extent.size:,} bytes where at most {limit:,} are allowed.")
     with open_extent(extent) as read:

@@ -1,6 +1,6 @@
-"""The documents of an image: index, manifest, configuration; and which of an index' manifests is ours. Pure.
+"""Parses an image's index, manifest and configuration, and selects the manifest for this host's platform.
 
-OCI image specification 1.1 and Docker's schema 2, which differ in media types only.
+It supports the OCI image specification 1.1 and Docker's schema 2, which differ only in their media types.
 """
 
 from typing import Final, TypeVar
@@ -47,7 +47,7 @@ _USUAL_VARIANT: Final = {"arm": "v7", "arm64": "v8", "amd64": "v1"}
 
 
 class Platform(msgspec.Struct, frozen=True):
-    """For which machine a manifest is."""
+    """The platform that a manifest targets."""
 
     architecture: str
     os: str
@@ -55,7 +55,7 @@ class Platform(msgspec.Struct, frozen=True):
 
 
 class Descriptor(msgspec.Struct, frozen=True, rename="camel"):
-    """Points to a document or a layer: what it is, its digest, its size in bytes."""
+    """A reference to a document or layer by media type, digest and size in bytes."""
 
     media_type: str
     digest: str
@@ -80,13 +80,13 @@ class Manifest(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class RootFs(msgspec.Struct, frozen=True):
-    """Digests of the layers before compression."""
+    """The digests of the uncompressed layers."""
 
     diff_ids: tuple[str, ...]
 
 
 class Config(msgspec.Struct, frozen=True):
-    """What we read of an image's configuration."""
+    """The fields of an image configuration that the client uses."""
 
     architecture: str
     os: str
@@ -109,7 +109,7 @@ _KIND = msgspec.json.Decoder(_Kind)
 
 
 def decode(decoder: msgspec.json.Decoder[_T], body: bytes, what: str) -> _T:
-    """Read JSON that a stranger wrote; brackets without end are a RecursionError to msgspec."""
+    """Decode untrusted JSON or raise RejectedError. msgspec raises RecursionError for excessive nesting."""
     try:
         return decoder.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
@@ -117,16 +117,16 @@ def decode(decoder: msgspec.json.Decoder[_T], body: bytes, what: str) -> _T:
 
 
 def architecture_of(kernel_name: str) -> str:
-    """How images spell what `uname -m` says."""
+    """Convert the output of `uname -m` to an OCI architecture name."""
     if kernel_name not in _KERNEL_NAMES:
         raise RejectedError(f"Machine {kernel_name!r} is none that images are built for.")
     return _KERNEL_NAMES[kernel_name]
 
 
 def read_document(body: bytes, declared: str = "") -> Index | Manifest:
-    """Tell an index from a manifest by what is in it; `declared` is the media type under which it was handed out.
+    """Parse an index or a manifest, distinguishing them by content. `declared` is the source's media type for it.
 
-    A document that could be read as both is refused, for two clients would then install two different images.
+    A document that is valid as both is rejected, because different clients could install different images from it.
     """
     what = "The image's manifest"
     kind = decode(_KIND, body, what)
@@ -147,9 +147,7 @@ def _strange(kind: _Kind) -> str:
 
 
 def choose(index: Index, architecture: str) -> Descriptor:
-    """The manifest for this architecture, the most fitting variant first; `RejectedError` names what there is
-    instead.
-    """
+    """Return the best manifest for this architecture. Raises RejectedError listing the available platforms."""
     wanted = acceptable(architecture)
     fitting = [(wanted.index(key), entry) for entry in index.manifests if (key := _key(entry)) in wanted]
     if not fitting:
@@ -159,7 +157,7 @@ def choose(index: Index, architecture: str) -> Descriptor:
 
 
 def acceptable(architecture: str) -> tuple[tuple[str, str], ...]:
-    """(architecture, variant) pairs that run on `architecture`, best first; a missing variant is the usual one."""
+    """Return the compatible (architecture, variant) pairs, best first. A missing variant means the default one."""
     name, _, variant = architecture.partition("/")
     variant = variant or _USUAL_VARIANT.get(name, "")
     if name == "arm" and variant in ("v5", "v6", "v7", "v8"):
@@ -182,7 +180,7 @@ def _normal(system: str, architecture: str, variant: str) -> tuple[str, str] | N
 
 
 def check_manifest(manifest: Manifest, limits: Limits) -> int:
-    """Refuse layers that we cannot or will not read; return the bytes of all layers as transferred."""
+    """Reject unsupported or oversized images, and return the total download size of the layers in bytes."""
     if manifest.config.media_type not in CONFIG_TYPES:
         raise RejectedError(
             f"This is not a container image but an artefact of type {manifest.config.media_type[:99]!r}."
@@ -207,7 +205,7 @@ def check_manifest(manifest: Manifest, limits: Limits) -> int:
 
 
 def read_config(body: bytes, manifest: Manifest, architecture: str) -> Config:
-    """Read the configuration and refuse an image whose label says one machine and whose content another."""
+    """Parse the configuration, and reject it if it is for another platform or does not match the manifest."""
     config = decode(CONFIG, body, "The image's configuration")
     wanted = acceptable(architecture)
     unsaid = config.os == "linux" and not config.variant and config.architecture == wanted[0][0]

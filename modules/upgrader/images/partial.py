@@ -1,4 +1,4 @@
-"""A download that survives cuts: the bytes so far, under their digest in the work directory. Blocking."""
+"""Stores resumable downloads in the work directory, named by digest. All functions block."""
 
 import hashlib
 import os
@@ -15,7 +15,7 @@ _CHUNK: Final = 1024 * 1024
 
 
 class Partial:
-    """One blob on its way to this host."""
+    """A partially downloaded blob."""
 
     def __init__(self, work: Path, blob: Descriptor) -> None:
         make_folders(work, [])
@@ -27,10 +27,10 @@ class Partial:
         self._handle = os.open(self._file, flags, 0o600)
         self._read_back()
         self.kept = self.size
-        """Bytes that an earlier call left here."""
+        """The number of bytes left by an earlier download."""
 
     def write(self, data: bytes) -> None:
-        """Take the next bytes; more than the blob has are refused before they are written."""
+        """Append data. Raises RejectedError before writing if the data would exceed the blob's size."""
         if self.size + len(data) > self._blob.size:
             raise RejectedError(
                 f"A layer of the image has more than the {self._blob.size:,} bytes that its manifest names."
@@ -42,14 +42,14 @@ class Partial:
             rest = rest[os.write(self._handle, rest) :]
 
     def restart(self) -> None:
-        """Forget everything so far."""
+        """Discard the downloaded data."""
         os.ftruncate(self._handle, 0)
         os.lseek(self._handle, 0, os.SEEK_SET)
         self._hash = hashlib.sha256()
         self.size = self.kept = 0
 
     def is_right(self) -> bool:
-        """Whether the whole blob is there and has its digest."""
+        """Return whether the blob is complete and matches its digest."""
         return self.size == self._blob.size and f"sha256:{self._hash.hexdigest()}" == self._blob.digest
 
     def extent(self) -> Extent:
@@ -67,7 +67,7 @@ class Partial:
 
 
 def sweep(work: Path, blobs: tuple[Descriptor, ...]) -> None:
-    """Drop what an image that is no longer wanted left behind."""
+    """Delete the partial downloads that do not belong to these blobs."""
     wanted = {_file(work, blob) for blob in blobs}
     for file in work.glob(f"*{_SUFFIX}"):
         if file not in wanted:
@@ -75,7 +75,7 @@ def sweep(work: Path, blobs: tuple[Descriptor, ...]) -> None:
 
 
 def clean(work: Path) -> None:
-    """Drop what was downloaded, and the directory if nothing else is in it."""
+    """Delete all downloads, and the directory if it is then empty."""
     for file in work.glob(f"*{_SUFFIX}"):
         file.unlink()
     if work.is_dir() and not any(work.iterdir()):

@@ -1,6 +1,6 @@
-"""What the owner of a host lets a job install on it: `images.allow` and `images.requireDigest`. Pure.
+"""Enforces the host's image policy, which is set by `images.allow` and `images.requireDigest`.
 
-Whoever may create jobs must not thereby be able to run any image as root on every node (product.md 6.1).
+Permission to create jobs must not imply permission to run any image as root on every node.
 """
 
 import re
@@ -10,13 +10,13 @@ from beehive.errors import RejectedError
 from modules.upgrader.images.reference import DEFAULT_HOST, Repository, parse_repository
 
 KUBEEDGE_ONLY = ("docker.io/kubeedge/installation-package",)
-"""The images that a host allows when its owner says nothing."""
+"""The repositories that are allowed by default."""
 
 
 def check_image(image: str, pin: str, *, allow: Sequence[str], require_digest: bool) -> Repository:
-    """Return the repository that a job's `image` means if this host's owner allows it, else `RejectedError`.
+    """Return the repository that a job's `image` names. Raises RejectedError if the host's policy forbids it.
 
-    A pattern is a repository in full; `*` stands for anything within one part of it, `**` for any number of parts.
+    A pattern matches a fully qualified repository. `*` matches within one path component and `**` across components.
     """
     repository = parse_repository(image)
     if not any(_matches(pattern, repository.name) for pattern in allow):

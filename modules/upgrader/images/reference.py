@@ -1,7 +1,7 @@
-"""Names of images: what a job's `image` and `version` mean, spelled out in full. Pure.
+"""Converts a job's `image` and `version` to a fully qualified image reference.
 
-As Docker normalises them (spec/kubeedge.md 4.7, vectors `rule_v1alpha1_image_repo`): without a host the registry is
-docker.io, there a single word lies under `library/`. A tag or digest in `image` is overridden by the version.
+Names are normalised as Docker does: the default registry is docker.io, where a single-component name gets the prefix
+`library/`. The version overrides any tag or digest in `image`.
 """
 
 import re
@@ -23,35 +23,35 @@ _PATH = re.compile(r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*(?:/[a-z0-9]+(?:(?:\.|
 _TAG = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,127}")
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 _WRITTEN = re.compile(r"(?::[A-Za-z0-9_][A-Za-z0-9._-]{0,127})?(?:@sha256:[0-9a-fA-F]{64})?")
-"""What may stand after a repository."""
+"""The optional tag and digest that may follow a repository name."""
 _VERSION = re.compile(r"v?[0-9]+\.[0-9]+\.[0-9]+(?:[-+.][0-9A-Za-z.+-]+)?")
 _LONGEST = 255
 
 
 class Repository(msgspec.Struct, frozen=True):
-    """A repository in full."""
+    """A fully qualified repository."""
 
     host: str
     path: str
 
     @property
     def name(self) -> str:
-        """`docker.io/kubeedge/installation-package`, the form in which people and policies see it."""
+        """Return the name used in messages and policies, such as `docker.io/kubeedge/installation-package`."""
         return f"{self.host}/{self.path}"
 
     @property
     def address(self) -> str:
-        """`host[:port]` to connect to."""
+        """Return the `host[:port]` to connect to."""
         return address_of(self.host)
 
 
 def address_of(host: str) -> str:
-    """Where a registry answers: Docker's hub does so under another name than its images carry."""
+    """Return a registry's network address. Docker Hub's differs from the host in its image names."""
     return _HUB_ADDRESS if host in (DEFAULT_HOST, *_HUB_ALIASES) else host
 
 
 def parse_repository(image: str) -> Repository:
-    """Read `spec.image`, without its tag or digest. RejectedError: what is no image name."""
+    """Parse `spec.image`, ignoring its tag and digest. Raises RejectedError if it is not a valid image name."""
     text = without_tag(image or DEFAULT_REPOSITORY)
     first, slash, rest = text.partition("/")
     named = bool(slash) and ("." in first or ":" in first or first == "localhost" or first != first.lower())
@@ -73,14 +73,14 @@ def parse_repository(image: str) -> Repository:
 
 
 def without_tag(image: str) -> str:
-    """Drop `@digest` and `:tag`; the colon of a port stays."""
+    """Remove `@digest` and `:tag` from an image name, keeping any registry port."""
     text = image.partition("@")[0]
     head, colon, tail = text.rpartition(":")
     return head if colon and "/" not in tail and not tail.endswith("]") else text
 
 
 def tag_of(version: str) -> str:
-    """The tag of a version: `v1.30.4+k3s1` → `v1.30.4-k3s1`, for a tag may hold no plus sign; `1.12.1` → `v1.12.1`."""
+    """Return a version's tag: `1.12.1` → `v1.12.1`, and `v1.30.4+k3s1` → `v1.30.4-k3s1`, as tags cannot contain `+`."""
     if not _VERSION.fullmatch(version):
         raise RejectedError(f"{version[:_LONGEST]!r} is not a version; write one like v1.23.0.")
     tag = (version if version.startswith("v") else f"v{version}").replace("+", "-")
@@ -90,12 +90,12 @@ def tag_of(version: str) -> str:
 
 
 def in_full(image: str, version: str) -> str:
-    """Repository and tag: `docker.io/kubeedge/installation-package:v1.23.0`."""
+    """Return the repository and tag, such as `docker.io/kubeedge/installation-package:v1.23.0`."""
     return f"{parse_repository(image).name}:{tag_of(version)}"
 
 
 def check_digest(digest: str) -> str:
-    """Return the digest if it is one that we can verify (`sha256:` and 64 hexadecimal digits)."""
+    """Return the digest in lower case. Raises RejectedError unless it is `sha256:` and 64 hexadecimal digits."""
     lowered = digest.lower()
     if not _DIGEST.fullmatch(lowered):
         raise RejectedError(f"{digest[:_LONGEST]!r} is not a digest; write sha256: and 64 hexadecimal digits.")

@@ -1,4 +1,4 @@
-"""Images in a registry, by the OCI distribution protocol: documents whole, layers resumed after every cut."""
+"""Pulls images from a registry with the OCI distribution protocol, resuming interrupted layer downloads."""
 
 import hashlib
 import re
@@ -74,7 +74,7 @@ class RegistryImages:
         try:
             kept = partial.kept
             await self._complete(partial, blob)
-            if kept and not partial.is_right():  # what an earlier call left may have been damaged since
+            if kept and not partial.is_right():  # Data left by an earlier download may have been corrupted.
                 partial.restart()
                 await self._complete(partial, blob)
             if not partial.is_right():
@@ -127,7 +127,7 @@ class RegistryImages:
 
 
 def _continues(response: "httpx.Response", offset: int) -> bool:
-    """Whether the answer begins where we stopped; a server may also answer a range with the whole."""
+    """Return whether the response resumes at `offset`. A server may answer a range request with the whole blob."""
     if response.status_code != 206:
         return False
     found = _CONTENT_RANGE.fullmatch(response.headers.get("content-range", ""))
@@ -137,7 +137,7 @@ def _continues(response: "httpx.Response", offset: int) -> bool:
 
 
 async def _pieces(response: "httpx.Response") -> AsyncIterator[bytes]:
-    """The body in pieces that are worth a thread each; what came before a cut is handed on too."""
+    """Yield the body in chunks large enough to justify a thread call, including data received before an error."""
     import httpx  # noqa: PLC0415
 
     gathered, cut = bytearray(), None
@@ -157,6 +157,6 @@ async def _pieces(response: "httpx.Response") -> AsyncIterator[bytes]:
 
 @asynccontextmanager
 async def opened(address: str, path: str, access: Access, limits: Limits) -> AsyncIterator[RegistryImages]:
-    """The repository `path` at the registry `address`."""
+    """Yield the repository `path` of the registry at `address`."""
     async with http.opened(address, path, access, limits) as door:
         yield RegistryImages(f"Registry {address}", path, access, limits, door)

@@ -1,4 +1,4 @@
-"""What the rest of the upgrader asks of the image client, and what it gets back: plain values only."""
+"""The request and result types of the image client."""
 
 from pathlib import Path
 from typing import Literal
@@ -10,100 +10,102 @@ from beehive.errors import RejectedError
 MIB = 1024 * 1024
 
 Policy = Literal["elf", "any"]
-"""What a file must be before it is placed: an executable for this architecture, or anything."""
+"""The check applied before a file is installed: `elf` requires an executable for this host, `any` checks nothing."""
 
 
 class WantedFile(msgspec.Struct, frozen=True, kw_only=True):
-    """One file to take out of the image. Only `to` decides where on the host it goes; the image never does."""
+    """A file to extract from the image. Only `to` determines its destination; the image cannot influence that."""
 
     path: str
-    """Where the file lies in the image, such as `/usr/local/bin/keadm`; links on the way are followed in the image."""
+    """The path in the image, such as `/usr/local/bin/keadm`. Links are resolved within the image."""
     to: Path
-    """Absolute path on the host. Folders that are missing are made with mode 0700; what is there is replaced whole."""
+    """The absolute destination. Missing directories get mode 0700, and an existing file is replaced atomically."""
     mode: int = 0o700
-    """Permission bits of the placed file; the image's own mode, owner and times are ignored."""
+    """The permission bits of the installed file. The mode, owner and timestamps in the image are ignored."""
     policy: Policy = "elf"
     optional: bool = False
-    """Leave it out where the image has none."""
+    """Whether to skip the file if the image does not contain it."""
     folder: bool = False
-    """All that lies below `path`, each file below `to` under the name that it has there, as 0755 if the image has it so
-    and 0644 otherwise; links become files. `policy` is for those that are wanted by their own names too."""
+    """Whether to extract everything below `path` into `to`. Executables get mode 0755, other files 0644, and links
+    become regular files. `policy` applies only to files that are also requested individually.
+    """
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
-    """What an image may cost this host. All sizes in bytes."""
+    """Limits on the resources that an image may consume. All sizes are in bytes."""
 
     file: int = 512 * MIB
-    """Largest wanted file."""
+    """The maximum size of an extracted file."""
     files: int = 4096
-    """Files of a wanted folder."""
+    """The maximum number of files in an extracted directory."""
     download: int = 2048 * MIB
-    """All layers of one image together, as they are transferred."""
+    """The maximum total download size of an image's layers."""
     unpacked: int = 4096 * MIB
-    """All layers of one image together, unpacked. Nothing of that is written but the wanted files, where each link
-    becomes a file: they may not take more either."""
+    """The maximum total size of the uncompressed layers. Only the requested files are written to disk, and this also
+    limits their total size, counting each link as a file.
+    """
     reserve: int = 0
-    """Must stay free where the wanted files go."""
+    """The space that must remain free at the destination."""
     entries: int = 65_536
-    """Files and folders in all layers together, those included that are only named on the way to another."""
+    """The maximum number of files and directories in all layers, including implied parent directories."""
     names: int = 16 * MIB
-    """Length of all names together."""
+    """The maximum total length of all entry names."""
     document: int = 4 * MIB
-    """Largest index, manifest, configuration or token answer."""
+    """The maximum size of an index, manifest, configuration or token response."""
     layers: int = 128
 
 
 class ImageRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Which image, for which architecture."""
+    """The image to fetch and the architecture to select."""
 
     image: str = ""
-    """The job's `spec.image`: a repository; a tag or digest in it is overridden by `version`. Empty: KubeEdge's."""
+    """The repository from `spec.image`, or empty for KubeEdge's. `version` overrides any tag or digest in it."""
     version: str
     """The job's `spec.version`: `v1.23.0`; `1.23.0` is read as `v1.23.0`, `v1.30.4+k3s1` has the tag `v1.30.4-k3s1`."""
     architecture: str
-    """`amd64`, `arm64`, `arm/v7` … as images spell it; see `manifest.architecture_of` for the kernel's spelling."""
+    """An OCI architecture name such as `amd64` or `arm/v7`. `manifest.architecture_of` converts the kernel's name."""
     pin: str = ""
-    """`sha256:…` of the image index or of this platform's manifest; empty: whatever the tag means now."""
+    """The digest of the image index or of this platform's manifest. If empty, the tag is resolved."""
 
 
 class Resolved(msgspec.Struct, frozen=True, kw_only=True):
-    """An image found, nothing of its layers read yet."""
+    """A resolved image whose layers have not been read."""
 
     reference: str
-    """Repository and tag in full: `docker.io/kubeedge/installation-package:v1.23.0`."""
+    """The full repository and tag, such as `docker.io/kubeedge/installation-package:v1.23.0`."""
     source: str
-    """Where it was found, for people."""
+    """A description of the source for messages."""
     index_digest: str | None
-    """None if the tag leads straight to one platform's manifest."""
+    """The digest of the index, or None if the reference points directly to a manifest."""
     manifest_digest: str | None
-    """Use it as the next request's pin. None only for a docker archive, which keeps no manifest."""
+    """The manifest's digest, which can pin a later request. None for a `docker save` archive, which has none."""
     architecture: str
     layers: int
     size: int
-    """Bytes of all layers as transferred."""
+    """The total download size of the layers in bytes."""
 
 
 class PlacedFile(msgspec.Struct, frozen=True, kw_only=True):
-    """A file that lies complete and synced at its place."""
+    """A file that has been installed and synced at its destination."""
 
     path: str
     to: Path
     size: int
     sha256: str
-    """`sha256:…` of the bytes placed."""
+    """The file's digest, as `sha256:…`."""
 
 
 class Fetched(msgspec.Struct, frozen=True, kw_only=True):
-    """An image whose wanted files are all in place."""
+    """An image whose requested files have all been installed."""
 
     image: Resolved
     files: tuple[PlacedFile, ...]
     received: int
-    """Bytes of layers that this call got over the network from `image.source`, those of a cut transfer included."""
+    """The layer bytes that this call received over the network from `image.source`, including interrupted transfers."""
 
 
 def check_files(files: tuple[WantedFile, ...]) -> None:
-    """Refuse orders that could not be carried out as meant."""
+    """Raise RejectedError if no file is requested, or if a destination is relative, contains `..` or is repeated."""
     if not files:
         raise RejectedError("No file is wanted from the image; name at least one.")
     places = [file.to for file in files]

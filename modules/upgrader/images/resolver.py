@@ -1,4 +1,4 @@
-"""From a tag or a pinned digest to the one manifest for this architecture, every document verified on the way."""
+"""Resolves a tag or pinned digest to the manifest for one architecture."""
 
 import contextlib
 import hashlib
@@ -24,7 +24,7 @@ _NESTED = 3
 
 
 class Found(msgspec.Struct, frozen=True):
-    """An image at a source, nothing of its layers read yet."""
+    """A resolved image with its manifest and configuration. Its layers have not been read."""
 
     image: Resolved
     manifest: Manifest
@@ -32,7 +32,7 @@ class Found(msgspec.Struct, frozen=True):
 
 
 async def look(images: Images, request: ImageRequest, limits: Limits) -> Found:
-    """From tag or pin to the one manifest for this architecture, every document verified."""
+    """Resolve the request at one source, verifying every document on the way to the platform's manifest."""
     tag = tag_of(request.version)
     pin = check_digest(request.pin) if request.pin else ""
     body, declared = await _pinned(images, pin, tag) if pin else await images.document(tag)
@@ -61,7 +61,7 @@ async def look(images: Images, request: ImageRequest, limits: Limits) -> Found:
 
 
 async def _pinned(images: Images, pin: str, tag: str) -> tuple[bytes, str]:
-    """What the pin names, whatever the tag means by now; if it is not there, say what the tag means."""
+    """Fetch the pinned document, wherever the tag points. If it is missing, name the tag's digest in the error."""
     try:
         body, declared = await images.document(pin)
     except ImageNotFoundError as error:

@@ -1,6 +1,6 @@
-"""Where images may come from, in the order in which they are tried, and how registries may be spoken to.
+"""The kinds of image source, and the settings for connecting to registries.
 
-All of it is configuration of the host; nothing here ever comes from a job.
+These values come only from the host's configuration, never from a job.
 """
 
 from pathlib import Path
@@ -11,14 +11,14 @@ import msgspec
 class RegistrySource(
     msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="registry", forbid_unknown_fields=True
 ):
-    """A registry that speaks the OCI distribution protocol: the image's own, or a mirror of it."""
+    """A registry that implements the OCI distribution protocol: either the image's own or a mirror."""
 
     host: str = ""
-    """`host[:port]` of a mirror; empty: the registry that the image names."""
+    """The mirror's `host[:port]`, or empty for the registry in the image name."""
     prefix: str = ""
-    """Put before the repository on this mirror, such as `dockerhub-proxy/`."""
+    """The prefix added to repository names on this mirror, such as `dockerhub-proxy/`."""
     mirrors: str = ""
-    """Only for images of this registry, such as `docker.io`; empty: for all."""
+    """The only registry for whose images this source is used, such as `docker.io`. Empty means all."""
 
 
 class LayoutSource(
@@ -41,20 +41,21 @@ Source = RegistrySource | LayoutSource | ArchiveSource
 
 
 class Access(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How registries are reached."""
+    """The settings for connecting to registries."""
 
     plain_http: tuple[str, ...] = ()
-    """`host[:port]` of those that are spoken to without TLS; every other one must prove itself by a certificate."""
+    """The `host[:port]` of registries that use plain HTTP. All others must present a trusted certificate."""
     ca_file: Path | None = None
-    """PEM file with certificate authorities that are trusted beside the system's."""
+    """A PEM file with CAs to trust in addition to the system's."""
     auth_file: Path | None = None
-    """Names and passwords, in the form of docker's `config.json`; read only when a registry asks who we are. Each is
-    sent to its own registry, and to the token server that this one names."""
+    """A credentials file in the format of Docker's `config.json`, read only when a registry requires authentication.
+    Credentials are sent only to their own registry and to the token server that it names.
+    """
     connect_timeout: float = 10.0
-    """Seconds."""
+    """The connection timeout in seconds."""
     read_timeout: float = 30.0
-    """Seconds of silence after which a transfer counts as cut."""
+    """Seconds without data after which a transfer counts as interrupted."""
     attempts: int = 5
-    """How often in a row a transfer may fail without a single new byte."""
+    """The maximum number of consecutive failed transfers that make no progress."""
     pause: float = 0.5
-    """Seconds before the second attempt, doubled for each further one without progress."""
+    """The initial retry delay in seconds. It doubles with each further failure that makes no progress."""

@@ -1,8 +1,8 @@
-"""A strict reader of tar streams (ustar, GNU, PAX), for layers that a stranger made. Pure.
+"""A strict streaming reader for untrusted tar archives in ustar, GNU and PAX format.
 
-The standard library's reader keeps every member, reads headers of any length into memory, and takes a broken header for
-the end of the archive. This one holds one member at a time, bounds every header, and refuses what two unpackers could
-understand differently: a file must not be one thing to us and another to a container runtime.
+The standard library's reader retains every member, loads headers of any length into memory, and treats a corrupt header
+as the end of the archive. This reader holds one member at a time and limits header sizes. It rejects ambiguous
+archives, so a file cannot mean one thing to Beehive and another to a container runtime.
 """
 
 from collections.abc import Callable, Iterator
@@ -13,7 +13,7 @@ import msgspec
 from beehive.errors import RejectedError
 
 Read = Callable[[int], bytes]
-"""Returns up to n bytes; nothing only at the end."""
+"""A function that returns up to n bytes, and empty bytes only at the end of the stream."""
 Kind = Literal["file", "folder", "symlink", "link", "sparse", "special"]
 
 BLOCK: Final = 512
@@ -36,20 +36,20 @@ _WITHOUT_DATA: Final = (b"1", b"2", b"3", b"4", b"5", b"6")
 
 
 class Member(msgspec.Struct, frozen=True):
-    """One entry of a tar stream, its names as they stand there."""
+    """One entry of a tar stream. Its names are not normalised."""
 
     name: str
     kind: Kind
     target: str
-    """Of a link or symlink."""
+    """The target of a hard link or symlink."""
     size: int
-    """Bytes of data that follow in the stream."""
+    """The number of data bytes that follow in the stream."""
     executable: bool = False
-    """By its owner."""
+    """Whether the owner's execute bit is set."""
 
 
 class _Extras(msgspec.Struct):
-    """What the headers before a member say about it."""
+    """The values from the PAX and GNU extension headers that precede a member."""
 
     pax: dict[str, str] = {}
     name: str | None = None
@@ -57,7 +57,7 @@ class _Extras(msgspec.Struct):
 
 
 class TarReader:
-    """Goes through a stream once: iterate over the members, `read` the data of the current one."""
+    """A single-pass tar reader. Iterate to get the members, and call `read` for the data of the current one."""
 
     def __init__(self, read: Read) -> None:
         self._source = read
@@ -76,7 +76,7 @@ class TarReader:
             yield self._member(block, extras)
 
     def read(self, count: int = _CHUNK) -> bytes:
-        """Up to `count` bytes of the current member; nothing: its end."""
+        """Return up to `count` bytes of the current member, or empty bytes at its end."""
         data = self._source(min(count, self._left)) if self._left else b""
         if self._left and not data:
             raise RejectedError("A layer of the image is cut off.")
@@ -166,7 +166,7 @@ def _once(before: str | None, data: bytes) -> str:
 
 def _name(block: bytes) -> str:
     name = _text(block[:100])
-    if block[257:263] != b"ustar\0":  # GNU tar keeps times where ustar keeps the prefix
+    if block[257:263] != b"ustar\0":  # GNU tar stores timestamps where ustar stores the prefix.
         return name
     prefix = _text(block[345:476] if block[508:512] == b"tar\0" else block[345:500])
     return f"{prefix}/{name}" if prefix else name
@@ -202,13 +202,13 @@ def _check_sum(block: bytes) -> None:
     rest = block[:148] + b" " * 8 + block[156:]
     if stated == sum(rest):
         return
-    signed = sum(byte - 256 if byte > 127 else byte for byte in rest)  # as some old writers count
+    signed = sum(byte - 256 if byte > 127 else byte for byte in rest)  # Some old writers sum signed bytes.
     if stated != signed:
         raise RejectedError("A layer of the image has a broken header, or is no tar archive.")
 
 
 def _records(data: bytes) -> dict[str, str]:
-    """PAX records, `length key=value\\n`; an empty value takes the record back."""
+    """Parse PAX records of the form `length key=value\\n`. An empty value deletes the key."""
     records: dict[str, str] = {}
     at = 0
     while at < len(data):

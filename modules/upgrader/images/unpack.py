@@ -1,7 +1,8 @@
-"""Takes the wanted files out of layers that lie on this host. Blocking: runs in a thread.
+"""Extracts the requested files from local layers. The functions block and are run in a worker thread.
 
-Twice through the layers: first all names, to learn which member is at each wanted path; then the layers that hold one.
-Both times the digests of the layer, packed and unpacked, are verified, so that the bytes placed are those checked.
+The first pass reads the names in all layers to find the member at each requested path. The second pass reads only the
+layers that contain such a member. Both passes verify the compressed and uncompressed digests, so the installed bytes
+are the ones that were checked.
 """
 
 import os
@@ -21,11 +22,11 @@ from modules.upgrader.images.request import Limits, PlacedFile, WantedFile
 from modules.upgrader.images.tar import Read, TarReader
 
 Checkpoint = Callable[[], None]
-"""Raises when the caller does not want the answer any more."""
+"""A callback that raises if the caller has been cancelled."""
 
 
 class Extent(msgspec.Struct, frozen=True):
-    """Where the bytes of a blob lie: a whole file, or a piece of an archive."""
+    """The location of a blob: a whole file, or a byte range within an archive."""
 
     file: Path
     offset: int
@@ -33,7 +34,7 @@ class Extent(msgspec.Struct, frozen=True):
 
 
 class Layer(msgspec.Struct, frozen=True):
-    """One layer on this host, with the digests that its bytes must have before and after unpacking."""
+    """A local layer with its expected digests before and after decompression."""
 
     extent: Extent
     digest: str
@@ -43,9 +44,7 @@ class Layer(msgspec.Struct, frozen=True):
 def extract(
     layers: Sequence[Layer], files: Sequence[WantedFile], architecture: str, limits: Limits, checkpoint: Checkpoint
 ) -> tuple[PlacedFile, ...]:
-    """Place the wanted files, all or none. RejectedError: a hostile image, a path that is not there, the wrong
-    machine.
-    """
+    """Install all requested files or none. Raises RejectedError for a bad image, missing path or wrong architecture."""
     tree = Tree(limits)
     left = limits.unpacked
     for layer in layers:
@@ -68,7 +67,7 @@ def extract(
 
 
 def _check_room(folder: Path, size: int, limits: Limits) -> None:
-    """Before the first byte is written: `size` bytes are about to go to `folder`."""
+    """Check before writing that `size` bytes are within the limit and fit on the file system of `folder`."""
     if size > limits.unpacked:
         raise RejectedError(
             f"The files that are wanted of the image take {size:,} bytes, more than the {limits.unpacked:,} that are"
@@ -83,7 +82,7 @@ def _check_room(folder: Path, size: int, limits: Limits) -> None:
 
 
 def _spread(tree: Tree, files: Sequence[WantedFile]) -> list[WantedFile]:
-    """Every wanted file by its own name; in a folder those that are wanted for themselves too are left to that."""
+    """Expand directory requests into single files. A file that is also requested individually keeps that request."""
     named = [file for file in files if not file.folder and (not file.optional or tree.has(file.path))]
     places = {file.to for file in named}
     for folder in (file for file in files if file.folder):
@@ -107,7 +106,7 @@ def _copy(reader: TarReader, wanted: dict[int, list[Staged]]) -> None:
 
 @contextmanager
 def _opened(layer: Layer, limit: int, checkpoint: Checkpoint) -> Iterator[tuple[TarReader, Measured]]:
-    """A layer to read; when the reader has been used up, its digests are checked."""
+    """Yield a tar reader for a layer, and verify the layer's digests when the context exits normally."""
     with open_extent(layer.extent) as read:
         packed = Measured(read, layer.extent.size, "A layer of the image", checkpoint)
         plain = Measured(unpacked(packed.read), limit, "A layer of the image", checkpoint)
@@ -120,7 +119,7 @@ def _opened(layer: Layer, limit: int, checkpoint: Checkpoint) -> Iterator[tuple[
 
 @contextmanager
 def open_extent(extent: Extent) -> Iterator[Read]:
-    """Open a file, or a piece of it, for reading; never a pipe or a device that would hang or act."""
+    """Open a byte range of a regular file. Pipes and devices are rejected, as reading may hang or have side effects."""
     handle = os.open(extent.file, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
         if not stat.S_ISREG(os.fstat(handle).st_mode):

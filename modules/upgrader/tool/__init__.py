@@ -1,11 +1,11 @@
-"""The tool that swaps a program, verifies it and rolls back by itself; run as `keadm backup|upgrade|rollback edge`.
+"""Beehive's keadm (`keadm backup|upgrade|rollback edge`), which replaces a binary, verifies it and rolls back.
 
-It lives in a process of its own, outlives the agent, and needs neither agent nor cloud to end well.
+It runs in its own process and outlives the agent. It needs neither the agent nor the cloud to finish an attempt.
 """
 
 
 def main(argv: list[str]) -> int:
-    """Run the command line (without the program's name); returns the exit code (0, 1, 2 usage, 3 busy, 78 settings)."""
-    from modules.upgrader.tool.cli import run  # noqa: PLC0415 - light import for who only wants the package
+    """Run keadm with these arguments and return the exit code: 0 success, 1 failure, 2 usage, 3 busy, 78 settings."""
+    from modules.upgrader.tool.cli import run  # noqa: PLC0415 - keeps importing the package cheap
 
     return run(argv)

@@ -1,4 +1,4 @@
-"""`python -m modules.upgrader.tool`: the tool where no `keadm` is installed."""
+"""Runs Beehive's keadm as `python -m modules.upgrader.tool` where the command is not installed."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""The report file before a start: a real EdgeCore that called the tool reads it when it connects (product.md 6.2)."""
+"""Writes KubeEdge's report file before the service starts, because EdgeCore reads it as soon as it connects."""
 
 from msgspec.structs import replace
 
@@ -13,10 +13,11 @@ _ENDS_IN = {Phase.START: Phase.DONE, Phase.VERIFY: Phase.DONE} | dict.fromkeys(U
 
 
 def announced(files: Files, layout: Layout, record: Record) -> Record:
-    """Write what will be true if the coming start goes well; a rollback that begins later writes it anew.
+    """Write the report that will be true if the next start succeeds, and return the record with that report noted.
 
-    Returns the record with what was said. Nothing is done where a job of ours is behind the attempt, for then the agent
-    reads the record, nor when it was said already: it may have been read, and taken away. Raises OSError.
+    A later rollback overwrites the report. Nothing is written for an attempt that the agent started, since the agent
+    reads the record instead. The same report is never written twice, since EdgeCore may already have read and deleted
+    it. Raises OSError.
     """
     end = _ENDS_IN.get(record.phase)
     if record.order.job or end is None:
@@ -29,5 +30,5 @@ def announced(files: Files, layout: Layout, record: Record) -> Record:
 
 
 def is_announced(record: Record, report: Report) -> bool:
-    """Is this what was written before the last start?"""
+    """Return whether this report was already written before the last start."""
     return encode(report).decode() == record.announced

@@ -1,4 +1,4 @@
-"""Attempts from their orders to their verdicts; whoever calls this holds the host's lock."""
+"""Runs attempts to completion and cleans up after them. The caller must hold the host lock."""
 
 import contextlib
 import logging
@@ -27,11 +27,11 @@ from modules.upgrader.tool.request import read_request
 
 _log = logging.getLogger("beehive.tool")
 KEPT = 20
-"""Records of attempts that have ended."""
+"""The number of finished attempts whose records are kept."""
 
 
 def settle(host: Host, *, but: str = "") -> None:
-    """Finish or undo what killed tools left behind, `but` the attempt at hand; only then may anything else begin."""
+    """Finish or roll back every interrupted attempt except `but`. This must precede any new work on the host."""
     for key, record in (untold_records(host.layout) | open_records(host.layout)).items():
         if key != but:
             own = host_of(host, record)
@@ -39,7 +39,7 @@ def settle(host: Host, *, but: str = "") -> None:
 
 
 def host_of(host: Host, record: Record) -> Host:
-    """The host by the settings under which the attempt began: its target may be another by now."""
+    """Return the host with the settings under which the attempt started, since the target may have changed."""
     order = record.order
     with contextlib.suppress(ConfigError):
         _, config = read_request(host.layout.request(unit_key(order.uid, order.attempt)))
@@ -49,14 +49,17 @@ def host_of(host: Host, record: Record) -> Host:
 
 
 def carry_out(host: Host, order: Order, *, undo: bool = False) -> Verdict:
-    """Run an attempt to its verdict, from where its record stands; `undo` rolls back whatever is done already."""
+    """Run or resume an attempt and return its result. With `undo`, roll back an attempt that has already started."""
     key = attempt_key(order.uid, order.attempt)
     record = load_record(host.layout, key)
     return conclude(host, UpgradeExecutor(host, key, record or Record(order=order)), undo=undo and record is not None)
 
 
 def conclude(host: Host, tool: UpgradeExecutor, *, undo: bool = False) -> Verdict:
-    """Run it, then tell EdgeCore's way: the report file, once (EdgeCore takes it away when it has read it)."""
+    """Run the executor, write the report file, and prune old records and versions.
+
+    The report is written only once, because EdgeCore deletes the file after reading it.
+    """
     with logfile.kept(host):
         _log.info("%s begins: %s", tool.key, _what(tool.record.order))
         verdict = tool.run(undo=undo)
@@ -68,7 +71,7 @@ def conclude(host: Host, tool: UpgradeExecutor, *, undo: bool = False) -> Verdic
         if verdict.ok:
             host.program.trust()
         tool.record = replace(tool.record, told=True)
-        with contextlib.suppress(OSError):  # then it is told once more
+        with contextlib.suppress(OSError):  # On failure, a later run writes the report again.
             save_record(host.files, host.layout, tool.key, tool.record)
     prune_records(host.files, host.layout, KEPT)
     forget_outdated(host, tool.record.order)

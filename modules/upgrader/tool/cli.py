@@ -1,4 +1,4 @@
-"""The command line of `keadm` on an edge host, with KubeEdge's flags (spec/kubeedge.md 8.1)."""
+"""The command line of `keadm` on an edge host. It accepts the flags of KubeEdge's keadm."""
 
 import argparse
 import logging
@@ -26,7 +26,7 @@ _IMAGE = "kubeedge/installation-package"
 
 
 def run(argv: Sequence[str]) -> int:
-    """Parse, do, and say how it went; returns the exit code."""
+    """Parse the arguments, run the command, print any error and return the exit code."""
     try:
         arguments = _parser().parse_args(argv)
     except SystemExit as end:  # argparse has printed help or usage
@@ -54,7 +54,7 @@ def _fail(problem: object, code: int) -> int:
 
 
 def _settings_or_default(arguments: argparse.Namespace) -> Config:
-    """Whoever mends a host must not fail for a settings file that is broken too."""
+    """Load the settings. `keadm recover` falls back to the defaults, so a broken file cannot block recovery."""
     try:
         return _settings(arguments)
     except ConfigError as error:
@@ -65,7 +65,7 @@ def _settings_or_default(arguments: argparse.Namespace) -> Config:
 
 
 def _settings(arguments: argparse.Namespace) -> Config:
-    """The section `upgrader` of the agent's own configuration file, then the flags."""
+    """Load the `upgrader` section of the agent's configuration file and apply the flags on top."""
     place: Path = arguments.settings or _SETTINGS
     if not place.exists() and arguments.settings is None:
         text = ""
@@ -131,7 +131,7 @@ def _common(action: argparse.ArgumentParser) -> None:
 
 
 def _deprecated(upgrade: argparse.ArgumentParser) -> None:
-    """KubeEdge's v1alpha1 passes them; without meaning here, but that `--upgradeID` is not asked back."""
+    """Accept the flags that KubeEdge's v1alpha1 jobs pass. All are ignored, but `--upgradeID` skips the prompt."""
     for flag in ("--upgradeID", "--historyID", "--fromVersion", "--type"):
         upgrade.add_argument(flag, default="", help=argparse.SUPPRESS)
     upgrade.add_argument("--disable-backup", action="store_true", help=argparse.SUPPRESS)

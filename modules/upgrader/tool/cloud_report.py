@@ -1,8 +1,8 @@
-"""Tells the cloud the verdict on a job's attempt: `POST /nodeupgrade`, beside what the agent reports (product.md 6.2).
+"""Posts the result of a job's attempt to the cloud (`POST /nodeupgrade`), in case the agent does not start again.
 
-Within a bounded time, after everything else is done, and once more after each boot until the cloud has answered: the
-agent's own report says the same and more, and the cloud counts the attempt once. This one arrives where the agent does
-not come up again. KubeEdge's CloudCore is never told (`Order.is_posted`).
+The POST is keadm's last action. It is retried for a limited time, and again after each boot until the cloud responds.
+The agent's own report carries the same result in more detail, and the cloud counts the attempt once. Nothing is posted
+to KubeEdge's CloudCore (see `Order.is_posted`).
 """
 
 import contextlib
@@ -33,13 +33,13 @@ _log = logging.getLogger("beehive.tool")
 _NO_CHECK_TIME = 0x200000
 """OpenSSL's X509_V_FLAG_NO_CHECK_TIME."""
 _ONE_TRY = 15.0
-"""Seconds; the cloud answers within 10."""
+"""The timeout of one request in seconds. The cloud responds within 10."""
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.5, 10.0
 _SAID = 4096
 
 
 class _About(Struct, frozen=True):
-    """`identity.json`, as `beehive edge join` writes it."""
+    """The fields read from the `identity.json` that `beehive edge join` writes."""
 
     node: str
     cloud: str = ""
@@ -47,7 +47,7 @@ class _About(Struct, frozen=True):
 
 
 class Identity(Struct, frozen=True):
-    """Who tells, and whom."""
+    """The node's name, the cloud's URL and the TLS context for connecting to it."""
 
     node: str
     url: str
@@ -55,7 +55,7 @@ class Identity(Struct, frozen=True):
 
 
 class Word(Struct, frozen=True, rename="pascal"):
-    """The body (spec/kubeedge.md 5.8)."""
+    """The request body of `POST /nodeupgrade`, in KubeEdge's format."""
 
     upgrade_id: str = msgspec.field(name="UpgradeID")
     history_id: str = msgspec.field(name="HistoryID")
@@ -67,16 +67,16 @@ class Word(Struct, frozen=True, rename="pascal"):
 
 
 class Answer(Struct, frozen=True):
-    """What the cloud answered."""
+    """The cloud's response. Status 0 means that none was received."""
 
     status: int
     text: str = ""
     wait: float = 0.0
-    """Seconds that it asks for."""
+    """The `Retry-After` delay in seconds."""
 
 
 def word_of(node: str, order: Order, verdict: Verdict) -> Word:
-    """The verdict in KubeEdge's words; `HistoryID` ties it to this attempt (product.md 4). Pure."""
+    """Convert a result to KubeEdge's format. `HistoryID` identifies the attempt."""
     if verdict.step == "Upgrade":
         status = "upgrade_success"
     else:
@@ -94,12 +94,12 @@ def word_of(node: str, order: Order, verdict: Verdict) -> Word:
 
 
 def is_final(status: int) -> bool:
-    """Is it no use to say it again? Only what may pass is: no answer, too much at once, a fault of the server."""
+    """Return whether a retry is pointless. Only missing responses, 408, 425, 429 and server errors are transient."""
     return not (status == 0 or status in (408, 425, 429) or status >= 500)
 
 
 def tell(host: Host, order: Order, verdict: Verdict, *, now: Callable[[], float] = time.time) -> bool:
-    """Say it until it is heard, refused, or no time is left; False: it is worth saying again. Raises nothing."""
+    """Post the result until it is accepted, rejected or time runs out. Return False if it should be retried later."""
     try:
         identity = load_identity(host.layout.identity, host.config.cloud, now())
     except UnavailableError as error:
@@ -121,9 +121,10 @@ def tell(host: Host, order: Order, verdict: Verdict, *, now: Callable[[], float]
 
 
 def load_identity(folder: Path, config: Cloud, now: float) -> Identity:
-    """Raises UnavailableError when this host has not joined, or its identity cannot be used.
+    """Load the node's identity. Raises UnavailableError if the host has not joined or the identity is unusable.
 
-    With a clock that stands before the certificate began, only the cloud's CA and name are looked at, as by the agent.
+    If the clock is earlier than the start of the node certificate's validity, only the cloud's CA and name are verified
+    and validity dates are ignored, as in the agent.
     """
     try:
         about = msgspec.json.decode((folder / "identity.json").read_bytes(), type=_About)
@@ -147,8 +148,8 @@ def load_identity(folder: Path, config: Cloud, now: float) -> Identity:
 
 
 def post(identity: Identity, body: bytes, timeout: float) -> Answer:
-    """One try; status 0 when there was no answer. Proxies are the environment's; nobody is redirected elsewhere."""
-    request = urllib.request.Request(  # noqa: S310 - https, checked above
+    """Send one request, using the environment's proxies and following no redirects. Status 0 means no response."""
+    request = urllib.request.Request(  # noqa: S310 - load_identity accepts only https
         f"{identity.url}/nodeupgrade", data=body, headers={"Content-Type": "application/json"}, method="POST"
     )
     opener = urllib.request.build_opener(urllib.request.HTTPSHandler(context=identity.context), _Nowhere())
@@ -166,7 +167,7 @@ def post(identity: Identity, body: bytes, timeout: float) -> Answer:
 
 
 class _Nowhere(urllib.request.HTTPRedirectHandler):
-    """Who is redirected would become a GET, and show the certificate to somebody else."""
+    """A handler that blocks redirects, which would turn the POST into a GET and send the certificate elsewhere."""
 
     def redirect_request(
         self,
@@ -177,7 +178,7 @@ class _Nowhere(urllib.request.HTTPRedirectHandler):
         headers: email.message.Message,
         newurl: str,
     ) -> None:
-        """Never."""
+        """Decline the redirect."""
 
 
 def _text(response: io.IOBase | urllib.error.HTTPError) -> str:

@@ -1,4 +1,4 @@
-"""What each command of the tool does."""
+"""Implements keadm's `upgrade`, `rollback`, `backup` and `ctl` commands."""
 
 import argparse
 import asyncio
@@ -38,7 +38,7 @@ _SCRIPT_LIMIT = 600.0
 
 
 def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
-    """`keadm upgrade edge`, asked for by the agent (a request file) or by a person."""
+    """Run `keadm upgrade edge`, from a request file or from command-line flags."""
     if config is None:
         request, config = read_request(arguments.request)
         return _by_request(Host(config), request)
@@ -58,7 +58,7 @@ def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
 
 
 def rollback(arguments: argparse.Namespace, config: Config | None) -> int:
-    """`keadm rollback edge`."""
+    """Run `keadm rollback edge`."""
     assert config is not None
     host = Host(config)
     if arguments.dry_run:
@@ -69,7 +69,8 @@ def rollback(arguments: argparse.Namespace, config: Config | None) -> int:
         settle(host)
         installed = host.installed_or_none() or "unknown"
         if not arguments.historical_version and is_called_by_target(host) and plan.is_as_saved(host, installed):
-            # EdgeCore answers every failed upgrade so, also one that had not begun; an older backup is not meant.
+            # EdgeCore requests a rollback after any failed upgrade, even one that changed nothing. Do not restore an
+            # older backup in that case.
             print(f"{host.service.name} is at {installed}, as it was saved last; nothing to roll back.")
             write_report(host.files, host.layout, report("Rollback", installed, installed))
             return _after(arguments)
@@ -86,7 +87,7 @@ def rollback(arguments: argparse.Namespace, config: Config | None) -> int:
 
 
 def backup(arguments: argparse.Namespace, config: Config | None) -> int:
-    """`keadm backup edge`."""
+    """Run `keadm backup edge`."""
     assert config is not None
     host, installed = Host(config), "unknown"
     if arguments.dry_run:
@@ -107,7 +108,7 @@ def backup(arguments: argparse.Namespace, config: Config | None) -> int:
 
 
 def control(arguments: argparse.Namespace, config: Config | None) -> int:
-    """`keadm ctl confirm|reject`: the owner's word for the upgrade that waits."""
+    """Run `keadm ctl confirm|reject`, which records the administrator's decision on the waiting upgrade."""
     from modules.upgrader.confirmation import say, waiting  # noqa: PLC0415
 
     assert config is not None
@@ -137,25 +138,26 @@ def _by_request(host: Host, request: Request) -> int:
                 settle(host, but=key)
                 verdict = carry_out(host, plan.by_request(host, request), undo=request.undo)
         except OSError as error:
-            if is_healthy(host):  # another start of the tool would only stop it again
+            if is_healthy(host):  # Restarting keadm would only stop the healthy service again.
                 raise
-            raise RuntimeFailedError(of_error(error)) from error  # its unit starts it again: nobody else is left to act
+            # This exit code makes the unit restart keadm, since nothing else would bring the service back.
+            raise RuntimeFailedError(of_error(error)) from error
     else:
-        verdict = record.verdict  # all that is left is to tell it
+        verdict = record.verdict  # Only the reporting remains.
     code = _say(verdict, host)
-    if request.job:  # a person who asked has no job to tell about
-        _tell(host, key)  # nobody waits for this: the host is free, and the verdict stands
+    if request.job:  # A manual attempt has no job to report to.
+        _tell(host, key)  # This delays nothing: the lock is released and the result is persisted.
     return code
 
 
 def _tell(host: Host, key: str) -> None:
-    from modules.upgrader.tool.cloud_report import tell  # noqa: PLC0415 - brings an HTTP client
+    from modules.upgrader.tool.cloud_report import tell  # noqa: PLC0415 - loads an HTTP client
 
     record = load_record(host.layout, key)
     if record is None or not record.order.is_posted:
         return
     if record.verdict and not record.answered and tell(host, record.order, record.verdict):
-        with contextlib.suppress(OSError):  # then it is told once more
+        with contextlib.suppress(OSError):  # On failure, the result is posted again later.
             ended = record.ended or host.layout.record(key).stat().st_mtime
             save_record(host.files, host.layout, key, replace(record, answered=True, ended=ended))
 
@@ -180,8 +182,8 @@ def _by_hand(host: Host, arguments: argparse.Namespace, version: str, lock: Lock
 
 
 async def _brought(host: Host, version: str, image: str, pin: str) -> str:
-    """The verified program's digest; the image is fetched only when it is not here already."""
-    from modules.upgrader import staging  # noqa: PLC0415 - brings the image client
+    """Stage and verify the binary and return its digest. The image is fetched only if it is not staged yet."""
+    from modules.upgrader import staging  # noqa: PLC0415 - loads the image client
     from modules.upgrader.images import check_digest  # noqa: PLC0415
     from modules.upgrader.supply import supply  # noqa: PLC0415
 
@@ -238,7 +240,7 @@ def _after(arguments: argparse.Namespace) -> int:
 
 
 def _run_script(program: Path | None) -> None:
-    """Executed directly, never through a shell."""
+    """Run a `--pre-run` or `--post-run` hook without a shell. Raises RejectedError if it fails."""
     if program is None:
         return
     try:

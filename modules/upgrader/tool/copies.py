@@ -1,7 +1,8 @@
-"""The copy of the data that an attempt makes while the service stands still. One that could not be given back is kept.
+"""Manages the database copy that an attempt takes while the service is stopped.
 
-The next rollback to that version takes it over: a backup made since may hold what the failed version left. Once a later
-attempt has got to another version, and ended or come back as it was meant to, the copy is old, and goes.
+A copy that could not be restored is kept, and the next rollback to that version uses it, because a newer backup may
+contain data left by the failed version. The copy is deleted once a later attempt has reached another version and then
+completed or rolled back successfully.
 """
 
 import contextlib
@@ -19,9 +20,9 @@ from modules.upgrader.tool.record import Order, Record, all_records
 
 
 def take_over(files: Files, layout: Layout, key: str, record: Record) -> Record:
-    """The record of a rollback that was asked for, with what an attempt before it could not give back as its own copy.
+    """Adopt for a requested rollback the copy that an earlier attempt failed to restore, and return the new record.
 
-    It may be done again. Raises OSError.
+    Idempotent. Raises OSError.
     """
     if record.order.event != "Rollback" or came_back(record.order):
         return record
@@ -36,8 +37,10 @@ def take_over(files: Files, layout: Layout, key: str, record: Record) -> Record:
 
 
 def left_for(layout: Layout, version: str, *others: Path) -> tuple[Path, Record] | None:
-    """The newest copy of this version's data that outranks its backup, and the attempt that made it. It may lie in one
-    of the `others` already."""
+    """Return the newest unrestored copy of this version's database and the record of the attempt that took it.
+
+    Such a copy takes precedence over the backup. `others` are paths to which it may already have been moved.
+    """
     for key, before in reversed(all_records(layout).items()):
         if before.verdict and before.saved_database and same(_version(before.order), version):
             for place in (*others, layout.saved_database(key)):
@@ -47,17 +50,19 @@ def left_for(layout: Layout, version: str, *others: Path) -> tuple[Path, Record]
 
 
 def whose(since: float) -> str:
-    """Which data a rollback gives back, where they are a copy's."""
+    """Describe the data that a rollback restores from an earlier attempt's copy instead of from the backup."""
     return f"not the backup's, but those of {rfc3339(since)}, which a failed rollback had left"
 
 
 def clean_up(files: Files, layout: Layout, key: str, ended: Record, *, given_back: bool) -> None:
-    """Of all copies no more than the newest that somebody may still want is left. `given_back`: it is in its place, and
-    only the start failed."""
+    """Delete obsolete database copies, keeping only the newest one that may still be needed.
+
+    `given_back` means that this attempt's copy was restored and only the start of the service failed.
+    """
     failed = came_back(ended.order) or (ended.phase is Phase.ROLLBACK_FAILED and not given_back)
     own = layout.saved_database(key)
     old = [] if failed else [own]
-    got_there = bool(ended.saved_database) and not ended.at_rest  # to another version, which has been at the data
+    got_there = bool(ended.saved_database) and not ended.at_rest  # Another version has accessed the data.
     if own.exists() if failed else ended.phase is Phase.DONE or ended.order.event == "Rollback" or got_there:
         others = all_records(layout).items()
         old += [layout.saved_database(one) for one, record in others if record.verdict and record.number < ended.number]
@@ -68,5 +73,5 @@ def clean_up(files: Files, layout: Layout, key: str, ended: Record, *, given_bac
 
 
 def _version(order: Order) -> str:
-    """Whose data it holds."""
+    """Return the version whose data the attempt's copy contains."""
     return order.from_version if order.event == "Upgrade" else order.to_version

@@ -1,4 +1,4 @@
-"""What a command would do, for `--dry-run`: it looks, and changes nothing, not even a lock file."""
+"""Describes what a command would do, for `--dry-run`. Nothing is written, not even the lock file."""
 
 import asyncio
 import time
@@ -21,15 +21,15 @@ _MB = 1_000_000
 
 
 def backup(host: Host) -> list[str]:
-    """Raises as the command itself would."""
+    """Return the steps of a backup. Raises the same precondition errors as the real command."""
     _check_free(host)
     installed = host.installed()
     return [*_first(host), f"save {installed}: {_size(host)} to {host.layout.backup(installed)}"]
 
 
 def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
-    """Raises as the command itself would before it begins. The image is looked up, nothing of it is fetched."""
-    from modules.upgrader import staging  # noqa: PLC0415 - brings the image client
+    """Return the steps of an upgrade, or raise its precondition errors. The image is resolved but not fetched."""
+    from modules.upgrader import staging  # noqa: PLC0415 - loads the image client
     from modules.upgrader.images import check_digest  # noqa: PLC0415
 
     _check_free(host)
@@ -59,7 +59,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
 
 
 def rollback(host: Host, to: str) -> list[str]:
-    """Raises as the command itself would before it begins."""
+    """Return the steps of a rollback. Raises the same precondition errors as the real command."""
     _check_free(host)
     saved = load_backup(host.layout, to)
     changed = [saved.executable.origin] if host.program.digest() != saved.executable.sha256 else []
@@ -74,7 +74,7 @@ def rollback(host: Host, to: str) -> list[str]:
     what = ", ".join(changed) or "nothing, for all is as it was saved"
     stop, change, start = _swapped(host, f"restore from {host.layout.backup(to)}: {what}")
     installed = host.installed_or_none()
-    if not installed:  # it has broken, and is no way back
+    if not installed:  # The installed binary is broken, so it is not saved as a fallback.
         return [*_first(host), stop, change, start]
     place = host.layout.replaced if same(installed, to) else host.layout.backup(installed)
     keep = f"save {installed}: {_size(host)} to {place}"
@@ -92,7 +92,7 @@ def _check_free(host: Host) -> None:
 
 
 def _first(host: Host) -> list[str]:
-    """What a killed tool left is settled before anything else."""
+    """List the interrupted attempts that would be finished first."""
     return [
         f"first end what was interrupted in {record.phase.value}: {_whose(record.order.job, record.order.attempt)}"
         for record in open_records(host.layout).values()

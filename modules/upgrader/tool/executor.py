@@ -1,4 +1,4 @@
-"""Carries one attempt out: performs a phase, writes down what follows, performs that, until an end."""
+"""Executes the phases of one attempt, persisting each transition before the next phase starts."""
 
 import contextlib
 import logging
@@ -38,7 +38,7 @@ _SAVE_PAUSE = 0.25
 
 
 class UpgradeExecutor:
-    """One run of the tool for one attempt; whoever makes it holds the host's lock."""
+    """One keadm run for one attempt. The caller must hold the host lock."""
 
     def __init__(self, host: Host, key: str, record: Record, now: Callable[[], float] = time.time) -> None:
         self.host = host
@@ -48,7 +48,7 @@ class UpgradeExecutor:
         self.key = key
         self.record = record
         self.now = now
-        self._is_back = False  # nothing is left to be put back; it does not start
+        self._is_back = False  # True if everything was restored but the service does not start.
         self._phases: dict[Phase, Callable[[], None]] = {
             Phase.PREPARE: self._prepare,
             Phase.STOP: self._stop,
@@ -64,7 +64,7 @@ class UpgradeExecutor:
         }
 
     def run(self, *, undo: bool = False) -> Verdict:
-        """Finish or undo the attempt. Raises OSError only when not even its first record can be written."""
+        """Finish or roll back the attempt. Raises OSError only if its very first record cannot be written."""
         if self.record.verdict:
             return self._clean_up(self.record.verdict)
         self._take_up(undo)
@@ -74,10 +74,10 @@ class UpgradeExecutor:
             self._go_on(phase, problem)
         return self._end()
 
-    # ---- from phase to phase --------------------------------------------------------------------------------------
+    # ---- Phase transitions ------------------------------------------------------------------------------------------
 
     def save(self) -> None:
-        """Store the record; a phase begins only after this."""
+        """Persist the record. This must happen before a phase starts."""
         record = self.record
         if record.phase in (Phase.START, Phase.VERIFY):
             record = replace(record, at_rest=False)
@@ -92,14 +92,14 @@ class UpgradeExecutor:
         asked = self.record.order.event == "Rollback"
         standing = Standing(self.record.phase, starts, bool(self.record.undo_problem), asked)
         phase, reason = resume(standing, found), self.record.reason
-        if undo and not asked and phase not in UNDO:  # of a rollback, `undo` says no more than the order
+        if undo and not asked and phase not in UNDO:  # `undo` adds nothing to a requested rollback.
             phase, reason = way_back(standing, found), reason or "a rollback was asked for"
         if phase in UNDO and not reason:
             reason = why_undone(self.record, starts)
         record = numbered(self.layout, self.record)
         began = record.began or self.now()
         self.record = replace(record, phase=phase, starts=starts, reason=reason, began=began)
-        if record.began:  # the target may stand still, which a full disk must not make last
+        if record.began:  # The service may be stopped, so continue even if the disk is full.
             self._save_if_possible()
         else:
             self.save()
@@ -116,13 +116,13 @@ class UpgradeExecutor:
         return Found(old=old, new=new, ended=ended, started=started)
 
     def _perform(self, phase: Phase) -> str:
-        """Do what the phase means; its problem, or an empty text."""
+        """Run one phase and return its error message, or an empty string on success."""
         _log.info("%s begins", phase.value)
         try:
             self._phases[phase]()
         except (BeehiveError, OSError) as error:
             problem = of_error(error)
-        except Exception as error:  # a bug of ours must not leave the host between two versions
+        except Exception as error:  # A bug in keadm must not leave the host between two versions.
             _log.exception("a fault in %s", phase.value)
             problem = f"a fault of the tool in {phase.value}: {type(error).__name__}: {error}"
         else:
@@ -180,7 +180,7 @@ class UpgradeExecutor:
         clean_up(self.files, self.layout, self.key, self.record, given_back=self._is_back)
         return verdict
 
-    # ---- forward --------------------------------------------------------------------------------------------------
+    # ---- Upgrade phases ---------------------------------------------------------------------------------------------
 
     def _prepare(self) -> None:
         order = self.record.order
@@ -188,7 +188,8 @@ class UpgradeExecutor:
             backup = load_backup(self.layout, order.backup)
             self.program.bring(self.layout.backup(order.backup) / backup.executable.name, order.backup)
             if not same(self.host.installed_or_none(), order.from_version):
-                self.record = replace(self.record, kept=False)  # it has broken, and is no way back
+                # The installed binary is broken and cannot be a fallback.
+                self.record = replace(self.record, kept=False)
             else:
                 save_program_ahead(self.files, self.layout)
             return
@@ -201,7 +202,7 @@ class UpgradeExecutor:
             self.program.bring(self.layout.artefact(order.to_version), order.to_version)
 
     def _is_saved(self) -> bool:
-        """By the job's own step, a moment ago: of any other backup the data may be months old."""
+        """Return whether the job's BackUp step saved the current files. Any other backup may hold stale data."""
         try:
             backup = load_backup(self.layout, self.record.order.from_version)
         except RejectedError:
@@ -211,7 +212,7 @@ class UpgradeExecutor:
 
     def _check_artefact(self) -> None:
         order = self.record.order
-        if not order.new_digest:  # its provider brings it
+        if not order.new_digest:  # The provider obtains the binary itself.
             return
         artefact = self.layout.artefact(order.to_version)
         if self.program.digest_of(artefact) != order.new_digest:
@@ -222,11 +223,11 @@ class UpgradeExecutor:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
         before = self.record.last_run
         self._stand_still()
-        if self.record.last_run not in ("", before):  # somebody has started it since, and it may be the new one
+        if self.record.last_run not in ("", before):  # The service was started since, possibly as the new version.
             self.record = replace(self.record, at_rest=False)
 
     def _stand_still(self) -> None:
-        """Whatever is started from now on is what lies on the disk from now on."""
+        """Stop the service and record its last run, so that any later start can be detected."""
         services, service = self.host.services, self.host.service
         services.stop(service)
         self.record = replace(self.record, last_run=services.status(service).run)
@@ -239,18 +240,19 @@ class UpgradeExecutor:
         else:
             copy_database(self.files, database, saved)
             self.record = replace(self.record, saved_database=digest_of(saved))
-        self.record = replace(self.record, at_rest=is_ours(self.record.order))  # another provider starts what it likes
+        # Other providers may start the service themselves.
+        self.record = replace(self.record, at_rest=is_ours(self.record.order))
 
     def _swap(self) -> None:
         self._check_artefact()
         status = self.host.services.status(self.host.service)
-        if status.active or status.run != self.record.last_run:  # somebody started the old one meanwhile
+        if status.active or status.run != self.record.last_run:  # The old version was started again in the meantime.
             self._stand_still()
             self.save()
         self.record = replace(self.record, order=replace_program(self.host, self.record.order))
 
     def announce(self) -> None:
-        """Say in the report file what will be true after the coming start; that it cannot be said stops nothing."""
+        """Write the report file for the expected outcome of the next start. Write errors are ignored."""
         with contextlib.suppress(OSError):
             record = announced(self.files, self.layout, self.record)
             if record != self.record:
@@ -273,9 +275,10 @@ class UpgradeExecutor:
         self._update_keadm()
 
     def _update_keadm(self) -> None:
-        """This ends the phase VERIFY and needs no phase of its own, which an older release could not read.
+        """Update KubeEdge's keadm at the end of the VERIFY phase, where it adds no downtime.
 
-        It adds no downtime there. After a power cut the attempt either verifies again or restores the backup.
+        It has no phase of its own because an older release could not read such a record. After a power loss the attempt
+        either verifies again or restores the backup.
         """
         order = self.record.order
         extracted = load_extracted(self.layout, order.to_version) if is_kubeedges(self.layout.keadm) else None
@@ -287,10 +290,10 @@ class UpgradeExecutor:
             since = self.record.stopped_at if self.record.stopped_boot == boot_id() else 0.0
             self.record = replace(self.record, down=max(0.0, uptime() - since))
 
-    # ---- back -----------------------------------------------------------------------------------------------------
+    # ---- Rollback phases --------------------------------------------------------------------------------------------
 
     def _keep_replaced(self) -> None:
-        """What is not whole needs no way back; whatever else cannot be saved now is not replaced."""
+        """Back up the version being replaced. A damaged one is skipped; any other failure cancels the rollback."""
         try:
             place = kept_in(self.layout, self.record.order)
             self.host.back_up(self.record.order.from_version, replaced=True, place=place)

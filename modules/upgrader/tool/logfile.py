@@ -1,4 +1,4 @@
-"""The tool's log on this host, beside what its unit's journal keeps: it is there after a reboot, and bounded."""
+"""Writes keadm's log to a size-limited file, which survives a reboot even where the systemd journal does not."""
 
 import contextlib
 import logging
@@ -10,12 +10,12 @@ from modules.upgrader.host.host import Host
 
 NAME = "keadm.log"
 LARGEST = 512 * 1024
-"""Bytes; there is one older file of this size beside it."""
+"""The maximum size of the log in bytes. One rotated file of the same size is kept."""
 
 
 @contextlib.contextmanager
 def kept(host: Host) -> Iterator[None]:
-    """Meanwhile every line goes to the file too. A disk that takes none stops nothing."""
+    """Copy keadm's log messages to the log file within this context. Write errors are ignored."""
     handler = _handler(host)
     if handler is None:
         yield
@@ -45,7 +45,7 @@ def _handler(host: Host) -> RotatingFileHandler | None:
 
 
 class _Quiet(RotatingFileHandler):
-    """Its own failures are nobody's."""
+    """A rotating file handler that ignores its own write errors."""
 
-    def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - logging's name
+    def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - overrides a method of logging.Handler
         del record

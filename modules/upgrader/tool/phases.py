@@ -1,8 +1,8 @@
-"""The phases of the tool, and where a restarted tool goes on. Pure.
+"""keadm's state machine: its phases, their transitions, and where a restarted keadm resumes. It does no I/O.
 
-Forward: prepare, stop, save the database, swap, start, verify. Back: stop, restore, start, verify. Until the swap
-nothing of the host has changed but that the service may stand still: then going back is to start it.
-A rollback that was asked for goes the same way back, and keeps what it replaces (`asked.py`).
+An upgrade prepares, stops the service, saves the database, replaces the binary (`swap`), starts and verifies. A
+rollback stops, restores, starts and verifies. Before the swap the only change is that the service may be stopped, so
+rolling back just starts it. A requested rollback also saves what it replaces (see `manual_rollback.py`).
 """
 
 import enum
@@ -13,7 +13,7 @@ from msgspec import Struct
 
 
 class Phase(enum.Enum):
-    """What is begun; the last three are ends."""
+    """The phase that an attempt has entered. The last three are terminal."""
 
     PREPARE = "prepare"
     STOP = "stop"
@@ -45,7 +45,7 @@ NEXT: Mapping[Phase, tuple[Phase, Phase]] = MappingProxyType(
         Phase.SWAP: (Phase.START, Phase.UNDO_STOP),
         Phase.START: (Phase.VERIFY, Phase.UNDO_STOP),
         Phase.VERIFY: (Phase.DONE, Phase.UNDO_STOP),
-        # A rollback goes on as far as it can: a program that will not stop must not keep the old one off the disk.
+        # A rollback continues as far as it can: the old binary is restored even if the service does not stop.
         Phase.UNDO_STOP: (Phase.UNDO_RESTORE, Phase.UNDO_RESTORE),
         Phase.UNDO_KEEP: (Phase.UNDO_RESTORE, Phase.UNDO_START),
         Phase.UNDO_RESTORE: (Phase.UNDO_START, Phase.UNDO_START),
@@ -56,36 +56,36 @@ NEXT: Mapping[Phase, tuple[Phase, Phase]] = MappingProxyType(
 
 
 class Standing(Struct, frozen=True):
-    """What a restarted tool knows: its record."""
+    """The part of an attempt's record that determines where a restarted keadm resumes."""
 
     phase: Phase
     starts: int
-    """With this one."""
+    """The number of keadm starts for this attempt, including the current one."""
     restore_failed: bool = False
     asked: bool = False
-    """The attempt is itself a rollback that was asked for."""
+    """Whether the attempt is itself a requested rollback."""
 
 
 class Found(Struct, frozen=True):
-    """What a restarted tool finds: whose complete program lies at the target's place, and how its service is."""
+    """The host state that a restarted keadm observes: which binary is installed, and what the service did."""
 
     old: bool
     new: bool
-    """Both, when an attempt brings the very program that is there."""
+    """Both `old` and `new` are true if the attempt installs a binary identical to the current one."""
     ended: bool = False
-    """The service has ended by itself: its manager knows how, or saw it start after the old version stood still."""
+    """Whether the service is down and its manager knows its exit status or saw it start after keadm stopped it."""
     started: bool = False
-    """The service was started, by whomever, after the old version stood still."""
+    """Whether anyone started the service after keadm stopped the old version."""
 
 
 def after(phase: Phase, *, ok: bool, undo_failed: bool = False) -> Phase:
-    """The next phase. A rollback in which something could not be put back ends as failed, whatever runs then."""
+    """Return the next phase. A rollback that could not restore everything ends as failed even if the service runs."""
     following = NEXT[phase][0 if ok else 1]
     return Phase.ROLLBACK_FAILED if following is Phase.ROLLED_BACK and undo_failed else following
 
 
 def resume(standing: Standing, found: Found) -> Phase:
-    """Where a restarted tool goes on; evidence first, never a guess (architecture.md 6, Resume)."""
+    """Return the phase at which a restarted keadm resumes. The observed state takes precedence over the record."""
     phase = standing.phase
     if phase in ENDS:
         return phase
@@ -98,16 +98,18 @@ def resume(standing: Standing, found: Found) -> Phase:
     if phase in (Phase.STOP, Phase.SAVE):
         return Phase.STOP if found.old else Phase.UNDO_STOP
     if found.new:
-        # No second swap, no second copy of data that the new version may have changed, and no second start of one that
-        # is known to have ended.
+        # Do not replace the binary again, copy data that the new version may have changed, or restart a version that is
+        # known to have exited.
         tried = found.ended and (found.started or phase is Phase.VERIFY)
         return Phase.VERIFY if tried else Phase.START
     return Phase.STOP if found.old and phase is Phase.SWAP else Phase.UNDO_STOP
 
 
 def way_back(standing: Standing, found: Found) -> Phase:
-    """Where going back begins: until the swap, what was there before need only be started. A rollback that was asked
-    for wants something else than what is there, even where the program is the same."""
+    """Return the first phase of a rollback. Before the swap, it is enough to start the old version.
+
+    A requested rollback always restores, because the backup may differ from the host even if the binary is the same.
+    """
     untouched = standing.phase in BEFORE_SWAP and found.old and not standing.asked
     return Phase.UNDO_START if untouched else Phase.UNDO_STOP
 

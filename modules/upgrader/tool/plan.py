@@ -1,4 +1,4 @@
-"""What an attempt is to do, worked out from the host as it is now."""
+"""Builds the plan (`Order`) of an attempt from the current state of the host."""
 
 import contextlib
 
@@ -14,7 +14,7 @@ from modules.upgrader.tool.result import rollback_to
 
 
 def by_request(host: Host, request: Request) -> Order:
-    """What the agent asked for: the order that stands in the attempt's record, or a new one."""
+    """Return the plan for a request: the one in the attempt's record if it exists, otherwise a new one."""
     record = load_record(host.layout, attempt_key(request.uid, request.attempt))
     if record:
         return record.order
@@ -36,7 +36,7 @@ def by_request(host: Host, request: Request) -> Order:
 
 
 def upgrade_by_hand(host: Host, uid: str, from_version: str, to_version: str, digest: str) -> Order:
-    """What a person asked for."""
+    """Return the plan for a manual upgrade."""
     old = host.program.digest()
     return Order(
         uid=uid,
@@ -49,7 +49,7 @@ def upgrade_by_hand(host: Host, uid: str, from_version: str, to_version: str, di
 
 
 def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str = "", attempt: int = 0) -> Order:
-    """Back to a backup: for the phases, "old" is what the backup holds. RejectedError when it is not whole."""
+    """Return the plan for restoring a backup, whose binary is `old_digest`. Raises RejectedError if it is damaged."""
     program = load_backup(host.layout, backup).file("executable")
     assert program is not None
     return Order(
@@ -66,7 +66,7 @@ def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str =
 
 
 def how_to_mend(host: Host, backup: str) -> str:
-    """What a person types after a rollback that failed: the backup that should be there, another, or an image again."""
+    """Return the command that repairs a failed rollback: restore this backup or the newest one, or reinstall."""
     whole = [version for _, version, _ in _backups(host)]
     if not backup or backup in whole:
         return rollback_to(backup)
@@ -74,18 +74,18 @@ def how_to_mend(host: Host, backup: str) -> str:
 
 
 def how_to_start(host: Host) -> str:
-    """What a person types where all is in its place, and does not run, or is up and hangs: only a restart does both."""
+    """Return the command for a restored service that is down or hung. A restart covers both cases."""
     return f"{'systemctl ' if host.config.service_manager == 'systemd' else ''}restart {host.service.name}"
 
 
 def is_as_saved(host: Host, installed: str) -> bool:
-    """Is the newest backup that of the installed program, byte by byte?"""
+    """Return whether the newest backup contains exactly the installed binary."""
     found = _backups(host, replaced=False)
     return bool(found) and found[-1][1] == installed and found[-1][2] == host.program.digest()
 
 
 def last_backup(host: Host, installed: str) -> str:
-    """The newest whole backup of another version than the installed one."""
+    """Return the newest intact backup's version other than `installed`. Raises RejectedError if there is none."""
     others = [name for _, name, _ in _backups(host, replaced=False) if name != installed]
     if not others:
         raise RejectedError(f"There is no backup of another version in {host.layout.backups}; nothing to roll back to")
@@ -93,7 +93,10 @@ def last_backup(host: Host, installed: str) -> str:
 
 
 def _backups(host: Host, *, replaced: bool = True) -> list[tuple[tuple[int, int], str, str]]:
-    """Of all whole backups, oldest first: its age, its version, its program's digest; or but for the `replaced`."""
+    """Return the sort key, version and binary digest of each intact backup, oldest first.
+
+    With `replaced=False`, backups made by a rollback are left out.
+    """
     found = []
     for folder in host.layout.backups.glob("[!.]*"):
         with contextlib.suppress(RejectedError, OSError):

@@ -1,6 +1,7 @@
-"""What replaces the program when `upgradeTool` is not `keadm`: the image's own keadm, or a command of the host's owner.
+"""Replaces the binary through the job's `upgradeTool`: Beehive's keadm, the image's keadm, or a configured command.
 
-It is run in our unit, between our backup and our verification, and rolled back like everything else (product.md 6.3).
+An external provider runs in keadm's unit, between Beehive's backup and verification, and is rolled back in the same way
+as the built-in one.
 """
 
 import os
@@ -28,7 +29,7 @@ from modules.upgrader.tool.record import Order
 _KUBEEDGE = Provider(
     run=("{keadm}", "upgrade", "edge", "--force", "--toVersion", "{version}", "--image", "{image}"),
 )
-"""KubeEdge's command line (spec/kubeedge.md 7.5); without `--image` where the job names none."""
+"""The command line of KubeEdge's keadm. `--image` is omitted if the job names no image."""
 _ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "LANG": "C.UTF-8",
@@ -38,20 +39,18 @@ _TAIL = 16 * 1024
 
 
 def is_ours(order: Order) -> bool:
-    """Does our own tool replace the program?"""
+    """Return whether Beehive's keadm replaces the binary itself."""
     return order.tool == KEADM
 
 
 def replace_program(host: Host, order: Order) -> Order:
-    """Bring the new program to its place; the order, with the digest of what is there now. Raises RejectedError,
-    OSError.
-    """
+    """Install the new binary and return the plan updated with its digest. Raises RejectedError or OSError."""
     if is_ours(order):
         host.program.swap(host.layout.artefact(order.to_version), order.to_version, like_installed=True)
         found, blame = host.program.digest(), "what was written; the disk is faulty"
     else:
         _have_it_replaced(host, order)
-        host.files.sync_all()  # before the record says that it is there
+        host.files.sync_all()  # The binary must be durable before the record says it is installed.
         found, blame = host.program.digest(), "the program of the image that was checked"
         if found == order.old_digest != order.new_digest:
             raise RejectedError(f"{order.tool} ended well and replaced nothing")
@@ -61,19 +60,19 @@ def replace_program(host: Host, order: Order) -> Order:
 
 
 def _have_it_replaced(host: Host, order: Order) -> None:
-    """Run the provider to its end. Raises RejectedError with its last words."""
+    """Run an external provider to completion. Raises RejectedError with its last line of output if it fails."""
     provider = _KUBEEDGE if order.tool == IMAGE_KEADM else host.config.providers.get(order.tool)
     if provider is None:
         raise RejectedError(f"upgradeTool {order.tool!r} is not known on this host any more")
     if provider.image:
         _check_keadm(host, order)
     argv = argv_of(provider, _places(host, order))
-    with lent(host.layout.lock):  # KubeEdge's keadm takes the mere existence of our lock's file for another keadm
+    with lent(host.layout.lock):  # KubeEdge's keadm does not run while the lock file exists.
         _run(host, order, argv, provider.timeout)
 
 
 def argv_of(provider: Provider, places: Mapping[str, str]) -> tuple[str, ...]:
-    """The command with its places filled in, one word each; a flag whose value is empty is left out. Pure."""
+    """Return the provider's arguments with placeholders substituted. A flag whose value is empty is omitted."""
     words: list[str] = []
     for word in provider.run:
         filled = _filled(word, places)
@@ -85,7 +84,7 @@ def argv_of(provider: Provider, places: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def _filled(word: str, places: Mapping[str, str]) -> str:
-    """A value is never read for places again: what a job says is no template."""
+    """Substitute placeholders in a single pass, so that values from a job are never treated as templates."""
     parts = word.split("{")
     filled = [parts[0]]
     for part in parts[1:]:
@@ -108,7 +107,7 @@ def _places(host: Host, order: Order) -> dict[str, str]:
 
 
 def _check_keadm(host: Host, order: Order) -> None:
-    """What is run as root is what was checked."""
+    """Verify the staged keadm's digest before it is run as root. Raises RejectedError on a mismatch."""
     extracted = load_extracted(host.layout, order.to_version)
     place = host.layout.upgrade(order.to_version) / KEADM_NAME
     if extracted is None or not extracted.keadm or digest_of(place) != extracted.keadm:
@@ -116,15 +115,17 @@ def _check_keadm(host: Host, order: Order) -> None:
 
 
 def end_provider(host: Host, order: Order) -> str:
-    """End what a provider still does on this host, for nobody may work beside it, and make durable what it has done;
-    why it does not end, or nothing."""
+    """Kill a provider's remaining processes, so they cannot interfere, and sync their writes to disk.
+
+    Returns an error message if processes may remain, and otherwise an empty string.
+    """
     if is_ours(order):
         return ""
     try:
         end_leftovers(_key(host, order))
     except RejectedError as refusal:
         return refusal.reason
-    except OSError as error:  # an old kernel has no handles of processes
+    except OSError as error:  # Old kernels do not support pidfd.
         return f"what {order.tool} started may still run, and cannot be looked for: {error.strerror}"
     finally:
         host.files.sync_all()
@@ -132,7 +133,7 @@ def end_provider(host: Host, order: Order) -> str:
 
 
 def _key(host: Host, order: Order) -> str:
-    """All nodes of a job have the same attempt, and a host may be a directory."""
+    """Return the process marker. It includes the root, as hosts simulated on one machine share the attempt key."""
     return f"{attempt_key(order.uid, order.attempt)}:{host.layout.root}"
 
 
@@ -158,7 +159,7 @@ def _run(host: Host, order: Order, argv: tuple[str, ...], timeout: float) -> Non
 
 
 def _failure(child: "subprocess.Popen[bytes]", timeout: float) -> str:
-    """How it ended, or was ended; empty when it went well."""
+    """Wait for the provider, killing it on timeout. Describe the failure, or return an empty string on success."""
     try:
         code = child.wait(timeout)
     except subprocess.TimeoutExpired:

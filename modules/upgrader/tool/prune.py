@@ -1,4 +1,4 @@
-"""Old programs and backups that this host can do without: nobody else takes them away, and its disk is small."""
+"""Deletes old staged binaries and backups, which would otherwise fill an edge host's small disk."""
 
 import contextlib
 from collections.abc import Iterable, Sequence, Set
@@ -12,19 +12,19 @@ from modules.upgrader.host.sequence import age_of
 from modules.upgrader.tool.record import Order, all_records, open_records
 
 KEPT_VERSIONS = 2
-"""Of extracted programs, and of backups."""
+"""The number of staged versions to keep, and also the number of backups."""
 
 
 def outdated(newest_first: Sequence[str], needed: Set[str], keep: int = KEPT_VERSIONS) -> list[str]:
-    """The versions to forget: all but those needed, and as many of the newest beside them as make up `keep`. Pure."""
+    """Return the versions to delete. Needed versions are kept, plus the newest others up to `keep` in total."""
     room = max(0, keep - sum(version in needed for version in newest_first))
     return [version for version in newest_first if version not in needed][room:]
 
 
 def forget_outdated(host: Host, ended: Order) -> None:
-    """Remove them; whoever calls this holds the host's lock, and `ended` is the attempt that has its verdict now.
+    """Delete old versions after the attempt `ended` has finished. The caller must hold the host lock.
 
-    Never what an attempt without a verdict needs, and nothing that is not ours: only folders with a manifest.
+    Versions that unfinished attempts need are kept, and so are directories without a Beehive manifest.
     """
     needed = {ended.from_version, ended.to_version, ended.backup} | _needed(host)
     for place in (host.layout.upgrades, host.layout.backups):
@@ -33,9 +33,9 @@ def forget_outdated(host: Host, ended: Order) -> None:
 
 
 def make_room(host: Host, installed: str, version: str) -> None:
-    """Remove extracted programs before that of `version` comes: of upgrades that were called off no attempt ever ended.
+    """Delete old staged binaries before `version` is staged. The caller must hold the host lock.
 
-    Whoever calls this holds the host's lock.
+    This also covers cancelled upgrades, which never reach the cleanup at the end of an attempt.
     """
     coming = checked_version(version)
     others = [other for other in _newest_first(host.layout.upgrades) if other != coming]
@@ -44,31 +44,31 @@ def make_room(host: Host, installed: str, version: str) -> None:
 
 
 def sweep(host: Host, version: str) -> None:
-    """Remove what was cut off before it was whole, but for the image of `version`: its download goes on from there.
+    """Delete temporary files and partial downloads, except the download of `version`, which will be resumed.
 
-    Whoever calls this holds the host's lock, and nothing is being fetched.
+    The caller must hold the host lock, and no download may be in progress.
     """
     layout = host.layout
     for left in (*layout.upgrades.glob(".*.new"), *layout.backups.glob(".*.new"), *layout.downloads.glob("*")):
         if left != layout.download(version):
-            with contextlib.suppress(OSError):  # the next check tries again
+            with contextlib.suppress(OSError):  # The next check retries the removal.
                 (host.files.remove_tree if left.is_dir() else host.files.remove)(left)
 
 
 def _needed(host: Host) -> set[str]:
-    """Versions that attempts without a verdict need."""
+    """Return the versions that unfinished attempts need."""
     orders = [record.order for record in open_records(host.layout).values()]
     return {version for order in orders for version in (order.from_version, order.to_version, order.backup)}
 
 
 def _forget(files: Files, place: Path, versions: Iterable[str]) -> None:
     for version in versions:
-        with contextlib.suppress(OSError):  # the next attempt tries again
+        with contextlib.suppress(OSError):  # The next attempt retries the removal.
             _remove(files, place / version)
 
 
 def _programs_newest_first(layout: Layout) -> list[str]:
-    """Digests of what the attempts that are remembered brought or found, by their numbers: no clock is asked."""
+    """Return the binary digests of the recorded attempts, newest first by sequence number rather than by time."""
     orders = [record.order for record in reversed(all_records(layout).values())]
     return [digest for order in orders for digest in (order.new_digest, order.old_digest) if digest]
 
@@ -82,7 +82,7 @@ def _ours(place: Path) -> Iterable[Path]:
 
 
 def _remove(files: Files, folder: Path) -> None:
-    """Out of sight first: half a folder is never there, and the next check or boot sweeps what a cut leaves."""
+    """Rename a directory to a temporary name and delete it, so a crash leaves only files that `sweep` removes."""
     beside = folder.with_name(f".{folder.name}.new")
     files.remove_tree(beside)
     files.rename(folder, beside)

@@ -1,4 +1,4 @@
-"""The tool's own record of one attempt: what a restarted tool, the agent (old or new) and the boot unit go by."""
+"""keadm's persistent record of an attempt, read by a restarted keadm, by old and new agents, and by boot recovery."""
 
 import contextlib
 from pathlib import Path
@@ -16,10 +16,10 @@ from modules.upgrader.tool.phases import Phase
 
 
 class Order(Struct, frozen=True, kw_only=True):
-    """What the attempt is to do; complete, so that whoever finds the record can finish or undo it."""
+    """The plan of an attempt, with everything that another process needs to finish it or roll it back."""
 
     job: str = ""
-    """Empty: a person called the tool."""
+    """The job's name, or empty if keadm was called directly."""
     uid: str
     attempt: int = 0
     event: str = "Upgrade"
@@ -27,112 +27,112 @@ class Order(Struct, frozen=True, kw_only=True):
     from_version: str
     to_version: str
     old_digest: str
-    """Of the program before the attempt."""
+    """The digest of the binary that the rollback phases restore."""
     new_digest: str
-    """Of the program that it brings; empty: what the provider brings is not known before."""
+    """The digest of the new binary. Empty until a provider that obtains the binary itself has run."""
     tool: str = "keadm"
-    """The provider (product.md 6.3)."""
+    """The provider, as named by the job's `upgradeTool`."""
     image: str = ""
     """The job's image, for providers that fetch it themselves."""
     backup: str
     """The version whose backup a rollback restores."""
     turned: bool = False
-    """A rollback that was asked for has turned round, and goes back to what it had replaced."""
+    """Whether a requested rollback failed and is reverting to the version that it replaced."""
 
     @property
     def is_posted(self) -> bool:
-        """Whether the result goes to `POST /nodeupgrade`: only for a job that a Beehive cloud started.
+        """Return whether the result goes to `POST /nodeupgrade`, which applies only to jobs from a Beehive cloud.
 
         A Beehive cloud numbers attempts from 0; those of KubeEdge's CloudCore have -1. CloudCore's route loses the job
-        and node names and swaps the rollback results, so it gets the agent's report alone.
+        and node names and swaps the rollback results, so it gets only the agent's report.
         """
         return bool(self.job) and self.attempt >= 0
 
 
 class Record(Struct, frozen=True, kw_only=True):
-    """Where the attempt is. Written before each phase begins and after it ended: a phase is the one that is begun."""
+    """The progress of an attempt. It is written at every transition, so `phase` may have started but not finished."""
 
     order: Order
     phase: Phase = Phase.PREPARE
     starts: int = 0
-    """How often a tool took it up."""
+    """How many times keadm has started or resumed the attempt."""
     boots: int = 0
-    """How often this host came up and found it without a verdict."""
+    """How many boots found the attempt unfinished."""
     reason: str = ""
-    """Why the upgrade failed; empty as long as it did not."""
+    """Why the upgrade failed, or empty if it has not."""
     undo_problem: str = ""
-    """What went wrong in the rollback itself."""
+    """The error that occurred during the rollback, if any."""
     saved_database: str = ""
-    """Digest of the database's copy that was made while the old version stood still; empty: none yet."""
+    """The digest of the database copy taken while the old version was stopped, or empty if there is none."""
     data_since: float = 0.0
-    """When the attempt began whose copy of the data a rollback took over, in seconds since the epoch; 0: none."""
+    """The start of the attempt whose database copy this rollback adopted, in seconds since the epoch, or 0."""
     at_rest: bool = False
-    """Nothing but the old version can have been at the data since they were saved: they need not be put back."""
+    """Whether only the old version can have accessed the database since it was copied, so no restore is needed."""
     kept: bool | None = None
-    """Did a rollback that was asked for save what it replaces? None: not yet; False: that was not whole."""
+    """Whether a requested rollback saved the version it replaces. None means not yet; False means it was damaged."""
     began: float = 0.0
-    """Seconds since the epoch, by a clock that may be wrong."""
+    """The start of the attempt in seconds since the epoch. The host's clock may be wrong."""
     number: int = 0
-    """Higher than that of every attempt that began before it; 0: not begun, or begun before they were counted."""
+    """A sequence number that increases with each attempt. It is 0 before the start and in older records."""
     last_run: str | None = None
-    """The service's last run before the swap (`Status.run`); None: not known. A later one is of the new version."""
+    """The service's `Status.run` when it was stopped, or None if unknown. A later run may be of the new version."""
     stopped_at: float = 0.0
-    """When the service was told to stop: seconds since the boot `stopped_boot` began. No clock that is set moves it."""
+    """When the service was told to stop, in seconds since the boot `stopped_boot`. Clock changes do not affect it."""
     stopped_boot: str = ""
     down: float = 0.0
-    """Seconds from there until the service had started again; from the last boot on, if one came between."""
+    """The downtime in seconds: from `stopped_at`, or from a later reboot, until the service started again."""
     verdict: Verdict | None = None
     announced: str = ""
-    """What was written to the report file before the service's last start; only where no job of ours is behind it."""
+    """The content written to the report file before the service's last start. Unused if the agent runs the job."""
     told: bool = False
-    """The verdict is in the report file too."""
+    """Whether the result has been written to the report file."""
     answered: bool = False
-    """The cloud has answered the tool's own POST of it; only where a job is behind the attempt."""
+    """Whether the cloud has responded to keadm's POST of the result. Used only for attempts of a job."""
     ended: float = 0.0
-    """When the verdict was reached, in seconds since the epoch; 0: not reached, or by a build that did not note it."""
+    """When the result was reached, in seconds since the epoch. It is 0 while unfinished and in older records."""
 
 
 def load_record(layout: Layout, key: str) -> Record | None:
-    """The record of an attempt; None: there is none that can be read."""
+    """Return an attempt's record, or None if it is missing or unreadable."""
     return _read(layout.record(key))
 
 
 def save_record(files: Files, layout: Layout, key: str, record: Record) -> None:
-    """Store it durably before returning. Raises OSError: then the old one stands."""
+    """Replace the record atomically and durably. Raises OSError."""
     files.directory(layout.records)
     data = msgspec.json.format(msgspec.json.encode(record), indent=1) + b"\n"
     files.replace(layout.record(key), data)
 
 
 def all_records(layout: Layout) -> dict[str, Record]:
-    """By key, oldest first."""
+    """Return all readable records by key, oldest first."""
     found = {path.stem: record for path in layout.records.glob("*.json") if (record := _read(path))}
     return dict(sorted(found.items(), key=lambda item: (item[1].number, item[1].began)))
 
 
 def numbered(layout: Layout, record: Record) -> Record:
-    """With the number of the attempt that begins now, if it has none yet."""
+    """Return the record with the next sequence number assigned, unless it already has one."""
     return record if record.number else replace(record, number=next_number(layout.records.glob("*.json")))
 
 
 def open_records(layout: Layout) -> dict[str, Record]:
-    """Those without a verdict."""
+    """Return the records of attempts that have no result yet."""
     return {key: record for key, record in all_records(layout).items() if record.verdict is None}
 
 
 def untold_records(layout: Layout) -> dict[str, Record]:
-    """Those with a verdict that has not reached the report file."""
+    """Return the records whose result has not been written to the report file."""
     return {key: record for key, record in all_records(layout).items() if record.verdict and not record.told}
 
 
 def unanswered(layout: Layout) -> Record | None:
-    """The last attempt of a job, if the cloud has not answered the tool's word on its verdict."""
+    """Return the record of the latest job attempt if the cloud has not yet responded to the POST of its result."""
     last = next((one for one in reversed(all_records(layout).values()) if one.order.job), None)
     return last if last and last.order.is_posted and last.verdict and last.told and not last.answered else None
 
 
 def prune_records(files: Files, layout: Layout, keep: int) -> None:
-    """Forget all but the last `keep` attempts that have a verdict, and what the agent asked for them."""
+    """Delete the records, database copies and requests of all but the last `keep` finished attempts."""
     records = all_records(layout)
     ended = [key for key, record in records.items() if record.verdict]
     forgotten = ended[: max(0, len(ended) - keep)]

@@ -1,8 +1,8 @@
-"""What `beehive-recover.service` does with attempts that have no verdict (product.md 6.2; architecture.md 11 B).
+"""Implements `keadm recover`, which `beehive-recover.service` runs to complete attempts that have no result.
 
-At boot, before the target starts: what concerns the disk alone is finished or undone, so that the target starts once,
-from a whole program; then the tool's unit verifies it. When the tool's unit has failed too often: a rollback, here.
-Called by a person: whatever is open is brought to its end, here.
+At boot it runs before the target service and performs only the on-disk phases, so the service starts once, from a
+complete binary; keadm's unit then verifies it. When keadm's unit has failed too often, it rolls back in this process.
+When run manually, it completes every unfinished attempt in this process.
 """
 
 import argparse
@@ -36,12 +36,12 @@ from modules.upgrader.tool.reexec import request_of
 from modules.upgrader.tool.request import read_request, write_request
 
 _ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})
-"""Phases that need nothing but a service that stands still, as it does before it starts at boot."""
+"""The phases that need only a stopped service, and can therefore run at boot."""
 _GAVE_UP = "the tool ended again and again without a verdict"
 
 
 class Occasion(enum.Enum):
-    """Why it runs."""
+    """The reason why recovery was started."""
 
     BOOT = "boot"
     TOOL_FAILED = "tool failed"
@@ -49,8 +49,11 @@ class Occasion(enum.Enum):
 
 
 def occasion(environment: Mapping[str, str]) -> Occasion:
-    """By what systemd says. Its own folder in /run is empty once per boot; MONITOR_UNIT (systemd ≥ 251) names a failed
-    unit that asked for us."""
+    """Determine from systemd's environment variables why recovery was started.
+
+    The unit's runtime directory is empty after each boot. From systemd 251 on, MONITOR_UNIT names the failed unit that
+    triggered this run.
+    """
     folder = environment.get("RUNTIME_DIRECTORY", "")
     if not folder:
         return Occasion.PERSON
@@ -59,7 +62,7 @@ def occasion(environment: Mapping[str, str]) -> Occasion:
 
 
 def command(arguments: argparse.Namespace, config: Config | None) -> int:
-    """`keadm recover edge`. Raises Busy while a tool is at work."""
+    """Run `keadm recover edge`. Raises Busy while another keadm holds the host lock."""
     del arguments
     assert config is not None
     host, why = Host(config), occasion(os.environ)
@@ -76,13 +79,13 @@ def command(arguments: argparse.Namespace, config: Config | None) -> int:
         if why is Occasion.TOOL_FAILED:
             _roll_back(host)
         settle(host)
-    if found:  # and only then: a tool that cannot even tell would call us again and again
+    if found:  # Otherwise a keadm that fails while posting would trigger recovery in an endless loop.
         _tell_again(host)
     return EXIT_OK
 
 
 def _runs_meanwhile(host: Host) -> bool:
-    """Is the target of an open attempt up? At boot it starts after us; but we may have been installed since."""
+    """Return whether an unfinished attempt's service is up, as when this unit was installed after the boot."""
     found = [host_of(host, record) for record in open_records(host.layout).values()]
     with contextlib.suppress(UnavailableError):
         return any(own.services.status(own.service).active for own in found)
@@ -90,7 +93,7 @@ def _runs_meanwhile(host: Host) -> bool:
 
 
 def at_boot(host: Host) -> int:
-    """The disk's part of every open attempt, then the tool's units. Nothing that goes wrong here may stop the boot."""
+    """Run the on-disk phases of unfinished attempts, then queue keadm's units. Errors must not stop the boot."""
     code, found = EXIT_OK, open_records(host.layout)
     _sweep(host)
     if found or untold_records(host.layout) or host.layout.lock.exists():
@@ -117,7 +120,7 @@ def _mend(host: Host, found: Mapping[str, Record]) -> int:
 
 @contextlib.contextmanager
 def _left_to_the_tool(problems: list[Exception]) -> Iterator[None]:
-    """What one attempt runs into is said, and keeps no other from its turn."""
+    """Print and collect one attempt's error, so that the other attempts are still recovered."""
     try:
         yield
     except (BeehiveError, OSError) as error:
@@ -126,14 +129,14 @@ def _left_to_the_tool(problems: list[Exception]) -> Iterator[None]:
 
 
 def _holder(found: Mapping[str, Record]) -> Holder:
-    """Named after the attempt, so that its agent waits for us as for its tool."""
+    """Return a lock holder that names the attempt, so that the agent waits for recovery as it would for keadm."""
     us = Holder(step="Recover", pid=os.getpid(), boot=boot_id(), since=time.time())
     order = next((record.order for record in found.values()), None)
     return replace(us, job=order.job, uid=order.uid, attempt=order.attempt) if order else us
 
 
 def _sweep(host: Host) -> None:
-    """What was being written beside its place when the power went; nobody is at work now."""
+    """Delete temporary files left by a power loss. This is safe because nothing else is running yet."""
     layout = host.layout
     with contextlib.suppress(OSError):
         for folder in (layout.records, layout.requests, layout.etc):
@@ -146,35 +149,35 @@ def _sweep(host: Host) -> None:
 
 
 class AtBoot(UpgradeExecutor):
-    """The tool before the target starts."""
+    """The executor used at boot, before the target service starts."""
 
     def __init__(self, host: Host, key: str, record: Record) -> None:
         own = host_of(host, record)
         super().__init__(Host(own.config, files=host.files, services=_Still(own.services)), key, record)
 
     def mend(self) -> None:
-        """Bring the disk to the next state from which the target may start; count the boot. Raises OSError."""
+        """Count the boot and run the on-disk phases until the service can safely start. Raises OSError."""
         boots = self.record.boots + 1
         undo = boots >= MOST_INTERRUPTIONS
         if undo:
             vain = f"this host came up {boots} times without a verdict, last in {self.record.phase.value}"
             self.record = given_up(self.record, vain)
-        # It is not the tool that starts here: its own count stays as it is.
+        # Offset the increment in `_take_up`, because a boot does not count as a keadm start.
         self.record = replace(self.record, boots=boots, starts=self.record.starts - 1)
         self.program.sweep()
         self._take_up(undo)
         while self.record.phase in _ON_DISK and not self._needs_more():
             phase = self.record.phase
             self._go_on(phase, self._perform(phase))
-        self.announce()  # it is the boot that starts it
+        self.announce()  # systemd starts the service next, as part of the boot.
 
     def _needs_more(self) -> bool:
-        """Would a provider be run, which may need what is not up yet? The old program lies there whole: that boots."""
+        """Return whether an external provider would run next. It may need other services, so the old binary boots."""
         return self.record.phase is Phase.SWAP and not is_ours(self.record.order)
 
 
 class _Still:
-    """The services of a host that has not started them yet; their units are there already."""
+    """A service manager for early boot, which treats all services as stopped but can read and change their units."""
 
     def __init__(self, services: ServiceManager) -> None:
         self.unit = services.unit
@@ -182,13 +185,13 @@ class _Still:
         self.enable = services.enable
 
     def start(self, service: Service) -> None:
-        """Its own boot does that."""
+        """Do nothing, as the boot starts the service."""
 
     def launch(self, service: Service) -> None:
-        """Its own boot does that."""
+        """Do nothing, as the boot starts the service."""
 
     def stop(self, service: Service) -> None:
-        """It stands still."""
+        """Do nothing, as the service has not started yet."""
 
     def status(self, service: Service) -> Status:
         del service
@@ -199,11 +202,11 @@ class _Still:
         return []
 
     def forget(self, service: Service) -> None:
-        """There is nothing."""
+        """Do nothing, as there is no state to discard."""
 
 
 def _goes_on(host: Host) -> bool:
-    """Will systemd start the tool once more? From version 254 on it calls us after each failure, not the last alone."""
+    """Return whether systemd will restart keadm. From version 254 on, it triggers recovery after every failure."""
     found = open_records(host.layout).values()
     return any(unit_runs(host_of(host, one), one.order.uid, one.order.attempt) for one in found)
 
@@ -215,7 +218,7 @@ def _roll_back(host: Host) -> None:
 
 
 def _out_of_order(host: Host) -> Host:
-    """The target is ordered after the unit that we run in: its start must not wait for our end."""
+    """Return a host that starts the service without waiting for this recovery unit, which it is ordered after."""
     config = host.config
     if config.service_manager != "systemd":
         return host
@@ -224,7 +227,7 @@ def _out_of_order(host: Host) -> Host:
 
 
 def _launch(host: Host, record: Record) -> None:
-    """Start the tool's unit as soon as we have ended; an attempt by hand gets the request that it never had."""
+    """Queue keadm's unit to start after recovery, first writing a request if the attempt was manual and has none."""
     order, own = record.order, host_of(host, record)
     place = host.layout.request(unit_key(order.uid, order.attempt))
     request = request_of(order, own.config)
@@ -237,7 +240,7 @@ def _launch(host: Host, record: Record) -> None:
 
 
 def _tell_again(host: Host) -> None:
-    """The cloud has not answered: the tool's unit says it (once more), for `cloud.patience` seconds."""
+    """Start keadm's unit to post a result that the cloud has not acknowledged, for `cloud.patience` seconds."""
     with contextlib.suppress(OSError):
         untold = unanswered(host.layout)
         if untold and (host.layout.identity / "identity.json").exists():

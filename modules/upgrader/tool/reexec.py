@@ -1,7 +1,7 @@
-"""Moves what a person or EdgeCore asked for into the tool's own unit, and brings its exit code back.
+"""Runs an attempt requested by a user or by EdgeCore in keadm's own systemd unit, and waits for its result.
 
-Who calls `keadm` may be ended by what keadm does: EdgeCore with its whole cgroup, a shell with its connection. The unit
-is not. Without systemd, or without our units, the tool goes on where it is.
+An upgrade may kill its caller: EdgeCore stops with its whole cgroup, and a shell may lose its connection. The separate
+unit is unaffected. Without systemd or Beehive's units, the attempt runs in the calling process.
 """
 
 import time
@@ -22,23 +22,23 @@ from modules.upgrader.tool.request import Request, settings_of, write_request
 
 _POLL = 0.1
 _PATIENCE = 15.0
-"""Seconds from the tool's end without a verdict to the moment when nobody is expected to take it up any more."""
+"""Seconds to wait for another process to resume an attempt after keadm exits without a result."""
 
 
 def carry_out_elsewhere(host: Host, order: Order, lock: Lock) -> Verdict:
-    """The verdict of an attempt that its own unit carries out. Raises Busy, UnavailableError, OSError."""
+    """Run the attempt, in its own unit if possible, and return its result. Raises Busy, UnavailableError or OSError."""
     if not _can_move(host):
         return carry_out(host, order)
     unit = host.tool_unit(order.uid, order.attempt)
     write_request(host.files, host.layout, request_of(order, host.config))
-    lock.release()  # from here on it is the unit's to take
+    lock.release()  # The unit acquires the lock itself.
     host.services.start(unit)
     print(f"Goes on in {unit.name}.service, whatever becomes of this terminal: journalctl -u {unit.name}", flush=True)
     return _followed(host, order)
 
 
 def request_of(order: Order, config: Config) -> Request:
-    """The order as a request to the tool's unit."""
+    """Convert a plan into a request for keadm's unit."""
     undo = order.event == "Rollback"
     return Request(
         job=order.job,
@@ -56,12 +56,12 @@ def request_of(order: Order, config: Config) -> Request:
 
 def _can_move(host: Host) -> bool:
     if host.config.service_manager != "systemd" or host.layout.requests != Layout(Config()).requests:
-        return False  # the shipped unit reads its request at this place
+        return False  # The packaged unit reads requests only from the default directory.
     return "/beehive-tool@" not in _control_group() and has_unit("beehive-tool@.service")
 
 
 def is_called_by_target(host: Host) -> bool:
-    """Is our caller a process of the very service that is to be upgraded, such as a real EdgeCore?"""
+    """Return whether this process runs in the target service's cgroup, as when EdgeCore calls keadm."""
     return f"/{host.service.name}.service" in _control_group()
 
 

@@ -1,4 +1,4 @@
-"""KubeEdge's report file: `/etc/kubeedge/upgrade_report.json`, five keys (spec/kubeedge.md 8.2)."""
+"""Writes KubeEdge's report file, `/etc/kubeedge/upgrade_report.json`."""
 
 import msgspec
 from msgspec import Struct
@@ -11,7 +11,7 @@ from modules.upgrader.tool.record import Order
 
 
 class Report(Struct, frozen=True, kw_only=True, rename="camel"):
-    """What the file says."""
+    """The content of the report file."""
 
     event: str
     """`Backup`, `Upgrade` or `Rollback`."""
@@ -22,7 +22,7 @@ class Report(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def report(event: str, from_version: str, to_version: str, problem: str = "") -> Report:
-    """A failure has a problem, a success has none."""
+    """Build a report, which is a success unless `problem` is given."""
     return Report(
         event=event,
         success=not problem,
@@ -33,8 +33,10 @@ def report(event: str, from_version: str, to_version: str, problem: str = "") ->
 
 
 def of_verdict(order: Order, verdict: Verdict) -> Report:
-    """A rolled back upgrade is reported as the rollback that it was: EdgeCore answers a failed `Upgrade` by starting a
-    rollback of its own (spec/kubeedge.md 7.7), and there is nothing left to roll back."""
+    """Convert an attempt's result to a report. An upgrade that was rolled back is reported as `Rollback`.
+
+    A failed `Upgrade` would make EdgeCore start its own rollback, although nothing is left to roll back.
+    """
     if verdict.step == "Upgrade":
         return report("Upgrade", order.from_version, order.to_version)
     if came_back(order):
@@ -45,11 +47,11 @@ def of_verdict(order: Order, verdict: Verdict) -> Report:
 
 
 def encode(what: Report) -> bytes:
-    """The file's bytes."""
+    """Encode a report as JSON."""
     return msgspec.json.encode(what)
 
 
 def write_report(files: Files, layout: Layout, what: Report) -> None:
-    """Replace the file atomically; root's alone, where KubeEdge's is 0755."""
+    """Replace the report file atomically. Only root can read it, whereas KubeEdge uses mode 0755."""
     files.directory(layout.etc)
     files.replace(layout.report, encode(what))

@@ -1,4 +1,4 @@
-"""What the agent asks of the tool: one file, written whole, read by the tool when its unit starts."""
+"""The request file that the agent writes atomically and that keadm reads when its unit starts."""
 
 from pathlib import Path
 
@@ -13,33 +13,33 @@ from modules.upgrader.host.names import attempt_key, checked_version, unit_key
 
 
 class Request(Struct, frozen=True, kw_only=True):
-    """One attempt."""
+    """A request to run one attempt."""
 
     job: str
     uid: str
     attempt: int
     undo: bool = False
-    """Roll back, whatever is done already."""
+    """Whether to roll back, however far the attempt has progressed."""
     from_version: str
     to_version: str
     digest: str
-    """Of the program to install, as it was when the check verified it."""
+    """The digest of the binary to install, as verified by the Check step."""
     tool: str = "keadm"
-    """The provider (product.md 6.3)."""
+    """The provider, as named by the job's `upgradeTool`."""
     image: str = ""
     """The job's image, for providers that fetch it themselves."""
     settings: msgspec.Raw
-    """The section `upgrader`."""
+    """The encoded `upgrader` settings."""
 
 
 def write_request(files: Files, layout: Layout, request: Request) -> None:
-    """Store it for the tool's unit. Raises OSError."""
+    """Write the request where keadm's unit reads it. Raises OSError."""
     files.directory(layout.requests)
     files.replace(layout.request(unit_key(request.uid, request.attempt)), msgspec.json.encode(request))
 
 
 def read_request(path: Path) -> tuple[Request, Config]:
-    """Raises ConfigError with what is wrong with it."""
+    """Return the request and its settings. Raises ConfigError if the file is unreadable or invalid."""
     try:
         request = msgspec.json.decode(path.read_bytes(), type=Request)
         attempt_key(request.uid, request.attempt)
@@ -54,5 +54,5 @@ def read_request(path: Path) -> tuple[Request, Config]:
 
 
 def settings_of(config: Config) -> msgspec.Raw:
-    """The section as it travels in a request."""
+    """Encode the settings for embedding in a request."""
     return msgspec.Raw(to_json(config))

@@ -1,4 +1,4 @@
-"""Puts back what a backup holds: program, configuration, tool, data and unit. It may be done again and again."""
+"""Restores the binary, configuration, keadm, database and unit from a backup. Restoring is idempotent."""
 
 from pathlib import Path
 
@@ -13,9 +13,9 @@ from modules.upgrader.tool.record import Record
 
 
 def restore(host: Host, record: Record, saved: Path) -> None:
-    """While the service stands still. `saved` is the database's last copy, if there is one.
+    """Restore the backup while the service is stopped. `saved` is the attempt's newer database copy, if it exists.
 
-    Raises Refused, Unavailable, OSError.
+    Raises RejectedError, UnavailableError or OSError.
     """
     order, layout, files = record.order, host.layout, host.files
     place = kept_in(layout, order) if came_back(order) else layout.backup(order.backup)
@@ -39,7 +39,7 @@ def restore(host: Host, record: Record, saved: Path) -> None:
 
 
 def _restore_database(host: Host, copy: Path | None) -> None:
-    """None: there was no database."""
+    """Restore the database from `copy`. If `copy` is None, there was no database, and a new one is renamed."""
     database, files = host.layout.database, host.files
     if database is None:
         return

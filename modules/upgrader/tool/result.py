@@ -1,4 +1,4 @@
-"""The word that ends an attempt. Pure."""
+"""Pure functions that build the result of an attempt and its message."""
 
 from beehive.messages.host import Verdict
 from beehive.text import shortened
@@ -12,10 +12,11 @@ ROLLBACK_FAILED = "RollbackFailed"
 
 
 def verdict_of(record: Record, installed: str, running: str = "", mend: str = "") -> Verdict:
-    """What the record's last phase means. `installed` and `running` are what the program at the target's place and the
-    one that runs answer now; empty: there is none that does. `mend` is what a person types.
+    """Return the result for the record's terminal phase.
 
-    `from_version` is the version before the attempt, `to_version` the one that is there after it.
+    `installed` and `running` are the versions of the installed binary and the running process, or empty if unknown.
+    `mend` is the repair command to suggest. In the result, `from_version` is the version before the attempt and
+    `to_version` is the one installed after it.
     """
     order = record.order
     before, step = order.from_version, "RollBack"
@@ -27,7 +28,7 @@ def verdict_of(record: Record, installed: str, running: str = "", mend: str = ""
 
 
 def why_undone(record: Record, starts: int) -> str:
-    """Of an upgrade that is taken up again, to be rolled back; a rollback that was asked for needs no reason."""
+    """Return the reason for rolling back a resumed upgrade. A requested rollback has no reason."""
     if record.order.event == "Rollback":
         return ""
     if starts > 1 and record.phase not in UNDO:
@@ -36,7 +37,7 @@ def why_undone(record: Record, starts: int) -> str:
 
 
 def _explained(record: Record, installed: str, running: str, mend: str) -> str:
-    """Why the upgrade failed and why the rollback failed. Each is shortened by itself, so that both causes stay."""
+    """Explain why the upgrade and the rollback failed. Each cause is shortened separately, so both remain visible."""
     advice = _advice(installed, running, mend or rollback_to(record.order.backup))
     first, undo = reason(record.reason), reason(record.undo_problem or "unknown")
     label = "; rollback failed: " if first else "rollback failed: "
@@ -46,12 +47,12 @@ def _explained(record: Record, installed: str, running: str, mend: str) -> str:
 
 
 def rollback_to(backup: str) -> str:
-    """The command that restores a backup."""
+    """Return the command that restores a backup."""
     return f"{KEADM_COMMAND} rollback edge" + (f" --historical-version {backup}" if backup else "")
 
 
 def with_mend(problem: str, installed: str, running: str, command: str) -> str:
-    """What went wrong, what runs, what lies on the disk, what a person types; all but the first are never cut off."""
+    """Append the running and installed versions and a repair command to an error. Only the error is truncated."""
     advice = _advice(installed, running, command)
     return f"{shortened(reason(problem), LONGEST - len(advice))}{advice}"
 

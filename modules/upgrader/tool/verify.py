@@ -1,4 +1,4 @@
-"""Is the service up, with the right program, and does it stay up? (product.md 6.2; spec/kubeedge.md K1)"""
+"""Verifies that the service starts, runs the expected version and stays up."""
 
 import time
 
@@ -13,14 +13,12 @@ _LINES = 20
 
 
 def verify(host: Host, version: str) -> None:
-    """Return when the service has run `version` for the soak time without a restart; else RejectedError with the
-    reason.
-    """
+    """Wait until the service has run `version` for the soak time without a restart. Raises RejectedError otherwise."""
     first = _until_active(host, version)
     try:
         running = host.running(first)
     except RejectedError:
-        _check(host, version, first)  # if it ended meanwhile, that is the better reason
+        _check(host, version, first)  # If the service has exited, report that instead.
         raise
     if not same(running, version):
         raise RejectedError(f"{host.service.name} runs {running}, not {version}")
@@ -31,7 +29,7 @@ def verify(host: Host, version: str) -> None:
     last = host.services.status(host.service)
     if not host.runs_installed(last):
         raise RejectedError(f"{host.service.name} does not run the program at {host.layout.executable}")
-    if host.layout.control:  # one that hangs by now is no good version
+    if host.layout.control:  # Query the agent again to detect a hang during the soak.
         host.running(last)
 
 
@@ -40,7 +38,7 @@ def _until_active(host: Host, version: str) -> Status:
     while True:
         status = host.services.status(host.service)
         late = time.monotonic() > deadline
-        # systemd may call a service up while its process is on its way from its fork to the program (Type=simple).
+        # With Type=simple, systemd reports a service as active between its fork and its exec.
         if status.active and status.pid and not status.restarts and (late or host.runs_program(status)):
             return status
         ended_by_itself = not status.pid and (status.exit_code is not None or status.signal)
