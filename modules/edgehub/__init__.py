@@ -1,7 +1,7 @@
-"""The uplink of an edge host: the websocket to the cloud, the node's identity, and what the cloud has not yet seen.
+"""Connects an edge host to the cloud: the websocket, the node's identity, and the outbox of unacknowledged reports.
 
-What belongs here: when to dial, how to join, which reports are still unacknowledged.
-What does not: what the messages mean (taskmanager), how they are spelt (`beehive.messages.wire`).
+This module decides when to connect, joins the cluster and resends reports. The taskmanager module interprets the
+messages, and `beehive.messages.wire` encodes them.
 """
 
 from pathlib import Path
@@ -16,16 +16,16 @@ __all__ = ["Config", "link_in", "make"]
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
-    """The uplink of this host; its journal keeps the reports that the cloud has not acknowledged."""
-    from modules.edgehub.module import EdgeHub  # noqa: PLC0415 - brings websockets
+    """Create the edgehub module. Its journal stores the reports that the cloud has not acknowledged."""
+    from modules.edgehub.module import EdgeHub  # noqa: PLC0415 - loads websockets
 
     return EdgeHub(config, world, journal)
 
 
 def link_in(config: Config, journal: Journal) -> Link:
-    """What is known of the link while no agent runs."""
-    from modules.edgehub.identity import read_or_none  # noqa: PLC0415 - brings ssl
+    """Return the connection state as far as it can be read from disk while no agent is running."""
+    from modules.edgehub.identity import read_or_none  # noqa: PLC0415 - loads ssl
 
     about = read_or_none(Path(config.identity))
-    waiting = sum(name.startswith("report-") for name in journal.keys())  # noqa: SIM118 - a journal is no mapping
+    waiting = sum(name.startswith("report-") for name in journal.keys())  # noqa: SIM118 - a Journal is not a mapping
     return Link(False, 0.0, "", waiting, "the agent does not run", about.node, about.ends, about.joined)

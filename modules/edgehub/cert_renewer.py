@@ -1,4 +1,4 @@
-"""Keeps the identity of this host good: renews it, or joins again with a token after it has expired."""
+"""Keeps the node's certificate valid by renewing it, or by joining again with a token after it has expired."""
 
 import asyncio
 import contextlib
@@ -19,35 +19,35 @@ from modules.edgehub.renewal import OtherCa, What
 log = logging.getLogger(__name__)
 
 _LOOK = 60.0
-"""Seconds: the wall clock may jump, so nobody sleeps for months."""
+"""The maximum interval between checks in seconds. It is short because the wall clock may jump."""
 _FIRST_DELAY, _LONGEST_DELAY = 30.0, 3600.0
 
 
 class CertificateRenewer:
-    """`renewed` is called when a new certificate lies on the disk."""
+    """The background task that renews the certificate. It calls `renewed` once a new one is on disk."""
 
     def __init__(self, config: Config, world: Environment, counters: Counter[str], renewed: Callable[[], None]) -> None:
         self.trouble = ""
-        """What is wrong with the identity, as a phrase; empty when nothing is."""
+        """The current problem with the identity, or empty if there is none."""
         self._config, self._world, self._counters, self._renewed = config, world, counters, renewed
         self._directory = Path(config.identity)
         self._draw = world.random()
         self._other: OtherCa | None = None
         self._news = asyncio.Event()
         self._offset: float | None = None
-        """From the loop's clock to the cloud's, when the last new certificate showed that the wall clock is wrong."""
+        """The offset from the loop's clock to the cloud's, set if the last certificate showed a wrong wall clock."""
 
     def _now(self) -> float:
         return self._world.now() if self._offset is None else _steady() + self._offset
 
     def cloud_has(self, ca: str) -> None:
-        """The cloud said which CA it has; empty when it did not say."""
+        """Record the CA digest that the cloud announced. An empty digest is ignored."""
         if ca and (self._other is None or self._other.digest != ca):
             self._other = OtherCa(ca, self._now())
             self._news.set()
 
     async def run(self) -> None:
-        """For ever."""
+        """Check the certificate periodically and renew it when due, with backoff on errors, until cancelled."""
         delays = doubling(_FIRST_DELAY, _LONGEST_DELAY)
         began = _steady()
         while True:
@@ -76,7 +76,7 @@ class CertificateRenewer:
                 await self._news.wait()
 
     def _complain(self, trouble: str) -> None:
-        if not trouble.startswith("there is no"):  # who has not joined yet is told so where it is dialled
+        if not trouble.startswith("there is no"):  # The connect loop already reports a host that has not joined.
             if trouble != self.trouble:
                 log.warning("%s", trouble)
             self.trouble = trouble
@@ -101,14 +101,14 @@ class CertificateRenewer:
     def _got(self, new: About) -> None:
         self._counters["renewals"] += 1
         log.info("%s has a new certificate", new.node)
-        self._offset, self._other = None, None  # the next link says again which CA the cloud has
+        self._offset, self._other = None, None  # The next connection announces the cloud's CA again.
         if renewal.is_wrong(self._world.now(), new):
             self._offset = renewal.made_at(new) - _steady()
             log.warning("the clock of this host is wrong: in the cloud it is about %s", rfc3339(self._now()))
         self._renewed()
 
     async def _ask(self, what: What, url: str, about: About) -> None:
-        from modules.edgehub import join  # noqa: PLC0415 - certificates only when they are made
+        from modules.edgehub import join  # noqa: PLC0415 - loads cryptography only when it is needed
 
         config = self._config
         if what is What.RENEW:

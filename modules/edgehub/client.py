@@ -1,4 +1,4 @@
-"""The websocket to the cloud (websockets): one dial, and one connection."""
+"""The websocket client that opens and wraps one connection to the cloud."""
 
 import logging
 import ssl
@@ -16,57 +16,57 @@ from beehive.text import shortened
 from modules.edgehub.config import NO_SOCKS
 
 _QUIET = logging.Logger("websockets.edge", level=logging.CRITICAL)
-"""What goes wrong comes out as UnavailableError; nothing is logged twice."""
+"""A silent logger for the websockets library. Failures are raised as UnavailableError and logged by the caller."""
 
 
 class Dial(Struct, frozen=True):
-    """Whom to dial, as whom."""
+    """The parameters of one connection attempt."""
 
     server: str
-    """`host:port`."""
+    """The server's `host:port`."""
     node: str
     project: str
     timeout: float
     proxy: str = ""
-    """URL; empty for what the environment says."""
+    """The proxy URL, or empty to use the environment's proxy settings."""
 
 
 class Connection(Protocol):
-    """One link while it stands; a test may bring its own."""
+    """An open connection to the cloud. Tests may supply their own implementation."""
 
     ca: str
-    """SHA-256 of the cloud's CA, in hex, as it says; empty when it does not."""
+    """The hex SHA-256 digest of the CA that the cloud announced, or empty if it announced none."""
     legacy: bool
-    """The other end is a real CloudCore: it acknowledges nothing."""
+    """Whether the peer is KubeEdge's CloudCore, which does not acknowledge reports."""
 
     async def send(self, data: bytes) -> None:
-        """Raises UnavailableError when the link has ended."""
+        """Send one message. Raises UnavailableError if the connection is closed."""
 
     def frames(self) -> AsyncIterator[bytes]:
-        """Whole messages until the link ends."""
+        """Yield complete messages until the connection closes."""
 
     async def alive(self) -> bool:
-        """Ping the other end, and wait until it answers; False when the link ends before."""
+        """Ping the peer and wait for the pong. Return False if the connection closes first."""
 
     async def close(self) -> None:
-        """Say goodbye; waits a second at most."""
+        """Close the connection gracefully, with a timeout of one second."""
 
     def cut(self) -> None:
-        """End it without a word."""
+        """Abort the connection without a closing handshake."""
 
     def why(self) -> tuple[str, float | None]:
-        """After its end: why, as a phrase, and the spread that the cloud asked for."""
+        """Return why the connection closed, and the reconnect window in seconds if the cloud requested one."""
 
 
 class _Connect(connect):
-    """Redirects are not followed: nobody but the configured cloud is shown our certificate."""
+    """A connector that does not follow redirects, so the node's certificate goes only to the configured cloud."""
 
     def process_redirect(self, exc: Exception) -> Exception | str:
         return exc
 
 
 async def dial(to: Dial, context: ssl.SSLContext) -> Connection:
-    """Raises UnavailableError with a phrase that says what is wrong."""
+    """Open a connection to the cloud. Raises UnavailableError with the cause of the failure."""
     url = f"wss://{to.server}/{to.project}/{to.node}/events"
     headers = {
         "node_id": to.node,
@@ -102,7 +102,7 @@ async def dial(to: Dial, context: ssl.SSLContext) -> Connection:
 
 
 class Uplink:
-    """A Connection over a websocket."""
+    """A `Connection` over a websocket."""
 
     def __init__(self, websocket: ClientConnection) -> None:
         self._websocket = websocket

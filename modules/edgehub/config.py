@@ -1,11 +1,11 @@
-"""Settings of the uplink."""
+"""The `edgehub` settings for the connection to the cloud."""
 
 from msgspec import Struct
 
 from beehive.config import Duration
 
 NO_SOCKS = "the environment names a SOCKS proxy, and only HTTP proxies are supported; unset it, or set edgehub.proxy"
-"""What to say where a library would need more for one."""
+"""The error message for a SOCKS proxy, which would need a library that is not installed."""
 
 
 class Config(Struct, frozen=True, kw_only=True, rename="camel"):

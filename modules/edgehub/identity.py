@@ -1,7 +1,7 @@
-"""The node's identity: three files in one directory, and the TLS context made of them.
+"""Stores the node's identity as three files in one directory, and builds the TLS context from them.
 
-Each file is replaced whole, and `node.pem` holds certificate and key together: a power cut in the middle of a renewal
-leaves the old identity or the new one, never a certificate with another's key.
+Each file is replaced atomically, and `node.pem` holds both the certificate and the key. A power loss during renewal
+therefore never leaves a certificate with the wrong key.
 """
 
 import ssl
@@ -20,23 +20,23 @@ _NO_CHECK_TIME = 0x200000
 
 
 class About(Struct, frozen=True, omit_defaults=True):
-    """`identity.json`: what is not worth parsing a certificate for at every start."""
+    """The content of `identity.json`, which saves parsing the certificate at every start."""
 
     node: str
     cloud: str = ""
-    """Where it got its certificate: the hub's HTTPS port, `https://host:10002`."""
+    """The URL of the hub's HTTPS port that issued the certificate, such as `https://host:10002`."""
     begins: float = 0.0
-    """From when its certificate is good, in seconds since the epoch."""
+    """The start of the certificate's validity, in seconds since the epoch."""
     ends: float = 0.0
-    """Until when; 0.0 where nobody wrote it down."""
+    """The certificate's expiry, in seconds since the epoch, or 0.0 if it was not recorded."""
     ca: str = ""
-    """SHA-256 of the CA's certificate, in hex."""
+    """The hex SHA-256 digest of the CA certificate."""
     joined: float = 0.0
-    """When it joined with a token, by the cloud's clock: its first certificate's beginning; 0.0: not written down."""
+    """The start of the first certificate's validity, as the join time by the cloud's clock. 0.0 if not recorded."""
 
 
 def read(directory: Path) -> About:
-    """Who this host is. Raises UnavailableError."""
+    """Read `identity.json`. Raises UnavailableError if it is missing or invalid."""
     try:
         return msgspec.json.decode((directory / ABOUT).read_bytes(), type=About)
     except FileNotFoundError:
@@ -46,7 +46,7 @@ def read(directory: Path) -> About:
 
 
 def read_or_none(directory: Path) -> About:
-    """The same, and nobody where it cannot be read."""
+    """Read `identity.json`, or return an identity with an empty node name if that fails."""
     try:
         return read(directory)
     except UnavailableError:
@@ -54,10 +54,10 @@ def read_or_none(directory: Path) -> About:
 
 
 def load(directory: Path, now: float | None = None, ca_file: str = "") -> tuple[str, ssl.SSLContext]:
-    """The node's name, and a context that shows its certificate and trusts our CA alone. Raises UnavailableError.
+    """Return the node's name and a TLS client context that trusts only the cluster's CA and those in `ca_file`.
 
-    A clock that stands before the node's own certificate began (1970 at boot) is wrong, and cannot say what has
-    expired: then only the cloud's CA and name are looked at. `ca_file` holds more CAs to trust.
+    If `now` is before the node certificate's validity (such as 1970 after a boot), the clock must be wrong. Validity
+    dates are then ignored, and only the cloud's CA and name are verified. Raises UnavailableError.
     """
     about = read(directory)
     try:
@@ -78,7 +78,7 @@ def load(directory: Path, now: float | None = None, ca_file: str = "") -> tuple[
 
 
 def trust_more(context: ssl.SSLContext, ca_file: str) -> None:
-    """Trust the CAs in this file too, if there is one to look at. Raises UnavailableError."""
+    """Add the CAs in `ca_file`, if set, to the context. Raises UnavailableError if the file is unusable."""
     try:
         if ca_file:
             context.load_verify_locations(ca_file)
@@ -88,14 +88,15 @@ def trust_more(context: ssl.SSLContext, ca_file: str) -> None:
 
 
 def do_not_look_at_the_clock(context: ssl.SSLContext) -> None:
-    """Certificates are neither too early nor too late for it."""
+    """Disable the check of certificate validity dates in this context."""
     context.verify_flags |= ssl.VerifyFlags(_NO_CHECK_TIME)
 
 
 def store(directory: Path, about: About, ca: bytes, certificate: bytes, key: bytes) -> None:
-    """Write it durably, who it is last. All PEM. Raises OSError.
+    """Write the identity durably, with `identity.json` last. The CA, certificate and key are PEM. Raises OSError.
 
-    Of another node nothing stays that could be mistaken for this one's. The cloud's address may change at any renewal.
+    If the node name changes, the old `identity.json` is removed first, so it is never paired with the new certificate.
+    A change of the cloud's address, which any renewal may bring, does not need that.
     """
     Files().directory(directory)
     if read_or_none(directory).node != about.node:

@@ -1,6 +1,6 @@
-"""Joining: a token becomes an identity (spec/kubeedge.md 5.10, 11.1).
+"""Obtains the node's certificate from the cloud, with a join token or by renewing the current one.
 
-The first word of the token is the hash of the CA: so the CA that the cloud shows is the right one or is not taken.
+The token's first segment is the hash of the CA certificate. The CA that the cloud presents must match that hash.
 """
 
 import asyncio
@@ -34,17 +34,17 @@ if TYPE_CHECKING:
 Key = ec.EllipticCurvePrivateKey
 _PENDING_KEY = "node.key.pending"
 _UNREADABLE = (ValueError, TypeError, KeyError, UnsupportedAlgorithm, InvalidSignature, x509.InvalidVersion)
-"""What `cryptography` raises about bytes that are not what they should be, some only when a part is asked for."""
+"""The exceptions that `cryptography` raises for malformed input, some only when an attribute is accessed."""
 _MOST_BYTES = 1 << 16
 
 
 class Through(Struct, frozen=True):
-    """How the cloud is reached."""
+    """The TLS context, timeout and proxy for HTTPS requests to the cloud."""
 
     context: ssl.SSLContext
     timeout: float = 30.0
     proxy: str = ""
-    """URL; empty for what the environment says (`HTTPS_PROXY`)."""
+    """The proxy URL, or empty to use `HTTPS_PROXY`."""
 
 
 async def join(
@@ -56,19 +56,21 @@ async def join(
     proxy: str = "",
     ca_file: str = "",
 ) -> None:
-    """Get an identity for `node_name` from the cloud at `cloud_url` (`https://host:10002`) into `directory`.
+    """Obtain an identity for `node_name` from the cloud at `cloud_url` (`https://host:10002`) into `directory`.
 
-    Files are 0600, written durably; a former identity stays until the new one is here. The key is kept from the first
-    try on, so that a lost answer costs no use of the token. `proxy` and `ca_file` as in the agent's configuration.
-    Raises RejectedError (wrong token, wrong CA, name not allowed: trying again is no use) or UnavailableError (may
-    pass); both say what to do.
+    Files are written durably with mode 0600, and an existing identity is kept until the new one arrives. Retries reuse
+    the same key, so a lost response does not consume another use of the token. `proxy` and `ca_file` have the same
+    meaning as the edgehub settings.
+
+    Raises RejectedError for a permanent failure (wrong token or CA, name not allowed) and UnavailableError for a
+    transient one.
     """
     url = _checked(cloud_url, node_name)
     wanted, bearer = _split(token)
     key = _key(directory)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE  # the token's hash says whether it is the right CA, below
+    context.verify_mode = ssl.CERT_NONE  # The CA is verified against the token's hash below.
     ca = await _get(f"{url}/ca.crt", Through(context, timeout, proxy))
     found = hashlib.sha256(ca).hexdigest()
     if not hmac.compare_digest(wanted, found):
@@ -80,10 +82,10 @@ async def join(
 
 
 async def renew(directory: Path, cloud_url: str, through: Through) -> None:
-    """Get the next certificate, with a new key, by showing the present one; and the CA that signs now.
+    """Obtain a certificate for a new key, and the current CA, by authenticating with the current certificate.
 
-    `through` shows the present identity and trusts its CA. Raises RejectedError or UnavailableError; the present
-    identity stays.
+    `through` must present the current identity and trust its CA. On RejectedError or UnavailableError the current
+    identity is kept.
     """
     about = identity.read(directory)
     url = _checked(cloud_url or about.cloud, about.node)
@@ -116,7 +118,7 @@ async def _certify(
 
 
 def _trusting(ca: bytes, ca_file: str) -> ssl.SSLContext:
-    """Trusts this CA, whatever the clock says when it stands before the CA began."""
+    """Return a context that trusts this CA. Validity dates are ignored if the clock predates the CA."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(cadata=_pem(ca).decode())
     identity.trust_more(context, ca_file)
@@ -146,7 +148,7 @@ def _split(token: str) -> tuple[str, str]:
 
 
 def _key(directory: Path) -> Key:
-    """The key of an earlier try that got no answer, or a new one, written down before it is used."""
+    """Return the pending key of an unfinished request, or generate a new key and persist it before use."""
     pending = directory / _PENDING_KEY
     try:
         key = load_pem_private_key(pending.read_bytes(), None)
@@ -167,7 +169,7 @@ def _key(directory: Path) -> Key:
 
 
 def _request(key: Key, node: str) -> bytes:
-    """KubeEdge's subject; the cloud sets its own (spec/kubeedge.md 5.10)."""
+    """Return a DER-encoded CSR with the subject that KubeEdge uses. The cloud sets the final subject itself."""
     names = (
         (NameOID.COUNTRY_NAME, "CN"),
         (NameOID.ORGANIZATION_NAME, "system:nodes"),
@@ -179,7 +181,7 @@ def _request(key: Key, node: str) -> bytes:
 
 
 async def _get(url: str, through: Through, headers: dict[str, str] | None = None, body: bytes = b"") -> bytes:
-    import httpx  # noqa: PLC0415 - not for an edge that has joined
+    import httpx  # noqa: PLC0415 - needed only to join or renew
 
     headers = {**(headers or {}), "Accept-Encoding": "identity"}
     try:
@@ -204,7 +206,7 @@ async def _get(url: str, through: Through, headers: dict[str, str] | None = None
 
 
 async def _beginning(answer: "httpx.Response") -> bytes:
-    """The body until it is too large, never unpacked: who sends it may be anybody."""
+    """Read the raw body until it exceeds the size limit. It is never decompressed, as the sender may be untrusted."""
     content = b""
     async for part in answer.aiter_raw():
         content += part
@@ -227,7 +229,7 @@ def _pem(der: bytes) -> bytes:
 
 
 def _check(made: x509.Certificate, ca: x509.Certificate, key: Key, node: str) -> None:
-    """Never store an identity that is another's, or that the cloud itself would not believe."""
+    """Check that the certificate is for this node and key and was issued by the CA, before it is stored."""
     names = [attribute.value for attribute in made.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     if made.public_key() != key.public_key() or names != [f"system:node:{node}"]:
         raise RejectedError(f"the cloud's certificate is for {names}, or for another key, not for {node}")

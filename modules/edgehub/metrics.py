@@ -1,4 +1,4 @@
-"""What an operator watches of an edge host's uplink. Pure."""
+"""Defines the metrics of an edge host's connection to the cloud."""
 
 from beehive.module_metrics import CERTIFICATE_EXPIRY, GAUGE, Metric
 

@@ -1,4 +1,4 @@
-"""The uplink's shell: keeps the reports, and keeps the link."""
+"""The edgehub module's main loop, which stores outgoing reports and maintains the connection to the cloud."""
 
 import asyncio
 import contextlib
@@ -29,14 +29,14 @@ from modules.edgehub.session import Session
 log = logging.getLogger(__name__)
 
 _LOOK_FOR_IDENTITY = (0.5, 1.0, 2.0, 5.0)
-"""Seconds between looks whether this host has joined; the last one for ever."""
+"""Seconds between checks of whether this host has joined. The last value repeats indefinitely."""
 _UNTRIED = "it was not tried yet"
 
 _log = logging.getLogger("beehive.edgehub")
 
 
 class EdgeHub:
-    """See the package. `dialling` stands for the network, so that a test may bring its own."""
+    """The module that connects this host to the cloud. Tests can replace the network through `dialling`."""
 
     accepts = (Say, LinkState)
     sends = (StartTask, CancelTask, SendSnapshot, ReportSeen, CloudReached, CloudLost)
@@ -66,7 +66,7 @@ class EdgeHub:
         self.figures.derived(CERTIFICATE_EXPIRY, self._certificate_ends)
 
     async def run(self, endpoint: Endpoint) -> None:
-        """Until its messages end; then it says goodbye to the cloud."""
+        """Run until the inbox is closed, then close the connection to the cloud gracefully."""
         self._outbox = Outbox(self._notes.load())
         endpoint.ready()
         endpoint.waiting_for(f"the cloud: {self._trouble}")
@@ -87,10 +87,10 @@ class EdgeHub:
             await self._session.end()
 
     async def _say(self, say: Say) -> None:
-        """Written down first, then said; a Hello is only said."""
+        """Send a message to the cloud if connected. Reports are persisted first; lease requests are not stored."""
         with self._seam.guarding(job=say.body.job) as guard:
             wire.to_cloud(say.body, "", "", 0.0)
-        if guard.incident:  # in the outbox it would fail every session
+        if guard.incident:  # A report that cannot be encoded must not enter the outbox, or it would fail every session.
             self.counters["unencodable"] += 1
             return
         if isinstance(say.body, TaskReport):
@@ -119,23 +119,23 @@ class EdgeHub:
             return {}
         return {("node",): ends - self._world.now()} if ends else {}
 
-    # ---- the link ----------------------------------------------------------------------------------------------
+    # ---- Connection -------------------------------------------------------------------------------------------------
 
     def nudge(self) -> None:
-        """Local routes have changed: dial at once, or see whether the link that stands still does."""
+        """Handle a local network change: connect immediately, or check that the current connection still works."""
         if self._session is None:
             self._nudge.set()
         else:
             self._session.doubt()
 
     def _renewed(self) -> None:
-        """A new certificate is here: dial with it, and from the link that stands go over to it."""
+        """Reconnect with the new certificate, closing the current connection if there is one."""
         self._nudge.set()
         if self._session is not None:
             self._session.leave()
 
     async def _keep_link(self, endpoint: Endpoint) -> None:
-        """Executes what `link.step` says, one dial at a time."""
+        """Drive the state machine in `reconnect.py`, with one connection attempt at a time."""
         config = self._config
         delays = reconnect.Delays(self._world.random, config.first_delay, config.longest_delay, config.quiet_after)
         clock = asyncio.get_running_loop().time
@@ -162,9 +162,9 @@ class EdgeHub:
         return reconnect.Nudge()
 
     async def _dial(self, endpoint: Endpoint) -> Connection | None:
-        """Every address once, in order; None when none works."""
+        """Try each server once, in order, and return the first connection, or None if all fail."""
         await self._network.await_identity(endpoint)
-        troubles: list[str] = []  # of all: a standby must not hide why the leader refuses
+        troubles: list[str] = []  # Keep every error, so a standby's does not hide the leader's.
         for server in self._config.servers:
             try:
                 connection = await self._network.dial(server)
@@ -181,13 +181,13 @@ class EdgeHub:
         return None
 
     async def _hold(self, endpoint: Endpoint, connection: Connection) -> float | None:
-        """Use the link until it ends; gives the spread that the cloud asked for."""
+        """Run a session until the connection closes, and return the reconnect window that the cloud requested."""
         session = Session(
             self._network.node, connection, self._outbox, self._notes, self._world, self.counters,
             self._keeper.cloud_has,
         )  # fmt: skip
         self._session, self._since = session, self._world.now()
-        self._nudge.clear()  # of a change during the dial: kept, it would defeat the spread that ends this link
+        self._nudge.clear()  # A wake-up left from the connection attempt would skip the delay before the next one.
         endpoint.ready()
         endpoint.publish(CloudReached(url=self._url))
         log.info("connected to %s as %s", self._url, self._network.node)
@@ -205,7 +205,9 @@ class EdgeHub:
         return spread
 
     def _warn_of_cloudcore(self, connection: Connection) -> None:
-        """Log only the first of a series of connections: a CloudCore may end one every 30 s."""
+        """Warn if the peer is a CloudCore. Consecutive connections log once, as a CloudCore may close one every 30
+        s.
+        """
         if not connection.legacy:
             self.warning = ""
             return
@@ -220,14 +222,14 @@ class EdgeHub:
 
 
 class Network:
-    """The real one: the identity of this host, and websockets."""
+    """The production network adapter, which opens websockets with this host's identity."""
 
     def __init__(self, config: Config, world: Environment) -> None:
         self._config, self._world = config, world
         self.node = ""
 
     async def await_identity(self, endpoint: Endpoint) -> None:
-        """Wait, visibly, until this host has joined. Read anew each time, so that a renewed certificate is used."""
+        """Wait until this host has joined, reporting the wait. The identity is reloaded to pick up renewals."""
         pauses = itertools.chain(_LOOK_FOR_IDENTITY, itertools.repeat(_LOOK_FOR_IDENTITY[-1]))
         told = ""
         while True:
@@ -245,7 +247,7 @@ class Network:
                 return
 
     async def dial(self, server: str) -> Connection:
-        """Raises UnavailableError."""
+        """Connect to one server. Raises UnavailableError."""
         config = self._config
         to = Dial(server, self.node, config.project, config.connect_timeout, config.proxy)
         return await dial(to, self._context)

@@ -1,4 +1,4 @@
-"""The host's routes and addresses: Linux tells through a netlink socket when they change."""
+"""Watches for changes to the host's links, addresses and routes through a Linux netlink socket."""
 
 import asyncio
 import contextlib
@@ -10,15 +10,15 @@ log = logging.getLogger(__name__)
 
 _LINK, _IPV4_ADDRESS, _IPV4_ROUTE, _IPV6_ADDRESS, _IPV6_ROUTE = 0x1, 0x10, 0x40, 0x100, 0x400
 _GROUPS = _LINK | _IPV4_ADDRESS | _IPV4_ROUTE | _IPV6_ADDRESS | _IPV6_ROUTE
-"""RTMGRP_* of linux/rtnetlink.h."""
+"""The RTMGRP_* multicast groups from linux/rtnetlink.h."""
 _SETTLE = 0.3
-"""Seconds: one change comes as several messages."""
+"""The debounce delay in seconds, because one change produces several messages."""
 _PAUSE = 2.0
-"""Seconds: an interface that flaps is no reason to dial all the time."""
+"""The minimum interval between callbacks in seconds, so a flapping interface does not cause constant reconnects."""
 
 
 class Routes:
-    """Calls `changed` soon after they changed, at most every two seconds. Where there is no netlink it never does."""
+    """A watcher that calls `changed` after network changes, at most every two seconds. It is inert without netlink."""
 
     def __init__(self, changed: Callable[[], None]) -> None:
         self._changed = changed
@@ -36,7 +36,7 @@ class Routes:
             self._loop.add_reader(self._socket.fileno(), self._read)
 
     def close(self) -> None:
-        """Watch no more."""
+        """Stop watching."""
         if self._timer:
             self._timer.cancel()
         if self._socket is not None:
@@ -45,13 +45,13 @@ class Routes:
             self._socket = None
 
     def _read(self) -> None:
-        with contextlib.suppress(OSError):  # nothing more, or more was said than there was room for: it changed
+        with contextlib.suppress(OSError):  # The socket is drained or has overflowed; both mean a change.
             while self._socket is not None and self._socket.recv(1 << 16):
                 pass
         self.something_changed()
 
     def something_changed(self) -> None:
-        """A message came."""
+        """Schedule the callback unless it is already pending."""
         if self._timer is None:
             wait = max(_SETTLE, self._last + _PAUSE - self._loop.time())
             self._timer = self._loop.call_later(wait, self._tell)

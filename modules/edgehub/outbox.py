@@ -1,6 +1,7 @@
-"""What the cloud has not yet seen: the newest snapshot of each (uid, attempt). Pure.
+"""The in-memory outbox, which holds the newest unacknowledged report for each (uid, attempt).
 
-A later snapshot replaces an earlier one; a snapshot leaves when the cloud has seen its revision or a later one.
+Each report is a full snapshot, so a newer one replaces an older one. A report is removed once the cloud acknowledges
+its revision or a later one.
 """
 
 from collections.abc import Iterable
@@ -17,25 +18,25 @@ Key = tuple[str, int]
 
 
 class Kept(Struct, frozen=True, omit_defaults=True):
-    """A record of the journal."""
+    """A report as stored in the journal."""
 
     report: TaskReport
     said: int = 0
-    """So many of its results were said to a cloud that acknowledges nothing."""
+    """The number of its results already sent to a KubeEdge CloudCore, which does not acknowledge them."""
 
 
 def key(message: TaskReport | ReportSeen) -> Key:
-    """What a snapshot is of."""
+    """Return the (uid, attempt) that a report or acknowledgement refers to."""
     return message.uid, message.attempt
 
 
 def record(of: Key) -> str:
-    """Name of its record in the journal."""
+    """Return the name of a report's journal record."""
     return f"report-{of[0]}-{of[1]}"
 
 
 class Outbox:
-    """The snapshots, oldest attempt first."""
+    """The unacknowledged reports, oldest attempt first."""
 
     def __init__(self, kept: Iterable[Kept] = ()) -> None:
         self._kept: dict[Key, Kept] = {key(one.report): one for one in kept}
@@ -44,7 +45,7 @@ class Outbox:
         return len(self._kept)
 
     def put(self, report: TaskReport) -> Kept | None:
-        """Keep it: what to write down, or None when one at least as new is kept already."""
+        """Add a report and return the record to persist, or None if an equal or newer revision is already held."""
         former = self._kept.get(key(report))
         if former is not None and former.report.revision >= report.revision:
             return None
@@ -53,7 +54,7 @@ class Outbox:
         return made
 
     def seen(self, seen: ReportSeen) -> bool:
-        """The cloud has seen this revision: is the snapshot done with?"""
+        """Apply an acknowledgement, and return whether it removed the report."""
         kept = self._kept.get(key(seen))
         if kept is None or kept.report.revision > seen.revision:
             return False
@@ -61,25 +62,25 @@ class Outbox:
         return True
 
     def all(self) -> tuple[TaskReport, ...]:
-        """Everything that is still to be acknowledged."""
+        """Return all unacknowledged reports."""
         return tuple(kept.report for kept in self._kept.values())
 
-    # ---- for a cloud that acknowledges nothing -------------------------------------------------------------------
+    # ---- KubeEdge's CloudCore, which sends no acknowledgements ------------------------------------------------------
 
     def unsaid(self, of: Key) -> tuple[TaskReport, ActionResult] | None:
-        """The newest snapshot, and the first result of it that was not told yet; None when all were."""
+        """Return the newest report and its first unsent result, or None if all results were sent."""
         kept = self._kept.get(of)
         left = wire.legacy_results(kept.report)[kept.said :] if kept else ()
         return (kept.report, left[0]) if kept and left else None
 
     def said(self, of: Key) -> Kept:
-        """It was told one more result: what to write down."""
+        """Count one more result as sent, and return the record to persist."""
         kept = self._kept[of]
         told = self._kept[of] = replace(kept, said=kept.said + 1)
         return told
 
     def over(self, of: Key) -> ReportSeen | None:
-        """What it would answer if it could, once it was told all and this node does not work on the attempt."""
+        """Return a synthetic acknowledgement once all results were sent and the attempt is no longer running."""
         kept = self._kept.get(of)
         if kept is None or self.unsaid(of) or not (kept.report.final or not kept.report.action):
             return None
@@ -88,7 +89,7 @@ class Outbox:
 
 
 def _still_said(former: Kept | None, report: TaskReport) -> int:
-    """Of the results that were told, those that the newer snapshot still begins with."""
+    """Return how many of the results already sent are also a prefix of the newer report's results."""
     if former is None:
         return 0
     told = wire.legacy_results(former.report)[: former.said]

@@ -1,4 +1,4 @@
-"""The outbox on disk: one record of the journal for each snapshot."""
+"""Persists the outbox as one journal record per report."""
 
 import logging
 from collections import Counter
@@ -10,27 +10,27 @@ log = logging.getLogger(__name__)
 
 
 class Notes:
-    """A disk that does not take them costs durability, never a report: taskmanager has the record that matters."""
+    """The outbox's storage. Write errors are only logged and counted, as taskmanager holds the authoritative record."""
 
     def __init__(self, journal: Journal, counters: Counter[str]) -> None:
         self._journal = journal
         self._counters = counters
 
     def load(self) -> list[Kept]:
-        """What was not acknowledged when the process ended."""
+        """Return the reports that were unacknowledged when the previous process exited."""
         names = filter(lambda name: name.startswith("report-"), self._journal.keys())
         found = (self._journal.load(name, Kept) for name in names)
         return [kept for kept in found if kept is not None]
 
     def save(self, kept: Kept) -> None:
-        """Write it down."""
+        """Persist a report."""
         try:
             self._journal.save(record(key(kept.report)), kept)
         except OSError as error:
             self._trouble(error)
 
     def forget(self, of: Key) -> None:
-        """It was acknowledged."""
+        """Delete an acknowledged report."""
         try:
             self._journal.forget(record(of))
         except OSError as error:

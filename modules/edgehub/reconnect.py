@@ -1,8 +1,9 @@
-"""When to dial. Pure: state, input, now -> state and what to do.
+"""The pure state machine that decides when to connect to the cloud.
 
-Laws: one dial at a time; delays grow up to the cap, and begin anew only after a link that held; while a link was lost
-less than 10 s ago no wait is longer than 2.5 s, so that a short cut costs little; a close that names a spread is
-obeyed. A link that ends within 5 s was none: so ends that of a host that shares its identity with another.
+Only one attempt runs at a time. The backoff grows up to a cap and resets only after a stable connection. During the
+first 10 s after a connection is lost, no delay exceeds 2.5 s, so brief outages cost little. A reconnect window in the
+cloud's close frame takes precedence. A connection that ends within 5 s does not enable the short delays, because that
+is what happens when two hosts share an identity.
 """
 
 from collections.abc import Callable
@@ -16,67 +17,67 @@ _NO_LINK = 5.0
 
 
 class Delays(Struct, frozen=True):
-    """How to wait; all in seconds."""
+    """The backoff parameters, in seconds."""
 
     random: Callable[[], float]
-    """Evenly from [0, 1)."""
+    """A source of uniform random numbers in [0, 1)."""
     first: float = 0.5
     cap: float = 30.0
     quiet: float = 60.0
 
 
-# ---- states ------------------------------------------------------------------------------------------------------
+# ---- States ---------------------------------------------------------------------------------------------------------
 
 
 class Waiting(Struct, frozen=True):
-    """No link; the next dial is due at `until`."""
+    """The disconnected state. The next attempt is due at `until`."""
 
     until: float
     failures: int = 0
-    """Dials that failed, or links that did not hold, since the last one that held."""
+    """The number of failed attempts and unstable connections since the last stable connection."""
     lost_at: float | None = None
-    """When the last link was lost that was one."""
+    """When the last connection that lasted at least 5 s was lost."""
 
 
 class Dialling(Struct, frozen=True):
-    """A dial is under way."""
+    """The state while a connection attempt is in progress."""
 
     failures: int
     lost_at: float | None
 
 
 class Connected(Struct, frozen=True):
-    """The link stands since `since`."""
+    """The connected state, entered at `since`."""
 
     since: float
     failures: int
     lost_at: float | None = None
-    """When the link before it was lost."""
+    """When the previous connection was lost."""
 
 
 State: TypeAlias = Waiting | Dialling | Connected
 
-# ---- inputs ------------------------------------------------------------------------------------------------------
+# ---- Inputs ---------------------------------------------------------------------------------------------------------
 
 
 class Alarm(Struct, frozen=True):
-    """Time has passed."""
+    """The wait timer expired."""
 
 
 class Nudge(Struct, frozen=True):
-    """Something changed that makes a try worth while now: local routes, an identity."""
+    """A change to the local network or the identity makes an immediate attempt worthwhile."""
 
 
 class Opened(Struct, frozen=True):
-    """The dial succeeded."""
+    """The connection attempt succeeded."""
 
 
 class Failed(Struct, frozen=True):
-    """The dial failed."""
+    """The connection attempt failed."""
 
 
 class Lost(Struct, frozen=True):
-    """The link ended; `spread` when the cloud asked to come back at a random moment within so many seconds."""
+    """The connection closed. `spread` is the window in seconds, if the cloud requested a randomly delayed reconnect."""
 
     spread: float | None = None
 
@@ -85,12 +86,12 @@ Input: TypeAlias = Alarm | Nudge | Opened | Failed | Lost
 
 
 def begin(now: float) -> Waiting:
-    """The first dial is due at once."""
+    """Return the initial state, in which the first attempt is due immediately."""
     return Waiting(now)
 
 
 def step(state: State, news: Input, now: float, delays: Delays) -> tuple[State, bool]:
-    """The next state, and whether a dial begins now. Inputs that do not fit the state change nothing."""
+    """Return the next state and whether to connect now. Inputs that do not apply to the state are ignored."""
     match state, news:
         case Waiting(until=until), Alarm() if now >= until:
             return Dialling(state.failures, state.lost_at), True

@@ -1,9 +1,10 @@
-"""When a node's certificate is renewed. Pure.
+"""Pure functions that decide when to renew a node's certificate.
 
-Laws: never before 70 % of its life and always by 90 %, at a moment of the node's own, so that a fleet that joined
-together does not renew together; when the cloud has another CA, within ten minutes; never by a clock that must be
-wrong; after its end only a token helps. A new certificate says what time it is: who has a clock that stays behind
-gets one, and who finds its clock wrong by one counts the time from there.
+Renewal happens at a random point between 70% and 90% of the lifetime, so nodes that joined together do not renew
+together. If the cloud's CA has changed, it happens within ten minutes. An expired certificate needs a join token.
+
+Renewal is never scheduled by a clock that is known to be wrong. A node whose clock stays before its certificate's
+validity requests a new certificate, and uses that certificate's issue time as its time reference.
 """
 
 import re
@@ -16,14 +17,14 @@ from modules.edgehub.identity import About
 
 _PORT = re.compile(r":\d+$")
 TO_BE_SET = 600.0
-"""Seconds after the start in which a clock that is behind may still be set; up to twice as many, by the node's draw."""
+"""Seconds after startup to wait for a clock that is behind to be set. Jitter extends this to up to twice as long."""
 _FROM, _TO = 0.7, 0.9
 _AFTER_ROTATION = 600.0
-"""Seconds over which a fleet spreads itself when the cloud's CA changed."""
+"""The window in seconds over which nodes renew after the cloud's CA has changed."""
 
 
 class What(Enum):
-    """What to do about it now."""
+    """The action to take on the certificate."""
 
     WAIT = "it is good"
     RENEW = "renew it with itself"
@@ -32,15 +33,15 @@ class What(Enum):
 
 
 class OtherCa(Struct, frozen=True):
-    """The cloud says that its CA is another than ours."""
+    """The CA that the cloud announced, which may differ from the one in the node's identity."""
 
     digest: str
     since: float
-    """Seconds since the epoch."""
+    """When the CA was first announced, in seconds since the epoch."""
 
 
 def due(about: About, draw: float, other: OtherCa | None = None) -> float:
-    """When to renew, in seconds since the epoch; `draw` from [0, 1) is the node's own."""
+    """Return the renewal time in seconds since the epoch. `draw` is this node's random number in [0, 1)."""
     at = about.begins + (about.ends - about.begins) * (_FROM + (_TO - _FROM) * draw)
     if other is not None and other.digest != about.ca:
         return min(at, other.since + _AFTER_ROTATION * draw)
@@ -48,17 +49,17 @@ def due(about: About, draw: float, other: OtherCa | None = None) -> float:
 
 
 def made_at(about: About) -> float:
-    """About when the cloud made it: it lets a certificate begin an hour earlier, a short one a tenth of its life."""
+    """Estimate the issue time. The cloud backdates certificates by an hour, or a tenth of a short lifetime."""
     return about.begins + min(3600.0, (about.ends - about.begins) / 10)
 
 
 def is_wrong(now: float, new: About) -> bool:
-    """A clock that says `now` when this certificate has just been made is too far off to renew it by."""
+    """Return whether `now` is too far from a just-issued certificate's issue time to schedule renewals by."""
     return now < new.begins or now - made_at(new) > 2.0 + (new.ends - new.begins) / 20
 
 
 def decide(about: About, now: float, draw: float, other: OtherCa | None = None, running: float = 0.0) -> What:
-    """What to do at `now`, `running` seconds after the start."""
+    """Return the action to take at `now`, when the agent has been running for `running` seconds."""
     if not about.ends:
         return What.WAIT
     if now < about.begins:
@@ -69,7 +70,7 @@ def decide(about: About, now: float, draw: float, other: OtherCa | None = None, 
 
 
 def places(cloud: str, servers: Sequence[str]) -> list[str]:
-    """Where to ask, in order: at the URL `cloud`, then at its port of each of `servers`; only a leader answers."""
+    """Return the URLs to try: `cloud`, then the same port on each of `servers`, since only the leader responds."""
     cloud = cloud.rstrip("/")
     port = _PORT.search(cloud)
     others = (f"https://{_PORT.sub('', server)}{port[0] if port else ''}" for server in servers)

@@ -1,9 +1,9 @@
-"""One link while it stands: frames become commands, reports go up until they are seen, the other end is watched.
+"""Handles one connection to the cloud: dispatches commands, resends unacknowledged reports and checks liveness.
 
-What happens when a frame cannot be used: larger than 1 MiB, or no websocket frame: the connection ends (1009, 1002).
-Not JSON, in the wrong shape, about another node, of unknown operation: counted, answered with `error` when the cloud is
-one of ours, and the connection stays; so is one that trips a bug of ours. KubeEdge's other tasks get a failed report in
-their own form. While taskmanager has no room, the socket is not read.
+A message over 1 MiB or an invalid websocket frame closes the connection (codes 1009 and 1002). A message that is not
+JSON, is malformed, is for another node, has an unknown operation or triggers a bug is counted and dropped, and the
+connection stays open; a Beehive cloud also gets an `error` response. KubeEdge's other task kinds get a failure report
+in their own format. The socket is not read while taskmanager's inbox is full.
 """
 
 import asyncio
@@ -27,14 +27,14 @@ from modules.edgehub.outbox_store import Notes
 log = logging.getLogger(__name__)
 
 _BETWEEN_LEGACY_REPORTS = 0.5
-"""Seconds: a real CloudCore mixes up the order of reports that come close together (spec/kubeedge.md R7)."""
+"""The delay between reports in seconds. KubeEdge's CloudCore reorders reports that arrive close together."""
 
 _IN_DOUBT = 5.0
-"""Seconds for an answer when something spoke against the link."""
+"""The shorter ping timeout, in seconds, used after a local network change."""
 
 
 class Session:
-    """Made anew for each connection; `cloud_has` is told which CA the cloud has, whenever it says so."""
+    """The state of one connection. `cloud_has` is called with the CA's digest whenever the cloud announces it."""
 
     def __init__(
         self, node: str, connection: Connection, box: Outbox, notes: Notes, world: Environment, counters: Counter[str],
@@ -53,12 +53,12 @@ class Session:
         self._leaving = asyncio.Event()
         self._doubts = asyncio.Event()
         self._asking: asyncio.Timeout | None = None
-        """The end of our patience with the ping under way."""
+        """The timeout of the ping in progress."""
         self.latency = 0.0
-        """Seconds until the last ping was answered; 0: none was yet."""
+        """The round-trip time of the last ping in seconds, or 0 before the first pong."""
 
     async def run(self, endpoint: Endpoint, config: Config) -> None:
-        """Until the link ends."""
+        """Process messages until the connection closes."""
         self._cloud_has(self._connection.ca)
         async with asyncio.TaskGroup() as group:
             work = (self._beat(config), self._repeat(endpoint, config), self._leave())
@@ -71,15 +71,15 @@ class Session:
                     task.cancel()
 
     async def end(self) -> None:
-        """This process stops."""
+        """Close the connection because the agent is shutting down."""
         await self._connection.close()
 
     def leave(self) -> None:
-        """End the link and let another begin."""
+        """Request that the connection be closed, so that a new one is opened."""
         self._leaving.set()
 
     def doubt(self) -> None:
-        """See soon whether the other end still lives, also when it is being asked already."""
+        """Check the peer's liveness now with a short timeout, which also applies to a ping already in progress."""
         self._doubts.set()
         soon = asyncio.get_running_loop().time() + _IN_DOUBT
         if self._asking is not None and soon < (self._asking.when() or 0.0):
@@ -89,10 +89,13 @@ class Session:
         await self._leaving.wait()
         await self._connection.close()
 
-    # ---- up ----------------------------------------------------------------------------------------------------
+    # ---- To the cloud -----------------------------------------------------------------------------------------------
 
     async def say(self, body: Upstream) -> None:
-        """Now, once; what is kept is said again by `_repeat`. A link that broke is noticed by its reader."""
+        """Send a message once; `_repeat` resends reports. For a CloudCore, only wake `_expand` to send them.
+
+        Send errors are ignored, because the read loop detects a broken connection.
+        """
         if self._connection.legacy:
             self._more.set()
             return
@@ -108,7 +111,7 @@ class Session:
         return True
 
     async def _repeat(self, endpoint: Endpoint, config: Config) -> None:
-        """Everything unacknowledged at once, and again every `repeat` seconds; asleep while there is nothing."""
+        """Send all unacknowledged reports now and every `repeat` seconds. Sleep while the outbox is empty."""
         if self._connection.legacy:
             await self._expand(endpoint)
         while True:
@@ -120,7 +123,7 @@ class Session:
             await asyncio.sleep(config.repeat)
 
     async def _expand(self, endpoint: Endpoint) -> None:
-        """To a real CloudCore, which acknowledges nothing: each result once, in order, with a pause after it."""
+        """Send each result to KubeEdge's CloudCore once, in order and with a pause, as it acknowledges nothing."""
         while True:
             for report in self._outbox.all():
                 await self._say_all(endpoint, outbox.key(report))
@@ -138,12 +141,12 @@ class Session:
             await self._seen(endpoint, seen)
 
     async def _beat(self, config: Config) -> None:
-        """KubeEdge's sign of life, and a ping of our own: who answers no ping is gone."""
+        """Send KubeEdge's keepalive and a websocket ping periodically, and abort the connection if no pong arrives."""
         patience = max(1.0, config.dead_after - config.heartbeat)
         while True:
             began = asyncio.get_running_loop().time()
             bearing = min(patience, _IN_DOUBT) if self._doubts.is_set() else patience
-            self._doubts.clear()  # one that comes while we ask is looked into again afterwards
+            self._doubts.clear()  # A network change during this ping triggers another ping.
             if not await self._is_alive(bearing):
                 self._counters["dead_peers"] += 1
                 self._connection.cut()
@@ -153,7 +156,7 @@ class Session:
                     await self._doubts.wait()
 
     async def _is_alive(self, patience: float) -> bool:
-        """A link that we do not read ourselves just now says nothing about the other end."""
+        """Ping the peer. A missing pong is not a failure while reading is paused because taskmanager is full."""
         answered = False
         clock = asyncio.get_running_loop().time
         try:
@@ -169,10 +172,10 @@ class Session:
             self._asking = None
         return answered or self._handing_on > 0
 
-    # ---- down --------------------------------------------------------------------------------------------------
+    # ---- From the cloud ---------------------------------------------------------------------------------------------
 
     async def _take(self, endpoint: Endpoint, data: bytes) -> None:
-        """One message of the cloud; whatever it does spoils only itself (the seam of architecture.md 9)."""
+        """Handle one message from the cloud. An exception drops only that message."""
         self._counters["frames_in"] += 1
         with self._seam.guarding() as guard:
             await self._frame(endpoint, data)
@@ -195,13 +198,13 @@ class Session:
             await self._hand_on(endpoint, read.body)
 
     async def _seen(self, endpoint: Endpoint, seen: ReportSeen) -> None:
-        """taskmanager is told first, or it would say the report again."""
+        """Pass an acknowledgement to taskmanager before deleting the report, or taskmanager would submit it again."""
         await self._hand_on(endpoint, seen)
         if self._outbox.seen(seen):
             self._notes.forget(outbox.key(seen))
 
     async def _hand_on(self, endpoint: Endpoint, body: Downstream) -> None:
-        """Waits while taskmanager has no room: meanwhile nothing more is read."""
+        """Deliver a message to taskmanager, waiting while its inbox is full. The socket is not read meanwhile."""
         self._handing_on += 1
         try:
             while not await self._taken(endpoint, body):
@@ -220,7 +223,7 @@ class Session:
 
     async def _other(self, read: wire.FromCloud, other: wire.Other) -> None:
         message_id, now = self._world.new_id(), self._world.now()
-        if other.operation in (wire.ERROR, wire.RESPONSE):  # never answered: two ends would answer for ever
+        if other.operation in (wire.ERROR, wire.RESPONSE):  # Replying could start an endless exchange.
             self._counters["errors_from_cloud"] += other.operation == wire.ERROR
             return
         if other.operation == wire.CA_CHANGED:

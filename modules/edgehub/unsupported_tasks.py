@@ -1,6 +1,6 @@
-"""KubeEdge's other tasks (v1alpha1, ImagePrePullJob, ConfigUpdateJob): a failed report in their own form. Pure.
+"""Builds failure reports for KubeEdge tasks that Beehive does not run: v1alpha1, ImagePrePullJob, ConfigUpdateJob.
 
-We do none of them. A cloud that asks gets its answer at once instead of waiting for its timeout (product.md 5).
+Each report uses the task's own format, so the cloud gets a result immediately instead of waiting for its timeout.
 """
 
 import msgspec
@@ -12,9 +12,9 @@ from beehive.messages import wire
 REASON = "this node runs Beehive, which does NodeUpgradeJobs of v1alpha2 only"
 _V2 = ("imageprepulljob", "configupdatejob")
 _ACTIONS = ("Check", "WaitingConfirmation", "BackUp", "Upgrade", "RollBack", "Pull", "Update")
-"""Operations of the second generation (spec/kubeedge.md 1.3, 1.5); a report or an error is none of them."""
+"""The operations of v1alpha2 tasks. Reports and errors use other operations."""
 _V1 = ("upgrade", "prepull")
-_EVENTS = {  # state that a v1alpha1 request names -> event of the report (spec/kubeedge.md 7.9)
+_EVENTS = {  # Maps the state in a v1alpha1 request to the event in its report.
     "": "Init", "Init": "Init", "Checking": "Check", "BackingUp": "Backup", "Upgrading": "Upgrade",
     "RollingBack": "Rollback", "Pulling": "Pull",
 }  # fmt: skip
@@ -26,7 +26,7 @@ class _Request(Struct, frozen=True, rename="pascal"):
 
 
 class _Response(Struct, frozen=True, rename="pascal"):
-    """NodeTaskResponse (spec/kubeedge.md 4.7)."""
+    """KubeEdge's NodeTaskResponse."""
 
     node_name: str
     state: str
@@ -38,7 +38,7 @@ class _Response(Struct, frozen=True, rename="pascal"):
 
 
 def answer(other: wire.Other, node: str, message_id: str, now: float) -> bytes | None:
-    """The failed report to a task of another kind; None for what is no task, or not this node's."""
+    """Return the failure report for an unsupported task, or None if the message is not a task for this node."""
     parts = other.resource.split("/")
     second = len(parts) == 6 and parts[0] == "operations.kubeedge.io" and parts[2] in _V2 and parts[5] == node
     if second and other.operation in _ACTIONS:
@@ -53,7 +53,7 @@ def _first_generation(other: wire.Other, task: str, node: str, message_id: str, 
         request = msgspec.json.decode(other.frame.content, type=_Request)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         request = _Request("")
-    # Nodes below v1.16 get the bare request, without a state, and answer for the whole upgrade.
+    # Nodes older than v1.16 receive a request without a state, and report on the whole upgrade.
     event = "Upgrade" if request.state is None else _EVENTS.get(request.state, "Init")
     body = _Response(node, "", event, "Failure", REASON, rfc3339(now))
     route = wire.Route("websocket", "", "hub", other.operation, f"task/{task}/node/{node}")
