@@ -1,7 +1,7 @@
-"""Local control: a UNIX socket on this host, by which its owner looks at the agent and says yes or no.
+"""Serves the UNIX socket through which the host administrator inspects the agent and confirms or rejects upgrades.
 
-What belongs here: who may ask, what may be asked, and the framing. What does not: what a word means for an upgrade, and
-what is true of the host (upgrader), of the attempt (taskmanager), of the link (edgehub); those are asked.
+This module handles access control, request validation and framing. It forwards decisions and host queries to upgrader,
+attempt queries to taskmanager, and connection queries to edgehub.
 """
 
 from pathlib import Path
@@ -15,13 +15,13 @@ __all__ = ["Config", "make", "place_of"]
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
-    """It remembers nothing; its socket lies beside the journals, unless the configuration says where."""
-    from modules.control.module import Control  # noqa: PLC0415 - not in the cloud process
+    """Create the stateless control module. Its socket is in the data directory unless configured otherwise."""
+    from modules.control.module import Control  # noqa: PLC0415 - not needed in the cloud process
 
     del world
     return Control(config, place_of(config, _data(journal)))
 
 
 def _data(journal: Journal) -> Path:
-    """`runtime.data`, in which each module's journal is `journal/NAME`."""
+    """Return the `runtime.data` directory, in which each module's journal is `journal/NAME`."""
     return journal.directory.parent.parent

@@ -1,4 +1,4 @@
-"""Who may speak to the agent on its own host. Pure but for the look-up of a group's number."""
+"""Decides which local users may use the control socket."""
 
 import grp
 
@@ -7,12 +7,12 @@ from beehive.unix_socket import Peer
 
 
 def may_ask(peer: Peer, own: int, group: int | None) -> bool:
-    """Root, whoever runs the agent, and the members of the configured group."""
+    """Return whether the peer is root, the agent's own user, or a member of the configured group."""
     return peer.uid in (0, own) or (group is not None and group in peer.groups)
 
 
 def number_of(group: str) -> int | None:
-    """Of a group's name; None: none is configured. Raises ConfigError."""
+    """Return a group's GID, or None if no group is configured. Raises ConfigError if the group does not exist."""
     if not group:
         return None
     try:

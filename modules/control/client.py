@@ -1,4 +1,4 @@
-"""The other end of the socket: one question to the agent of this host."""
+"""The client for the local agent's control socket."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ _TIMEOUT = 30.0
 
 
 def asked(place: Path, question: Question) -> Answer:
-    """Raises UnavailableError where no agent answers, or none that can be understood."""
+    """Send one request and return the response. Raises UnavailableError if there is no valid response."""
     line, _ = ask(place, msgspec.json.encode(question), _TIMEOUT)
     try:
         return decode(line)

@@ -1,4 +1,4 @@
-"""Section `control`: who may speak to this host's agent on the host itself, and where."""
+"""The `control` settings: where the agent listens for local requests, and who may send them."""
 
 from pathlib import Path
 
@@ -23,5 +23,5 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def place_of(config: Config, data: Path) -> Path:
-    """Where the socket is, for a process whose data lie in `data`."""
+    """Return the socket's path for a process whose data directory is `data`."""
     return Path(config.socket) if config.socket else data / "control.sock"

@@ -1,4 +1,4 @@
-"""The shell of local control: takes questions from the socket, asks who knows, answers."""
+"""The control socket's server, which forwards each request to the responsible module and returns its response."""
 
 import asyncio
 import contextlib
@@ -39,7 +39,7 @@ R = TypeVar("R")
 
 
 class Control:
-    """One question a connection; a handful of connections at a time."""
+    """The control module. It serves one request per connection and limits concurrent connections."""
 
     accepts = ()
     sends = ()
@@ -51,14 +51,14 @@ class Control:
         self._busy = 0
 
     async def run(self, endpoint: Endpoint) -> None:
-        """Until its messages end. A socket that cannot be made is waited for, visibly: the host is upgraded anyway."""
+        """Serve until the inbox is closed. A failure to listen is reported and retried, and does not block upgrades."""
         endpoint.ready()
         async with asyncio.TaskGroup() as group:
             serving = [group.create_task(self._serve_socket(endpoint))]
             if self._config.http:
                 serving.append(group.create_task(Web(self._config.http, self._confirm_by(endpoint)).serve(endpoint)))
             async for _ in endpoint.messages():
-                """Nothing is said to it."""
+                """This module accepts no messages; the loop only waits for shutdown."""
             for task in serving:
                 task.cancel()
 
@@ -94,7 +94,7 @@ class Control:
             endpoint.waiting_for(trouble)
             return None
 
-    # ---- one connection -------------------------------------------------------------------------------------------
+    # ---- Connection handling ----------------------------------------------------------------------------------------
 
     async def _serve(self, endpoint: Endpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._busy += 1
@@ -114,7 +114,7 @@ class Control:
     async def _answered(
         self, endpoint: Endpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> Answer | None:
-        """None: nobody is there to hear it."""
+        """Authorise the peer, read its request and return the response, or None if the peer disconnected."""
         peer = peer_of(writer.get_extra_info("socket"))
         if not may_ask(peer, os.geteuid(), self._group):
             who = f"root and the group {self._config.group}" if self._config.group else "root"
@@ -170,7 +170,7 @@ class Control:
         return lambda: self._decide(endpoint, Decide(confirmed=True))
 
     async def _ask(self, endpoint: Endpoint, request: Request[R], whom: str) -> R | str:
-        """The answer, or why there is none."""
+        """Send a request to another module, and return its response or an error message."""
         try:
             return await endpoint.ask(request, timeout=self._config.patience)
         except BeehiveError as error:

@@ -1,4 +1,4 @@
-"""What may be asked on the socket, one JSON object a line, and what is answered. Pure."""
+"""The requests and responses of the control socket, each encoded as one line of JSON."""
 
 from typing import TypeAlias
 
@@ -10,16 +10,16 @@ from beehive.messages.host import Decided, HostState
 from beehive.messages.uplink import Link
 
 LONGEST = 8 * 1024
-"""Bytes of a question."""
+"""The maximum size of a request in bytes."""
 MOST_LINES = 1000
 
 
 class Status(Struct, frozen=True, kw_only=True, tag="status", tag_field="ask", forbid_unknown_fields=True):
-    """`beehive edge status`."""
+    """The request of `beehive edge status`."""
 
 
 class Decide(Struct, frozen=True, kw_only=True, tag="decide", tag_field="ask", forbid_unknown_fields=True):
-    """`beehive edge confirm|reject`."""
+    """The request of `beehive edge confirm` and `beehive edge reject`."""
 
     confirmed: bool
     job: str = ""
@@ -27,13 +27,13 @@ class Decide(Struct, frozen=True, kw_only=True, tag="decide", tag_field="ask", f
 
 
 class Logs(Struct, frozen=True, kw_only=True, tag="logs", tag_field="ask", forbid_unknown_fields=True):
-    """`beehive edge logs`."""
+    """The request of `beehive edge logs`."""
 
     lines: int = 100
 
 
 class Hello(Struct, frozen=True, kw_only=True, tag="hello", tag_field="ask", forbid_unknown_fields=True):
-    """The tool, of an agent that it has just started: are you the version that I installed?"""
+    """The request by which keadm checks that a newly started agent runs the version it installed."""
 
     nonce: str
 
@@ -43,12 +43,12 @@ _decoder: msgspec.json.Decoder[Question] = msgspec.json.Decoder(Question)
 
 
 class Answer(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """To any question; what was not asked for is left out."""
+    """The response to any request. Fields that do not apply are omitted."""
 
     problem: str = ""
-    """Why there is no answer, as a sentence."""
+    """An error message if the request failed, wholly or in part."""
     version: str = ""
-    """Of this agent."""
+    """The agent's version."""
     nonce: str = ""
     node: HostState | None = None
     attempts: Attempts | None = None
@@ -58,7 +58,7 @@ class Answer(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def question(line: bytes) -> Question:
-    """Raises ValueError with a sentence."""
+    """Decode and validate a request. Raises ValueError with a message for the client."""
     try:
         asked = _decoder.decode(line)
     except msgspec.MsgspecError as error:
@@ -71,12 +71,12 @@ def question(line: bytes) -> Question:
 
 
 def encode(answer: Answer) -> bytes:
-    """One line, with its end."""
+    """Encode a response as one newline-terminated line."""
     return msgspec.json.encode(answer) + b"\n"
 
 
 def decode(line: bytes) -> Answer:
-    """Raises ValueError with a sentence."""
+    """Decode a response. Raises ValueError if it is malformed."""
     try:
         return msgspec.json.decode(line, type=Answer)
     except msgspec.MsgspecError as error:

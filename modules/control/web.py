@@ -1,7 +1,7 @@
-"""KubeEdge's own way to confirm an upgrade: one path of HTTP on loopback (spec/kubeedge.md 7.8). Off by default.
+"""Serves KubeEdge's HTTP endpoint for confirming an upgrade, on loopback only. It is disabled by default.
 
-Only what that needs: a request line, headers, no body. A page in a browser cannot use it: a request that names an
-origin, or a host that is not loopback, is refused.
+The server reads only the request line and headers. It rejects requests that have an Origin header or a non-loopback
+Host header, so a web page cannot confirm an upgrade.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ _log = logging.getLogger(__name__)
 
 
 class Web:
-    """Serves it until it is cancelled."""
+    """The HTTP server for the confirmation endpoint. `serve` runs until it is cancelled."""
 
     def __init__(self, address: str, confirm: Callable[[], Awaitable[Decided]]) -> None:
         self._host, self._port = loopback(address)
@@ -69,7 +69,7 @@ class Web:
 
 
 def loopback(address: str) -> tuple[str, int]:
-    """Host and port. Raises ConfigError for what is not loopback."""
+    """Split an address into host and port. Raises ConfigError unless it is a loopback address with a valid port."""
     host, _, port = address.rpartition(":")
     if is_loopback_name(host) and port.isascii() and port.isdigit() and 0 < int(port) < 65536:
         return host.strip("[]"), int(port)
@@ -78,7 +78,7 @@ def loopback(address: str) -> tuple[str, int]:
 
 
 def is_loopback_name(text: str) -> bool:
-    """`127.0.0.1:10550`, `[::1]:10550`, `localhost`."""
+    """Return whether a host, with an optional port, is loopback: `127.0.0.1:10550`, `[::1]:10550` or `localhost`."""
     bracketed, _, _ = text.partition("]")
     name = bracketed[1:] if text.startswith("[") else text.partition(":")[0]
     try:

@@ -1,8 +1,8 @@
-"""Asks registries which digest an image has, for jobs that give `registryAPI` and no digests of their own.
+"""Looks up image digests in registries for jobs that set `registryAPI` instead of listing digests.
 
-What belongs here: which registries may be asked (`config.py`), what is asked (`question.py`), what of the answer may be
-believed (`answer.py`), and the HTTPS call (`registry.py`). What does not: pulling images, which hosts do themselves,
-and keeping what was found, which is the job's status. Neither host nor token goes anywhere else (product.md 3.1).
+`config.py` holds the registry allowlist, `request.py` builds the request, `registry.py` makes the HTTPS call, and
+`response.py` validates the response. The results are stored in the job's status, and edge hosts pull the images
+themselves. A job's registry host and token are used for nothing else.
 """
 
 from beehive.environment import Environment
@@ -14,7 +14,7 @@ __all__ = ["Config", "make"]
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
-    """The one who asks; it remembers nothing, so the journal stays empty."""
-    from modules.digests.module import DigestsModule  # noqa: PLC0415 - in the cloud process alone
+    """Create the digests module. It is stateless, so the journal is not used."""
+    from modules.digests.module import DigestsModule  # noqa: PLC0415 - needed only in the cloud process
 
     return DigestsModule(config)

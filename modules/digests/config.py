@@ -1,4 +1,4 @@
-"""Section `digests`: which registries the cloud may ask for digests."""
+"""The `digests` settings: the registries in which the cloud may look up digests."""
 
 import re
 from collections.abc import Iterator
@@ -25,11 +25,11 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """How long one look-up may take in all; default 20s."""
 
     def allows(self, host: str) -> bool:
-        """May this registry be asked?"""
+        """Return whether a registry is on the allowlist."""
         return address(host) in {address(one) for one in self.hosts}
 
     def problems(self) -> Iterator[tuple[str, str]]:
-        """Field and what is wrong with it."""
+        """Yield the field name and error message for each invalid setting."""
         for host in self.hosts:
             if not _HOST.fullmatch(host):
                 yield (
@@ -41,5 +41,5 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def checked(config: Config) -> Config:
-    """The configuration. Raises ConfigError with every problem."""
+    """Return the validated settings. Raises ConfigError listing every problem."""
     return judged(config, "digests")

@@ -1,4 +1,4 @@
-"""The shell: takes questions and answers them beside each other, a few at a time."""
+"""The digests module's message loop, which serves a limited number of lookups concurrently."""
 
 import asyncio
 
@@ -17,7 +17,7 @@ _AT_ONCE = 8
 
 
 class DigestsModule:
-    """See `beehive.messages.images`."""
+    """The module that answers `LookUpDigests` requests (see `beehive.messages.images`)."""
 
     accepts: Kinds = (LookUpDigests,)
     sends: Kinds = ()
@@ -28,7 +28,7 @@ class DigestsModule:
         self._lane = asyncio.Semaphore(_AT_ONCE)
 
     async def run(self, endpoint: Endpoint) -> None:
-        """Until the messages end; who waits for an answer then hears that it does not come."""
+        """Serve until the inbox is closed, then fail the requests that are still pending."""
         endpoint.ready()
         async with asyncio.TaskGroup() as group:
             under_way = set[asyncio.Task[None]]()

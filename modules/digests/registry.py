@@ -1,4 +1,4 @@
-"""The HTTPS call: one GET, nobody followed, a bounded body, a bounded time. The only file that knows httpx here."""
+"""Fetches a manifest with one HTTPS GET, without following redirects and with limits on size and time."""
 
 import asyncio
 import ssl
@@ -8,14 +8,12 @@ from beehive.text import shortened
 from modules.digests.response import ACCEPT, MOST_BYTES, Answer
 
 _TO_CONNECT = 0.45
-"""Share of the time for TCP, and the same for TLS: what is cancelled in its TLS handshake, httpx never closes."""
+"""The share of the timeout for TCP connect, and again for TLS. httpx leaks connections cancelled mid-handshake."""
 
 
 async def ask(host: str, path: str, token: str, ca_file: str, timeout: float) -> Answer:
-    """What the registry answers. Raises UnavailableError (may pass) or RejectedError (will not), both with a
-    sentence.
-    """
-    import httpx  # noqa: PLC0415 - most jobs bring their digests
+    """Return the registry's response. Raises UnavailableError (transient) or RejectedError (permanent)."""
+    import httpx  # noqa: PLC0415 - most jobs need no lookup
 
     headers = {"Accept": ACCEPT, "Accept-Encoding": "identity", "User-Agent": "beehive"}
     if token:

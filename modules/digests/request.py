@@ -1,4 +1,4 @@
-"""What is asked: the manifest of one tag in one repository. Pure."""
+"""Builds the registry request for the manifest of one tag in one repository."""
 
 from beehive.api.version import image_tag
 
@@ -6,21 +6,21 @@ _DEFAULT_PORT = ":443"
 
 
 def address(host: str) -> str:
-    """`host[:port]` in the one form in which hosts are compared: lower case, without the port of HTTPS."""
+    """Normalise `host[:port]` for comparison: lower case and without the default HTTPS port."""
     return host.lower().removesuffix(_DEFAULT_PORT)
 
 
 def path(image: str, version: str) -> str:
-    """The path to ask for: the repository without its registry, its tag made from the version.
+    """Return the URL path of the manifest for an image and version.
 
-    As Docker reads names (spec/kubeedge.md 4.7, vector `rule_v1alpha1_image_repo`): a single word lies under
-    `library/`; a tag or digest in `image` is overridden by the version.
+    As in Docker, a single-component name gets the prefix `library/`. The version overrides any tag or digest in
+    `image`.
     """
     return f"/v2/{repository(image)}/manifests/{image_tag(version)}"
 
 
 def repository(image: str) -> str:
-    """`kubeedge/installation-package` of `registry.io:5000/kubeedge/installation-package:v1`."""
+    """Return an image's repository path: `registry.io:5000/kubeedge/pause:v1` → `kubeedge/pause`."""
     text = image.partition("@")[0]
     head, colon, tail = text.rpartition(":")
     if colon and "/" not in tail:

@@ -1,4 +1,4 @@
-"""What of a registry's answer may be believed. Pure; every refusal is a sentence for the job."""
+"""Validates a registry's response and converts it to digests, or to an error message for the job's status."""
 
 import hashlib
 
@@ -9,22 +9,22 @@ from beehive.api.limits import MOST_ARCHITECTURES
 from beehive.messages.images import Digests, DigestsAnswer, NoDigests
 
 MOST_BYTES = 4 * 1024 * 1024
-"""OCI lets no manifest be larger."""
+"""The maximum size of a manifest, following the OCI distribution specification."""
 INDEX_TYPES = ("application/vnd.oci.image.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json")
 MANIFEST_TYPES = ("application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json")
 ACCEPT = ", ".join(INDEX_TYPES + MANIFEST_TYPES)
 _PLAIN = ("amd64", "arm64")
-"""A manifest that stands alone does not name its platform; a pin counts for these then, as v1alpha1's `value` does."""
+"""The architectures pinned for a single manifest, which names no platform. v1alpha1's `value` pins the same ones."""
 _MAY_PASS = (408, 425, 429, 500, 502, 503, 504)
 
 
 class Answer(Struct, frozen=True):
-    """As it came; `body` is empty where the status is not 200."""
+    """A registry's raw response. `body` is empty unless the status is 200."""
 
     status: int
     content_type: str = ""
     digest: str = ""
-    """`Docker-Content-Digest`."""
+    """The `Docker-Content-Digest` header."""
     body: bytes = b""
 
 
@@ -48,7 +48,7 @@ _document = msgspec.json.Decoder(_Document).decode
 
 
 def judged(answer: Answer, host: str, image: str) -> DigestsAnswer:
-    """The digests; `host` and `image` are for the sentences."""
+    """Return the digests by architecture, or the reason there are none. `host` and `image` are used in messages."""
     if answer.status != 200:
         return _refused(answer.status, host, image)
     digest = f"sha256:{hashlib.sha256(answer.body).hexdigest()}"
@@ -77,7 +77,7 @@ def _of_index(entries: tuple[_Entry, ...], digest: str, host: str, image: str) -
 
 
 def _name(platform: _Platform) -> str:
-    """As pins name it: every arm64 is v8, and other variants are named."""
+    """Return the platform's key in a job's digests. Only 32-bit `arm` includes its variant; arm64 is always v8."""
     variant = platform.variant if platform.variant.isascii() and platform.variant.isalnum() else ""
     return f"{platform.architecture}/{variant}" if variant and platform.architecture == "arm" else platform.architecture
 
