@@ -1,4 +1,4 @@
-"""What the frozen executable runs first."""
+"""The entry point of the frozen `beehive` executable."""
 
 from beehive_cli import main
 

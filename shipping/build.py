@@ -1,9 +1,10 @@
-"""Builds what is shipped: `python shipping/build.py [--out DIR] [--one-file]`. Needs Python 3.11 and objdump.
+"""Builds the release artefacts: `python shipping/build.py [--out DIR] [--one-file]`. Needs Python 3.11 and objdump.
 
-The result is ``dist/beehive-<version>-linux-<arch>.tar.gz`` (what is in it: shipping/packing.py). ``--one-file`` builds
-``dist/keadm-<version>-linux-<arch>``, the host's tool alone, for installation images. The same source gives the same
-bytes, wherever and whenever it is built with the same Python and system libraries. The library floor is this machine's:
-build on the oldest Linux that is to run it.
+The result is `dist/beehive-<version>-linux-<arch>.tar.gz`, whose content `shipping/packing.py` describes. With
+`--one-file` it is `dist/keadm-<version>-linux-<arch>`, Beehive's keadm as a single file for installation images.
+
+The build is reproducible given the same source, Python and system libraries. The result needs system libraries as new
+as the build machine's, so build on the oldest Linux that must run it.
 """
 
 import argparse
@@ -52,7 +53,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def environment(tools: Path) -> Path:
-    """A Python with exactly the locked packages; made anew when a lock changes."""
+    """Return the Python of a virtual environment with exactly the locked packages, rebuilt when a lock file changes."""
     locks = [SOURCE / "requirements.lock", SOURCE / "shipping" / "requirements.lock"]
     key = hashlib.sha256(b"".join(lock.read_bytes() for lock in locks) + sys.version.encode()).hexdigest()[:12]
     folder = tools / f"python-{key}"
@@ -69,14 +70,15 @@ def environment(tools: Path) -> Path:
 
 
 def freeze(python: Path, name: str, work: Path) -> Path:
-    """What PyInstaller makes of it: a directory, or for keadm a file."""
+    """Run PyInstaller and return its output: a directory for `beehive`, or a single file for `keadm`."""
     out, ours = work / "frozen", work / f"ours-{name}"
     shutil.rmtree(ours, ignore_errors=True)
     run([python, *_PIP, "--no-deps", "--no-build-isolation", "--target", ours, SOURCE])
     settings = {
         **os.environ, "SOURCE": str(SOURCE), "PYTHONPATH": str(ours), "ONE_FILE": "1" if name == "keadm" else "",
         "PYTHONHASHSEED": "0", "SOURCE_DATE_EPOCH": str(EPOCH), "PYTHONDONTWRITEBYTECODE": "1",
-        "PYINSTALLER_CONFIG_DIR": str(work / "cache"),  # --clean empties it, also while another build uses it
+        # Use a private cache, because --clean empties it even while another build is using it.
+        "PYINSTALLER_CONFIG_DIR": str(work / "cache"),
     }  # fmt: skip
     command: list[str | Path] = [
         python, "-m", "PyInstaller", "--noconfirm", "--clean", "--log-level", "ERROR", "--distpath", out, "--workpath",
@@ -87,7 +89,7 @@ def freeze(python: Path, name: str, work: Path) -> Path:
 
 @contextmanager
 def _alone(folder: Path, what: str = "build") -> Iterator[None]:
-    """One at a time in this folder."""
+    """Hold an exclusive file lock in this directory, so that concurrent builds take turns."""
     with (folder / f".{what}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield

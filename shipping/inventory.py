@@ -1,4 +1,4 @@
-"""The software bill of materials (CycloneDX 1.6), and which licences may be shipped."""
+"""Builds the software bill of materials (CycloneDX 1.6) and checks that every licence permits shipping."""
 
 import re
 import sys
@@ -10,7 +10,7 @@ NOT_SHIPPED = frozenset({
     "pip", "setuptools", "pyinstaller", "pyinstaller-hooks-contrib", "altgraph", "packaging", "hatchling", "editables",
     "pathspec", "pluggy", "tomlkit", "trove-classifiers", "beehive",
 })  # fmt: skip
-"""What builds the rest and is in no bundle; PyInstaller's bootloader is, under its exception to the GPL."""
+"""Build tools and Beehive itself, which are not listed as components. PyInstaller's bootloader is added separately."""
 
 _OF_CLASSIFIER = {
     "MIT License": "MIT", "Apache Software License": "Apache-2.0", "BSD License": "BSD-3-Clause",
@@ -18,14 +18,14 @@ _OF_CLASSIFIER = {
     "ISC License (ISCL)": "ISC",
 }  # fmt: skip
 _OF_TEXT = (("MIT License", "MIT"), ("Apache License Version 2.0", "Apache-2.0"))
-"""How a licence's own text begins, for packages that tell nothing else."""
+"""Opening phrases that identify a licence text, for packages without licence metadata."""
 _FORBIDDEN = ("AGPL", "GPL", "SSPL", "BUSL")
 _EXCEPTED = re.compile(r"\S+ WITH (GCC-exception-3\.1|Bootloader-exception)(?![\w.-])")
-"""Such a work may go with programs of any licence: GCC's runtime, PyInstaller's bootloader."""
+"""GPL exceptions that allow bundling with any program: those of GCC's runtime and PyInstaller's bootloader."""
 
 
 def inventory(version: str, packages: Sequence[dict[str, Any]]) -> dict[str, Any]:
-    """The document; the same for the same packages. Raises SystemExit naming packages that may not be shipped."""
+    """Return the SBOM, which is deterministic. Raises SystemExit naming any packages that may not be shipped."""
     shipped = sorted((one for one in packages if one["name"].lower() not in NOT_SHIPPED), key=lambda one: one["name"])
     wrong = [
         f"{one['name']} ({licence(one) or 'no licence told'})" for one in shipped if not may_be_shipped(licence(one))
@@ -54,7 +54,7 @@ def _not_of_pypi(bootloader: str) -> list[dict[str, Any]]:
 
 
 def licence(package: dict[str, Any]) -> str:
-    """An SPDX expression where the package tells one, else what its classifier means, else its own words."""
+    """Return a package's licence as an SPDX expression from its metadata or licence text, or else as it states it."""
     told = str(package["license"]).strip()
     for classifier in package["classifiers"]:
         kind, _, name = str(classifier).rpartition(" :: ")
@@ -67,7 +67,7 @@ def licence(package: dict[str, Any]) -> str:
 
 
 def may_be_shipped(expression: str) -> bool:
-    """Told, and no copyleft that reaches our own code."""
+    """Return whether the licence is known and imposes no copyleft on Beehive's own code."""
     reached = _EXCEPTED.sub("", expression).upper().replace("(", " ").replace(")", " ").split()
     return bool(expression) and not any(word.startswith(_FORBIDDEN) for word in reached)
 

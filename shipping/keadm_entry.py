@@ -1,4 +1,4 @@
-"""What the one file `keadm` runs first: the host's tool, and nothing of the cloud."""
+"""The entry point of the single-file `keadm`, which contains none of the cloud's code."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""Writes configs/install.yaml, the plain manifest, from the Helm chart: `python shipping/manifests.py --helm HELM`."""
+"""Renders the Helm chart to the plain manifest configs/install.yaml: `python shipping/manifests.py --helm HELM`."""
 
 import argparse
 import subprocess
@@ -10,7 +10,7 @@ SOURCE = Path(__file__).resolve().parents[1]
 CHART = SOURCE / "configs" / "helm" / "beehive"
 INSTALL = SOURCE / "configs" / "install.yaml"
 KUBERNETES = "1.34.4"
-"""Rendered for this version; the chart says which it allows."""
+"""The Kubernetes version to render for. The chart declares which versions it supports."""
 
 _HEAD = """\
 # All of Beehive's cloud side, made from configs/helm/beehive by `make manifests`; change that, not this.
@@ -22,7 +22,7 @@ _HEAD = """\
 
 
 def render(helm: Path, *options: str) -> str:
-    """What `helm template` makes of the chart. Raises SystemExit with helm's complaint."""
+    """Return the output of `helm template` for the chart. Raises SystemExit with Helm's error if it fails."""
     where = ("--namespace", "kubeedge", "--kube-version", KUBERNETES)
     command: list[str | Path] = [helm, "template", "beehive", CHART, *where, *options]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -33,7 +33,7 @@ def render(helm: Path, *options: str) -> str:
 
 
 def install(helm: Path) -> str:
-    """The whole file."""
+    """Return the content of configs/install.yaml."""
     rendered = render(helm, "--include-crds")
     lines = (line for line in rendered.splitlines() if "managed-by:" not in line and "helm.sh/chart:" not in line)
     return f"{_HEAD}{chr(10).join(lines)}\n"

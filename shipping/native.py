@@ -1,4 +1,4 @@
-"""System libraries that the bundle takes with it, for the inventory: what they are and under which licence."""
+"""Identifies the system libraries in the bundle and their licences, for the software bill of materials."""
 
 import shutil
 import subprocess
@@ -22,11 +22,11 @@ _KNOWN = {
     "libuuid": ("libuuid", "BSD-3-Clause"),
     "libz": ("zlib", "Zlib"),
 }
-"""Library -> the project that it is of, and its licence. The two of GCC may go with any program, by their exception."""
+"""The project and licence of each library. GCC's runtime exception allows bundling its two with any program."""
 
 
 def libraries(bundle: Path) -> list[dict[str, Any]]:
-    """Those in the bundle, once for each project, in the inventory's terms. Raises SystemExit naming unknown ones."""
+    """Return one SBOM entry per project with libraries in the bundle. Raises SystemExit naming unknown libraries."""
     found = sorted({path.name for path in bundle.rglob("lib*.so*")})
     strange = [name for name in found if _stem(name) not in _KNOWN]
     if strange:
@@ -46,7 +46,7 @@ def _stem(name: str) -> str:
 
 
 def _version(name: str) -> str:
-    """As this machine's packages say; empty where they can't be asked."""
+    """Return a library's upstream version according to dpkg, or an empty string if it is unknown."""
     query = shutil.which("dpkg-query")
     for place in _places(name) if query else ():
         owner = _said(query or "", "-S", str(place)).partition(": ")[0]

@@ -1,6 +1,7 @@
-"""The tarball for edge hosts: one directory, which runs where the C library is as new as its file GLIBC says.
+"""Packs the tarball for edge hosts. Its `GLIBC` file names the oldest C library version on which it runs.
 
-Beside it: scripts to install and remove it, the systemd units, an inventory (SBOM) and digests of everything.
+It contains the frozen bundle, the install and uninstall scripts, the systemd units, the software bill of materials
+(SBOM), and checksums of all files.
 """
 
 import gzip
@@ -21,14 +22,14 @@ from shipping.native import libraries
 
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 EPOCH = 1_735_689_600
-"""The time of everything in the tarball, for the same source must give the same bytes: 2025-01-01."""
+"""The timestamp of every file in the tarball (2025-01-01), fixed to make the build reproducible."""
 
 TOOL = ("/usr/local/bin/beehive keadm", "/usr/local/lib/beehive/tool/beehive keadm")
-"""In units: a tool starts from the version that proved itself last, so that a new one need not take itself back."""
+"""A substitution in the units: keadm runs from the last verified version, so a new one never rolls itself back."""
 
 
 def pack(source: Path, bundle: Path, python: Path, out: Path) -> Path:
-    """The tarball in `out`: the bundle, the scripts, the units, the inventory, the digests."""
+    """Assemble the tarball in `out` and return its path."""
     version = run([bundle / "beehive", "--version"]).strip()
     name = artefact(version, platform.machine())
     tree = bundle.parent / name
@@ -57,7 +58,7 @@ def pack(source: Path, bundle: Path, python: Path, out: Path) -> Path:
 
 
 def artefact(version: str, machine: str, program: str = "beehive") -> str:
-    """The name of what is made for a machine as `uname -m` names it."""
+    """Return an artefact's name. `machine` is the output of `uname -m`."""
     return f"{program}-{version}-linux-{ARCHITECTURES.get(machine, machine)}"
 
 
@@ -76,7 +77,7 @@ print(json.dumps([told(one) for one in metadata.distributions()]))
 
 
 def glibc_floor(folder: Path) -> str:
-    """The newest version of the C library that any file of the bundle asks for."""
+    """Return the highest glibc version that any file in the bundle requires."""
     found = {(2, 17)}
     for path in folder.rglob("*"):
         if path.is_file() and not path.is_symlink():
@@ -87,7 +88,7 @@ def glibc_floor(folder: Path) -> str:
 
 
 def tarball(tree: Path, name: str) -> bytes:
-    """The same bytes for the same files: sorted, owned by root, of one time."""
+    """Return a reproducible .tar.gz of a tree, with sorted entries, root ownership and a fixed timestamp."""
     plain = io.BytesIO()
     with tarfile.open(fileobj=plain, mode="w", format=tarfile.PAX_FORMAT) as tar:
         for path in sorted([tree, *tree.rglob("*")]):
@@ -105,7 +106,7 @@ def tarball(tree: Path, name: str) -> bytes:
 
 
 def run(command: Sequence[str | Path], environment: dict[str, str] | None = None) -> str:
-    """Its output. Ends the build with its complaint when it fails."""
+    """Run a command and return its output. Raises SystemExit with the error output if it fails."""
     done = subprocess.run(
         command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
     )
