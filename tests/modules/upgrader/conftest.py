@@ -1,4 +1,4 @@
-"""Hosts in directories, ended after each test."""
+"""Provides edge hosts simulated in directories, and stops their processes after each test."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path

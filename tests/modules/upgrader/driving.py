@@ -1,4 +1,4 @@
-"""Drives the module alone on a real bus: orders a step and waits for its end."""
+"""Helpers that run the upgrader module alone on a real bus, request steps and wait for their results."""
 
 from collections.abc import Callable
 
@@ -38,8 +38,8 @@ async def look(peers: Peers, attempt: int = 0) -> Evidence:
 
 
 async def at_rest(peers: Peers) -> Evidence:
-    """The evidence once the tool has said its word to EdgeCore too and has ended."""
+    """Wait for keadm to write its report and exit, and return the observed state."""
     with anyio.fail_after(10):
-        while (evidence := await look(peers)).unit_runs:  # noqa: ASYNC110 - another process decides
+        while (evidence := await look(peers)).unit_runs:  # noqa: ASYNC110 - polls another process
             await anyio.sleep(0.01)
     return evidence

@@ -1,4 +1,4 @@
-"""A running Beehive is asked itself: a hang, a stranger, an answer of yesterday are noticed."""
+"""Tests the version query to a running agent, which must detect hangs, other processes and stale responses."""
 
 import json
 import os
@@ -28,7 +28,7 @@ def honest(question: dict[str, str]) -> bytes:
 
 
 class Speaking:
-    """A process that answers at a place: this one."""
+    """A fake agent that serves a control socket from the test process."""
 
     def __init__(self, place: Path, how: Answerer, answers: int = 10**6) -> None:
         self._socket = listen(place)
@@ -68,7 +68,7 @@ def speaking(tmp_path: Path) -> Iterator[Callable[..., Path]]:
         one.end()
 
 
-def test_its_own_word_with_the_nonce_is_believed(speaking: Callable[..., Path]) -> None:
+def test_response_with_matching_nonce_is_accepted(speaking: Callable[..., Path]) -> None:
     assert version_by_word(speaking(), os.getpid(), 5) == "v0.2.0"
 
 
@@ -82,17 +82,17 @@ def test_its_own_word_with_the_nonce_is_believed(speaking: Callable[..., Path]) 
         (lambda _: b"x" * 300_000, "sent an incomplete response"),
     ],
 )
-def test_what_is_no_answer_is_refused(speaking: Callable[..., Path], how: Answerer, why: str) -> None:
+def test_invalid_response_is_rejected(speaking: Callable[..., Path], how: Answerer, why: str) -> None:
     with pytest.raises(RejectedError, match=why):
         version_by_word(speaking(how), os.getpid(), 0.3)
 
 
-def test_another_process_is_not_believed_whatever_it_says(speaking: Callable[..., Path]) -> None:
+def test_response_from_another_pid_is_rejected(speaking: Callable[..., Path]) -> None:
     with pytest.raises(RejectedError, match=f"pid {os.getpid()} answers at .*, not the service's own pid 4711"):
         version_by_word(speaking(), 4711, 5)
 
 
-def test_it_is_given_time_to_open_its_socket_and_no_more(tmp_path: Path) -> None:
+def test_probe_waits_for_the_socket_until_the_timeout(tmp_path: Path) -> None:
     place = tmp_path / "control.sock"
     began = time.monotonic()
     with pytest.raises(RejectedError, match="nobody answers"):
@@ -108,11 +108,11 @@ def test_it_is_given_time_to_open_its_socket_and_no_more(tmp_path: Path) -> None
         made[0].end()
 
 
-# ---- in the verification -----------------------------------------------------------------------------------------
+# ---- Verification ---------------------------------------------------------------------------------------------------
 
 
 class Up:
-    """A service manager whose one service is this process."""
+    """A service manager that reports the test process as the running service."""
 
     def status(self, service: Service) -> Status:
         del service
@@ -127,25 +127,23 @@ def host(tmp_path: Path) -> Host:
     return made
 
 
-def test_a_new_version_is_good_when_it_says_so_at_the_beginning_and_at_the_end(
-    tmp_path: Path, speaking: Callable[..., Path]
-) -> None:
+def test_verify_uses_the_version_reported_on_the_socket(tmp_path: Path, speaking: Callable[..., Path]) -> None:
     speaking()
     verify(host(tmp_path), "v0.2.0")
     with pytest.raises(RejectedError, match=r"runs v0\.2\.0, not v0\.3\.0"):
         verify(host(tmp_path), "v0.3.0")
 
 
-def test_one_that_hangs_in_the_soak_is_not_good(tmp_path: Path, speaking: Callable[..., Path]) -> None:
+def test_verify_fails_if_the_agent_hangs_during_the_soak(tmp_path: Path, speaking: Callable[..., Path]) -> None:
     speaking(answers=1)
     with pytest.raises(RejectedError, match="sent an incomplete response"):
         verify(host(tmp_path), "v0.2.0")
 
 
-def test_one_that_never_opens_its_socket_is_not_good(tmp_path: Path) -> None:
+def test_verify_fails_if_the_socket_never_opens(tmp_path: Path) -> None:
     with pytest.raises(RejectedError, match="nobody answers"):
         verify(host(tmp_path), "v0.2.0")
 
 
-def test_a_target_without_a_socket_is_asked_as_before() -> None:
+def test_default_target_has_no_control_socket() -> None:
     assert Host(msgspec.structs.replace(Config(), service_manager="process")).layout.control is None

@@ -1,4 +1,4 @@
-"""Backups: complete or absent, and never of a damaged database."""
+"""Tests that a backup is either complete or absent, and never contains a damaged database."""
 
 import sqlite3
 import threading
@@ -47,7 +47,7 @@ def write_rows(path: Path, *values: str) -> sqlite3.Connection:
     return connection
 
 
-def test_a_live_database_is_saved_with_what_is_only_in_its_log(layout: Layout) -> None:
+def test_backup_includes_rows_in_the_wal(layout: Layout) -> None:
     assert layout.database
     writer = write_rows(layout.database, "one", "two")
     assert layout.database.with_name("edgecore.db-wal").stat().st_size > 0
@@ -67,7 +67,7 @@ def test_a_live_database_is_saved_with_what_is_only_in_its_log(layout: Layout) -
     assert size_of_installed(layout) > 10
 
 
-def test_a_damaged_database_is_refused_and_leaves_no_backup(layout: Layout) -> None:
+def test_corrupt_database_is_rejected_and_leaves_no_backup(layout: Layout) -> None:
     assert layout.database
     write_rows(layout.database, *("x" * 500 for _ in range(200))).close()
     content = bytearray(layout.database.read_bytes())
@@ -78,18 +78,18 @@ def test_a_damaged_database_is_refused_and_leaves_no_backup(layout: Layout) -> N
     assert list(layout.backups.iterdir()) == []
 
 
-def test_a_restored_database_is_not_mixed_with_another_ones_log(layout: Layout) -> None:
+def test_restore_discards_the_current_wal(layout: Layout) -> None:
     assert layout.database
     write_rows(layout.database, "old").close()
     make_backup(Files(), layout, VERSION)
     layout.database.unlink()
-    writer = write_rows(layout.database, "new", "newer")  # as a crashed new version leaves it: with its log
+    writer = write_rows(layout.database, "new", "newer")  # A crashed new version leaves its WAL behind.
     restore_database(Files(), layout.backup(VERSION) / "edgecore.db", layout.database)
     assert rows(layout.database) == [("old",)]
     writer.close()
 
 
-def test_killed_at_any_step_it_is_complete_or_absent(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupted_backup_is_complete_or_absent(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.fsync", lambda _: None)
     assert layout.database
     layout.database.write_text("plain")
@@ -104,7 +104,7 @@ def test_killed_at_any_step_it_is_complete_or_absent(layout: Layout, monkeypatch
         try:
             load_backup(layout, VERSION)
         except RejectedError as error:
-            assert "There is no backup" in str(error)  # noqa: PT017 - whole is right too
+            assert "There is no backup" in str(error)  # noqa: PT017 - a complete backup is also valid
         make_backup(Files(), layout, VERSION)
         assert [path.name for path in layout.backups.iterdir()] == [VERSION], "what was left half is gone"
 
@@ -126,7 +126,7 @@ def test_killed_at_any_step_it_is_complete_or_absent(layout: Layout, monkeypatch
         (lambda folder: (folder / "manifest.json").write_text('{"version":"v9.9.9","files":[]}'), "holds v9.9.9"),
     ],
 )
-def test_a_backup_that_is_not_whole_is_refused(layout: Layout, damage: object, problem: str) -> None:
+def test_invalid_backup_is_rejected(layout: Layout, damage: object, problem: str) -> None:
     make_backup(Files(), layout, VERSION)
     assert callable(damage)
     damage(layout.backup(VERSION))
@@ -134,13 +134,13 @@ def test_a_backup_that_is_not_whole_is_refused(layout: Layout, damage: object, p
         load_backup(layout, VERSION)
 
 
-def test_without_a_program_there_is_nothing_to_save(layout: Layout) -> None:
+def test_backup_fails_without_a_binary(layout: Layout) -> None:
     layout.executable.unlink()
     with pytest.raises(RejectedError, match="There is no program"):
         make_backup(Files(), layout, VERSION)
 
 
-def test_a_full_disk_leaves_the_last_backup(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_keeps_the_previous_backup(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     first = make_backup(Files(), layout, VERSION)
     files = Files()
 
@@ -156,13 +156,13 @@ def test_a_full_disk_leaves_the_last_backup(layout: Layout, monkeypatch: pytest.
 @pytest.mark.parametrize(
     "version", ["../v1.2.3", "v1.2.3/..", "latest", "", "v1.2.3\n", "v1.2.3\0", "v1.2.3-" + "a" * 90]
 )
-def test_a_version_that_is_none_names_no_folder(layout: Layout, version: str) -> None:
+def test_invalid_version_cannot_become_a_path(layout: Layout, version: str) -> None:
     for where in (layout.backup, layout.upgrade, layout.artefact):
         with pytest.raises(RejectedError, match="is not a version"):
             where(version)
 
 
-def test_a_copy_keeps_mode_and_attributes(tmp_path: Path) -> None:
+def test_install_keeps_the_mode_of_the_replaced_file(tmp_path: Path) -> None:
     source, target = tmp_path / "source", tmp_path / "target"
     source.write_bytes(b"new")
     source.chmod(0o700)
@@ -173,7 +173,7 @@ def test_a_copy_keeps_mode_and_attributes(tmp_path: Path) -> None:
     assert target.stat().st_mode & 0o7777 == 0o4750
 
 
-def test_a_file_system_that_does_not_answer_holds_nobody_up(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sync_all_times_out_on_a_hung_file_system(monkeypatch: pytest.MonkeyPatch) -> None:
     answers, said = threading.Event(), list[str]()
 
     def never() -> None:

@@ -1,4 +1,4 @@
-"""A real EdgeCore calls `keadm`, is stopped by it, and reads the report when it connects (spec/kubeedge.md 7.5-7.7)."""
+"""Tests keadm as KubeEdge's EdgeCore uses it: EdgeCore calls it, is stopped by it, and reads its report on restart."""
 
 import json
 from collections.abc import Callable
@@ -26,13 +26,13 @@ TAKES = f'{READS}; rm -f "$state/../../../etc/kubeedge/upgrade_report.json"'
 
 
 def upgrade(host: EdgeHost) -> int:
-    """As EdgeCore's flow calls it."""
+    """Run an upgrade with the arguments that EdgeCore passes."""
     command = ["upgrade", "edge", "--force", "--toVersion", NEW, "--image", IMAGE]
     return main([*command, "--settings", settings(host)])
 
 
 def reports(host: EdgeHost) -> list[dict[str, object]]:
-    """What the program found at each of its starts after the first."""
+    """Return the report that the service found at each of its starts, or {} if there was none."""
     assert host.layout.database
     lines = host.layout.database.with_name("reports").read_text().splitlines()
     return [json.loads(line) if line else {} for line in lines]
@@ -46,7 +46,7 @@ def edgecore(edge: Make, new: bytes) -> EdgeHost:
     return host
 
 
-def test_the_new_version_finds_its_success_and_takes_it_away(edge: Make) -> None:
+def test_success_report_is_written_once_before_the_start(edge: Make) -> None:
     host = edgecore(edge, program(NEW, manner=TAKES))
     assert upgrade(host) == 0
     success = {"event": "Upgrade", "success": True, "fromVersion": OLD, "toVersion": NEW}
@@ -55,8 +55,8 @@ def test_the_new_version_finds_its_success_and_takes_it_away(edge: Make) -> None
 
 
 @pytest.mark.parametrize("new", [f"{TAKES}; exit 1", f"{READS}; sleep 0.05; exit 1"])
-def test_a_rollback_is_said_before_the_old_version_starts(edge: Make, new: str) -> None:
-    """A failed `Upgrade` would make EdgeCore roll back once more."""
+def test_rollback_is_reported_before_the_old_version_starts(edge: Make, new: str) -> None:
+    """A failed `Upgrade` report would make EdgeCore start another rollback."""
     host = edgecore(edge, program(NEW, manner=new))
     assert upgrade(host) == 1
     first, second, third = reports(host)
@@ -66,7 +66,7 @@ def test_a_rollback_is_said_before_the_old_version_starts(edge: Make, new: str) 
     assert not host.layout.report.exists()
 
 
-def test_a_rollback_that_fails_is_said_at_the_end(edge: Make) -> None:
+def test_failed_rollback_is_reported_at_the_end(edge: Make) -> None:
     broken = f'if [ -e "$state/broken" ]; then exit 5; fi; {TAKES}'
     host = edgecore(edge, program(NEW, manner='touch "$state/broken"; exit 1'))
     host.host.services.stop(host.host.service)
@@ -78,7 +78,7 @@ def test_a_rollback_that_fails_is_said_at_the_end(edge: Make) -> None:
     assert str(report["errorMessage"]).endswith("runs: nothing; on disk: v1.22.0; mend it: restart edgecore")
 
 
-def test_a_rollback_by_itself_is_said_before_the_start_too(edge: Make) -> None:
+def test_requested_rollback_is_reported_before_the_start(edge: Make) -> None:
     host = edgecore(edge, program(NEW, manner=TAKES))
     assert upgrade(host) == 0
     assert main(["rollback", "edge", "--settings", settings(host)]) == 0
@@ -90,7 +90,7 @@ def test_a_rollback_by_itself_is_said_before_the_start_too(edge: Make) -> None:
     ("phase", "event"),
     [(Phase.PREPARE, ""), (Phase.SWAP, "Upgrade"), (Phase.START, "Upgrade"), (Phase.UNDO_RESTORE, "Rollback")],
 )
-def test_after_a_cut_it_is_there_before_the_boot_starts_the_service(
+def test_boot_recovery_writes_the_report_before_the_start(
     tmp_path: Path, phase: Phase, event: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("os.fsync", lambda _: None)
@@ -117,7 +117,7 @@ def test_after_a_cut_it_is_there_before_the_boot_starts_the_service(
     assert conclude(host, UpgradeExecutor(host, KEY, saved)).ok
 
 
-def test_a_disk_that_takes_no_report_does_not_stop_a_rollback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unwritable_report_does_not_stop_a_rollback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.fsync", lambda _: None)
     host = MemoryHost(tmp_path, f"{NEW} crash")
     host.files.directory(host.layout.etc)
@@ -135,10 +135,10 @@ def test_a_disk_that_takes_no_report_does_not_stop_a_rollback(tmp_path: Path, mo
     assert host.memory.running == OLD
 
 
-def test_after_an_upgrade_that_had_not_begun_nothing_is_rolled_back(
+def test_rollback_by_edgecore_is_a_no_op_if_nothing_changed(
     edge: Make, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """EdgeCore then calls `keadm rollback edge` all the same; the backup of an older version must not be restored."""
+    """EdgeCore calls `keadm rollback edge` even if the upgrade never started. No older backup may be restored."""
     host = edge(program(NEW))
     older = "v1.21.0"
     host.install(program(older))

@@ -1,4 +1,4 @@
-"""Upgrades that never come to a tool (refused, expired, called off) leave no more on the disk than others."""
+"""Tests that the Check step limits disk usage, even for upgrades that are rejected, expire or are cancelled."""
 
 from collections.abc import Callable
 from typing import Any
@@ -27,7 +27,7 @@ def folders(host: EdgeHost) -> list[str]:
     return sorted(path.name for path in host.layout.upgrades.iterdir())
 
 
-async def test_check_after_check_leaves_two_programs(edge: Make) -> None:
+async def test_repeated_checks_keep_two_staged_versions(edge: Make) -> None:
     host = edge()
     for number in range(3, 8):
         version = f"v1.2{number}.0"
@@ -36,8 +36,8 @@ async def test_check_after_check_leaves_two_programs(edge: Make) -> None:
     assert folders(host) == ["v1.26.0", "v1.27.0"]
 
 
-async def test_the_same_image_is_not_fetched_by_the_next_check(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A fleet that is told to try again would fetch it ten thousand times; and the room for it is taken already."""
+async def test_repeated_check_does_not_fetch_the_same_image(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A retried job would otherwise download the image again on every node, and count its space twice."""
     host, fetched = edge(), []
 
     async def counted(request: ImageRequest, *more: Any, **options: Any) -> Any:
@@ -56,10 +56,8 @@ async def test_the_same_image_is_not_fetched_by_the_next_check(edge: Make, monke
     assert fetched == [NEW, NEW], "another image under the same tag is another program"
 
 
-async def test_what_was_cut_off_is_gone_before_the_room_is_measured(
-    edge: Make, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Else a full disk refuses each check, and nobody ever cleans up."""
+async def test_leftovers_are_removed_before_disk_usage_is_measured(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise a disk filled by leftovers would fail every check and never be cleaned."""
     host = edge()
     leftovers = [
         host.layout.upgrades / ".v1.9.0.new" / "edgecore",
@@ -75,7 +73,7 @@ async def test_what_was_cut_off_is_gone_before_the_room_is_measured(
     assert done.ok, done.reason
 
 
-async def test_the_room_that_a_cut_download_takes_is_not_asked_for_again(edge: Make) -> None:
+async def test_partial_download_reduces_the_required_space(edge: Make) -> None:
     host = edge()
     part = host.layout.download(NEW) / "sha256-1.part"
     part.parent.mkdir(parents=True)
@@ -86,7 +84,7 @@ async def test_the_room_that_a_cut_download_takes_is_not_asked_for_again(edge: M
     assert part.exists(), "the download goes on from there"
 
 
-async def test_who_is_at_work_is_not_cleaned_up_after(edge: Make) -> None:
+async def test_cleanup_is_skipped_while_the_host_is_locked(edge: Make) -> None:
     host = edge()
     (host.layout.upgrades / ".v1.9.0.new").mkdir(parents=True)
     mine = order("Check")
@@ -95,8 +93,8 @@ async def test_who_is_at_work_is_not_cleaned_up_after(edge: Make) -> None:
     assert folders(host) == [".v1.9.0.new", NEW]
 
 
-async def test_the_installed_program_stays_known(edge: Make) -> None:
-    """By what was extracted it is told whether the installed one is whole."""
+async def test_staged_copy_of_the_installed_version_is_kept(edge: Make) -> None:
+    """Its manifest is needed to tell whether the installed binary is intact."""
     host = edge()
     host.layout.upgrade(OLD).mkdir(parents=True)
     (host.layout.upgrade(OLD) / "manifest.json").write_text("{}")

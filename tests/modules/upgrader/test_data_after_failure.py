@@ -1,4 +1,4 @@
-"""Which data are there after a rollback that failed, and after what a person typed then."""
+"""Tests which data survives a failed rollback and the repair command that follows it."""
 
 import json
 import shlex
@@ -26,7 +26,7 @@ def quiet(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> 
 
 @pytest.fixture
 def host(tmp_path: Path) -> MemoryHost:
-    """The job's step has saved it; then it waited for leave, and the new version does not start."""
+    """Return a host whose data changed after the job's backup, and whose new version crashes on start."""
     host = MemoryHost(tmp_path, f"{NEW} crash")
     host.files.directory(host.layout.etc)
     host.back_up(OLD)
@@ -45,7 +45,7 @@ def rolled_back(host: MemoryHost, uid: str = "by-hand") -> Verdict:
 
 
 def typed(host: MemoryHost, failed: Verdict) -> Verdict | None:
-    """Type what it says; None: that was no command of ours."""
+    """Run the suggested repair command. Return its result, or None if it was a plain service restart."""
     words = shlex.split(failed.reason.partition("mend it: ")[2])
     if words == ["systemctl", "restart", "edgecore"]:
         host.services.stop(host.service)
@@ -60,7 +60,7 @@ def no_room(*_: object, **__: object) -> None:
 
 
 def full(host: MemoryHost, patch: pytest.MonkeyPatch, at: str = ".edgecore.db.new") -> None:
-    """From now on this file is one too many for the disk."""
+    """Make every later copy to a file with this name fail with ENOSPC."""
     copy = host.disk.copy
 
     def tight(source: Path, target: Path, like: Path | None = None) -> None:
@@ -72,14 +72,14 @@ def full(host: MemoryHost, patch: pytest.MonkeyPatch, at: str = ".edgecore.db.ne
 
 
 def left(host: MemoryHost, monkeypatch: pytest.MonkeyPatch) -> Verdict:
-    """The job's upgrade fails, and the full disk has no room to give the data back."""
+    """Run a failing upgrade whose database restore hits a full disk."""
     with monkeypatch.context() as patch:
         full(host, patch)
         return run(host, host.order())
 
 
 def again(host: MemoryHost, uid: str) -> Verdict:
-    """A person tries the same version once more."""
+    """Retry the upgrade to the same version manually."""
     digest = host.program.digest_of(host.layout.artefact(NEW))
     return run(host, plan.upgrade_by_hand(host, uid, OLD, NEW, digest))
 
@@ -89,10 +89,10 @@ def data(host: MemoryHost) -> str:
 
 
 @pytest.mark.parametrize("in_vain", [0, 1])
-def test_what_could_not_be_put_back_is_put_back_by_the_next_rollback(
+def test_next_rollback_restores_the_unrestored_copy(
     host: MemoryHost, monkeypatch: pytest.MonkeyPatch, in_vain: int
 ) -> None:
-    """The copy made at the stop is the only one of today."""
+    """The copy taken when the service stopped is the only one with current data."""
     with monkeypatch.context() as patch:
         full(host, patch)
         failed = run(host, host.order())
@@ -106,9 +106,7 @@ def test_what_could_not_be_put_back_is_put_back_by_the_next_rollback(
     assert not list(host.layout.records.glob("*.database")), "it has done its duty"
 
 
-def test_once_another_version_has_run_they_are_no_news_any_more(
-    host: MemoryHost, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_successful_upgrade_supersedes_the_unrestored_copy(host: MemoryHost, monkeypatch: pytest.MonkeyPatch) -> None:
     left(host, monkeypatch)
     host.layout.artefact(NEW).write_text(f"{NEW} good")
     host.memory.database.write_text("data of next month")
@@ -117,9 +115,7 @@ def test_once_another_version_has_run_they_are_no_news_any_more(
     assert (host.memory.running, data(host)) == (OLD, "data of next month")
 
 
-def test_once_another_version_was_tried_and_rolled_back_a_backup_is_newer(
-    host: MemoryHost, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_successful_rollback_supersedes_the_unrestored_copy(host: MemoryHost, monkeypatch: pytest.MonkeyPatch) -> None:
     left(host, monkeypatch)
     host.memory.database.write_text("data of June")
     assert (again(host, "june").code, data(host)) == ("RolledBack", "data of June")
@@ -131,10 +127,8 @@ def test_once_another_version_was_tried_and_rolled_back_a_backup_is_newer(
 
 
 @pytest.mark.parametrize("at", ["edgecore", ".at-once-0.database.new", "the swap"])
-def test_an_attempt_that_did_not_get_to_another_version_leaves_them(
-    host: MemoryHost, monkeypatch: pytest.MonkeyPatch, at: str
-) -> None:
-    """On the disk that is still full."""
+def test_early_failure_keeps_the_unrestored_copy(host: MemoryHost, monkeypatch: pytest.MonkeyPatch, at: str) -> None:
+    """The disk is still full, so the second attempt never starts the new version."""
     failed = left(host, monkeypatch)
     with monkeypatch.context() as patch:
         full(host, patch, at)
@@ -146,8 +140,8 @@ def test_an_attempt_that_did_not_get_to_another_version_leaves_them(
     assert (host.memory.running, data(host)) == (OLD, TODAY)
 
 
-def test_what_was_put_back_and_did_not_start_at_once_need_only_be_started(host: MemoryHost) -> None:
-    """Another rollback would replace the data of today by those of the backup."""
+def test_failed_start_after_restore_suggests_a_restart(host: MemoryHost) -> None:
+    """Another rollback would replace the current data with the backup's."""
     host.memory.in_vain = [OLD]
     failed = run(host, host.order())
     assert (failed.code, host.memory.running) == ("RollbackFailed", "")
@@ -158,7 +152,7 @@ def test_what_was_put_back_and_did_not_start_at_once_need_only_be_started(host: 
 
 
 def healthy(root: Path, saved: str) -> MemoryHost:
-    """It runs, and has a backup of the same version, whose program was this text."""
+    """Return a running host with a backup of the same version, in which the binary's content is `saved`."""
     host = MemoryHost(root)
     host.files.directory(host.layout.etc)
     host.layout.executable.write_text(saved)
@@ -168,7 +162,7 @@ def healthy(root: Path, saved: str) -> MemoryHost:
     return host
 
 
-def test_a_rollback_to_the_version_that_runs_keeps_what_it_replaces(tmp_path: Path) -> None:
+def test_rollback_to_the_same_version_saves_what_it_replaces(tmp_path: Path) -> None:
     host = healthy(tmp_path, f"{OLD} good")
     assert rolled_back(host).ok
     assert (host.memory.running, data(host)) == (OLD, BACKUP)
@@ -178,7 +172,7 @@ def test_a_rollback_to_the_version_that_runs_keeps_what_it_replaces(tmp_path: Pa
     assert plan.is_as_saved(host, OLD), "it is offered to nobody"
 
 
-def test_a_rollback_to_the_version_that_runs_comes_back_to_it(tmp_path: Path) -> None:
+def test_failed_rollback_to_the_same_version_is_reverted(tmp_path: Path) -> None:
     host = healthy(tmp_path, f"{OLD} crash")
     verdict = rolled_back(host)
     assert (host.memory.running, data(host)) == (OLD, TODAY)

@@ -1,4 +1,4 @@
-"""The owner's data survive what fails, however the old version left them: with a log, or in the middle of a write."""
+"""Tests that data survives failures, whether the old version left it clean, in the WAL or in mid-transaction."""
 
 from pathlib import Path
 
@@ -22,7 +22,7 @@ def quiet(caplog: pytest.LogCaptureFixture) -> None:
 
 
 def full(*_: object) -> None:
-    """What a full disk answers."""
+    """Raise ENOSPC, as a full disk does."""
     raise OSError(28, "No space left on device")
 
 
@@ -33,7 +33,7 @@ def upgraded(host: MemoryHost) -> Verdict:
 
 
 @pytest.mark.parametrize(("mode", "hot"), LEFT, ids=NAMES)
-def test_a_copy_that_does_not_fit_leaves_the_database_that_it_was_for(
+def test_failed_restore_leaves_the_database_intact(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mode: str, hot: bool
 ) -> None:
     database = tmp_path / "edgecore.db"
@@ -46,7 +46,7 @@ def test_a_copy_that_does_not_fit_leaves_the_database_that_it_was_for(
 
 
 @pytest.mark.parametrize(("mode", "hot"), LEFT, ids=NAMES)
-def test_an_upgrade_succeeds_however_the_old_version_left_its_data(tmp_path: Path, mode: str, hot: bool) -> None:
+def test_upgrade_preserves_the_data(tmp_path: Path, mode: str, hot: bool) -> None:
     host = MemoryHost(tmp_path)
     assert host.layout.database
     leave(host.layout.database, mode, hot)
@@ -56,10 +56,10 @@ def test_an_upgrade_succeeds_however_the_old_version_left_its_data(tmp_path: Pat
 
 
 @pytest.mark.parametrize(("mode", "hot"), LEFT, ids=NAMES)
-def test_a_swap_that_does_not_fit_leaves_the_old_version_with_its_data(
+def test_failed_swap_keeps_the_old_version_and_its_data(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mode: str, hot: bool
 ) -> None:
-    """There is no room for another copy of program or data: nothing was started, so nothing is put back."""
+    """The disk has no space for a copy of the binary or the data. No restore is needed, as nothing was started."""
     host = MemoryHost(tmp_path)
     assert host.layout.database
     leave(host.layout.database, mode, hot)

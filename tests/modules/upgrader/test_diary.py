@@ -1,4 +1,4 @@
-"""The tool's log in /var/log/kubeedge: what was done and how it ended, for whoever comes to this host later."""
+"""Tests keadm's log file in /var/log/kubeedge."""
 
 from collections.abc import Callable
 
@@ -11,7 +11,7 @@ Make = Callable[..., EdgeHost]
 UPGRADE = ("upgrade", "edge", "--toVersion", NEW, "--force")
 
 
-def test_it_tells_each_phase_and_the_end_and_no_secret(edge: Make) -> None:
+def test_log_has_phases_and_result_but_no_secrets(edge: Make) -> None:
     host = edge(program(NEW, manner="echo password=hunter2 wrong; exit 7"))
     assert keadm(host, *UPGRADE) == 1
     place = host.layout.logs / "keadm.log"
@@ -25,7 +25,7 @@ def test_it_tells_each_phase_and_the_end_and_no_secret(edge: Make) -> None:
     assert place.stat().st_mode & 0o777 == 0o600
 
 
-def test_it_goes_on_with_the_next_attempt_and_stays_small(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_log_is_appended_to_and_rotated(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("modules.upgrader.tool.logfile.LARGEST", 2000)
     host = edge()
     for _ in range(3):
@@ -37,7 +37,7 @@ def test_it_goes_on_with_the_next_attempt_and_stays_small(edge: Make, monkeypatc
     assert "ends: rolled back" in (host.layout.logs / "keadm.log").read_text()
 
 
-def test_a_disk_that_takes_no_log_stops_nothing(edge: Make) -> None:
+def test_unwritable_log_does_not_stop_the_upgrade(edge: Make) -> None:
     host = edge()
     (host.layout.logs / "keadm.log").mkdir(parents=True)
     assert keadm(host, *UPGRADE) == 0

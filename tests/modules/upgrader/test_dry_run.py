@@ -1,4 +1,4 @@
-"""`--dry-run`: everything is said, and not one byte, name, mode or time on the host changes."""
+"""Tests that `--dry-run` describes every step and changes no content, name, mode or timestamp on the host."""
 
 import hashlib
 from collections.abc import Callable
@@ -18,7 +18,7 @@ UPGRADE = ("upgrade", "edge", "--toVersion", NEW)
 
 
 def everything(root: Path) -> dict[str, tuple[int, int, str]]:
-    """Every path with its mode, the time of its last change, and its content."""
+    """Return the mode, modification time and content digest of every path."""
     found = {}
     for path in [root, *root.rglob("*")]:
         about = path.lstat()
@@ -43,7 +43,7 @@ def main_without_settings(host: EdgeHost, *arguments: str) -> int:
     return main([*arguments, "--dry-run", "--settings", str(host.root / "edge.yaml")])
 
 
-def test_an_upgrade_is_told_step_by_step(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_upgrade_steps_are_listed(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = edge()
     marker = host.root.with_name("ran")
     assert rehearse(host, *UPGRADE, "--pre-run", "/bin/false", "--post-run", str(marker)) == 0
@@ -62,7 +62,7 @@ def test_an_upgrade_is_told_step_by_step(edge: Make, capsys: pytest.CaptureFixtu
     assert host.starts() == [OLD]
 
 
-def test_backup_and_rollback_are_told(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_backup_and_rollback_steps_are_listed(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = edge()
     assert rehearse(host, "backup", "edge") == 0
     assert f"save {OLD}: 0.0 MB to {host.layout.backup(OLD)}" in capsys.readouterr().out
@@ -89,19 +89,19 @@ def test_backup_and_rollback_are_told(edge: Make, capsys: pytest.CaptureFixture[
         (("rollback", "edge", "--historical-version", "v1.0.0"), 1, "There is no backup of v1.0.0"),
     ],
 )
-def test_what_would_be_refused_is_refused(
+def test_precondition_errors_are_reported(
     edge: Make, capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...], code: int, said: str
 ) -> None:
     assert rehearse(edge(), *arguments) == code
     assert said in capsys.readouterr().err
 
 
-def test_an_installed_version_needs_nothing(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_installed_version_needs_no_steps(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     assert rehearse(edge(), "upgrade", "edge", "--toVersion", OLD) == 0
     assert f"edgecore is at {OLD} already: nothing" in capsys.readouterr().out
 
 
-def test_a_held_host_is_exit_code_3(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_locked_host_exits_with_code_3(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = edge()
     host.layout.etc.mkdir(exist_ok=True)
     for action in (UPGRADE, ("rollback", "edge", "--historical-version", OLD), ("backup", "edge")):
@@ -110,7 +110,7 @@ def test_a_held_host_is_exit_code_3(edge: Make, capsys: pytest.CaptureFixture[st
     assert "job north, attempt 1, pid 4021, step Upgrade" in capsys.readouterr().err
 
 
-def test_what_was_interrupted_comes_first(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_interrupted_attempts_are_listed(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = edge()
     order = Order(uid="a", from_version=OLD, to_version=NEW, old_digest="", new_digest="", backup=OLD)
     for key, one in (("a-0", order), ("b-1", msgspec.structs.replace(order, job="north", uid="b", attempt=1))):
@@ -122,10 +122,10 @@ def test_what_was_interrupted_comes_first(edge: Make, capsys: pytest.CaptureFixt
 
 
 @pytest.mark.parametrize("rehearsed", [True, False])
-def test_a_full_disk_is_told_with_its_numbers(
+def test_full_disk_error_lists_the_required_space(
     edge: Make, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, rehearsed: bool
 ) -> None:
-    """By hand as from a job: what has no room is not begun. The database is copied three times."""
+    """A manual upgrade checks for space as a job does. The database counts three times."""
     monkeypatch.setattr("modules.upgrader.host.resources.disk_free", lambda _: 10 * 1024 * 1024)
     host = edge(program(NEW))
     assert host.layout.database

@@ -1,4 +1,4 @@
-"""The settings that docs/host.md and install.md show can be used as they stand there, and mean what the tests try."""
+"""Tests that the example settings in docs/host.md and docs/install.md load and match what other tests use."""
 
 import re
 from pathlib import Path
@@ -23,21 +23,21 @@ def loaded(text: str) -> Any:
 
 
 @pytest.mark.parametrize("block", BLOCKS)
-def test_each_can_be_used(block: str) -> None:
+def test_example_loads(block: str) -> None:
     assert loaded(block)
 
 
-def test_the_k3s_agent_is_the_one_that_is_tried() -> None:
+def test_k3s_example_matches_the_tested_target() -> None:
     (shown,) = [loaded(block).target for block in BLOCKS if "k3s-agent" in block]
     for name in ("executable", "runs_from", "config", "database", "service"):
         assert getattr(shown, name) == getattr(TARGET, name), name
 
 
-def test_where_beehive_upgrades_itself_the_new_agent_is_asked_at_its_socket() -> None:
+def test_self_upgrade_examples_set_the_control_socket() -> None:
     shown = [loaded(block).target for block in BLOCKS if "beehive-edge" in block]
     assert [target.control for target in shown] == ["/var/lib/beehive/control.sock"] * 2
 
 
-def test_a_provider_is_among_them() -> None:
+def test_provider_example_uses_an_absolute_path() -> None:
     (shown,) = [loaded(block).providers for block in BLOCKS if "providers" in block]
     assert shown["k3s-installer"].run[0].startswith("/")

@@ -1,4 +1,4 @@
-"""What a killed tool had started (a provider's command) is ended before anybody goes on: nothing runs twice at once."""
+"""Tests that a provider's leftover processes are killed before an attempt continues, so none run concurrently."""
 
 import os
 import signal
@@ -27,7 +27,7 @@ from tests.modules.upgrader.driving import UID
 Make = Callable[..., EdgeHost]
 KEY = f"{UID}-0"
 RUN = os.getpid()
-"""In each key: processes are found on the whole machine, and another run of these tests may be at work on it."""
+"""A part of the marker keys, because processes are matched machine-wide and other test runs may be active."""
 SLEEPS = (sys.executable, "-c", "import time; print('up', flush=True); time.sleep(60)")
 
 
@@ -38,7 +38,7 @@ def sleeper(key: str, *argv: str) -> "subprocess.Popen[bytes]":
     return child
 
 
-def test_those_of_the_attempt_are_ended_and_no_others() -> None:
+def test_only_processes_of_the_attempt_are_killed() -> None:
     with sleeper(f"{RUN}-one-0") as ours, sleeper(f"{RUN}-one-01") as other:
         assert end_leftovers(f"{RUN}-one-0") == 1
         assert ours.wait(5) == -signal.SIGKILL
@@ -47,17 +47,15 @@ def test_those_of_the_attempt_are_ended_and_no_others() -> None:
         other.kill()
 
 
-def test_children_in_sessions_of_their_own_are_ended_too() -> None:
+def test_children_in_other_sessions_are_killed() -> None:
     nested = f"import subprocess; subprocess.run({list(SLEEPS)!r}, start_new_session=True)"
     with sleeper(f"{RUN}-two-0", sys.executable, "-c", nested) as parent:
         assert end_leftovers(f"{RUN}-two-0") == 2
         assert parent.wait(5) == -signal.SIGKILL
 
 
-def test_nothing_goes_on_between_the_end_of_one_and_that_of_the_next(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    """A shell whose `cp` is ended first would put half a program into place."""
+def test_shell_does_not_continue_after_its_child_is_killed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """A shell whose `cp` was killed first would go on to install a partial binary."""
     send = leftovers._send
 
     def slowly(pid: int, key: str, what: signal.Signals) -> None:
@@ -71,12 +69,12 @@ def test_nothing_goes_on_between_the_end_of_one_and_that_of_the_next(
         with subprocess.Popen(("/bin/sh", "-c", line), env=os.environ | mark(key), stdout=subprocess.PIPE) as shell:
             assert shell.stdout
             child = int(shell.stdout.readline())
-            child_first = next(iter({shell.pid, child})) == child  # as `end_leftovers` comes upon them
+            child_first = next(iter({shell.pid, child})) == child  # The order in which `end_leftovers` signals them.
             assert end_leftovers(key) >= 2
     assert not (tmp_path / "went-on").exists()
 
 
-def test_who_does_not_end_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_error_names_the_surviving_pid(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(leftovers, "_send", lambda _pid, _key, _signal: None)
     with sleeper(f"{RUN}-three-0") as stuck:
         with pytest.raises(RejectedError, match=rf"still runs and does not end: pid {stuck.pid}; end it"):
@@ -85,7 +83,7 @@ def test_who_does_not_end_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def asked(host: EdgeHost, command: str, timeout: float) -> Request:
-    """An upgrade by a command of the owner's, written down for the tool."""
+    """Write a keadm request for an upgrade through a custom provider command."""
     mine = Provider(run=("/bin/sh", "-c", command), image=False, timeout=Duration(timeout))
     request = Request(
         job="north", uid=UID, attempt=0, from_version=OLD, to_version=NEW, digest="", tool="mine",
@@ -96,7 +94,7 @@ def asked(host: EdgeHost, command: str, timeout: float) -> Request:
 
 
 def interrupted(edge: Make) -> tuple[EdgeHost, Path, Request, "subprocess.Popen[bytes]"]:
-    """A tool that was killed while a command of the owner's was at work; the command lives on."""
+    """Start keadm and wait until its provider command is running, so that the caller can kill keadm."""
     host = edge(program(NEW), soak=0.1)
     began = host.root / "began"
     command = (
@@ -120,7 +118,7 @@ def runs(pid: int) -> bool:
     return Path(f"/proc/{pid}").exists() and "\nState:\tZ" not in Path(f"/proc/{pid}/status").read_text()
 
 
-def test_a_command_that_outlives_its_killed_tool_does_not_work_beside_the_next(edge: Make) -> None:
+def test_orphaned_provider_is_killed_before_resuming(edge: Make) -> None:
     host, began, _, tool = interrupted(edge)
     tool.kill()
     tool.wait()
@@ -135,7 +133,7 @@ def test_a_command_that_outlives_its_killed_tool_does_not_work_beside_the_next(e
     assert record.verdict
 
 
-def test_nor_beside_a_rollback_of_somebody_else(edge: Make) -> None:
+def test_orphaned_provider_is_killed_before_rollback(edge: Make) -> None:
     host, began, request, tool = interrupted(edge)
     tool.kill()
     tool.wait()
@@ -147,7 +145,7 @@ def test_nor_beside_a_rollback_of_somebody_else(edge: Make) -> None:
     assert host.runs() == OLD
 
 
-def test_a_command_that_takes_too_long_leaves_nothing_behind(edge: Make) -> None:
+def test_timed_out_provider_leaves_no_processes(edge: Make) -> None:
     host = edge(program(NEW), soak=0.1)
     told = host.root / "pid"
     away = f"setsid sh -c 'echo $$ > {told}; sleep 60' & sleep 60"
@@ -157,7 +155,7 @@ def test_a_command_that_takes_too_long_leaves_nothing_behind(edge: Make) -> None
     assert host.runs() == OLD
 
 
-def test_what_a_command_that_failed_left_behind_does_not_work_beside_the_rollback(edge: Make) -> None:
+def test_failed_provider_leaves_no_processes(edge: Make) -> None:
     host = edge(program(NEW), soak=0.1)
     told = host.root / "pid"
     away = f"setsid sh -c 'echo $$ > {told}; sleep 60' & while [ ! -s {told} ]; do sleep 0.01; done; exit 3"
@@ -167,7 +165,7 @@ def test_what_a_command_that_failed_left_behind_does_not_work_beside_the_rollbac
     assert host.runs() == OLD
 
 
-def test_the_command_of_another_host_on_this_machine_goes_on(edge: Make) -> None:
+def test_provider_of_another_simulated_host_is_not_killed(edge: Make) -> None:
     one = edge(program(NEW))
     order = Order(
         job="north", uid=UID, attempt=0, from_version=OLD, to_version=NEW, old_digest="", new_digest="", backup=OLD,
@@ -180,13 +178,11 @@ def test_the_command_of_another_host_on_this_machine_goes_on(edge: Make) -> None
         other.kill()
 
 
-def test_a_target_that_a_provider_started_is_none_of_its_leftovers() -> None:
+def test_unmarked_removes_the_attempt_marker() -> None:
     assert unmarked({"PATH": "/bin"} | mark(f"{RUN}-one-0")) == {"PATH": "/bin"}
 
 
-def test_a_command_that_cannot_be_ended_is_the_reason_of_a_rollback(
-    edge: Make, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_unkillable_provider_causes_a_rollback(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     host, began, _, tool = interrupted(edge)
     tool.kill()
     tool.wait()

@@ -1,4 +1,4 @@
-"""One at a time on a host, by the kernel's word."""
+"""Tests the `flock` that serialises upgrades on a host."""
 
 import fcntl
 import os
@@ -13,7 +13,7 @@ from modules.upgrader.host.lock import Busy, Holder, held, lent, who_holds
 NORTH = Holder(job="north", uid="6b1f", attempt=1, step="Upgrade", pid=4021, since=100.0)
 
 
-def test_the_second_is_told_who_holds_it(tmp_path: Path) -> None:
+def test_busy_error_names_the_holder(tmp_path: Path) -> None:
     path = tmp_path / "idempotency_record"
     with held(path, NORTH):
         assert who_holds(path) == NORTH
@@ -29,7 +29,7 @@ def test_the_second_is_told_who_holds_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("left", ["", '{"pid": 1, "job": "old"}', "\0\0\0"])
-def test_what_a_dead_holder_left_blocks_nobody(tmp_path: Path, left: str) -> None:
+def test_stale_lock_file_does_not_block(tmp_path: Path, left: str) -> None:
     path = tmp_path / "idempotency_record"
     path.write_text(left)
     assert who_holds(path) is None
@@ -37,7 +37,7 @@ def test_what_a_dead_holder_left_blocks_nobody(tmp_path: Path, left: str) -> Non
         assert who_holds(path) == NORTH
 
 
-def test_it_is_gone_with_its_process(tmp_path: Path) -> None:
+def test_lock_is_released_when_its_holder_dies(tmp_path: Path) -> None:
     path = tmp_path / "idempotency_record"
     code = (
         "import sys; from pathlib import Path; from modules.upgrader.host.lock import *;"
@@ -58,7 +58,7 @@ def test_it_is_gone_with_its_process(tmp_path: Path) -> None:
         assert who_holds(path) == NORTH
 
 
-def test_who_looks_does_not_keep_anybody_out(tmp_path: Path) -> None:
+def test_shared_lock_blocks_only_while_held(tmp_path: Path) -> None:
     path = tmp_path / "idempotency_record"
     path.touch()
     looking = os.open(path, os.O_RDWR)
@@ -73,8 +73,8 @@ def test_who_looks_does_not_keep_anybody_out(tmp_path: Path) -> None:
         pass
 
 
-def test_who_is_turned_away_while_it_is_lent_leaves_no_file(tmp_path: Path) -> None:
-    """KubeEdge's own keadm, for which it is lent, refuses where there is one."""
+def test_failed_acquire_creates_no_file_while_lent(tmp_path: Path) -> None:
+    """The lock is renamed for KubeEdge's keadm, which does not run if the file exists."""
     path = tmp_path / "idempotency_record"
     with held(path, NORTH), lent(path):
         with pytest.raises(Busy, match="job north"), held(path, Holder()):
@@ -82,7 +82,7 @@ def test_who_is_turned_away_while_it_is_lent_leaves_no_file(tmp_path: Path) -> N
         assert not path.exists()
 
 
-def test_a_symlink_in_its_place_is_not_followed(tmp_path: Path) -> None:
+def test_symlink_at_the_lock_path_is_not_followed(tmp_path: Path) -> None:
     victim = tmp_path / "victim"
     victim.write_text("precious")
     path = tmp_path / "idempotency_record"
@@ -92,8 +92,8 @@ def test_a_symlink_in_its_place_is_not_followed(tmp_path: Path) -> None:
     assert victim.read_text() == "precious"
 
 
-def test_a_file_taken_away_between_open_and_lock_is_not_a_lock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The last holder removes the file just then: the lock would be on a file that nobody else can find."""
+def test_acquire_retries_if_the_file_is_deleted_before_flock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """If the previous holder deletes the file at that moment, the lock would be on a file that others cannot find."""
     path = tmp_path / "idempotency_record"
     really, once = fcntl.flock, [True]
 

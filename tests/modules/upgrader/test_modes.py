@@ -1,4 +1,4 @@
-"""Whatever umask this host has: what we write is root's alone, and hostile names become no path."""
+"""Tests that Beehive's files are private under any umask, and that malicious names never become paths."""
 
 import os
 import stat
@@ -23,14 +23,14 @@ HOSTILE = [
 
 @pytest.fixture
 def open_umask() -> Iterator[None]:
-    """The most generous one that there is."""
+    """Set the most permissive umask."""
     before = os.umask(0)
     yield
     os.umask(before)
 
 
 def too_open(place: Path) -> list[str]:
-    """What others than its owner may read, write or enter."""
+    """Return the paths that grant any permission to the group or to others."""
     found = [place, *place.rglob("*")] if place.exists() else []
     return [f"{path} {path.lstat().st_mode:o}" for path in found if not path.is_symlink() and _is_open(path)]
 
@@ -39,7 +39,7 @@ def _is_open(path: Path) -> bool:
     return bool(stat.S_IMODE(path.lstat().st_mode) & 0o077)
 
 
-async def test_after_an_upgrade_nothing_of_ours_is_open_to_others(edge: Make, open_umask: None) -> None:
+async def test_upgrade_files_are_private(edge: Make, open_umask: None) -> None:
     host = edge()
     config = host.layout.config
     assert config
@@ -73,7 +73,7 @@ async def test_after_an_upgrade_nothing_of_ours_is_open_to_others(edge: Make, op
 
 
 @pytest.mark.parametrize("name", HOSTILE)
-def test_no_hostile_name_becomes_a_path(name: str) -> None:
+def test_malicious_name_cannot_become_a_path(name: str) -> None:
     layout = Layout(Config(root="/nonexistent"))
     makers: list[Callable[[str], object]] = [checked_name, layout.record, layout.request, layout.saved_database]
     for make in [*makers, checked_version, layout.backup, layout.upgrade, layout.artefact]:
@@ -89,7 +89,7 @@ def test_no_hostile_name_becomes_a_path(name: str) -> None:
         assert not made.startswith((".", "-")), made
 
 
-async def test_a_step_with_a_hostile_version_or_uid_is_refused_and_leaves_nothing(edge: Make) -> None:
+async def test_step_with_malicious_version_or_uid_writes_nothing(edge: Make) -> None:
     host = edge()
     before = set(host.root.rglob("*"))
     async with alone(upgrader(host)) as peers:

@@ -1,4 +1,4 @@
-"""Asking strangers for their version."""
+"""Tests running untrusted programs to learn their versions."""
 
 import os
 import subprocess
@@ -42,30 +42,28 @@ def program(tmp_path: Path) -> Callable[[str], Path]:
         ("", ""),
     ],
 )
-def test_a_version_is_found_in_what_programs_say(output: str, version: str) -> None:
+def test_version_is_parsed_from_output(output: str, version: str) -> None:
     assert version_in(output) == version
 
 
-def test_it_runs_from_a_folder_that_only_root_may_enter(program: Callable[[str], Path]) -> None:
+def test_probe_works_in_a_private_directory(program: Callable[[str], Path]) -> None:
     assert version_of(program("echo KubeEdge v1.23.0"), 10) == "v1.23.0"
 
 
 WHO = 'echo "v$(id -u).$(id -G | wc -w).$(env | grep -c BEEHIVE)"'
 
 
-def test_it_runs_without_powers_without_groups_and_without_our_environment(
+def test_probe_drops_privileges_groups_and_environment(
     program: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Root has powers to give away; whoever else runs this has none, and changes nothing."""
+    """Only root can switch user. Any other caller keeps its UID and groups."""
     monkeypatch.setenv("BEEHIVE_TOKEN", "hunter2")
     root, groups = os.geteuid() == 0, len({os.getegid(), *os.getgroups()})
     expected = "v64321.1.0" if root else f"v{os.geteuid()}.{groups}.0"
     assert version_of(program(WHO), 10) == expected
 
 
-def test_who_is_not_root_does_not_try_to_become_somebody_else(
-    program: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_probe_keeps_the_uid_when_not_root(program: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     assert version_of(program(WHO), 10).startswith(f"v{os.getuid()}.")
 
@@ -79,21 +77,21 @@ def test_who_is_not_root_does_not_try_to_become_somebody_else(
         ("kill -SEGV $$", "named no version"),
     ],
 )
-def test_one_that_does_not_answer_is_refused_in_time(program: Callable[[str], Path], text: str, problem: str) -> None:
+def test_program_without_a_version_is_rejected_in_time(program: Callable[[str], Path], text: str, problem: str) -> None:
     began = time.monotonic()
     with pytest.raises(RejectedError, match=problem):
         version_of(program(text), 0.3)
     assert time.monotonic() - began < 5
 
 
-def test_endless_output_is_read_to_a_bound_and_its_children_are_ended(program: Callable[[str], Path]) -> None:
+def test_endless_output_is_limited_and_children_are_killed(program: Callable[[str], Path]) -> None:
     marker = "31.4159"
     with pytest.raises(RejectedError):
         version_of(program(f"sleep {marker} &\nexec yes nonsense"), 5)
     assert not subprocess.run(["pgrep", "-f", f"sleep {marker}"], capture_output=True, check=False).stdout
 
 
-def test_what_is_no_program_is_refused(tmp_path: Path) -> None:
+def test_invalid_or_missing_executable_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "text").write_text("just words")
     (tmp_path / "text").chmod(0o755)
     with pytest.raises(RejectedError, match="cannot be run: Exec format error"):
@@ -102,7 +100,7 @@ def test_what_is_no_program_is_refused(tmp_path: Path) -> None:
         version_of(tmp_path / "absent", 5)
 
 
-def test_an_elf_program_is_known_by_its_inode_not_by_its_name(tmp_path: Path) -> None:
+def test_running_elf_is_identified_by_inode(tmp_path: Path) -> None:
     placed = tmp_path / "bash"
     placed.write_bytes(Path("/bin/bash").read_bytes())
     placed.chmod(0o755)
@@ -122,14 +120,12 @@ def test_an_elf_program_is_known_by_its_inode_not_by_its_name(tmp_path: Path) ->
         version_of_running(child.pid, Target(), placed, 10)
 
 
-def test_programs_of_all_machines_that_images_are_built_for_can_be_ended() -> None:
+def test_setresuid_number_is_known_for_every_architecture() -> None:
     of_32_bits = {"armv7l", "armv6l", "i686"}
     assert set(manifest._KERNEL_NAMES) - of_32_bits <= set(kill._SETRESUID)
 
 
-def test_one_that_may_not_be_ended_is_refused_and_not_waited_for(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_unkillable_program_is_rejected_without_waiting(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     child = subprocess.Popen(("/bin/sleep", "60"), stdout=subprocess.PIPE, start_new_session=True)
 
     def refuse(_group: int, _user: int | None) -> None:

@@ -1,4 +1,4 @@
-"""Other providers: the image's own keadm, and commands of the host's owner; our backup, proof and rollback around."""
+"""Tests external providers (the image's keadm and custom commands) with Beehive's backup, verification and rollback."""
 
 import asyncio
 import threading
@@ -41,11 +41,11 @@ cp {root}/etc/kubeedge/upgrade/{version}/edgecore {root}/usr/local/bin/edgecore
 echo '{{"event":"Upgrade","success":true}}' > {root}/etc/kubeedge/upgrade_report.json
 rm {root}/etc/kubeedge/idempotency_record
 """
-"""As KubeEdge's: it looks for the lock's file, writes in place, writes its report."""
+"""A script that mimics KubeEdge's keadm: it checks for the lock file, overwrites the binary and writes a report."""
 
 
 def offered(edge: Make, manner: str = ":", new: bytes = program(NEW), **settings: object) -> EdgeHost:
-    """A host whose check has brought an image, whose keadm behaves so."""
+    """Return a host that is offered an image whose keadm runs the shell command `manner`."""
     host = edge(new, **settings)
     script = KEADM.format(root=host.root, version=NEW, manner=manner).encode()
     host.images.add(NEW, [{"/usr/local/bin/edgecore": new, "/usr/local/bin/keadm": script}])
@@ -57,7 +57,7 @@ def bring(host: EdgeHost) -> staging.Extracted:
 
 
 def upgrade(host: EdgeHost, tool: str, digest: str, image: str = IMAGE) -> Record:
-    """The tool's unit with this provider; the attempt's record."""
+    """Run a keadm request with this provider and return the attempt's record."""
     request = Request(
         job="north", uid=UID, attempt=0, from_version=OLD, to_version=NEW, digest=digest, tool=tool, image=image,
         settings=settings_of(host.config),
@@ -74,7 +74,7 @@ def upgrade(host: EdgeHost, tool: str, digest: str, image: str = IMAGE) -> Recor
 
 
 def reason_of(record: Record, host: EdgeHost) -> str:
-    """Of an upgrade that was taken back."""
+    """Assert that the upgrade was rolled back, and return the reason."""
     assert record.verdict
     assert (record.verdict.ok, record.verdict.code) == (True, "RolledBack"), record
     assert host.runs() == OLD
@@ -82,7 +82,7 @@ def reason_of(record: Record, host: EdgeHost) -> str:
     return record.verdict.reason
 
 
-def test_the_images_keadm_is_called_as_kubeedge_calls_it(edge: Make) -> None:
+def test_image_keadm_gets_kubeedges_arguments(edge: Make) -> None:
     host = offered(edge)
     record = upgrade(host, "image-keadm", bring(host).program)
     assert record.verdict
@@ -104,7 +104,7 @@ def test_the_images_keadm_is_called_as_kubeedge_calls_it(edge: Make) -> None:
         ("echo else > {place}; exit 0", program(NEW), "is not the program of the image that was checked"),
     ],
 )  # fmt: skip
-def test_whatever_it_does_wrong_is_taken_back(edge: Make, manner: str, new: bytes, reason: str) -> None:
+def test_image_keadm_failure_is_rolled_back(edge: Make, manner: str, new: bytes, reason: str) -> None:
     host = offered(edge, new=new)
     manner = manner.replace("{place}", str(host.layout.executable))
     script = KEADM.format(root=host.root, version=NEW, manner=manner).encode()
@@ -112,7 +112,7 @@ def test_whatever_it_does_wrong_is_taken_back(edge: Make, manner: str, new: byte
     assert reason in reason_of(upgrade(host, "image-keadm", bring(host).program), host)
 
 
-def test_a_keadm_that_was_exchanged_after_the_check_is_not_run(edge: Make) -> None:
+def test_keadm_modified_after_the_check_is_not_run(edge: Make) -> None:
     host = offered(edge)
     extracted = bring(host)
     keadm = host.layout.upgrade(NEW) / "keadm"
@@ -124,7 +124,7 @@ def test_a_keadm_that_was_exchanged_after_the_check_is_not_run(edge: Make) -> No
     assert not (host.root / "called").exists()
 
 
-def test_while_it_works_the_host_is_held(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_host_stays_locked_while_the_provider_runs(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     go = "touch {0}/began; while [ ! -e {0}/go ]; do sleep 0.05; done"
     host = offered(edge)
     script = KEADM.format(root=host.root, version=NEW, manner=go.format(host.root)).encode()
@@ -145,7 +145,7 @@ def test_while_it_works_the_host_is_held(edge: Make, capsys: pytest.CaptureFixtu
     assert host.runs() == NEW
 
 
-def test_a_command_of_the_owner_that_brings_the_program_itself(edge: Make, tmp_path: Path) -> None:
+def test_custom_provider_can_supply_the_binary(edge: Make, tmp_path: Path) -> None:
     new = tmp_path / "elsewhere"
     new.write_bytes(program(NEW))
     new.chmod(0o755)
@@ -158,25 +158,25 @@ def test_a_command_of_the_owner_that_brings_the_program_itself(edge: Make, tmp_p
     assert host.runs() == NEW
 
 
-def test_one_of_the_owner_that_hangs_is_ended(edge: Make) -> None:
+def test_hanging_provider_is_killed(edge: Make) -> None:
     mine = Provider(run=("/bin/sh", "-c", "echo waiting for godot; sleep 60"), image=False, timeout=Duration(0.3))
     host = edge(providers={"wait": mine})
     assert reason_of(upgrade(host, "wait", ""), host) == 'wait had not ended after 0.3 s: "waiting for godot"'
 
 
 @pytest.mark.parametrize("run", [("/nowhere/tool",), ("{keadm}", "x")])
-def test_one_that_cannot_be_run(edge: Make, run: tuple[str, ...]) -> None:
+def test_missing_provider_executable_is_reported(edge: Make, run: tuple[str, ...]) -> None:
     host = edge(providers={"mine": Provider(run=run, image=False)})
     assert "cannot be run: No such file or directory" in reason_of(upgrade(host, "mine", ""), host)
 
 
-def test_one_that_is_configured_no_more(edge: Make) -> None:
+def test_unconfigured_provider_is_reported(edge: Make) -> None:
     host = edge()
     assert "upgradeTool 'gone' is not known on this host any more" in reason_of(upgrade(host, "gone", ""), host)
 
 
-async def test_the_agent_hands_the_provider_over(edge: Make, tmp_path: Path) -> None:
-    """Without an image to fetch: the check asks no source for one."""
+async def test_agent_runs_a_custom_provider(edge: Make, tmp_path: Path) -> None:
+    """The provider needs no image, so the Check step contacts no image source."""
     new = tmp_path / "elsewhere"
     new.write_bytes(program(NEW))
     new.chmod(0o755)
@@ -189,7 +189,7 @@ async def test_the_agent_hands_the_provider_over(edge: Make, tmp_path: Path) -> 
     assert host.runs() == NEW
 
 
-async def test_the_agent_hands_the_images_keadm_over(edge: Make) -> None:
+async def test_agent_runs_the_image_keadm(edge: Make) -> None:
     host = offered(edge)
     async with alone(upgrader(host), name="upgrader") as peers:
         for step in ("Check", "BackUp", "Upgrade"):
@@ -199,7 +199,7 @@ async def test_the_agent_hands_the_images_keadm_over(edge: Make) -> None:
     assert host.runs() == NEW
 
 
-def test_an_unknown_one_fails_the_check_with_those_that_are_known() -> None:
+def test_unknown_provider_error_lists_the_known_ones() -> None:
     objection = judge_tool("bash", ("mine",))
     assert objection
     assert objection.reason == "upgradeTool 'bash' is not known on this host; it knows keadm, image-keadm, mine"
@@ -215,12 +215,12 @@ def test_an_unknown_one_fails_the_check_with_those_that_are_known() -> None:
         (("a", "{other}", "{", "}", "{version"), ("a", "{other}", "{", "}", "{version")),
     ],
 )
-def test_places_are_filled_in_once_and_word_by_word(run: tuple[str, ...], argv: tuple[str, ...]) -> None:
+def test_placeholders_are_substituted_once_per_argument(run: tuple[str, ...], argv: tuple[str, ...]) -> None:
     places = {"version": "v1.2.3", "image": "{version}; rm -rf /", "empty": ""}
     assert argv_of(Provider(run=run), places) == argv
 
 
-def test_what_is_lent_comes_back_and_blocks_nobody_afterwards(tmp_path: Path) -> None:
+def test_lent_lock_is_restored_and_leaves_no_files(tmp_path: Path) -> None:
     lock = tmp_path / "idempotency_record"
     with held(lock, Holder(job="north", uid="a")):
         with lent(lock):
@@ -236,14 +236,14 @@ def test_what_is_lent_comes_back_and_blocks_nobody_afterwards(tmp_path: Path) ->
     assert list(tmp_path.iterdir()) == []
 
 
-def test_settings_of_providers_are_read(edge: Make) -> None:
+def test_provider_settings_survive_the_request_encoding(edge: Make) -> None:
     host = edge()
     config = msgspec.structs.replace(host.config, providers={"k3s": Provider(run=("/opt/k3s-up", "{version}"))})
     assert from_json(bytes(settings_of(config))).providers["k3s"].timeout == Duration(600)
 
 
 def owned(root: Path) -> tuple[MemoryHost, Order]:
-    """A host whose owner has a command that brings the new program, and tells in `called` that it was run."""
+    """Return a host and plan with a custom provider that installs the binary and logs each run to `called`."""
     host = MemoryHost(root)
     command = f"echo >> {root}/called; echo '{NEW} good' > {host.layout.executable}"
     mine = Provider(run=("/bin/sh", "-c", command), image=False)
@@ -253,7 +253,7 @@ def owned(root: Path) -> tuple[MemoryHost, Order]:
 
 
 def interrupted(root: Path, lies: str) -> tuple[MemoryHost, Path]:
-    """A power cut while that command replaces the program, of which this lies there; where it tells."""
+    """Simulate a power loss during the swap that leaves `lies` as the binary. Return the host and the run log."""
     host, order = owned(root)
 
     class Cut(UpgradeExecutor):
@@ -270,10 +270,10 @@ def interrupted(root: Path, lies: str) -> tuple[MemoryHost, Path]:
 
 
 @pytest.mark.parametrize(("lies", "step"), [(f"{OLD} good", "Upgrade"), (f"{NEW} go", "RollBack"), ("", "RollBack")])
-def test_a_power_cut_while_it_works_leaves_no_half_program_to_the_boot(
+def test_boot_recovers_from_a_partial_provider_write(
     tmp_path: Path, lies: str, step: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """And it is never run before the host is up: it may need what is not there yet."""
+    """The provider must not run during boot, because it may need services that are not up yet."""
     monkeypatch.setattr("os.fsync", lambda _: None)
     host, told = interrupted(tmp_path, lies)
     assert at_boot(host) == 0
@@ -290,15 +290,13 @@ def test_a_power_cut_while_it_works_leaves_no_half_program_to_the_boot(
 
 
 def assert_durable_before_it_counts(host: MemoryHost) -> None:
-    """Or a power cut after the verdict takes a program that was called good."""
+    """Assert that the sync precedes the record, or a power loss could destroy a binary reported as good."""
     steps = host.disk.steps
     between = steps[steps.index("sync all") : steps.index("start edgecore")]
     assert f"rename {KEY}.json" in between, "the record says afterwards that it is there"
 
 
-def test_what_a_command_wrote_is_made_durable_before_the_record_says_so(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_provider_writes_are_synced_before_the_record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.fsync", lambda _: None)
     host, order = owned(tmp_path)
     with held(host.layout.lock, Holder()):
@@ -307,7 +305,7 @@ def test_what_a_command_wrote_is_made_durable_before_the_record_says_so(
     assert_durable_before_it_counts(host)
 
 
-def test_also_by_a_tool_that_comes_after_a_killed_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_provider_writes_are_synced_after_a_keadm_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.fsync", lambda _: None)
     host, _ = interrupted(tmp_path, f"{NEW} good")
     record = load_record(host.layout, KEY)
@@ -319,7 +317,7 @@ def test_also_by_a_tool_that_comes_after_a_killed_one(tmp_path: Path, monkeypatc
     assert_durable_before_it_counts(host)
 
 
-def test_a_program_that_is_gone_is_not_taken_for_a_known_one(tmp_path: Path) -> None:
+def test_missing_binary_is_not_complete(tmp_path: Path) -> None:
     host, _ = interrupted(tmp_path, f"{OLD} good")
     record = load_record(host.layout, KEY)
     assert is_complete(host, record)
@@ -327,7 +325,7 @@ def test_a_program_that_is_gone_is_not_taken_for_a_known_one(tmp_path: Path) -> 
     assert not is_complete(host, record)
 
 
-async def test_an_image_without_a_keadm_is_enough_for_ours_only(edge: Make) -> None:
+async def test_only_the_image_keadm_provider_needs_keadm_in_the_image(edge: Make) -> None:
     host = edge()
     host.images.add(NEW, [{"/usr/local/bin/edgecore": program(NEW)}])
     async with alone(upgrader(host), name="upgrader") as peers:
@@ -337,7 +335,7 @@ async def test_an_image_without_a_keadm_is_enough_for_ours_only(edge: Make) -> N
         assert (await done(peers, "Check")).ok
 
 
-def test_the_keadm_of_an_earlier_image_is_not_left_for_one_that_has_none(edge: Make) -> None:
+def test_restaging_removes_the_previous_images_keadm(edge: Make) -> None:
     host = offered(edge)
     assert bring(host).keadm
     host.images.add(NEW, [{"/usr/local/bin/edgecore": program(NEW)}])

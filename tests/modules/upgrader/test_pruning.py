@@ -1,4 +1,4 @@
-"""What a host keeps of attempts that ended: a bounded number, and nothing that one in flight needs."""
+"""Tests that a host keeps a limited number of finished attempts, and everything that a running attempt needs."""
 
 from pathlib import Path
 
@@ -30,14 +30,14 @@ def attempt(layout: Layout, uid: str, began: float, verdict: Verdict | None = DO
 
 
 def left(layout: Layout) -> tuple[list[str], list[str]]:
-    """Uids of records, and of requests."""
+    """Return the UID prefixes of the remaining records and requests."""
     return (
         sorted(path.stem[:8] for path in layout.records.glob("*.json")),
         sorted(path.stem[:8] for path in layout.requests.glob("*.json")),
     )
 
 
-def test_the_request_goes_with_the_record(layout: Layout) -> None:
+def test_request_is_pruned_with_its_record(layout: Layout) -> None:
     for number in range(5):
         attempt(layout, f"0000000{number}-aaaa", float(number))
     attempt(layout, "99999999-aaaa", 0.5, verdict=None)
@@ -45,7 +45,7 @@ def test_the_request_goes_with_the_record(layout: Layout) -> None:
     assert left(layout) == (["00000003", "00000004", "99999999"],) * 2
 
 
-def test_a_request_whose_name_another_attempt_has_too_stays(layout: Layout) -> None:
+def test_request_shared_with_another_attempt_is_kept(layout: Layout) -> None:
     attempt(layout, "00000000-old", 1.0)
     attempt(layout, "00000000-new", 2.0, verdict=None)
     prune_records(Files(), layout, keep=0)

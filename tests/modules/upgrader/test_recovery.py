@@ -1,4 +1,4 @@
-"""What the boot unit does, on hosts in memory: cut at every step, also in the recovery itself, then booted."""
+"""Tests `keadm recover` on simulated hosts that lose power during an attempt or during recovery itself."""
 
 import json
 from collections.abc import Callable
@@ -29,13 +29,13 @@ UNIT = "beehive-tool@6b1f-0"
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
-    """What a power cut takes of what was not synced is the hosts' tier's to show."""
+    """Skip fsync and silence the log. The tests in `tests/hosts` cover the loss of unsynced data."""
     monkeypatch.setattr("os.fsync", lambda _: None)
     caplog.set_level("CRITICAL", logger="beehive.tool")
 
 
 def cut(host: MemoryHost, step: int) -> bool:
-    """The tool at work until the power goes before this step; False: it had ended."""
+    """Run keadm until a simulated power loss before this step. Return False if it finished first."""
     host.files.directory(host.layout.etc)
     host.disk.kill_before = len(host.disk.steps) + step
     try:
@@ -46,7 +46,7 @@ def cut(host: MemoryHost, step: int) -> bool:
 
 
 def boot(host: MemoryHost, cut_at: int = -1) -> None:
-    """The boot unit, cut or not, then the target; a cut boot is followed by a whole one."""
+    """Run boot recovery and start the service. If recovery is interrupted at `cut_at`, boot again."""
     host.memory.running = ""
     host.disk.kill_before = len(host.disk.steps) + cut_at if cut_at >= 0 else -1
     try:
@@ -59,7 +59,7 @@ def boot(host: MemoryHost, cut_at: int = -1) -> None:
 
 
 def finish(host: MemoryHost) -> Verdict | None:
-    """The tool's unit, if the boot unit started it; None: there is no attempt."""
+    """Run keadm if recovery queued it, and return the attempt's result, or None if there is no attempt."""
     record = load_record(host.layout, KEY)
     if record is None:
         return None
@@ -85,7 +85,7 @@ def assert_good(host: MemoryHost, verdict: Verdict | None, new: str) -> None:
 
 
 @pytest.mark.parametrize("new", [GOOD, CRASHING])
-def test_cut_at_any_step_and_booted_it_ends_old_good_or_new_good(tmp_path: Path, new: str) -> None:
+def test_power_loss_at_any_step_ends_on_a_working_version(tmp_path: Path, new: str) -> None:
     step, went_on = 0, True
     while went_on:
         host = MemoryHost(tmp_path / f"host-{step}", new)
@@ -97,7 +97,7 @@ def test_cut_at_any_step_and_booted_it_ends_old_good_or_new_good(tmp_path: Path,
 
 
 @pytest.mark.parametrize("phase_at", [55, 85])
-def test_cut_again_in_the_recovery_itself(tmp_path: Path, phase_at: int) -> None:
+def test_power_loss_during_recovery_is_recovered(tmp_path: Path, phase_at: int) -> None:
     for again in range(0, 24, 4):
         host = MemoryHost(tmp_path / f"host-{again}", CRASHING)
         assert cut(host, phase_at)
@@ -106,7 +106,7 @@ def test_cut_again_in_the_recovery_itself(tmp_path: Path, phase_at: int) -> None
 
 
 class Stopping(UpgradeExecutor):
-    """A tool whose host loses its power as soon as the record says that a phase begins."""
+    """An executor that simulates a power loss as soon as the record enters a given phase."""
 
     phase = Phase.SWAP
 
@@ -117,7 +117,7 @@ class Stopping(UpgradeExecutor):
 
 
 def stopped_at(host: MemoryHost, phase: Phase, **more: object) -> Record:
-    """A record as a cut in this phase leaves it, and the host off."""
+    """Leave the host as after a power loss in this phase, and return the record."""
     host.files.directory(host.layout.etc)
     tool = Stopping(host, KEY, host.record())
     tool.phase = phase
@@ -129,7 +129,7 @@ def stopped_at(host: MemoryHost, phase: Phase, **more: object) -> Record:
     return record
 
 
-def test_an_interrupted_swap_is_finished_while_the_target_stands_still(tmp_path: Path) -> None:
+def test_boot_finishes_the_swap_without_starting_the_service(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path, GOOD)
     before = stopped_at(host, Phase.SWAP)
     host.memory.starts.clear()
@@ -142,7 +142,7 @@ def test_an_interrupted_swap_is_finished_while_the_target_stands_still(tmp_path:
     assert host.memory.launched == [UNIT]
 
 
-def test_the_third_boot_goes_back_and_says_why(tmp_path: Path) -> None:
+def test_third_boot_rolls_back_with_a_reason(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path, GOOD)
     stopped_at(host, Phase.VERIFY, boots=1)
     boot(host)
@@ -161,10 +161,8 @@ def full(*_: object) -> None:
     raise OSError(28, "No space left on device")
 
 
-def test_on_a_full_disk_the_boot_after_a_first_interruption_puts_the_data_back(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The program was back already: it would start on what the new version had made of the data."""
+def test_boot_restores_the_data_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The old binary is already restored, and would otherwise start on the new version's data."""
     host = MemoryHost(tmp_path, CRASHING)
     assert stopped_at(host, Phase.UNDO_RESTORE).starts == 1
     host.layout.executable.write_text(f"{OLD} good")
@@ -176,7 +174,7 @@ def test_on_a_full_disk_the_boot_after_a_first_interruption_puts_the_data_back(
     assert_good(host, finish(host), CRASHING)
 
 
-def test_an_attempt_that_cannot_be_looked_at_keeps_no_other_from_its_turn(
+def test_error_in_one_attempt_does_not_block_the_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     host = MemoryHost(tmp_path, GOOD)
@@ -196,11 +194,11 @@ def test_an_attempt_that_cannot_be_looked_at_keeps_no_other_from_its_turn(
 
 
 class Panic(BaseException):
-    """The whole host goes down."""
+    """A simulated crash of the whole host."""
 
 
 @pytest.mark.parametrize("there", [NEW, OLD])
-def test_the_third_boot_leaves_a_version_that_was_asked_back_and_takes_the_host_down(
+def test_third_boot_reverts_a_rollback_that_crashes_the_host(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, there: str
 ) -> None:
     host = MemoryHost(tmp_path)
@@ -231,7 +229,7 @@ def test_the_third_boot_leaves_a_version_that_was_asked_back_and_takes_the_host_
     assert host.memory.database.read_text() == "three months of data"
 
 
-def test_a_lock_file_that_a_cut_left_is_taken_away_even_with_nothing_open(tmp_path: Path) -> None:
+def test_boot_removes_a_stale_lock_file(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     host.files.directory(host.layout.etc)
     host.layout.lock.write_text("{}")
@@ -240,14 +238,14 @@ def test_a_lock_file_that_a_cut_left_is_taken_away_even_with_nothing_open(tmp_pa
     assert host.memory.launched == []
 
 
-def test_a_host_without_a_trace_of_us_is_not_written_to(tmp_path: Path) -> None:
+def test_boot_writes_nothing_on_an_untouched_host(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     host.disk.steps.clear()
     assert at_boot(host) == 0
     assert host.disk.steps == []
 
 
-def test_a_tool_that_holds_the_host_is_left_alone_and_started_again(
+def test_boot_leaves_the_record_alone_while_the_host_is_locked(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     host = MemoryHost(tmp_path, GOOD)
@@ -258,7 +256,7 @@ def test_a_tool_that_holds_the_host_is_left_alone_and_started_again(
     assert load_record(host.layout, KEY) == before
 
 
-def test_an_attempt_by_hand_gets_the_request_that_it_never_had(tmp_path: Path) -> None:
+def test_boot_writes_a_missing_request(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path, GOOD)
     stopped_at(host, Phase.SWAP)
     at_boot(host)
@@ -277,7 +275,9 @@ def test_an_attempt_by_hand_gets_the_request_that_it_never_had(tmp_path: Path) -
         ({"RUNTIME_DIRECTORY": "here", "MONITOR_UNIT": "beehive-tool@x-0.service"}, False, Occasion.TOOL_FAILED),
     ],
 )
-def test_why_it_runs(tmp_path: Path, environment: dict[str, str], marked: bool, why: Occasion) -> None:
+def test_occasion_is_detected_from_the_environment(
+    tmp_path: Path, environment: dict[str, str], marked: bool, why: Occasion
+) -> None:
     if "RUNTIME_DIRECTORY" in environment:
         environment = environment | {"RUNTIME_DIRECTORY": str(tmp_path)}
     if marked:
@@ -296,14 +296,14 @@ def run(host: EdgeHost) -> int:
     return main(["recover", "edge", "--settings", str(place)])
 
 
-def test_a_person_has_everything_brought_to_its_end(edge: Make) -> None:
+def test_manual_recover_succeeds_on_an_idle_host(edge: Make) -> None:
     host = edge(soak=0.1)
     assert run(host) == 0
     assert host.runs() == OLD
 
 
 def given_up(host: EdgeHost, folder: Path) -> Order:
-    """The new version is in its place, and its tool without a word."""
+    """Leave the host with the new binary installed and a record without a result, and return the plan."""
     artefact = host.layout.artefact(NEW)
     artefact.parent.mkdir(parents=True)
     artefact.write_bytes(host.layout.executable.read_bytes().replace(OLD.encode(), NEW.encode()))
@@ -325,7 +325,7 @@ def called_by_systemd(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("called_by_systemd")
-def test_when_the_tools_unit_has_failed_it_rolls_back_at_once(edge: Make, tmp_path: Path) -> None:
+def test_failed_keadm_unit_triggers_a_rollback(edge: Make, tmp_path: Path) -> None:
     host = edge(soak=0.1)
     given_up(host, tmp_path)
     assert run(host) == 0
@@ -337,10 +337,10 @@ def test_when_the_tools_unit_has_failed_it_rolls_back_at_once(edge: Make, tmp_pa
     assert host.report()["success"]
 
 
-def test_a_recovery_that_no_boot_has_called_yet_does_not_take_a_failed_tool_for_one(
+def test_first_run_with_an_active_service_is_not_treated_as_boot(
     edge: Make, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Before version 251 systemd does not say who failed, and Beehive may have been installed since the boot."""
+    """Before version 251, systemd does not name the failed unit, and Beehive may have been installed after the boot."""
     monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path))
     host = edge(soak=0.1)
     given_up(host, tmp_path)
@@ -352,8 +352,8 @@ def test_a_recovery_that_no_boot_has_called_yet_does_not_take_a_failed_tool_for_
 
 
 @pytest.mark.usefixtures("called_by_systemd")
-def test_while_systemd_starts_the_tool_once_more_it_is_left_to_that(edge: Make, tmp_path: Path) -> None:
-    """systemd calls it after each failure from version 254 on: one kill of the tool is no reason to go back."""
+def test_no_rollback_while_systemd_restarts_keadm(edge: Make, tmp_path: Path) -> None:
+    """From version 254 on, systemd triggers recovery after every failure. One kill must not cause a rollback."""
     host = edge(soak=0.1)
     order = given_up(host, tmp_path)
     unit = host.host.tool_unit(order.uid, order.attempt)
@@ -364,7 +364,7 @@ def test_while_systemd_starts_the_tool_once_more_it_is_left_to_that(edge: Make, 
     assert (record.verdict, record.phase) == (None, Phase.VERIFY)
 
 
-def test_broken_settings_are_said_and_do_not_stop_it(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_settings_do_not_stop_recovery(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = edge()
     place = host.root / "edge.yaml"
     place.write_text("upgrader: [")

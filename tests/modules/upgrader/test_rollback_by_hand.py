@@ -1,4 +1,4 @@
-"""A rollback that was asked for may fail too: then what it replaced comes back, with its data."""
+"""Tests requested rollbacks, which revert to the replaced version and its data if they fail."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -29,7 +29,7 @@ def quiet(caplog: pytest.LogCaptureFixture) -> None:
 
 
 def upgraded(root: Path, old: str = f"{OLD} good") -> MemoryHost:
-    """A host that was upgraded long ago, from a version that may not start any more."""
+    """Return a host that was upgraded long ago. `old` is the backed-up binary, which may no longer start."""
     host = MemoryHost(root)
     host.files.directory(host.layout.etc)
     host.layout.executable.write_text(old)
@@ -47,11 +47,11 @@ def rolled_back(host: MemoryHost) -> Verdict:
 
 
 def there(host: MemoryHost) -> tuple[str, str, str]:
-    """What runs, what lies on the disk, and its data."""
+    """Return the running version, the installed version and the database content."""
     return host.memory.running, host.installed(), host.memory.database.read_text()
 
 
-def test_to_a_version_that_does_not_start_brings_back_what_ran(tmp_path: Path) -> None:
+def test_rollback_to_a_crashing_version_is_reverted(tmp_path: Path) -> None:
     host = upgraded(tmp_path, f"{OLD} crash")
     verdict = rolled_back(host)
     assert there(host) == (NEW, NEW, MONTHS)
@@ -59,8 +59,8 @@ def test_to_a_version_that_does_not_start_brings_back_what_ran(tmp_path: Path) -
     assert verdict.reason.startswith(f"{OLD} exited with code 1")
 
 
-def test_after_an_upgrade_by_hand_brings_back_the_data_of_that_day(tmp_path: Path) -> None:
-    """An older backup of the same version has the same program and configuration, and months-old data."""
+def test_rollback_restores_the_data_from_the_manual_upgrade(tmp_path: Path) -> None:
+    """An older backup of the same version has the same binary and configuration, but stale data."""
     host = MemoryHost(tmp_path)
     host.files.directory(host.layout.etc)
     host.back_up(OLD)
@@ -72,7 +72,9 @@ def test_after_an_upgrade_by_hand_brings_back_the_data_of_that_day(tmp_path: Pat
     assert there(host) == (OLD, OLD, MONTHS)
 
 
-def test_a_person_is_told_so(edge: Callable[..., EdgeHost], capsys: pytest.CaptureFixture[str]) -> None:
+def test_reverted_rollback_is_reported_to_the_user(
+    edge: Callable[..., EdgeHost], capsys: pytest.CaptureFixture[str]
+) -> None:
     host = edge(program(NEW, manner='echo 9 > "$database"'))
     host.host.services.stop(host.host.service)
     host.install(program(OLD, manner='if [ -e "$state/broken" ]; then echo no luck; exit 5; fi'))
@@ -91,8 +93,8 @@ def test_a_person_is_told_so(edge: Callable[..., EdgeHost], capsys: pytest.Captu
 
 
 @pytest.mark.parametrize("target", [FILE, TREE])
-def test_the_program_is_saved_while_it_still_runs(tmp_path: Path, target: Target) -> None:
-    """It is by far the largest; its owner waits for the service."""
+def test_binary_is_saved_before_the_service_stops(tmp_path: Path, target: Target) -> None:
+    """The binary is by far the largest file, so copying it would lengthen the downtime."""
     host = MemoryHost(tmp_path, target=target)
     host.files.directory(host.layout.etc)
     host.back_up(OLD)
@@ -110,7 +112,7 @@ def test_the_program_is_saved_while_it_still_runs(tmp_path: Path, target: Target
     assert not list(host.layout.backups.glob(".*.new"))
 
 
-def test_to_the_version_that_runs_says_where_its_data_are(
+def test_same_version_rollback_prints_where_the_data_was_saved(
     edge: Callable[..., EdgeHost], capsys: pytest.CaptureFixture[str]
 ) -> None:
     host = edge()
@@ -128,8 +130,8 @@ def test_to_the_version_that_runs_says_where_its_data_are(
 
 
 @pytest.mark.parametrize("full_at", ["edgecore", ".edgecore.new", ".edgecore.db.new"])
-def test_on_a_full_disk_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, full_at: str) -> None:
-    """Whether what is replaced cannot be saved, or what was wanted cannot be put in its place."""
+def test_rollback_on_a_full_disk_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, full_at: str) -> None:
+    """The disk fills either while saving the current version or while restoring the backup."""
     host = upgraded(tmp_path)
     copy = host.disk.copy
 
@@ -145,7 +147,7 @@ def test_on_a_full_disk_changes_nothing(tmp_path: Path, monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("broken", ["", "v9.9.9 another's"])
-def test_from_a_program_that_is_not_whole_needs_no_way_back(tmp_path: Path, broken: str) -> None:
+def test_rollback_from_a_damaged_installation_succeeds(tmp_path: Path, broken: str) -> None:
     host = upgraded(tmp_path)
     host.layout.executable.write_text(broken or f"{NEW} good")
     if not broken:
@@ -157,7 +159,7 @@ def test_from_a_program_that_is_not_whole_needs_no_way_back(tmp_path: Path, brok
 
 @pytest.mark.parametrize("there", [NEW, OLD])
 @pytest.mark.parametrize("times", [1, 3])
-def test_killed_before_it_has_begun_it_is_still_carried_out(
+def test_rollback_killed_during_prepare_is_resumed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, there: str, times: int
 ) -> None:
     host = upgraded(tmp_path)
@@ -178,8 +180,8 @@ def test_killed_before_it_has_begun_it_is_still_carried_out(
     assert (host.memory.running, host.memory.database.read_text()) == (OLD, "data of the owner")
 
 
-def test_one_that_an_older_build_had_turned_round_still_goes_back(tmp_path: Path) -> None:
-    """Its record says so by its versions alone."""
+def test_revert_recorded_by_an_older_release_is_resumed(tmp_path: Path) -> None:
+    """An older record has no `turned` field, so only its versions show the revert."""
     host = upgraded(tmp_path, f"{OLD} crash")
     host.back_up(NEW, replaced=True)
     record = Record(order=plan.rollback(host, "by-hand", NEW, OLD), kept=True, phase=Phase.UNDO_STOP)
@@ -194,8 +196,8 @@ def test_one_that_an_older_build_had_turned_round_still_goes_back(tmp_path: Path
     assert there(host) == (NEW, NEW, MONTHS)
 
 
-def test_what_it_replaced_is_kept_for_who_names_it(tmp_path: Path) -> None:
-    """Only then: a second rollback, or EdgeCore's own after a failed upgrade, is not meant to go forward again."""
+def test_replaced_version_is_saved_but_not_a_default_target(tmp_path: Path) -> None:
+    """A second rollback, or EdgeCore's own after a failed upgrade, must not move forward to that version."""
     host = upgraded(tmp_path)
     assert rolled_back(host).ok
     assert there(host) == (OLD, OLD, "data of the owner")

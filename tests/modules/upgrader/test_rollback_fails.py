@@ -1,4 +1,4 @@
-"""A rollback that fails leaves the host explained: what runs, what is on disk, and what a person types, which works."""
+"""Tests that a failed rollback reports the running and installed versions and a repair command that works."""
 
 import shlex
 from collections.abc import Callable
@@ -14,7 +14,7 @@ DAMAGES = 'echo damage >> "$state/../../../etc/kubeedge/backup/v1.22.0/edgecore"
 
 
 def failed(host: EdgeHost) -> str:
-    """The reason of an upgrade whose rollback failed too."""
+    """Run an upgrade whose rollback also fails, and return the reported error."""
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
     report = host.report()
     assert (report["event"], report["success"]) == ("Rollback", False)
@@ -26,13 +26,13 @@ def failed(host: EdgeHost) -> str:
 
 
 def typed(host: EdgeHost, said: str) -> int:
-    """Type what it says."""
+    """Run the repair command that the error suggests."""
     command, name, *words = shlex.split(said.partition("mend it: ")[2])
     assert (command, name) == ("beehive", "keadm")
     return main([*words, *(("--force",) if words[0] == "upgrade" else ()), "--settings", settings(host)])
 
 
-def test_with_its_backup_damaged_it_names_another_that_is_whole(edge: Make) -> None:
+def test_damaged_backup_suggests_another_backup(edge: Make) -> None:
     host = edge(program(NEW, manner=DAMAGES))
     older = "v1.21.0"
     host.install(program(older))
@@ -44,7 +44,7 @@ def test_with_its_backup_damaged_it_names_another_that_is_whole(edge: Make) -> N
     assert host.runs() == older
 
 
-def test_with_no_whole_backup_it_names_an_image(edge: Make) -> None:
+def test_no_intact_backup_suggests_an_upgrade(edge: Make) -> None:
     host = edge(program(NEW, manner=DAMAGES))
     said = failed(host)
     assert said.endswith(f"keadm upgrade edge --toVersion {OLD}")
@@ -53,7 +53,7 @@ def test_with_no_whole_backup_it_names_an_image(edge: Make) -> None:
     assert host.runs() == OLD
 
 
-def test_with_its_backup_whole_it_names_that(
+def test_intact_backup_is_suggested(
     edge: Make, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     host = edge(program(NEW, manner='echo 9 > "$database"; exit 1'))

@@ -30,7 +30,7 @@ def kernel(request, monkeypatch):
 
 @pytest.fixture
 def shared():
-    """A directory that every user may write to, like /tmp."""
+    """Yield a directory that every user may write to, like /tmp."""
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         directory.chmod(0o777)
@@ -51,7 +51,7 @@ def listing(directory):
 
 
 @pytest.mark.usefixtures("user", "kernel")
-def test_it_can_read_files_but_not_change_them(tmp_path, shared):
+def test_program_can_read_but_not_change_files(tmp_path, shared):
     attempts = (
         "echo x > new; echo x >> file; echo x 1<> file; : > file; truncate -s 0 file; touch file; chmod 600 file; "
         "mkdir dir; mkfifo fifo; ln -s file link; ln file hard; mv file moved; rm -f file"
@@ -63,7 +63,7 @@ def test_it_can_read_files_but_not_change_them(tmp_path, shared):
 
 
 @pytest.mark.usefixtures("user", "kernel")
-def test_it_has_no_network(tmp_path):
+def test_program_has_no_network(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.setblocking(False)
         program = script(tmp_path, f"exec 3<>/dev/tcp/127.0.0.1/{server.getsockname()[1]}")
@@ -75,7 +75,7 @@ def test_it_has_no_network(tmp_path):
 
 
 @pytest.mark.usefixtures("user")
-def test_it_cannot_signal_others_or_leave_its_process_group(tmp_path):
+def test_program_cannot_signal_others_or_leave_its_group(tmp_path):
     program = script(tmp_path, f"kill -0 {os.getpid()} && exit; setsid --wait true && exit")
     assert version_of(program, 20) == "v1.2.3"
 
@@ -96,7 +96,7 @@ def test_without_a_sandbox_the_program_is_not_run(tmp_path, shared, monkeypatch)
     assert (shared / "file").exists()
 
 
-def test_a_filter_that_the_kernel_rejects_keeps_the_program_from_running(tmp_path, shared, monkeypatch):
+def test_program_is_not_run_if_the_kernel_rejects_the_filter(tmp_path, shared, monkeypatch):
     monkeypatch.setattr(sandbox, "_compile", lambda **_: b"")
     with pytest.raises(RejectedError, match="was not run: its sandbox needs a kernel with seccomp filters"):
         version_of(script(tmp_path, f"rm {shared}/file"), 20)

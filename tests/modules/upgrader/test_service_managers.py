@@ -1,4 +1,4 @@
-"""The service manager's contract; the process manager is held to it here, systemd by the same class when booted."""
+"""The contract tests for service managers. They run here for the process manager and in `tests/hosts` for systemd."""
 
 import os
 import signal
@@ -27,15 +27,15 @@ STAYS = "trap 'exit 0' TERM\nwhile :; do sleep 60 & wait $!; done"
 
 
 class Contract:
-    """What both managers promise. `manager` is empty-handed, `service(text)` makes a service from a shell script."""
+    """The tests that both managers must pass. Subclasses provide a `manager` fixture with no services."""
 
-    def test_an_unknown_service_is_not_active_and_stopping_it_is_nothing(self, manager: ServiceManager) -> None:
+    def test_unknown_service_is_inactive_and_can_be_stopped(self, manager: ServiceManager) -> None:
         service = Service("nobody")
         assert not manager.status(service).active
         assert manager.status(service).exit_code is None
         manager.stop(service)
 
-    def test_start_runs_it_once_and_stop_ends_it(self, manager: ServiceManager, tmp_path: Path) -> None:
+    def test_start_is_idempotent_and_stop_ends_the_process(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("good", (str(script(tmp_path, STAYS)),))
         manager.start(service)
         first = manager.status(service)
@@ -49,7 +49,7 @@ class Contract:
         with pytest.raises(ProcessLookupError):
             os.kill(first.pid, 0)
 
-    def test_each_start_has_a_name_of_its_own(self, manager: ServiceManager, tmp_path: Path) -> None:
+    def test_each_start_has_a_unique_run_id(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("named", (str(script(tmp_path, STAYS)),))
         manager.start(service)
         first = manager.status(service).run
@@ -60,7 +60,7 @@ class Contract:
         assert manager.status(service).run not in ("", first)
         manager.stop(service)
 
-    def test_a_crash_is_known_with_its_code_and_its_time(self, manager: ServiceManager, tmp_path: Path) -> None:
+    def test_crash_reports_exit_code_and_duration(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("crash", (str(script(tmp_path, "echo first\necho 'last words' >&2\nsleep 0.2\nexit 7")),))
         manager.start(service)
         until(lambda: not manager.status(service).active, "the end")
@@ -71,7 +71,7 @@ class Contract:
         assert manager.log_tail(service, 1) == ["last words"]
         assert ended(status).startswith("exited with code 7 after 0.")
 
-    def test_a_signal_is_told_from_a_code(self, manager: ServiceManager, tmp_path: Path) -> None:
+    def test_signal_is_distinguished_from_exit_code(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("shot", (str(script(tmp_path, STAYS)),))
         manager.start(service)
         os.kill(manager.status(service).pid, signal.SIGKILL)
@@ -79,14 +79,14 @@ class Contract:
         assert (manager.status(service).exit_code, manager.status(service).signal) == (None, signal.SIGKILL)
         assert "was ended by SIGKILL" in ended(manager.status(service))
 
-    def test_who_ignores_the_polite_signal_is_killed(self, manager: ServiceManager, tmp_path: Path) -> None:
+    def test_service_that_ignores_sigterm_is_killed(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("stubborn", (str(script(tmp_path, "trap '' TERM\necho up\nwhile :; do sleep 60; done")),))
         manager.start(service)
         until(lambda: manager.log_tail(service, 5) == ["up"], "its first line")
         manager.stop(service)
         assert not manager.status(service).active
 
-    def test_the_log_tail_begins_with_the_last_start(self, manager: ServiceManager, tmp_path: Path) -> None:
+    def test_log_tail_covers_only_the_last_start(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("talks", (str(script(tmp_path, f"echo run $$\n{STAYS}")),))
         manager.start(service)
         until(lambda: manager.log_tail(service, 5), "its first line")
@@ -97,7 +97,7 @@ class Contract:
         assert len(manager.log_tail(service, 5)) == 1
         manager.stop(service)
 
-    def test_what_cannot_be_started_says_why(self, manager: ServiceManager, tmp_path: Path) -> None:
+    def test_failed_start_reports_the_cause(self, manager: ServiceManager, tmp_path: Path) -> None:
         with pytest.raises(UnavailableError, match="No such file or directory"):
             manager.start(Service("absent", (str(tmp_path / "absent"),)))
         assert not manager.status(Service("absent")).active
@@ -111,7 +111,7 @@ class TestProcessServices(Contract):
         for spec in (tmp_path / "running").glob("*.spec"):
             services.stop(Service(spec.stem))
 
-    def test_it_outlives_who_started_it(self, manager: ServiceManager, tmp_path: Path) -> None:
+    def test_service_outlives_its_starter(self, manager: ServiceManager, tmp_path: Path) -> None:
         program = script(tmp_path, STAYS)
         starting = (
             "import sys; from pathlib import Path; from modules.upgrader.host.process import *;"
@@ -124,7 +124,7 @@ class TestProcessServices(Contract):
         assert status.active
         assert os.getsid(status.pid) != os.getsid(0), "its own session: no terminal's and no agent's end takes it along"
 
-    def test_a_reused_pid_is_not_taken_for_the_service(self, manager: ServiceManager, tmp_path: Path) -> None:
+    def test_reused_pid_is_not_mistaken_for_the_service(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("reused", (str(script(tmp_path, STAYS)),))
         manager.start(service)
         manager.stop(service)
@@ -146,9 +146,7 @@ class TestProcessServices(Contract):
             stranger.kill()
             stranger.wait()
 
-    def test_a_killed_keeper_leaves_a_service_that_can_be_seen_and_stopped(
-        self, manager: ServiceManager, tmp_path: Path
-    ) -> None:
+    def test_service_can_be_stopped_after_its_supervisor_dies(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("orphan", (str(script(tmp_path, STAYS)),))
         manager.start(service)
         pid = manager.status(service).pid
@@ -160,7 +158,7 @@ class TestProcessServices(Contract):
         assert manager.status(service).exit_code is None, "nobody saw how it ended, and nobody says otherwise"
 
     @pytest.mark.parametrize(("code", "runs"), [("kill -9 $$", 3), ("exit 9", 3), ("exit 1", 1), ("exit 3", 1)])
-    def test_what_was_killed_is_started_again_what_has_spoken_is_not(
+    def test_deliberate_exit_codes_prevent_a_restart(
         self, manager: ServiceManager, tmp_path: Path, code: str, runs: int
     ) -> None:
         log = tmp_path / "runs"
@@ -170,7 +168,7 @@ class TestProcessServices(Contract):
         assert len(log.read_text().splitlines()) == runs
         assert manager.status(service).restarts == runs - 1
 
-    def test_stop_between_two_tries_ends_the_tries(self, manager: ServiceManager, tmp_path: Path) -> None:
+    def test_stop_ends_the_restart_loop(self, manager: ServiceManager, tmp_path: Path) -> None:
         log = tmp_path / "runs"
         service = Service("again", (str(script(tmp_path, f"echo x >> {log}\nexit 9")),), restarts=1000)
         manager.start(service)

@@ -1,4 +1,4 @@
-"""An attempt is ended by the settings under which it began, though its owner names another target by now."""
+"""Tests that an attempt finishes with the settings it started with, even if the target has been reconfigured."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -26,7 +26,7 @@ def settled(host: Host) -> None:
 
 
 def untold(root: Path) -> MemoryHost:
-    """An upgrade of a tree whose verdict stands, and whose tool was killed before anybody was told."""
+    """Return a host whose directory upgrade has a result, but whose keadm was killed before reporting it."""
     host = MemoryHost(root, target=TREE)
     host.files.directory(host.layout.etc)
     write_request(host.files, host.layout, request_of(host.order(), host.config))
@@ -39,7 +39,7 @@ def untold(root: Path) -> MemoryHost:
 
 
 @pytest.mark.parametrize("end", [at_boot, settled], ids=["at boot", "by the next tool"])
-def test_a_verdict_is_told_by_the_settings_of_its_attempt(
+def test_result_is_reported_with_the_original_settings(
     tmp_path: Path, end: Callable[[Host], object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("os.fsync", lambda _: None)
@@ -55,8 +55,8 @@ def test_a_verdict_is_told_by_the_settings_of_its_attempt(
     assert host.layout.tool_link.readlink() == host.layout.link.readlink(), "tools start from what has proved itself"
 
 
-def test_a_request_of_another_root_is_nobodys_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A host is a directory in tests and demos; what its request says of another place is not gone by."""
+def test_request_settings_for_another_root_are_ignored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """In tests and demos a host is a directory, and a request must not redirect keadm to another root."""
     monkeypatch.setattr("os.fsync", lambda _: None)
     host = MemoryHost(tmp_path)
     elsewhere = msgspec.structs.replace(host.config, root="/")

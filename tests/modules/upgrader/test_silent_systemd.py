@@ -1,4 +1,4 @@
-"""systemd says nothing while it starts itself anew, as after its own upgrade: that is no word about the service."""
+"""Tests that an unresponsive systemd, as during its re-execution, is not mistaken for a service failure."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -29,7 +29,7 @@ esac
 
 @pytest.fixture
 def losing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., SystemdServices]:
-    """A manager whose `systemctl` loses its connection at these commands, in this order."""
+    """Return a factory for managers whose `systemctl` loses its connection on the given commands, in order."""
     program = tmp_path / "systemctl"
     program.write_text(_SYSTEMCTL.format(folder=tmp_path))
     program.chmod(0o755)
@@ -48,26 +48,24 @@ def asked(folder: Path) -> list[str]:
     return (folder / "asked").read_text().split()
 
 
-def test_its_status_is_asked_for_again(losing: Callable[..., SystemdServices]) -> None:
+def test_status_is_retried(losing: Callable[..., SystemdServices]) -> None:
     status = losing("active", "show", "show", "show").status(EDGECORE)
     assert (status.active, status.pid) == (True, 4021)
 
 
-def test_one_that_stays_silent_is_told(losing: Callable[..., SystemdServices], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_persistent_failure_raises(losing: Callable[..., SystemdServices], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(systemd, "_SILENCE", 0.3)
     with pytest.raises(UnavailableError, match="Connection reset by peer"):
         losing("active", *["show"] * 1000).status(EDGECORE)
 
 
-def test_a_start_is_asked_for_again(losing: Callable[..., SystemdServices]) -> None:
+def test_start_is_retried(losing: Callable[..., SystemdServices]) -> None:
     manager = losing("inactive", "start", "show")
     manager.start(EDGECORE)
     assert manager.status(EDGECORE).active
 
 
-def test_a_service_is_not_killed_because_nobody_heard_that_it_should_stop(
-    losing: Callable[..., SystemdServices], tmp_path: Path
-) -> None:
+def test_lost_stop_is_retried_without_sigkill(losing: Callable[..., SystemdServices], tmp_path: Path) -> None:
     manager = losing("active", "stop", "show")
     manager.stop(EDGECORE)
     assert not manager.status(EDGECORE).active

@@ -1,4 +1,4 @@
-"""Which file is the target, and how it is replaced: found from its unit, behind a link, while it runs, across disks."""
+"""Tests how the target binary is found and replaced: from its unit, behind a symlink, while running, across disks."""
 
 import os
 import subprocess
@@ -20,7 +20,7 @@ from tests.fakes.memory_host import KillableFiles, MemoryServices
 
 
 class Starting(MemoryServices):
-    """A manager whose unit starts this program."""
+    """A service manager whose unit starts the given binary."""
 
     def __init__(self, starts: str) -> None:
         super().__init__(KillableFiles())
@@ -40,14 +40,12 @@ class Starting(MemoryServices):
         ("/bin/sh", "/usr/local/bin/edgecore"),
     ],
 )
-def test_it_is_the_program_that_the_unit_starts_and_never_its_shell(
-    tmp_path: Path, starts: str, executable: str
-) -> None:
+def test_executable_comes_from_the_unit_unless_it_is_a_wrapper(tmp_path: Path, starts: str, executable: str) -> None:
     host = Host(Config(root=str(tmp_path)), services=Starting(starts))
     assert host.layout.executable == tmp_path / executable.lstrip("/")
 
 
-def test_what_is_configured_is_not_looked_for_but_held_against_the_unit(tmp_path: Path) -> None:
+def test_configured_executable_is_checked_against_the_unit(tmp_path: Path) -> None:
     mine = Target(executable="/usr/local/bin/edgecore")
     host = Host(Config(root=str(tmp_path), target=mine), services=Starting("/usr/bin/edgecore"))
     assert host.layout.executable == tmp_path / "usr/local/bin/edgecore"
@@ -57,7 +55,7 @@ def test_what_is_configured_is_not_looked_for_but_held_against_the_unit(tmp_path
         host.check_unit()
 
 
-def test_a_link_to_the_program_is_the_program(tmp_path: Path) -> None:
+def test_swap_follows_a_symlink(tmp_path: Path) -> None:
     host = Host(Config(root=str(tmp_path)), services=Starting("/usr/bin/edgecore"))
     host.layout.executable.parent.mkdir(parents=True)
     (tmp_path / "opt").mkdir()
@@ -71,7 +69,7 @@ def test_a_link_to_the_program_is_the_program(tmp_path: Path) -> None:
     host.check_unit()
 
 
-def test_a_link_out_of_the_root_is_replaced_and_not_followed(tmp_path: Path) -> None:
+def test_swap_replaces_a_symlink_that_leaves_the_root(tmp_path: Path) -> None:
     layout = Layout(Config(root=str(tmp_path / "host")))
     layout.executable.parent.mkdir(parents=True)
     (tmp_path / "outside").write_text("theirs")
@@ -82,8 +80,8 @@ def test_a_link_out_of_the_root_is_replaced_and_not_followed(tmp_path: Path) -> 
     assert layout.executable.read_text() == "v2"
 
 
-def test_a_running_program_is_replaced_across_file_systems_with_its_mode_owner_and_attributes(tmp_path: Path) -> None:
-    """Written in place it would fail with ETXTBSY, renamed from another disk with EXDEV."""
+def test_running_binary_is_replaced_across_file_systems(tmp_path: Path) -> None:
+    """Writing in place would fail with ETXTBSY, and renaming from another file system with EXDEV."""
     other = Path("/dev/shm")
     if other.stat().st_dev == tmp_path.stat().st_dev:
         pytest.fail("this machine has no second file system at /dev/shm")
@@ -121,12 +119,12 @@ def edgecore(tmp_path: Path) -> Path:
     return place
 
 
-def test_a_program_that_somebody_holds_open_for_a_moment_is_asked_again(edgecore: Path) -> None:
+def test_probe_retries_while_the_file_is_busy(edgecore: Path) -> None:
     writer = edgecore.open("ab")
     threading.Timer(0.3, writer.close).start()
     assert version_of(edgecore, 5) == "v1.2.3"
 
 
-def test_one_that_stays_open_is_refused_in_time(edgecore: Path) -> None:
+def test_probe_times_out_if_the_file_stays_busy(edgecore: Path) -> None:
     with edgecore.open("ab"), pytest.raises(RejectedError, match="cannot be run: Text file busy"):
         version_of(edgecore, 0.3)

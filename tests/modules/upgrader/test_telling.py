@@ -1,4 +1,4 @@
-"""The tool tells its verdict by POST: to the real hub over HTTPS with the node's certificate, and to none at all."""
+"""Tests keadm's POST of its result, against the real hub over HTTPS and against unreachable or faulty servers."""
 
 import asyncio
 import contextlib
@@ -46,7 +46,7 @@ LOST = Verdict("RollBack", False, "RollbackFailed", "rollback failed", OLD, "")
 
 
 def host_of(root: Path, patience: float = 20.0, **cloud: Any) -> Host:
-    """A host without more than its configuration."""
+    """Return a simulated host with the given cloud settings."""
     made = MemoryHost(root)
     made.config = msgspec.structs.replace(made.config, cloud=Cloud(patience=Duration(patience), **cloud))
     return made
@@ -66,9 +66,7 @@ async def joined(cloud: Hub, host: Host, node: str = "edge-a") -> None:
         (BACK, TAKEN_BACK, "2_upgrade_failed_rollback_success", (OLD, NEW)),
     ],
 )
-def test_the_body_has_kubeedges_keys_and_words(
-    order: Order, verdict: Verdict, vector: str, versions: tuple[str, str]
-) -> None:
+def test_body_matches_kubeedges_format(order: Order, verdict: Verdict, vector: str, versions: tuple[str, str]) -> None:
     recorded = json.loads((KUBEEDGE / f"http_post_nodeupgrade_{vector}.json").read_bytes())["request"]["body"]
     body = json.loads(msgspec.json.encode(word_of("edge-a", order, verdict)))
     assert body.keys() == recorded.keys()
@@ -79,8 +77,8 @@ def test_the_body_has_kubeedges_keys_and_words(
 
 @pytest.mark.parametrize("verdict", [GOOD, TAKEN_BACK, LOST])
 @pytest.mark.parametrize("tool_first", [True, False])
-def test_what_tool_and_agent_say_counts_once(verdict: Verdict, tool_first: bool) -> None:
-    """Whichever comes first, and however often: the entry is the agent's, which tells more."""
+def test_keadm_and_agent_reports_count_once(verdict: Verdict, tool_first: bool) -> None:
+    """In any order and with any repeats, the entry ends as the agent's more detailed report leaves it."""
     entry = NodeEntry(node_name="edge-a", phase=IN_PROGRESS, attempt=2, revision=3)
     said = wire.verdict(msgspec.json.encode(word_of("edge-a", ORDER, verdict)), 1_767_225_605.0).report
     agent = TaskReport(
@@ -96,12 +94,12 @@ def test_what_tool_and_agent_say_counts_once(verdict: Verdict, tool_first: bool)
     assert entry == alone
 
 
-async def test_it_is_repeated_until_the_cloud_has_it(tmp_path: Path) -> None:
+async def test_post_is_retried_until_accepted(tmp_path: Path) -> None:
     host = host_of(tmp_path / "host")
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await joined(cloud, host)
-        cloud.grant(0)  # a standby turns everybody away
+        cloud.grant(0)  # A standby rejects all requests.
         telling = asyncio.create_task(asyncio.to_thread(tell, host, ORDER, TAKEN_BACK))
         await cloud.lead()
         for outcome in ("not-yet", "seen"):
@@ -117,8 +115,8 @@ async def test_it_is_repeated_until_the_cloud_has_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("node", "outcome"), [("edge-a", "unknown"), ("edge-b", "")])
-async def test_a_refusal_is_not_repeated(tmp_path: Path, node: str, outcome: str) -> None:
-    """A job that is gone; a name that is not the certificate's."""
+async def test_rejected_post_is_not_retried(tmp_path: Path, node: str, outcome: str) -> None:
+    """The cases are a deleted job and a node name that does not match the certificate."""
     host = host_of(tmp_path / "host")
     async with hub(tmp_path) as cloud:
         await cloud.lead()
@@ -133,7 +131,7 @@ async def test_a_refusal_is_not_repeated(tmp_path: Path, node: str, outcome: str
         assert await asyncio.wait_for(telling, 5), "nor is it worth saying again"
 
 
-async def test_a_cloud_that_is_not_ours_is_told_nothing(tmp_path: Path) -> None:
+async def test_nothing_is_posted_to_an_untrusted_cloud(tmp_path: Path) -> None:
     host = host_of(tmp_path / "host", patience=1.0)
     async with hub(tmp_path / "ours") as ours, hub(tmp_path / "other") as other:
         await ours.lead()
@@ -145,7 +143,7 @@ async def test_a_cloud_that_is_not_ours_is_told_nothing(tmp_path: Path) -> None:
             await other.peers.heard(Heard, 0.2)
 
 
-async def test_a_clock_that_stands_in_1970_is_no_hindrance(tmp_path: Path) -> None:
+async def test_validity_dates_are_ignored_if_the_clock_is_in_1970(tmp_path: Path) -> None:
     host = host_of(tmp_path / "host")
     async with hub(tmp_path) as cloud:
         await cloud.lead()
@@ -155,7 +153,7 @@ async def test_a_clock_that_stands_in_1970_is_no_hindrance(tmp_path: Path) -> No
 
 
 def absent(host: Host) -> None:
-    """An identity of a cloud whose port nobody listens on."""
+    """Point the host's cloud URL at a local port that nothing listens on."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
@@ -164,7 +162,7 @@ def absent(host: Host) -> None:
     )
 
 
-async def test_patience_ends(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_retries_stop_after_the_timeout(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     host = host_of(tmp_path / "host", patience=1.2)
     async with hub(tmp_path) as cloud:
         await cloud.lead()
@@ -177,7 +175,7 @@ async def test_patience_ends(tmp_path: Path, caplog: pytest.LogCaptureFixture) -
     assert "the agent's own report will" in caplog.text
 
 
-def test_a_host_that_has_not_joined_tells_nobody_and_says_so(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_missing_identity_is_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO", logger="beehive.tool")
     assert tell(host_of(tmp_path), ORDER, GOOD) is False
     assert "this host has no identity in" in caplog.text
@@ -191,7 +189,7 @@ def test_a_host_that_has_not_joined_tells_nobody_and_says_so(tmp_path: Path, cap
         ('{"node":"a","cloud":"http://x"}', "names no cloud"),
     ],
 )
-async def test_an_identity_that_cannot_be_used(
+async def test_unusable_identity_is_logged(
     tmp_path: Path, text: str, problem: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO", logger="beehive.tool")
@@ -205,18 +203,18 @@ async def test_an_identity_that_cannot_be_used(
 
 
 @pytest.mark.parametrize("status", [200, 400, 401, 403, 404, 413, 302])
-def test_what_is_said_once(status: int) -> None:
+def test_final_statuses(status: int) -> None:
     assert is_final(status)
 
 
 @pytest.mark.parametrize("status", [0, 408, 429, 500, 502, 503, 504])
-def test_what_is_said_again(status: int) -> None:
+def test_retryable_statuses(status: int) -> None:
     assert not is_final(status)
 
 
 @contextlib.contextmanager
 def answering(half: bytes, *, stalls: bool) -> Iterator[str]:
-    """A server that answers with this and then stalls, or ends the connection; its address."""
+    """Yield the URL of a server that sends `half` and then stalls or closes the connection."""
     with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor(1) as thread:
         ended = threading.Event()
 
@@ -238,8 +236,8 @@ def answering(half: bytes, *, stalls: bool) -> Iterator[str]:
 
 @pytest.mark.parametrize("stalls", [True, False], ids=["stalls", "is cut off"])
 @pytest.mark.parametrize("status", [503, 404])
-def test_an_answer_whose_text_does_not_come_is_that_answer_all_the_same(status: int, *, stalls: bool) -> None:
-    """503 is said again and 404 is not, whatever becomes of the sentence behind it; and nothing is raised."""
+def test_status_is_kept_if_the_body_is_truncated(status: int, *, stalls: bool) -> None:
+    """The status alone decides whether to retry, so a truncated body must neither hide it nor raise."""
     half = f"HTTP/1.1 {status} No\r\nRetry-After: 7\r\nContent-Length: 100\r\n\r\nnot vis".encode()
     with answering(half, stalls=stalls) as url:
         answer = post(Identity("edge-a", url, ssl.create_default_context()), b"{}", 0.3)
@@ -248,7 +246,7 @@ def test_an_answer_whose_text_does_not_come_is_that_answer_all_the_same(status: 
 
 
 @pytest.mark.parametrize("stalls", [True, False], ids=["stalls", "is cut off"])
-def test_an_answer_that_breaks_off_before_its_status_is_none(*, stalls: bool) -> None:
+def test_truncated_status_line_counts_as_no_response(*, stalls: bool) -> None:
     with answering(b"HTTP/1.1 2", stalls=stalls) as url:
         answer = post(Identity("edge-a", url, ssl.create_default_context()), b"{}", 0.3)
     assert answer.status == 0
@@ -256,7 +254,7 @@ def test_an_answer_that_breaks_off_before_its_status_is_none(*, stalls: bool) ->
 
 
 def asked(host: EdgeHost, **cloud: Any) -> str:
-    """The agent's request to the tool; the new program lies in the upgrade's folder."""
+    """Stage the new binary, write the agent's request to keadm, and return the request's path."""
     config = msgspec.structs.replace(host.config, cloud=Cloud(**cloud))
     artefact = host.layout.artefact(NEW)
     artefact.parent.mkdir(parents=True)
@@ -270,8 +268,8 @@ def asked(host: EdgeHost, **cloud: Any) -> str:
     return str(host.layout.request(unit_key(UID, 2)))
 
 
-async def test_the_verdict_stands_and_the_host_is_free_before_the_cloud_is_told(edge: Make, tmp_path: Path) -> None:
-    """A cloud that does not answer delays nobody: verdict, report file and lock are as if it were not there."""
+async def test_result_is_stored_and_lock_released_before_posting(edge: Make, tmp_path: Path) -> None:
+    """An unresponsive cloud must not delay the result, the report file or the release of the lock."""
     host = edge()
     async with hub(tmp_path) as cloud:
         await cloud.lead()

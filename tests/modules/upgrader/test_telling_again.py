@@ -1,4 +1,4 @@
-"""The tool's own word reaches the cloud after a power cut, or a cloud that was away: said until it is answered."""
+"""Tests that keadm posts its result again after a power loss or cloud outage, until the cloud responds."""
 
 import asyncio
 import subprocess
@@ -32,7 +32,7 @@ TOLD = Record(order=ORDER, verdict=GOOD, told=True, number=1)
 
 
 def host_with(root: Path, record: Record, *, identity: bool = True) -> MemoryHost:
-    """A host that comes up, with this record of its last attempt."""
+    """Return a booting host with this record of its last attempt."""
     host = MemoryHost(root)
     save_record(host.disk, host.layout, KEY, record)
     if identity:
@@ -41,20 +41,20 @@ def host_with(root: Path, record: Record, *, identity: bool = True) -> MemoryHos
     return host
 
 
-def test_a_boot_starts_the_tool_for_a_verdict_that_the_cloud_has_not_answered(tmp_path: Path) -> None:
+def test_boot_reposts_an_unacknowledged_result(tmp_path: Path) -> None:
     host = host_with(tmp_path, TOLD)
     assert at_boot(host) == 0
     assert host.memory.launched == [f"beehive-tool@{UID[:8]}-2"]
     assert host.layout.request(f"{UID[:8]}-2").exists()
 
 
-def test_also_where_the_cut_came_before_the_report_was_written(tmp_path: Path) -> None:
+def test_boot_reposts_if_the_report_file_was_not_written(tmp_path: Path) -> None:
     host = host_with(tmp_path, replace(TOLD, told=False))
     assert at_boot(host) == 0
     assert host.memory.launched == [f"beehive-tool@{UID[:8]}-2"]
 
 
-def test_also_when_a_person_has_worked_on_the_host_since(tmp_path: Path) -> None:
+def test_boot_reposts_after_a_later_manual_attempt(tmp_path: Path) -> None:
     host = host_with(tmp_path, TOLD)
     by_hand = replace(TOLD, order=replace(ORDER, job="", uid="7c20f0aa-0000"), number=2)
     save_record(host.disk, host.layout, "7c20f0aa-0000-2", by_hand)
@@ -70,19 +70,19 @@ def test_also_when_a_person_has_worked_on_the_host_since(tmp_path: Path) -> None
     ],
     ids=["it has", "a person asked"],
 )
-def test_and_for_nothing_else(tmp_path: Path, record: Record) -> None:
+def test_boot_skips_acknowledged_and_manual_results(tmp_path: Path, record: Record) -> None:
     host = host_with(tmp_path, record)
     assert at_boot(host) == 0
     assert host.memory.launched == []
 
 
-def test_nor_on_a_host_that_has_not_joined(tmp_path: Path) -> None:
+def test_boot_does_not_post_without_an_identity(tmp_path: Path) -> None:
     host = host_with(tmp_path, TOLD, identity=False)
     assert at_boot(host) == 0
     assert host.memory.launched == []
 
 
-def test_only_the_last_word_is_said_again(tmp_path: Path) -> None:
+def test_only_the_latest_job_result_is_reposted(tmp_path: Path) -> None:
     host = host_with(tmp_path, TOLD)
     later = replace(TOLD, order=replace(ORDER, uid="7c20f0aa-0000"), number=2, answered=True)
     save_record(host.disk, host.layout, "7c20f0aa-0000-2", later)
@@ -92,10 +92,10 @@ def test_only_the_last_word_is_said_again(tmp_path: Path) -> None:
     assert host.memory.launched == ["beehive-tool@7c20f0aa-2"]
 
 
-def test_what_is_rolled_back_because_its_tool_failed_is_told_without_a_boot(
+def test_recovery_rollback_is_posted_without_a_reboot(
     edge: Make, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Once: a tool that cannot even tell ends by calling the recovery again."""
+    """keadm is started only once, because a keadm that fails while posting triggers recovery again."""
     monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path))
     monkeypatch.setenv("MONITOR_UNIT", "beehive-tool@6b1f-0.service")
     host = edge(soak=0.1)
@@ -113,13 +113,13 @@ def test_what_is_rolled_back_because_its_tool_failed_is_told_without_a_boot(
     assert host.runs() == OLD
 
 
-async def test_a_tool_that_is_started_again_says_it_and_touches_nothing(edge: Make, tmp_path: Path) -> None:
-    """Killed while the cloud was away, as by a power cut; the host is somebody else's meanwhile."""
+async def test_restarted_keadm_only_posts_the_result(edge: Make, tmp_path: Path) -> None:
+    """keadm is killed while the cloud is unavailable. Its restart must not touch the host, which may be in use."""
     host = edge()
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await joined(cloud, host.host)
-        cloud.grant(0)  # a standby turns everybody away
+        cloud.grant(0)  # A standby rejects all requests.
         request = asked(host, patience=Duration(30))
         argv = (sys.executable, "-m", "modules.upgrader.tool", "upgrade", "edge", "--force", "--request", request)
         tool = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -142,7 +142,7 @@ async def test_a_tool_that_is_started_again_says_it_and_touches_nothing(edge: Ma
             await cloud.peers.heard(Heard, 0.3)
 
 
-def test_what_is_said_later_does_not_change_when_it_ended(tmp_path: Path) -> None:
+def test_later_post_does_not_change_the_end_time(tmp_path: Path) -> None:
     host = host_with(tmp_path, replace(TOLD, began=1000.0, ended=1048.0, answered=True))
     last = state_of(host, 5000.0).last
     assert last
@@ -158,12 +158,12 @@ def wait_for(condition: Callable[[], bool]) -> None:
 
 
 def of_cloudcore():
-    """The order of an attempt that a KubeEdge CloudCore started."""
+    """Return the plan of an attempt that a KubeEdge CloudCore started."""
     task = wire.from_cloud(wire.to_legacy_edge(TASK, "edge-a", UID, 1.0)).body
     return replace(ORDER, uid=task.uid, attempt=task.attempt)
 
 
-def test_a_boot_starts_no_tool_to_post_to_a_cloudcore(tmp_path):
+def test_boot_does_not_post_to_a_cloudcore(tmp_path):
     host, order = host_with(tmp_path, replace(TOLD, answered=True)), of_cloudcore()
     save_record(host.disk, host.layout, attempt_key(order.uid, order.attempt), replace(TOLD, order=order, number=2))
     assert at_boot(host) == 0

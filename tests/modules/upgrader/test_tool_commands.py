@@ -1,4 +1,4 @@
-"""The tool's command line, on a host in a directory."""
+"""Tests keadm's command line on a host simulated in a directory."""
 
 import io
 import json
@@ -18,7 +18,7 @@ Make = Callable[..., EdgeHost]
 
 
 def settings(host: EdgeHost) -> str:
-    """The agent's own configuration file, with sections of other modules."""
+    """Write an agent configuration file that also has another module's section, and return its path."""
     path = host.root / "edge.yaml"
     start = json.dumps(list(host.config.target.start))
     path.write_text(
@@ -33,7 +33,7 @@ def keadm(host: EdgeHost, *arguments: str) -> int:
     return main([*arguments, "--settings", settings(host)])
 
 
-def test_a_person_upgrades_and_goes_back(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_manual_upgrade_and_rollback(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = edge(GOOD)
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 0
     assert "edgecore is upgraded: v1.22.0 → v1.23.0." in capsys.readouterr().out
@@ -46,7 +46,7 @@ def test_a_person_upgrades_and_goes_back(edge: Make, capsys: pytest.CaptureFixtu
     assert host.runs() == OLD
 
 
-def test_a_crashing_version_ends_with_one_and_the_reason(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_crashing_version_exits_with_1_and_the_reason(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = edge(CRASHING)
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
     said = capsys.readouterr().err
@@ -65,14 +65,14 @@ def test_a_crashing_version_ends_with_one_and_the_reason(edge: Make, capsys: pyt
         ("kill -SEGV $$", "was ended by SIGSEGV"),
     ],
 )
-def test_every_way_to_fail_has_its_words(edge: Make, manner: str, reason: str) -> None:
+def test_report_describes_the_failure(edge: Make, manner: str, reason: str) -> None:
     host = edge(program(NEW, manner=manner))
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
     assert re.search(reason, str(host.report()["errorMessage"]))
     assert host.runs() == OLD
 
 
-def test_a_new_version_that_will_not_stop_is_killed_and_rolled_back(edge: Make) -> None:
+def test_version_killed_during_the_soak_is_rolled_back(edge: Make) -> None:
     host = edge(
         program(NEW, manner="trap '' TERM; (sleep 0.3; kill -9 $$) & while :; do sleep 60 & wait $!; done"), soak=0.1
     )
@@ -84,7 +84,7 @@ def test_a_new_version_that_will_not_stop_is_killed_and_rolled_back(edge: Make) 
     assert host.runs() == OLD
 
 
-def test_an_image_whose_program_lies_about_its_version_touches_nothing(edge: Make) -> None:
+def test_binary_with_the_wrong_version_changes_nothing(edge: Make) -> None:
     host = edge(program(NEW, says="v9.9.9"))
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
     assert "says that it is v9.9.9, not v1.23.0" in str(host.report()["errorMessage"])
@@ -92,10 +92,8 @@ def test_an_image_whose_program_lies_about_its_version_touches_nothing(edge: Mak
     assert not host.layout.backups.exists()
 
 
-def test_a_busy_host_is_told_with_exit_code_3_and_the_report_is_left_alone(
-    edge: Make, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """KubeEdge's keadm overwrites the running command's report (spec/kubeedge.md K6); its report is a vector."""
+def test_busy_host_exits_with_3_and_keeps_the_report(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+    """KubeEdge's keadm overwrites the running command's report in this case. Beehive's must not."""
     host = edge(GOOD)
     host.layout.etc.mkdir(exist_ok=True)
     host.layout.report.write_text("the running one's")
@@ -108,7 +106,7 @@ def test_a_busy_host_is_told_with_exit_code_3_and_the_report_is_left_alone(
 
 
 @pytest.mark.parametrize(("answer", "code", "starts"), [("y\n", 0, [OLD, NEW]), ("\n", 0, [OLD]), ("no\n", 0, [OLD])])
-def test_it_asks_before_it_begins(
+def test_upgrade_asks_for_confirmation(
     edge: Make, monkeypatch: pytest.MonkeyPatch, answer: str, code: int, starts: list[str]
 ) -> None:
     host = edge(GOOD)
@@ -118,7 +116,7 @@ def test_it_asks_before_it_begins(
     assert host.layout.report.exists() == (starts != [OLD]), "an answer of no leaves lock and report untouched"
 
 
-def test_backup_is_kubeedges_layout_and_report(edge: Make) -> None:
+def test_backup_uses_kubeedges_layout_and_report(edge: Make) -> None:
     host = edge()
     assert keadm(host, "backup", "edge") == 0
     assert host.report() == {"event": "Backup", "success": True, "fromVersion": "", "toVersion": OLD}
@@ -146,7 +144,7 @@ def test_backup_is_kubeedges_layout_and_report(edge: Make) -> None:
         (("--help",), 0, ""),
     ],
 )
-def test_what_is_wrong_is_said_in_one_line(
+def test_bad_input_gives_an_error_without_a_traceback(
     edge: Make, capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...], code: int, said: str
 ) -> None:
     host = edge()
@@ -158,7 +156,7 @@ def test_what_is_wrong_is_said_in_one_line(
     assert host.starts() == [OLD], "nothing was touched"
 
 
-def test_wrong_settings_are_all_told_with_their_places(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_all_invalid_settings_are_reported(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = edge()
     path = host.root / "bad.yaml"
     path.write_text("upgrader:\n  soak: 1\n  rooot: /x\n")
@@ -169,7 +167,7 @@ def test_wrong_settings_are_all_told_with_their_places(edge: Make, capsys: pytes
     assert "did you mean root" in said
 
 
-def test_scripts_are_run_directly_in_their_order(edge: Make) -> None:
+def test_hooks_run_before_and_after_the_upgrade(edge: Make) -> None:
     host = edge(GOOD)
     diary = host.root / "diary"
     for name in ("pre", "post"):
@@ -181,8 +179,8 @@ def test_scripts_are_run_directly_in_their_order(edge: Make) -> None:
     assert diary.read_text().splitlines() == [f"pre KubeEdge {OLD}", f"post KubeEdge {NEW}"]
 
 
-def test_a_service_that_does_not_come_back_leaves_a_report_that_explains(edge: Make) -> None:
-    """The old version breaks too: the rollback fails, and the host says what is there and what to type."""
+def test_failed_rollback_report_explains_the_state(edge: Make) -> None:
+    """The old version fails too, so the report must name the installed version and a repair command."""
     broken = program(OLD, manner='if [ -e "$state/broken" ]; then echo no luck; exit 5; fi')
     host = edge(program(NEW, manner='touch "$state/broken"; exit 1'))
     host.host.services.stop(Service("edgecore"))

@@ -1,4 +1,4 @@
-"""The tool as a real process, killed with SIGKILL at each boundary of its phases, and taken up again."""
+"""Tests keadm as a real process that is killed with SIGKILL at each phase boundary and then restarted."""
 
 import json
 import os
@@ -23,7 +23,7 @@ Make = Callable[..., EdgeHost]
 
 
 def request_of(host: EdgeHost, new: bytes) -> Path:
-    """As the agent writes it after its check."""
+    """Stage the binary and write the request as the agent would, and return the request's path."""
     artefact = host.layout.artefact(NEW)
     artefact.parent.mkdir(parents=True)
     artefact.write_bytes(new)
@@ -42,7 +42,7 @@ def request_of(host: EdgeHost, new: bytes) -> Path:
 
 
 def killed_at_each(edge: Make, new: bytes, boundaries: int) -> Sequence[tuple[EdgeHost, dict[str, int]]]:
-    """A host for each boundary, and how its two processes ended; the last boundary is one that is never reached."""
+    """Return one host per boundary with the exit codes of both keadm runs, plus a last host that is not killed."""
     hosts = [edge(new, soak=0.1) for _ in range(boundaries + 1)]
     done = subprocess.run(
         [sys.executable, "-m", "tests.fakes.killed_tool", *(str(request_of(host, new)) for host in hosts)],
@@ -55,7 +55,7 @@ def killed_at_each(edge: Make, new: bytes, boundaries: int) -> Sequence[tuple[Ed
     return list(zip(hosts, [json.loads(line) for line in done.stdout.splitlines()], strict=True))
 
 
-def test_a_good_version_killed_at_every_boundary_is_installed_once(edge: Make) -> None:
+def test_good_version_is_installed_once_despite_kills(edge: Make) -> None:
     *killed, (_, not_killed) = killed_at_each(edge, GOOD, 14)
     assert not_killed == {"first": 0, "second": 0}, "there are no more boundaries than these"
     for boundary, (host, ran) in enumerate(killed):
@@ -70,7 +70,7 @@ def test_a_good_version_killed_at_every_boundary_is_installed_once(edge: Make) -
         assert record.starts == (2 if 0 < boundary < 13 else 1)
 
 
-def test_a_crashing_version_killed_at_every_boundary_is_rolled_back(edge: Make) -> None:
+def test_crashing_version_is_rolled_back_despite_kills(edge: Make) -> None:
     *killed, (_, not_killed) = killed_at_each(edge, CRASHING, 22)
     assert not_killed == {"first": 1, "second": 1}, "there are no more boundaries than these"
     for host, ran in killed:
@@ -85,8 +85,8 @@ def test_a_crashing_version_killed_at_every_boundary_is_rolled_back(edge: Make) 
 
 
 @pytest.mark.parametrize("boundary", [5, 8, 11])
-def test_a_tool_that_finds_a_full_disk_again_still_starts_the_target(edge: Make, boundary: int) -> None:
-    """Killed with the target stopped: somebody must be left to act, also where nothing can be written down."""
+def test_restart_on_a_full_disk_still_starts_the_service(edge: Make, boundary: int) -> None:
+    """keadm was killed with the service stopped, and must start it even though no record can be written."""
     host = edge(GOOD, soak=0.1)
     request = str(request_of(host, GOOD))
     assert run(request, boundary) == -9
@@ -98,8 +98,8 @@ def test_a_tool_that_finds_a_full_disk_again_still_starts_the_target(edge: Make,
     assert host.report()["event"] in ("Upgrade", "Rollback")
 
 
-def test_a_tool_that_finds_a_full_disk_again_is_started_again_while_nothing_runs(edge: Make) -> None:
-    """Without a verdict on the disk nobody else would act."""
+def test_full_disk_requests_a_restart_while_the_service_is_down(edge: Make) -> None:
+    """Without a stored result, only another keadm run can bring the service back."""
     host = edge(CRASHING, soak=0.1)
     host.host.services.stop(host.host.service)
     host.install(program(OLD, manner='if [ -e "$state/broken" ]; then exit 5; fi'))
@@ -116,8 +116,8 @@ def test_a_tool_that_finds_a_full_disk_again_is_started_again_while_nothing_runs
     assert host.runs() == OLD
 
 
-def test_its_keeper_takes_up_what_was_killed(edge: Make) -> None:
-    """Without agent and without anybody: the unit's own manager starts the killed tool again."""
+def test_supervisor_restarts_a_killed_keadm(edge: Make) -> None:
+    """The service manager restarts keadm without any help from the agent."""
     host = edge(GOOD, soak=0.5)
     request = request_of(host, GOOD)
     unit = host.host.tool_unit(UID, 0)
@@ -131,7 +131,7 @@ def test_its_keeper_takes_up_what_was_killed(edge: Make) -> None:
     assert host.host.services.status(unit).restarts == 1
 
 
-def test_what_a_killed_tool_left_is_settled_before_anything_else(edge: Make) -> None:
+def test_interrupted_attempt_is_finished_before_a_new_command(edge: Make) -> None:
     host = edge(GOOD, soak=0.1)
     request = request_of(host, GOOD)
     assert run(str(request), 9) == -9

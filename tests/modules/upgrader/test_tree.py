@@ -1,4 +1,4 @@
-"""A program that is a folder behind a symlink, as Beehive itself is: swapped, verified, taken back, whatever is cut."""
+"""Tests upgrades, rollbacks and power losses for a target that is a directory behind a symlink, like Beehive itself."""
 
 import json
 import os
@@ -24,7 +24,7 @@ KEY = "6b1f-0"
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
-    """What a power cut takes of what was not synced is the hosts' tier's to show."""
+    """Skip fsync and silence the log. The tests in `tests/hosts` cover the loss of unsynced data."""
     monkeypatch.setattr("os.fsync", lambda _: None)
     caplog.set_level("CRITICAL", logger="beehive.tool")
 
@@ -40,7 +40,7 @@ def run(host: MemoryHost) -> Verdict:
 
 
 def linked(host: MemoryHost, link: Path | None) -> str:
-    """The version that a link leads to; every part of the folder is of that version."""
+    """Return the version that a symlink points to, asserting that all files in the directory match it."""
     assert link
     version = (link / "edgecore").read_text().split()[0]
     assert {(link / part).read_text() for part in ("lib/part", "lib/deep/part", "lib/same")} == {version}
@@ -48,7 +48,7 @@ def linked(host: MemoryHost, link: Path | None) -> str:
 
 
 def assert_good(host: MemoryHost, verdict: Verdict) -> None:
-    """Old-good or new-good, and tools start from what has proved itself."""
+    """Assert that the service, the target link and keadm's link all use the same working version."""
     assert verdict.ok, verdict
     there = NEW if verdict.step == "Upgrade" else OLD
     assert (linked(host, host.layout.link), linked(host, host.layout.tool_link), host.memory.running) == (there,) * 3
@@ -57,7 +57,7 @@ def assert_good(host: MemoryHost, verdict: Verdict) -> None:
     assert not open_records(host.layout)
 
 
-def test_the_new_folder_is_put_beside_the_old_one_and_the_link_renamed(tmp_path: Path) -> None:
+def test_upgrade_copies_the_tree_then_switches_the_link(tmp_path: Path) -> None:
     host = tree_host(tmp_path)
     assert host.layout.link
     assert_good(host, run(host))
@@ -70,7 +70,7 @@ def test_the_new_folder_is_put_beside_the_old_one_and_the_link_renamed(tmp_path:
     assert json.loads(host.layout.report.read_text())["success"]
 
 
-def test_one_that_crashes_is_taken_back_by_the_link_alone(tmp_path: Path) -> None:
+def test_rollback_only_switches_the_link(tmp_path: Path) -> None:
     host = tree_host(tmp_path, CRASHING)
     verdict = run(host)
     assert (verdict.step, verdict.code) == ("RollBack", "RolledBack")
@@ -82,7 +82,7 @@ def test_one_that_crashes_is_taken_back_by_the_link_alone(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("new", [GOOD, CRASHING])
-def test_cut_at_any_step_and_booted_it_ends_whole(tmp_path: Path, new: str) -> None:
+def test_power_loss_at_any_step_leaves_a_complete_tree(tmp_path: Path, new: str) -> None:
     measured = tree_host(tmp_path / "measured", new)
     run(measured)
     steps = len(measured.disk.steps)
@@ -100,8 +100,8 @@ def test_cut_at_any_step_and_booted_it_ends_whole(tmp_path: Path, new: str) -> N
             assert_good(host, run(host))
 
 
-def test_a_damaged_installed_folder_is_not_written_to_but_replaced(tmp_path: Path) -> None:
-    """Something may run from it: it is never taken away under its feet."""
+def test_damaged_installed_tree_is_replaced_not_modified(tmp_path: Path) -> None:
+    """Processes may be running from the damaged directory, so it must not be removed."""
     host = tree_host(tmp_path)
     make_backup(host.files, host.layout, OLD)
     copy = host.layout.backup(OLD) / "edgecore"
@@ -116,7 +116,7 @@ def test_a_damaged_installed_folder_is_not_written_to_but_replaced(tmp_path: Pat
 
 
 @pytest.mark.parametrize("damage", ["content", "more", "less", "mode", "link"])
-def test_every_change_in_a_saved_folder_is_noticed(tmp_path: Path, damage: str) -> None:
+def test_any_change_in_a_saved_tree_is_detected(tmp_path: Path, damage: str) -> None:
     host = tree_host(tmp_path)
     make_backup(host.files, host.layout, OLD)
     load_backup(host.layout, OLD)
@@ -153,7 +153,7 @@ def test_modes_and_links_survive_backup_and_restore(tmp_path: Path) -> None:
     assert os.readlink(now / "lib" / "same") == "part"
 
 
-def test_folders_of_other_versions_do_not_pile_up(tmp_path: Path) -> None:
+def test_old_version_directories_are_pruned(tmp_path: Path) -> None:
     host = tree_host(tmp_path)
     assert host.layout.link
     assert host.layout.tool_link
@@ -168,8 +168,8 @@ def test_folders_of_other_versions_do_not_pile_up(tmp_path: Path) -> None:
     assert host.layout.tool_link.resolve() == host.layout.link.resolve()
 
 
-def test_the_folder_that_was_used_last_stays_whatever_the_clock_said_then(tmp_path: Path) -> None:
-    """The last upgrade was made when this host believed to be in 1970."""
+def test_pruning_uses_sequence_numbers_not_timestamps(tmp_path: Path) -> None:
+    """The last upgrade happened while the host's clock was in 1970."""
     host = tree_host(tmp_path)
     assert host.layout.link
     trees = host.layout.link.parent
@@ -185,8 +185,8 @@ def test_the_folder_that_was_used_last_stays_whatever_the_clock_said_then(tmp_pa
     assert left == {"0-installed", "v1.9.0-b"}
 
 
-def test_the_last_proven_version_stays_where_tools_start_from(tmp_path: Path) -> None:
-    """A new version that can't even start must not be the one that takes itself back."""
+def test_keadm_link_stays_on_the_last_verified_version(tmp_path: Path) -> None:
+    """A new version that cannot start must not be responsible for its own rollback."""
     host = tree_host(tmp_path, CRASHING)
     seen: list[str] = []
     start = host.memory.start

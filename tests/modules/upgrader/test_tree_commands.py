@@ -1,4 +1,4 @@
-"""The whole way of a folder: out of an image, verified, swapped, taken back, by the tool's own command line."""
+"""Tests a directory target through keadm's command line, from extraction to verification and rollback."""
 
 import asyncio
 import json
@@ -55,7 +55,7 @@ def keadm(edge: EdgeHost, *arguments: str) -> int:
     return main([*arguments, "--settings", str(settings)])
 
 
-def test_a_person_upgrades_and_goes_back(edge: EdgeHost) -> None:
+def test_manual_upgrade_and_rollback(edge: EdgeHost) -> None:
     offer(edge, program(NEW))
     link = edge.layout.link
     assert link
@@ -73,14 +73,14 @@ def test_a_person_upgrades_and_goes_back(edge: EdgeHost) -> None:
     assert edge.starts() == [OLD, NEW, OLD]
 
 
-def test_a_crashing_version_is_taken_back(edge: EdgeHost, capsys: pytest.CaptureFixture[str]) -> None:
+def test_crashing_version_is_rolled_back(edge: EdgeHost, capsys: pytest.CaptureFixture[str]) -> None:
     offer(edge, program(NEW, suits="9"))
     assert keadm(edge, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
     assert "cannot open database: schema 7" in capsys.readouterr().err
     assert (edge.runs(), edge.starts()) == (OLD, [OLD, NEW, OLD])
 
 
-def test_another_image_of_the_same_version_leaves_nothing_of_the_first(edge: EdgeHost) -> None:
+def test_restaging_leaves_no_files_of_the_previous_image(edge: EdgeHost) -> None:
     request = staging.image_request(IMAGE, NEW, None)
     offer(edge, program(NEW), {f"{FOLDER}/stale": b"of the first"})
     first = asyncio.run(staging.bring(edge.host, request))
@@ -93,7 +93,7 @@ def test_another_image_of_the_same_version_leaves_nothing_of_the_first(edge: Edg
     assert staging.load_extracted(edge.layout, NEW) is None
 
 
-def test_it_can_be_entered_by_who_is_asked_for_its_version(edge: EdgeHost) -> None:
+def test_staged_tree_is_accessible_to_the_probe_user(edge: EdgeHost) -> None:
     offer(edge, program(NEW))
     asyncio.run(staging.bring(edge.host, staging.image_request(IMAGE, NEW, None)))
     folder = edge.layout.artefact(NEW)
@@ -109,7 +109,7 @@ def test_it_can_be_entered_by_who_is_asked_for_its_version(edge: EdgeHost) -> No
         ({f"{FOLDER}/.wh.bin": b""}, "The image has no"),
     ],
 )
-def test_layers_count_as_for_a_file(edge: EdgeHost, layer: Files, problem: str) -> None:
+def test_whiteouts_apply_to_directory_targets(edge: EdgeHost, layer: Files, problem: str) -> None:
     offer(edge, program(NEW), layer)
     bring = staging.bring(edge.host, staging.image_request(IMAGE, NEW, None))
     if problem:

@@ -1,4 +1,4 @@
-"""The service's unit: saved with drop-ins and enablement, put back by a rollback (spec/kubeedge.md K2, K9)."""
+"""Tests that a backup saves the service's unit, drop-ins and enablement, and that a rollback restores them."""
 
 import json
 from collections.abc import Callable
@@ -41,7 +41,7 @@ def host_with_unit(root: Path, new: str = GOOD) -> MemoryHost:
 
 
 def meddling(host: MemoryHost, root: Path) -> None:
-    """What the start of the new version does to its unit, as KubeEdge's own keadm may."""
+    """Make the new version modify its unit when it starts, as KubeEdge's keadm may do."""
     boot = host.memory.boot
 
     def meddle() -> None:
@@ -68,7 +68,7 @@ def run(host: MemoryHost, record: Record | None = None) -> str:
     return verdict.step
 
 
-def test_a_backup_holds_unit_drop_ins_and_enablement(tmp_path: Path) -> None:
+def test_backup_has_unit_drop_ins_and_enablement(tmp_path: Path) -> None:
     host = host_with_unit(tmp_path)
     host.back_up(OLD)
     backup = load_backup(host.layout, OLD)
@@ -78,7 +78,7 @@ def test_a_backup_holds_unit_drop_ins_and_enablement(tmp_path: Path) -> None:
     assert (host.layout.backup(OLD) / "edgecore.service").read_text() == (tmp_path / UNIT).read_text()
 
 
-def test_a_rollback_puts_the_unit_back_before_it_starts_the_old_version(tmp_path: Path) -> None:
+def test_rollback_restores_the_unit_before_the_start(tmp_path: Path) -> None:
     host = host_with_unit(tmp_path, CRASHING)
     meddling(host, tmp_path)
     assert run(host) == "RollBack"
@@ -91,21 +91,21 @@ def test_a_rollback_puts_the_unit_back_before_it_starts_the_old_version(tmp_path
     assert (tmp_path / f"{UNIT}.d/99-new.conf.failed").exists(), "what somebody wrote is not lost"
 
 
-def test_an_upgrade_leaves_the_unit_alone(tmp_path: Path) -> None:
+def test_upgrade_does_not_change_the_unit(tmp_path: Path) -> None:
     host = host_with_unit(tmp_path)
     assert run(host) == "Upgrade"
     assert_as_before(host, tmp_path)
     assert not {"reload", "enable edgecore", "disable edgecore"} & set(host.disk.steps)
 
 
-def test_a_rollback_that_changes_no_unit_reloads_nothing(tmp_path: Path) -> None:
+def test_rollback_without_unit_changes_does_not_reload(tmp_path: Path) -> None:
     host = host_with_unit(tmp_path, CRASHING)
     assert run(host) == "RollBack"
     assert "reload" not in host.disk.steps
 
 
 @pytest.mark.parametrize("now", ["enabled", "disabled"])
-def test_a_service_that_was_not_started_at_boot_is_not_afterwards(tmp_path: Path, now: str) -> None:
+def test_rollback_restores_a_disabled_service(tmp_path: Path, now: str) -> None:
     host = host_with_unit(tmp_path)
     host.memory.enablement = "disabled"
     host.back_up(OLD)
@@ -114,8 +114,8 @@ def test_a_service_that_was_not_started_at_boot_is_not_afterwards(tmp_path: Path
     assert host.memory.enablement == "disabled"
 
 
-def test_an_operators_rollback_leaves_drop_ins_of_others(tmp_path: Path) -> None:
-    """They may have been written since, by people, and are no part of what goes wrong."""
+def test_requested_rollback_keeps_new_drop_ins(tmp_path: Path) -> None:
+    """An administrator may have added them since the backup, independently of the upgrade."""
     host = host_with_unit(tmp_path)
     host.back_up(OLD)
     mine = tmp_path / f"{UNIT}.d/50-mine.conf"
@@ -125,7 +125,7 @@ def test_an_operators_rollback_leaves_drop_ins_of_others(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("origin", ["/etc/passwd", "/etc/systemd/system/../../passwd", "/etc/systemd/systemd.service"])
-def test_a_backup_cannot_write_a_unit_elsewhere(tmp_path: Path, origin: str) -> None:
+def test_unit_path_outside_systemd_directories_is_rejected(tmp_path: Path, origin: str) -> None:
     host = host_with_unit(tmp_path)
     host.back_up(OLD)
     manifest = host.layout.backup(OLD) / MANIFEST
@@ -148,9 +148,7 @@ def test_a_backup_cannot_write_a_unit_elsewhere(tmp_path: Path, origin: str) -> 
         lambda root: (root / DROP_IN).unlink(),
     ],
 )
-def test_what_was_edited_since_the_last_backup_survives_a_failed_upgrade(
-    tmp_path: Path, edit: Callable[[Path], object]
-) -> None:
+def test_edits_since_the_last_backup_survive_a_failed_upgrade(tmp_path: Path, edit: Callable[[Path], object]) -> None:
     host = host_with_unit(tmp_path, CRASHING)
     host.back_up(OLD)
     edit(tmp_path)
@@ -162,8 +160,8 @@ def test_what_was_edited_since_the_last_backup_survives_a_failed_upgrade(
     assert after == before
 
 
-def test_the_tool_that_an_image_brought_is_taken_back_too(tmp_path: Path) -> None:
-    """A real EdgeCore overwrites `/usr/local/bin/keadm` in its check; the backup of before has the right one."""
+def test_rollback_restores_keadm(tmp_path: Path) -> None:
+    """KubeEdge's EdgeCore overwrites `/usr/local/bin/keadm` during its check, and the backup has the previous one."""
     host = host_with_unit(tmp_path)
     host.layout.keadm.write_text("keadm of before")
     host.layout.keadm.chmod(0o755)
@@ -174,7 +172,7 @@ def test_the_tool_that_an_image_brought_is_taken_back_too(tmp_path: Path) -> Non
     assert host.layout.keadm.stat().st_mode & 0o777 == 0o755
 
 
-def test_the_boot_puts_the_unit_back_too(tmp_path: Path) -> None:
+def test_boot_recovery_restores_the_unit(tmp_path: Path) -> None:
     host = host_with_unit(tmp_path, CRASHING)
     meddling(host, tmp_path)
 
@@ -194,7 +192,7 @@ def test_the_boot_puts_the_unit_back_too(tmp_path: Path) -> None:
     assert run(host) == "RollBack"
 
 
-def test_what_systemctl_shows_is_read() -> None:
+def test_read_unit_parses_systemctl_show() -> None:
     text = (
         "ExecStart={ path=/usr/bin/edgecore ; argv[]=/usr/bin/edgecore --config /etc/x ; ignore_errors=no ; pid=0 }\n"
         "FragmentPath=/etc/systemd/system/edgecore.service\nUnitFileState=enabled\n"

@@ -1,4 +1,4 @@
-"""The module alone on a real bus, on a host in a directory, with the real tool in processes of its own."""
+"""Tests the upgrader module alone on a real bus, with a host in a directory and real keadm processes."""
 
 import os
 import re
@@ -14,10 +14,10 @@ from tests.fakes.alone import alone
 from tests.fakes.edge_host import NEW, OLD, program
 from tests.modules.upgrader.driving import CRASHING, UID, Make, at_rest, done, look, order, upgrader
 
-# ---- the whole way --------------------------------------------------------------------------------------------------
+# ---- Complete upgrades ----------------------------------------------------------------------------------------------
 
 
-async def test_a_good_version_goes_through_all_steps(edge: Make) -> None:
+async def test_good_version_passes_all_steps(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
         checked = await done(peers, "Check")
@@ -45,7 +45,7 @@ async def test_a_good_version_goes_through_all_steps(edge: Make) -> None:
     assert host.starts() == [OLD, NEW]
 
 
-async def test_a_crashing_version_is_rolled_back_with_its_last_words(edge: Make) -> None:
+async def test_crashing_version_is_rolled_back_with_its_last_log_line(edge: Make) -> None:
     host = edge(CRASHING)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
@@ -62,9 +62,7 @@ async def test_a_crashing_version_is_rolled_back_with_its_last_words(edge: Make)
     assert host.starts() == [OLD, NEW, OLD]
 
 
-async def test_who_looks_while_it_saves_learns_which_process_holds_the_host(
-    edge: Make, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_lock_names_the_agent_pid_during_backup(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     host = edge()
     module = upgrader(host)
     back_up, seen = module._host.back_up, list[Holder | None]()
@@ -81,7 +79,7 @@ async def test_who_looks_while_it_saves_learns_which_process_holds_the_host(
 
 NO_ROOM = "needed: image 0.0, backup 0.0, program 0.0, database 0.0, reserve 1073741824.0"
 
-# ---- the check ------------------------------------------------------------------------------------------------------
+# ---- The Check step -------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -101,7 +99,7 @@ NO_ROOM = "needed: image 0.0, backup 0.0, program 0.0, database 0.0, reserve 107
         ({"digests": {"amd64": "sha256:" + "0" * 64, "arm64": "sha256:" + "0" * 64}}, "CheckFailed", "pinned"),
     ],
 )
-async def test_the_check_refuses_with_a_sentence(edge: Make, spec: dict[str, object], code: str, reason: str) -> None:
+async def test_check_fails_with_a_reason(edge: Make, spec: dict[str, object], code: str, reason: str) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
         checked = await done(peers, "Check", **spec)
@@ -112,7 +110,7 @@ async def test_the_check_refuses_with_a_sentence(edge: Make, spec: dict[str, obj
     assert not host.layout.artefact(NEW).exists()
 
 
-async def test_a_pinned_digest_is_carried_to_the_image(edge: Make) -> None:
+async def test_pinned_digest_satisfies_require_digest(edge: Make) -> None:
     host = edge()
     pin = host.offer(program(NEW))
     async with alone(upgrader(host, images=msgspec.structs.replace(host.config.images, require_digest=True))) as peers:
@@ -129,7 +127,7 @@ async def test_a_pinned_digest_is_carried_to_the_image(edge: Make) -> None:
         (Limits(reserve_bytes=1 << 60), (), NO_ROOM),
     ],
 )
-async def test_a_host_that_is_busy_or_full_says_so_with_numbers(
+async def test_check_reports_exceeded_resource_limits(
     edge: Make, limits: Limits, items: tuple[str, ...], reason: str
 ) -> None:
     host = edge()
@@ -148,7 +146,7 @@ async def test_a_host_that_is_busy_or_full_says_so_with_numbers(
         (b"just words", "Exec format error"),
     ],
 )
-async def test_a_program_that_does_not_prove_itself_is_never_installed(edge: Make, new: bytes, reason: str) -> None:
+async def test_binary_that_fails_the_version_check_is_not_installed(edge: Make, new: bytes, reason: str) -> None:
     host = edge(new)
     async with alone(upgrader(host)) as peers:
         checked = await done(peers, "Check")
@@ -157,7 +155,7 @@ async def test_a_program_that_does_not_prove_itself_is_never_installed(edge: Mak
     assert host.starts() == [OLD]
 
 
-async def test_a_script_is_refused_where_only_machine_code_may_run(edge: Make) -> None:
+async def test_script_is_rejected_if_the_format_is_elf(edge: Make) -> None:
     host = edge()
     target = msgspec.structs.replace(host.config.target, format="elf")
     async with alone(upgrader(host, target=target)) as peers:
@@ -167,7 +165,7 @@ async def test_a_script_is_refused_where_only_machine_code_may_run(edge: Make) -
     assert not host.layout.artefact(NEW).exists()
 
 
-async def test_a_held_host_answers_busy_and_says_with_whom(edge: Make) -> None:
+async def test_locked_host_reports_busy_and_the_holder(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
@@ -181,8 +179,8 @@ async def test_a_held_host_answers_busy_and_says_with_whom(edge: Make) -> None:
     assert host.starts() == [OLD, NEW]
 
 
-async def test_a_tool_that_has_its_verdict_and_not_ended_yet_keeps_nobody_away(edge: Make) -> None:
-    """Its attempt is over and may have been reported: the next one must not hear that this host is busy with it."""
+async def test_check_waits_for_a_finished_keadm_to_exit(edge: Make) -> None:
+    """The finished attempt may already have been reported, so the next one must not fail as busy."""
     host = edge()
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
@@ -195,7 +193,7 @@ async def test_a_tool_that_has_its_verdict_and_not_ended_yet_keeps_nobody_away(e
         assert (await peers.heard(StepDone, 60)).code == "AlreadyAtVersion"
 
 
-async def test_hostile_names_are_refused_and_leave_no_file(edge: Make) -> None:
+async def test_malicious_names_are_rejected_and_write_nothing(edge: Make) -> None:
     host = edge()
     before = sorted(host.root.rglob("*"))
     async with alone(upgrader(host)) as peers:
@@ -209,7 +207,7 @@ async def test_hostile_names_are_refused_and_leave_no_file(edge: Make) -> None:
     assert sorted(host.root.rglob("*")) == before
 
 
-async def test_images_come_only_from_where_the_owner_says(edge: Make) -> None:
+async def test_check_fails_without_an_image_source(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host, images=Images(registry=False))) as peers:
         checked = await done(peers, "Check")

@@ -1,4 +1,4 @@
-"""The module when it is interrupted, stopped, kept waiting: agent, tool and keeper die, owners speak or do not."""
+"""Tests the upgrader when the agent, keadm or its supervisor dies, and when steps wait or are cancelled."""
 
 import os
 import signal
@@ -23,7 +23,7 @@ from tests.fakes.edge_host import NEW, OLD, EdgeHost, program, until
 from tests.modules.upgrader.driving import UID, Make, done, look, order, upgrader
 
 
-async def test_a_restarted_agent_finds_the_running_tool_and_waits_for_its_word(edge: Make) -> None:
+async def test_restarted_agent_waits_for_the_running_keadm(edge: Make) -> None:
     host = edge(soak=1.5)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
@@ -39,7 +39,7 @@ async def test_a_restarted_agent_finds_the_running_tool_and_waits_for_its_word(e
     assert host.starts() == [OLD, NEW]
 
 
-async def test_a_killed_tool_is_taken_up_even_when_its_keeper_died_too(edge: Make) -> None:
+async def test_agent_restarts_keadm_if_its_supervisor_died_too(edge: Make) -> None:
     host = edge(soak=1.5)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
@@ -55,7 +55,7 @@ async def test_a_killed_tool_is_taken_up_even_when_its_keeper_died_too(edge: Mak
 
 
 def kill_with_its_keeper(host: EdgeHost) -> None:
-    """The next tool that runs, and whoever would start it again."""
+    """Kill the next keadm process together with the supervisor that would restart it."""
     unit = host.host.tool_unit(UID, 0)
     until(lambda: host.host.services.status(unit).active, "the next tool", 30)
     pid = host.host.services.status(unit).pid
@@ -65,8 +65,8 @@ def kill_with_its_keeper(host: EdgeHost) -> None:
     until(lambda: not keeper.start_ticks(pid), "its end")
 
 
-async def test_a_tool_that_was_killed_at_each_of_its_starts_is_asked_to_roll_back(edge: Make) -> None:
-    """Nobody may be left on a version that nobody has verified."""
+async def test_repeatedly_killed_keadm_triggers_a_rollback(edge: Make) -> None:
+    """A host must not be left on an unverified version."""
     host = edge(soak=4.0)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
@@ -81,8 +81,8 @@ async def test_a_tool_that_was_killed_at_each_of_its_starts_is_asked_to_roll_bac
     assert host.starts() == [OLD, NEW, OLD]
 
 
-async def test_a_tool_that_cannot_even_roll_back_is_told_with_what_to_type(edge: Make, tmp_path: Path) -> None:
-    """It dies each time, but not before it has written its record: in place of the tool a line of shell."""
+async def test_keadm_that_cannot_roll_back_suggests_recover(edge: Make, tmp_path: Path) -> None:
+    """A shell command that always fails stands in for keadm, and the attempt already has a record."""
     host = edge()
     record = Record(order=plan.upgrade_by_hand(host.host, UID, OLD, NEW, "0" * 64), phase=Phase.VERIFY)
     save_record(host.host.files, host.layout, f"{UID}-0", record)
@@ -98,8 +98,8 @@ async def test_a_tool_that_cannot_even_roll_back_is_told_with_what_to_type(edge:
     assert undone == [False] * 3 + [True] * 3
 
 
-async def test_a_rescue_of_this_very_attempt_is_waited_for_and_not_taken_for_somebody_else(edge: Make) -> None:
-    """The boot unit's recovery holds the host: the tool that the agent starts is turned away, the job is not."""
+async def test_agent_waits_for_recovery_of_the_same_attempt(edge: Make) -> None:
+    """Recovery holds the host lock, so the agent's keadm exits as busy, but the step must not fail."""
     host = edge(soak=0.1)
     unit = host.host.tool_unit(UID, 0)
     async with alone(upgrader(host)) as peers:
@@ -114,7 +114,7 @@ async def test_a_rescue_of_this_very_attempt_is_waited_for_and_not_taken_for_som
     assert host.starts() == [OLD, NEW]
 
 
-async def test_a_tool_that_cannot_run_is_told_and_nothing_is_changed(edge: Make) -> None:
+async def test_keadm_that_cannot_run_changes_nothing(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host, tool=("/bin/false",))) as peers:
         assert (await done(peers, "Check")).ok
@@ -126,7 +126,7 @@ async def test_a_tool_that_cannot_run_is_told_and_nothing_is_changed(edge: Make)
 
 
 @pytest.mark.parametrize(("failures", "good"), [(2, True), (9, False)])
-async def test_a_start_that_fails_is_tried_again(
+async def test_failed_unit_start_is_retried(
     edge: Make, failures: int, good: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     host = edge()
@@ -150,8 +150,8 @@ async def test_a_start_that_fails_is_tried_again(
     assert host.starts() == ([OLD, NEW] if good else [OLD])
 
 
-async def test_a_rollback_without_a_word_of_an_upgrade_restores_a_broken_program(edge: Make) -> None:
-    """Neither old nor new is complete: the backup is brought back."""
+async def test_rollback_without_a_record_restores_a_broken_binary(edge: Make) -> None:
+    """The installed binary matches neither the old nor the new version, so the backup is restored."""
     host = edge()
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "BackUp")).ok
@@ -166,7 +166,7 @@ async def test_a_rollback_without_a_word_of_an_upgrade_restores_a_broken_program
     assert host.runs() == OLD
 
 
-async def test_an_upgrade_whose_program_is_gone_changes_nothing(edge: Make) -> None:
+async def test_upgrade_with_a_modified_staged_binary_changes_nothing(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
@@ -177,10 +177,10 @@ async def test_an_upgrade_whose_program_is_gone_changes_nothing(edge: Make) -> N
     assert host.starts() == [OLD]
 
 
-# ---- one at a time, and stopping ------------------------------------------------------------------------------------
+# ---- Concurrency and cancellation -----------------------------------------------------------------------------------
 
 
-async def test_one_step_at_a_time_and_the_loop_stays_free(edge: Make) -> None:
+async def test_one_step_runs_at_a_time_and_requests_are_answered(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
         await peers.send(order("WaitingConfirmation", require_confirmation=True))
@@ -196,7 +196,7 @@ async def test_one_step_at_a_time_and_the_loop_stays_free(edge: Make) -> None:
         assert len(peers.all_of(StepDone)) == 2, "the same step said twice is one step"
 
 
-async def test_the_owner_may_say_no_and_once_only(edge: Make) -> None:
+async def test_rejection_is_final(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
         await peers.send(order("WaitingConfirmation", require_confirmation=True))
@@ -212,7 +212,7 @@ async def test_the_owner_may_say_no_and_once_only(edge: Make) -> None:
     assert confirmation.waiting(host.layout) is None
 
 
-async def test_a_wait_survives_restarts_and_ends_by_a_word(edge: Make) -> None:
+async def test_confirmation_wait_survives_a_restart(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
         await peers.send(order("WaitingConfirmation", require_confirmation=True))
@@ -229,7 +229,7 @@ async def test_a_wait_survives_restarts_and_ends_by_a_word(edge: Make) -> None:
     assert confirmation.waiting(host.layout) is None
 
 
-async def test_stop_ends_a_wait_but_never_an_upgrade(edge: Make) -> None:
+async def test_stop_cancels_a_wait_but_not_an_upgrade(edge: Make) -> None:
     host = edge(soak=1.0)
     async with alone(upgrader(host)) as peers:
         await peers.send(order("WaitingConfirmation", require_confirmation=True))
@@ -246,7 +246,7 @@ async def test_stop_ends_a_wait_but_never_an_upgrade(edge: Make) -> None:
     assert host.starts() == [OLD, NEW]
 
 
-async def test_a_rollback_waits_for_the_end_of_the_upgrade_that_is_under_way(edge: Make) -> None:
+async def test_rollback_waits_for_the_running_upgrade(edge: Make) -> None:
     host = edge(soak=1.0)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
@@ -258,8 +258,8 @@ async def test_a_rollback_waits_for_the_end_of_the_upgrade_that_is_under_way(edg
     assert host.starts() == [OLD, NEW]
 
 
-async def test_an_upgrade_that_is_begun_waits_for_whoever_holds_the_host(edge: Make) -> None:
-    """Busy would say that nothing was changed."""
+async def test_started_upgrade_waits_for_the_lock(edge: Make) -> None:
+    """Reporting Busy would wrongly imply that nothing was changed."""
     host = edge(soak=4.0)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
@@ -275,7 +275,7 @@ async def test_an_upgrade_that_is_begun_waits_for_whoever_holds_the_host(edge: M
     assert host.starts() == [OLD, NEW]
 
 
-async def test_a_rollback_waits_for_whoever_holds_the_host(edge: Make) -> None:
+async def test_rollback_waits_for_the_lock(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
         with held(host.layout.lock, Holder(job="", step="Upgrade")):

@@ -1,4 +1,4 @@
-"""A service that its manager calls up while its process does not run its program yet: waited for, within its time."""
+"""Tests that verification waits for a service that is reported as active before it has executed its binary."""
 
 import subprocess
 from collections.abc import Callable, Iterator
@@ -18,7 +18,7 @@ _PROGRAM = f'#!/bin/sh\nif [ "$1" = --version ]; then echo KubeEdge {_VERSION}; 
 
 
 class Forked:
-    """A service manager that calls its service up from the fork of its process on, as systemd does (Type=simple)."""
+    """A service manager that reports its service as active from the fork on, as systemd does for Type=simple."""
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
@@ -30,7 +30,7 @@ class Forked:
 
 @pytest.fixture
 def forked(tmp_path: Path) -> Iterator[Callable[[str], Host]]:
-    """A host whose service runs this line of shell; `{program}` is the installed program."""
+    """Yield a factory for hosts whose service runs a shell command, in which `{program}` is the installed binary."""
     made: list[subprocess.Popen[bytes]] = []
     program = tmp_path / "edgecore"
     program.write_text(_PROGRAM)
@@ -50,10 +50,10 @@ def forked(tmp_path: Path) -> Iterator[Callable[[str], Host]]:
         process.communicate()
 
 
-def test_one_that_is_on_its_way_to_its_program_is_waited_for(forked: Callable[[str], Host]) -> None:
+def test_verify_waits_for_the_exec(forked: Callable[[str], Host]) -> None:
     verify(forked("sleep 0.3; exec {program}"), _VERSION)
 
 
-def test_one_that_never_gets_there_is_not_good(forked: Callable[[str], Host]) -> None:
+def test_verify_fails_if_the_exec_never_happens(forked: Callable[[str], Host]) -> None:
     with pytest.raises(RejectedError, match=r"does not run .*/edgecore"):
         verify(forked("read nothing"), _VERSION)

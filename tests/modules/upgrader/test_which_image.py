@@ -1,4 +1,4 @@
-"""By hand: the image that is named now is installed, never what an earlier one of that version left on the disk."""
+"""Tests that a manual upgrade installs the image named now, not one staged earlier for the same version."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -15,28 +15,28 @@ NOBODY = "{mirrors: [{host: '127.0.0.1:9'}], registry: false, attempts: 1, conne
 
 
 def left_by_an_earlier_image(edge: Make) -> EdgeHost:
-    """A host that has extracted a program of the wanted version, and does not run it."""
+    """Return a host on which a failed upgrade left the wanted version staged."""
     host = edge(program(NEW, manner="exit 1"))
     assert keadm(host, *UPGRADE, "--force") == 1
     return host
 
 
 def rehearsed_alone(host: EdgeHost, *arguments: str) -> int:
-    """What would be done where no source of images answers."""
+    """Do a dry run of the upgrade with no reachable image source."""
     path = Path(settings(host))
     head, _, _ = path.read_text().partition("  images: ")
     path.write_text(f"{head}  images: {NOBODY}\n")
     return main([*UPGRADE, "--dry-run", *arguments, "--settings", str(path)])
 
 
-def test_a_mended_image_under_the_same_tag_is_installed(edge: Make) -> None:
+def test_new_image_under_the_same_tag_is_installed(edge: Make) -> None:
     host = left_by_an_earlier_image(edge)
     host.offer(program(NEW), NEW)
     assert keadm(host, *UPGRADE, "--force") == 0, host.report()
     assert host.runs() == NEW
 
 
-def test_the_same_image_is_not_fetched_again(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_same_image_is_not_fetched_again(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = left_by_an_earlier_image(edge)
     assert keadm(host, *UPGRADE, "--dry-run") == 0
     assert f"use what was extracted from docker.io/{IMAGE}:{NEW} already" in capsys.readouterr().out
@@ -45,9 +45,7 @@ def test_the_same_image_is_not_fetched_again(edge: Make, capsys: pytest.CaptureF
     assert f"fetch docker.io/{IMAGE}:{NEW} from Layout" in capsys.readouterr().out
 
 
-def test_where_no_source_answers_what_is_here_serves_for_its_own_name_alone(
-    edge: Make, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_staged_image_is_used_offline_only_for_the_same_name(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = left_by_an_earlier_image(edge)
     assert rehearsed_alone(host) == 0
     assert "use what was extracted" in capsys.readouterr().out
@@ -59,7 +57,7 @@ def test_where_no_source_answers_what_is_here_serves_for_its_own_name_alone(
     assert "use what was extracted" in capsys.readouterr().out
 
 
-def test_a_pinned_image_that_is_here_is_asked_of_nobody(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+def test_staged_pinned_image_needs_no_source(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = edge()
     pin = host.offer(program(NEW, manner="exit 1"), NEW)
     assert keadm(host, *UPGRADE, "--force", "--image-digest", pin) == 1
@@ -68,7 +66,7 @@ def test_a_pinned_image_that_is_here_is_asked_of_nobody(edge: Make, capsys: pyte
     assert "use what was extracted" in capsys.readouterr().out
 
 
-def test_programs_that_were_refused_again_and_again_are_not_all_kept(edge: Make) -> None:
+def test_rejected_binaries_are_pruned(edge: Make) -> None:
     host = edge()
     for number in range(3, 7):
         version = f"v1.2{number}.0"

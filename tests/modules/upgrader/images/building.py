@@ -1,4 +1,4 @@
-"""Images for tests, good and hostile, entry by entry, written into OCI layouts."""
+"""Builds valid and malicious test images entry by entry, and writes them to OCI layouts."""
 
 import gzip
 import hashlib
@@ -25,7 +25,7 @@ MACHINES = {"amd64": (2, 1, 62), "arm64": (2, 1, 183), "arm": (1, 1, 40), "s390x
 
 
 def program(architecture: str = "amd64", text: bytes = b"keadm", kind: int = 2) -> bytes:
-    """The beginning of an ELF executable, followed by `text`."""
+    """Return the start of an ELF header followed by `text`."""
     bits, order, machine = MACHINES[architecture.partition("/")[0]]
     name = "little" if order == 1 else "big"
     ends = kind.to_bytes(2, name) + machine.to_bytes(2, name)  # type: ignore[arg-type]
@@ -64,7 +64,7 @@ def special(name: str, kind: bytes) -> Entry:
 
 
 def tar(*entries: Entry, format_: int = tarfile.PAX_FORMAT) -> bytes:
-    """A tar archive; names go in as they are, hostile or not."""
+    """Return a tar archive of the entries, without sanitising their names."""
     stream = io.BytesIO()
     with tarfile.open(fileobj=stream, mode="w", format=format_) as archive:
         for entry in entries:
@@ -73,7 +73,7 @@ def tar(*entries: Entry, format_: int = tarfile.PAX_FORMAT) -> bytes:
 
 
 def header(name: str, size: int, kind: bytes = b"0") -> bytes:
-    """One header block of a size that no data follow."""
+    """Return a header block that declares `size` bytes, without the data."""
     info = tarfile.TarInfo(name)
     info.size, info.type = size, kind
     return info.tobuf(tarfile.GNU_FORMAT)
@@ -86,7 +86,7 @@ def packed(plain: bytes, how: str) -> bytes:
 
 
 class Layout:
-    """An OCI layout that a test fills, and damages."""
+    """An OCI layout that a test can fill and corrupt."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -112,7 +112,7 @@ class Layout:
         config: Mapping[str, object] | None = None,
         **more: object,
     ) -> dict[str, Any]:
-        """A manifest with its configuration and layers (tar archives); its descriptor."""
+        """Write a manifest with its configuration and tar layers, and return its descriptor."""
         name, _, variant = architecture.partition("/")
         platform = {"architecture": name, "os": "linux"} | ({"variant": variant} if variant else {})
         diff_ids = [f"sha256:{hashlib.sha256(layer).hexdigest()}" for layer in layers]
@@ -130,7 +130,7 @@ class Layout:
         return self.json(INDEX, {"schemaVersion": 2, "mediaType": INDEX, "manifests": list(manifests)})
 
     def name(self, descriptor: dict[str, Any], name: str = f"{REPOSITORY}:v1.23.0") -> str:
-        """Give an image a name in the layout; its digest."""
+        """Add a named image to the layout's index and return its digest."""
         self._entries.append({**descriptor, "annotations": {"org.opencontainers.image.ref.name": name}})
         self.write_index()
         return str(descriptor["digest"])
@@ -140,7 +140,7 @@ class Layout:
         (self.directory / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": self._entries}))
 
     def add(self, *layers: bytes, how: str = "+gzip") -> str:
-        """An image for amd64 under the usual name; the digest of its index."""
+        """Add an amd64 image under the default name and return the digest of its index."""
         return self.name(self.index(self.manifest(layers, how=how)))
 
 
@@ -153,5 +153,5 @@ def wanted(place: Path, path: str = KEADM, policy: str = "elf") -> WantedFile:
 
 
 def tree(directory: Path) -> dict[str, bytes | None]:
-    """Everything below a directory, to compare before and after."""
+    """Return a snapshot of everything below a directory, for comparing before and after."""
     return {str(path): path.read_bytes() if path.is_file() else None for path in sorted(directory.rglob("*"))}

@@ -1,4 +1,4 @@
-"""A small registry that can be made to misbehave: cuts, lies, redirects, asks for credentials. Serves an OCI layout."""
+"""A small registry that serves an OCI layout and can truncate, corrupt, redirect or require authentication."""
 
 import asyncio
 import hashlib
@@ -15,31 +15,31 @@ from tests.modules.upgrader.images.building import REPOSITORY
 
 
 class Asked(msgspec.Struct, frozen=True):
-    """One request."""
+    """A received request."""
 
     path: str
     headers: dict[str, str]
 
 
 class Answer(msgspec.Struct):
-    """What is sent back; a test may change any of it."""
+    """A response, which a test may modify before it is sent."""
 
     status: int = 200
     headers: dict[str, str] = {}
     body: bytes = b""
     cut_after: int | None = None
-    """Bytes of the body after which the connection is torn."""
+    """The number of body bytes after which the connection is closed."""
     length: int | None = None
-    """Announced in place of the true length; -1: nothing is announced."""
+    """A false Content-Length to send, or -1 to omit the header."""
     wait_for: asyncio.Event | None = None
-    """Waited for before the body."""
+    """An event to wait for before sending the body."""
 
 
 Change = Callable[[Asked, Answer], Answer]
 
 
 class FakeRegistry:
-    """Serves `directory` as one repository. `change` sees every answer before it is sent."""
+    """A registry that serves `directory` as one repository. `change` can modify each response."""
 
     def __init__(self, directory: Path, repository: str = REPOSITORY) -> None:
         self.directory = directory
@@ -47,11 +47,11 @@ class FakeRegistry:
         self.address = ""
         self.asked: list[Asked] = []
         self.sent = 0
-        """Bytes of blobs that were sent."""
+        """The number of blob bytes sent."""
         self.change: Change = lambda _, answer: answer
 
     def requests(self, kind: str) -> list[Asked]:
-        """The requests for `manifests`, `blobs` or another part of the path."""
+        """Return the requests whose path has this component, such as `manifests` or `blobs`."""
         return [asked for asked in self.asked if f"/{kind}/" in asked.path]
 
     @asynccontextmanager
@@ -67,7 +67,7 @@ class FakeRegistry:
             self.asked.append(asked)
             await self._send(writer, asked, self.change(asked, self._answer(asked)))
         except (ConnectionError, asyncio.IncompleteReadError):
-            pass  # the client has gone
+            pass  # The client disconnected.
         finally:
             writer.close()
 

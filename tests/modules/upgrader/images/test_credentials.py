@@ -1,4 +1,4 @@
-"""Names and passwords at private registries, as docker, podman and Kubernetes write them."""
+"""Tests reading registry credentials in the formats that Docker, Podman and Kubernetes write."""
 
 import base64
 import json
@@ -32,19 +32,19 @@ AUTH = base64.b64encode(b"bee:hi:ve").decode()
         ("quay.io/one-team", None),
     ],
 )
-def test_which_registry_is_meant(key: str, address: str | None) -> None:
+def test_key_maps_to_a_registry_address(key: str, address: str | None) -> None:
     found = parse(json.dumps({"auths": {key: {"auth": AUTH}}, "credsStore": "desktop"}).encode())
     assert list(found) == ([address] if address else [])
     assert all((one.username, one.password) == ("bee", "hi:ve") for one in found.values())
 
 
-def test_kubernetes_writes_both_apart() -> None:
+def test_separate_username_and_password_are_read() -> None:
     found = parse(b'{"auths": {"r.example": {"username": "bee", "password": "hive", "email": "b@h"}}}')
     assert (found["r.example"].username, found["r.example"].password) == ("bee", "hive")
     assert "hive" not in repr(found)
 
 
-def test_what_a_credential_helper_keeps_is_left_out() -> None:
+def test_credential_helper_entries_are_skipped() -> None:
     assert parse(b'{"auths": {"r.example": {}, "s.example": {"identitytoken": "x"}}, "credsStore": "pass"}') == {}
 
 
@@ -58,7 +58,7 @@ def test_what_a_credential_helper_keeps_is_left_out() -> None:
         (b'{"auths": {"r.example": {"auth": "/////w=="}}}', "'auth' in it is not a name"),
     ],
 )
-def test_a_file_that_cannot_be_used_is_named_and_not_quoted(tmp_path: Path, content: bytes | None, reason: str) -> None:
+def test_error_names_the_file_without_its_content(tmp_path: Path, content: bytes | None, reason: str) -> None:
     file = tmp_path / "registries.json"
     if content is not None:
         file.write_bytes(content)
@@ -69,7 +69,7 @@ def test_a_file_that_cannot_be_used_is_named_and_not_quoted(tmp_path: Path, cont
     assert "hunter2" not in caught.value.reason
 
 
-async def test_a_host_uses_the_file_that_its_settings_name(edge: Callable[..., EdgeHost], tmp_path: Path) -> None:
+async def test_host_uses_the_configured_auth_file(edge: Callable[..., EdgeHost], tmp_path: Path) -> None:
     layout = Layout(tmp_path / "layout")
     layout.name(layout.manifest([], architecture_of(platform.machine())), f"{REPOSITORY}:{NEW}")
     async with FakeRegistry(layout.directory).running() as registry:

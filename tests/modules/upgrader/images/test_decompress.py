@@ -1,4 +1,4 @@
-"""Compressed layers as streams."""
+"""Tests streaming decompression of layers."""
 
 import gzip
 import hashlib
@@ -37,28 +37,28 @@ def members(data: bytes, cuts: int, pack: object) -> bytes:
     st.sampled_from([1, 3, 1000, 1 << 20]),
     st.sampled_from([1, 512, 1 << 16]),
 )
-def test_every_compression_gives_back_what_went_in(data: bytes, pack: object, cuts: int, step: int, count: int) -> None:
+def test_compression_round_trips(data: bytes, pack: object, cuts: int, step: int, count: int) -> None:
     if len(data) > 3000:
         step, count = max(step, 1000), max(count, 512)
     assert unpack(members(data, cuts, pack), step, count) == data
 
 
 @given(st.binary(max_size=100))
-def test_what_is_not_compressed_passes_through(data: bytes) -> None:
+def test_uncompressed_data_passes_through(data: bytes) -> None:
     plain = b"usr/" + data
     assert unpack(plain, 1, 7) == plain
 
 
-def test_nothing_is_nothing() -> None:
+def test_empty_stream_stays_empty() -> None:
     assert unpack(b"") == b""
 
 
-def test_a_skippable_zstd_frame_in_front_is_skipped() -> None:
+def test_leading_skippable_zstd_frame_is_skipped() -> None:
     assert unpack(b"\x50\x2a\x4d\x18\x04\x00\x00\x00abcd" + zstandard.compress(TEXT)) == TEXT
 
 
 @pytest.mark.parametrize("length", [2, 5, 11, 40, -1, -8])
-def test_cut_gzip_is_refused(length: int) -> None:
+def test_truncated_gzip_is_rejected(length: int) -> None:
     with pytest.raises(RejectedError, match=r"is cut off|broken gzip"):
         unpack(gzip.compress(TEXT)[:length])
 
@@ -72,19 +72,19 @@ def test_cut_gzip_is_refused(length: int) -> None:
         b"\x1f\x8b" + bytes(100),
     ],
 )
-def test_broken_gzip_is_refused(data: bytes) -> None:
+def test_corrupt_gzip_is_rejected(data: bytes) -> None:
     with pytest.raises(RejectedError, match="broken gzip"):
         unpack(data)
 
 
 @pytest.mark.parametrize("data", [zstandard.compress(TEXT) + b"trailing", b"\x28\xb5\x2f\xfd" + b"\xff" * 100])
-def test_broken_zstd_is_refused(data: bytes) -> None:
+def test_corrupt_zstd_is_rejected(data: bytes) -> None:
     with pytest.raises(RejectedError, match="broken zstd"):
         unpack(data)
 
 
-def test_zstd_may_not_take_all_memory() -> None:
-    """The frame says that 2 GiB of what went before must be kept to unpack it."""
+def test_zstd_window_size_is_limited() -> None:
+    """The frame declares a 2 GiB window."""
     parameters = zstandard.ZstdCompressionParameters(window_log=31, enable_ldm=True, compression_level=1)
     packer = zstandard.ZstdCompressor(compression_params=parameters).compressobj()
     data = packer.compress(b"x" * 100_000) + packer.flush()
@@ -96,7 +96,7 @@ def measured(data: bytes, limit: int = 1000) -> Measured:
     return Measured(io.BytesIO(data).read, limit, "The layer", lambda: None)
 
 
-def test_digest_and_size_are_those_of_what_went_through() -> None:
+def test_measured_tracks_digest_and_size() -> None:
     stream = measured(b"abc" * 100)
     stream.read(10)
     stream.drain()
@@ -106,7 +106,7 @@ def test_digest_and_size_are_those_of_what_went_through() -> None:
         stream.check("sha256:0")
 
 
-def test_a_bomb_ends_at_the_limit() -> None:
+def test_decompression_bomb_stops_at_the_limit() -> None:
     bomb = unpacked(io.BytesIO(gzip.compress(bytes(50 << 20))).read)
     stream = Measured(bomb, 1 << 20, "The layer", lambda: None)
     with pytest.raises(RejectedError, match="more than the 1,048,576 bytes"):
@@ -114,7 +114,7 @@ def test_a_bomb_ends_at_the_limit() -> None:
     assert stream.size < 2 << 20
 
 
-def test_whoever_waits_may_stop_it() -> None:
+def test_checkpoint_can_cancel_reading() -> None:
     class StopError(Exception):
         pass
 

@@ -1,4 +1,4 @@
-"""Images made to harm the host, or just broken: refused with a sentence, nothing written, the disk as before."""
+"""Tests that malicious and corrupt images are rejected with a clear error and leave the disk unchanged."""
 
 import gzip
 import json
@@ -40,7 +40,7 @@ END = bytes(1024)
 
 
 async def refusal(tmp_path: Path, limits: Limits | None = None, **changes: str) -> str:
-    """Why the image in `layout` is refused; fails unless the disk is as before."""
+    """Fetch the image in `layout`, assert that it is rejected without changing the disk, and return the reason."""
     host = tmp_path / "host"
     (host / "bin").mkdir(parents=True, exist_ok=True)
     (host / "bin" / "keadm").write_bytes(b"the old one")
@@ -93,21 +93,21 @@ LAYERS: list[tuple[str, list[bytes], str]] = [
 
 @pytest.mark.parametrize("how", ["", "+gzip", "+zstd"])
 @pytest.mark.parametrize(("layers", "reason"), [case[1:] for case in LAYERS], ids=[case[0] for case in LAYERS])
-async def test_hostile_layers(tmp_path: Path, layers: list[bytes], reason: str, how: str) -> None:
+async def test_malicious_layers_are_rejected(tmp_path: Path, layers: list[bytes], reason: str, how: str) -> None:
     Layout(tmp_path / "layout").add(*layers, how=how)
     said = await refusal(tmp_path)
     assert re.search(reason, said), said
 
 
-async def test_a_hundred_thousand_entries_are_refused_quickly(tmp_path: Path) -> None:
+async def test_too_many_entries_are_rejected_quickly(tmp_path: Path) -> None:
     entries = b"".join(header(f"f{number}", 0) for number in range(100)) * 1000
     Layout(tmp_path / "layout").add(tar(GOOD, format_=tarfile.GNU_FORMAT)[:1024] + entries + END)
-    start = time.process_time()  # of this process alone: the machine may be busy
+    start = time.process_time()  # CPU time, because the machine may be busy.
     assert "more than the 65,536 files" in await refusal(tmp_path)
     assert time.process_time() - start < 10
 
 
-async def test_a_bomb_is_refused_by_what_it_unpacks_to(tmp_path: Path) -> None:
+async def test_decompression_bomb_is_rejected(tmp_path: Path) -> None:
     plain = tar(GOOD) + bytes(64 << 20)
     layout = Layout(tmp_path / "layout")
     layout.name(layout.index(layout.manifest([plain])))
@@ -115,14 +115,14 @@ async def test_a_bomb_is_refused_by_what_it_unpacks_to(tmp_path: Path) -> None:
     assert "has more than the 1,048,576 bytes" in said
 
 
-async def test_a_wanted_file_that_is_too_large(tmp_path: Path) -> None:
+async def test_oversized_file_is_rejected(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(tar(file(NAME, program(text=bytes(5000)))))
     assert "has 5,020 bytes, more than the 4,096" in await refusal(tmp_path, Limits(file=4096))
 
 
 @pytest.mark.parametrize("named", [link, symlink])
-async def test_links_that_would_become_more_than_the_image_holds(tmp_path: Path, named: Callable[..., Entry]) -> None:
-    """A link costs the image nothing and this host a whole file."""
+async def test_links_count_towards_the_extracted_size(tmp_path: Path, named: Callable[..., Entry]) -> None:
+    """A link takes no space in the image but becomes a full file on the host."""
     entries = [file("lib/bee/0", bytes(10_000)), *(named(f"lib/bee/{n}", "/lib/bee/0") for n in range(1, 20))]
     Layout(tmp_path / "layout").add(tar(*entries))
     before = tree(tmp_path)
@@ -134,8 +134,8 @@ async def test_links_that_would_become_more_than_the_image_holds(tmp_path: Path,
     await fetch(request(), files, sources, tmp_path / "work", limits=Limits(unpacked=200_000))
 
 
-async def test_what_must_stay_free_stays_free(tmp_path: Path) -> None:
-    """How much it is shows when the layers are here: the programs of an image may be larger than those installed."""
+async def test_extraction_respects_the_disk_reserve(tmp_path: Path) -> None:
+    """The real size is known only after the download, and may exceed that of the installed binaries."""
     Layout(tmp_path / "layout").add(tar(GOOD))
     before = tree(tmp_path)
     sources = [LayoutSource(directory=tmp_path / "layout")]
@@ -148,7 +148,7 @@ Damage = Callable[[Layout], None]
 
 
 def _descriptor(layout: Layout, **changes: object) -> None:
-    """An image whose layer descriptor is changed; the rest is right."""
+    """Add an otherwise valid image with these changes to its layer descriptor."""
     good = layout.manifest([tar(GOOD)])
     document = json.loads(layout.path(good["digest"]).read_bytes())
     document["layers"][0] |= changes
@@ -356,13 +356,13 @@ DAMAGES: list[tuple[Damage, str]] = [
 
 
 @pytest.mark.parametrize(("damage", "reason"), DAMAGES, ids=[damage.__name__ for damage, _ in DAMAGES])
-async def test_damaged_images(tmp_path: Path, damage: Damage, reason: str) -> None:
+async def test_corrupt_images_are_rejected(tmp_path: Path, damage: Damage, reason: str) -> None:
     damage(Layout(tmp_path / "layout"))
     said = await refusal(tmp_path)
     assert re.search(reason, said), said
 
 
-async def test_one_good_file_is_not_placed_when_another_is_bad(tmp_path: Path) -> None:
+async def test_no_file_is_installed_if_one_is_invalid(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(tar(GOOD, file("bin/script", b"#!/bin/sh\n")))
     before = tree(tmp_path)
     files = [wanted(tmp_path / "a" / "keadm"), wanted(tmp_path / "b" / "script", "/bin/script")]
@@ -380,7 +380,7 @@ async def test_one_good_file_is_not_placed_when_another_is_bad(tmp_path: Path) -
         ([wanted(Path("/x/keadm")), wanted(Path("/x/keadm"), "/other")], "is named twice"),
     ],
 )
-async def test_impossible_orders_are_refused_before_anything_is_read(
+async def test_invalid_file_list_is_rejected_before_reading(
     tmp_path: Path, files: list[WantedFile], reason: str
 ) -> None:
     with pytest.raises(RejectedError, match=reason):
@@ -395,14 +395,14 @@ async def test_impossible_orders_are_refused_before_anything_is_read(
         ({"pin": "sha256:12"}, "is not a digest"),
     ],
 )
-async def test_impossible_requests_are_refused(tmp_path: Path, changes: dict[str, str], reason: str) -> None:
+async def test_invalid_image_request_is_rejected(tmp_path: Path, changes: dict[str, str], reason: str) -> None:
     with pytest.raises(RejectedError, match=reason):
         await fetch(
             request(**changes), [wanted(tmp_path / "x")], [LayoutSource(directory=tmp_path / "none")], tmp_path / "work"
         )
 
 
-async def test_a_host_without_sources_says_so(tmp_path: Path) -> None:
+async def test_missing_source_is_reported(tmp_path: Path) -> None:
     mirror = RegistrySource(host="mirror.example", mirrors="quay.io")
     for sources in ([], [mirror]):
         with pytest.raises(

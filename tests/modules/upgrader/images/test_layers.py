@@ -1,4 +1,4 @@
-"""Layers laid over each other: tables for each rule, and laws against a slow model."""
+"""Tests overlaying layers, with a table for each rule and property tests against a reference model."""
 
 import tarfile
 import time
@@ -66,7 +66,7 @@ FOUND = [
 
 
 @pytest.mark.parametrize(("layers", "place"), [case[1:] for case in FOUND], ids=[case[0] for case in FOUND])
-def test_which_entry_is_at_a(layers: list[list[Entry]], place: tuple[int, int] | None) -> None:
+def test_top_level_path_resolves_to_the_right_entry(layers: list[list[Entry]], place: tuple[int, int] | None) -> None:
     tree = lay(*layers)
     if place is None:
         with pytest.raises(RejectedError, match="has no /a"):
@@ -92,7 +92,7 @@ DEEP = [
 
 
 @pytest.mark.parametrize(("layers", "path", "place"), [case[1:] for case in DEEP], ids=[case[0] for case in DEEP])
-def test_which_entry_is_at_a_deep_path(layers: list[list[Entry]], path: str, place: tuple[int, int]) -> None:
+def test_nested_path_resolves_to_the_right_entry(layers: list[list[Entry]], path: str, place: tuple[int, int]) -> None:
     assert lay(*layers).find(path).place == place
 
 
@@ -107,7 +107,7 @@ GONE = [
 
 
 @pytest.mark.parametrize("layers", [case[1] for case in GONE], ids=[case[0] for case in GONE])
-def test_nothing_is_at_a_path(layers: list[list[Entry]]) -> None:
+def test_removed_or_unreachable_path_is_not_found(layers: list[list[Entry]]) -> None:
     with pytest.raises(RejectedError, match="has no /d/p"):
         lay(*layers).find("/d/p")
 
@@ -130,7 +130,7 @@ NOT_A_FILE = [
 
 
 @pytest.mark.parametrize(("entries", "reason"), NOT_A_FILE)
-def test_only_a_regular_file_is_taken(entries: list[Entry], reason: str) -> None:
+def test_only_regular_files_are_accepted(entries: list[Entry], reason: str) -> None:
     with pytest.raises(RejectedError, match=reason):
         lay(entries).find("/p")
 
@@ -154,12 +154,12 @@ CONTESTED = [
 
 
 @pytest.mark.parametrize(("layers", "path"), [case[1:] for case in CONTESTED], ids=[case[0] for case in CONTESTED])
-def test_what_unpackers_disagree_about_is_refused(layers: list[list[Entry]], path: str) -> None:
+def test_ambiguous_path_is_rejected(layers: list[list[Entry]], path: str) -> None:
     with pytest.raises(RejectedError, match="cannot be told for certain"):
         lay(*layers).find(path)
 
 
-def test_a_contest_elsewhere_does_no_harm() -> None:
+def test_ambiguity_in_another_path_is_ignored() -> None:
     tree = lay([F("p"), F("q"), F("q"), S("d", "x"), F("d/y")])
     assert tree.find("/p").place == (0, 0)
 
@@ -183,17 +183,17 @@ HOSTILE = [
 
 
 @pytest.mark.parametrize(("entry", "reason"), HOSTILE)
-def test_hostile_names_refuse_the_whole_image(entry: Entry, reason: str) -> None:
+def test_malicious_name_rejects_the_image(entry: Entry, reason: str) -> None:
     with pytest.raises(RejectedError, match=reason) as caught:
         lay([F("p"), entry])
     assert len(caught.value.reason) < 300
 
 
-def test_the_root_folder_itself_is_harmless() -> None:
+def test_root_directory_entry_is_accepted() -> None:
     assert lay([D("./"), D("/"), F("./p")]).find("p").place == (0, 2)
 
 
-def test_a_name_with_a_zero_byte_is_refused() -> None:
+def test_name_with_a_nul_byte_is_rejected() -> None:
     with pytest.raises(RejectedError, match="leads elsewhere"):
         Tree(LIMITS).apply([Member("a\0b", "file", "", 0)])
 
@@ -209,7 +209,7 @@ BOUNDS = [
 
 
 @pytest.mark.parametrize(("limits", "entries", "reason"), BOUNDS)
-def test_bounds_hold_over_all_layers(limits: Limits, entries: list[Entry], reason: str) -> None:
+def test_limits_apply_across_layers(limits: Limits, entries: list[Entry], reason: str) -> None:
     for layers in ([entries], [[entry] for entry in entries]):
         with pytest.raises(RejectedError, match=reason):
             lay(*layers, limits=limits)
@@ -218,19 +218,19 @@ def test_bounds_hold_over_all_layers(limits: Limits, entries: list[Entry], reaso
         half.find("/none")
 
 
-def test_a_wanted_file_has_a_largest_size() -> None:
+def test_file_size_is_limited() -> None:
     tree = lay([F("p", b"x" * 11)], limits=Limits(file=10))
     with pytest.raises(RejectedError, match=r"/p in the image has 11 bytes, more than the 10"):
         tree.find("/p")
 
 
-def test_a_sparse_giant_is_refused_by_its_header() -> None:
+def test_huge_sparse_file_is_rejected_by_its_header() -> None:
     with pytest.raises(RejectedError, match="unpacks to more"):
         Tree(LIMITS).apply([Member("p", "sparse", "", 10 << 30)])
 
 
-def test_links_cannot_be_made_to_cost_more_than_they_say() -> None:
-    """Each hard link of this image would walk 80,000 folders."""
+def test_link_resolution_work_is_limited() -> None:
+    """Without the limit, resolving each hard link would take tens of thousands of steps."""
     start = time.monotonic()
     entries = [D("d"), *(S(f"l{n}", "d/../" * 600 + f"l{n + 1}") for n in range(39)), F("l39")]
     entries += [H(f"h{n}", "l0/x") for n in range(5000)]
@@ -247,7 +247,7 @@ LAYER = st.lists(
 
 
 def as_entries(layer: list[tuple[str, str]]) -> list[Entry] | None:
-    """The layer as entries; None if one of its files lies below another of its files."""
+    """Convert a layer to entries, or return None if one of its paths is below one of its files."""
     files = {path for path, kind in layer if kind == "file"}
     if any(f"{path}/".startswith(f"{other}/") and path != other for path, _ in layer for other in files):
         return None
@@ -260,7 +260,7 @@ def as_entries(layer: list[tuple[str, str]]) -> list[Entry] | None:
 
 
 def slow_model(layers: list[list[tuple[str, str]]]) -> dict[str, tuple[int, int]] | None:
-    """Files of the image by looking through everything every time; None where unpackers disagree."""
+    """Compute the image's files by brute force, or return None if unpackers would disagree."""
     files: dict[str, tuple[int, int]] = {}
     for number, layer in enumerate(layers):
         for path, kind in layer:
@@ -280,7 +280,7 @@ def slow_model(layers: list[list[tuple[str, str]]]) -> dict[str, tuple[int, int]
 
 
 @given(st.lists(LAYER, max_size=4))
-def test_laying_layers_is_what_the_slow_model_says(layers: list[list[tuple[str, str]]]) -> None:
+def test_overlay_matches_the_reference_model(layers: list[list[tuple[str, str]]]) -> None:
     entries = [as_entries(layer) for layer in layers]
     model = slow_model(layers)
     if model is None or any(layer is None for layer in entries):
@@ -290,7 +290,7 @@ def test_laying_layers_is_what_the_slow_model_says(layers: list[list[tuple[str, 
         try:
             found = tree.find(path).place
         except RejectedError as refused:
-            assert path not in model or "cannot be told" in refused.reason  # noqa: PT017 - refusing is one outcome
+            assert path not in model or "cannot be told" in refused.reason  # noqa: PT017 - rejection is a valid outcome
             continue
         assert found == model[path]
 
@@ -305,7 +305,7 @@ ANY = st.one_of(
 
 
 @given(st.lists(st.lists(ANY, max_size=8), max_size=3), PATHS)
-def test_whatever_an_image_holds_a_found_file_is_an_entry_of_it(layers: list[list[Entry]], path: str) -> None:
+def test_found_file_is_always_a_regular_entry(layers: list[list[Entry]], path: str) -> None:
     try:
         layer, number = lay(*layers).find(path).place
     except RejectedError:
@@ -313,7 +313,7 @@ def test_whatever_an_image_holds_a_found_file_is_an_entry_of_it(layers: list[lis
     assert layers[layer][number].info.isreg()
 
 
-def test_all_below_a_folder_is_listed_and_nothing_beside_it() -> None:
+def test_below_lists_only_the_directorys_files() -> None:
     tree = Tree(Limits(files=3))
     tree.apply(
         [

@@ -1,4 +1,4 @@
-"""Images from a local layout or archive, and how files come to their places."""
+"""Tests reading images from local layouts and archives, and installing their files."""
 
 import io
 import json
@@ -43,8 +43,8 @@ async def take(tmp_path: Path, source: Source | None = None, *files: WantedFile,
 
 
 @pytest.mark.parametrize("how", ["", "+gzip", "+zstd"])
-async def test_links_and_layers_lead_to_the_file(tmp_path: Path, how: str) -> None:
-    """As in a distribution: /bin is a link, the file a link to a versioned one, replaced by a later layer."""
+async def test_file_is_found_through_links_and_layers(tmp_path: Path, how: str) -> None:
+    """As in a distribution, /bin is a symlink, and the file links to a version that a later layer replaces."""
     base = tar(folder("usr/"), folder("usr/bin/"), symlink("bin", "usr/bin"), file("opt/v1/keadm", b"old"))
     middle = tar(file("opt/v2/keadm", program(text=b"v2")), file("opt/.wh.v1"), link("opt/same", "opt/v2/keadm"))
     top = tar(symlink("usr/bin/keadm", "../../opt/v2/keadm"), symlink("opt/latest", "/opt/same"))
@@ -61,14 +61,14 @@ async def test_links_and_layers_lead_to_the_file(tmp_path: Path, how: str) -> No
     assert len({placed.sha256 for placed in done.files}) == 1
 
 
-async def test_only_what_is_wanted_is_written(tmp_path: Path) -> None:
+async def test_only_requested_files_are_written(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(tar(file(NAME, program()), file("etc/passwd", b"x"), file("out/keadm", b"x")))
     before = tree(tmp_path)
     await take(tmp_path)
     assert set(tree(tmp_path)) - set(before) == {str(tmp_path / "out"), str(tmp_path / "out" / "keadm")}
 
 
-async def test_modes_are_ours_and_folders_are_private(tmp_path: Path) -> None:
+async def test_image_modes_are_ignored_and_directories_are_private(tmp_path: Path) -> None:
     evil = file(NAME, program())
     evil.info.mode, evil.info.uid = 0o6777, 4242
     Layout(tmp_path / "layout").add(tar(evil))
@@ -80,7 +80,7 @@ async def test_modes_are_ours_and_folders_are_private(tmp_path: Path) -> None:
     assert {stat.S_IMODE((tmp_path / part).stat().st_mode) for part in ("x", "x/y")} == {0o700}
 
 
-async def test_an_old_file_is_replaced_whole_and_a_link_is_not_followed(tmp_path: Path) -> None:
+async def test_symlink_at_the_destination_is_replaced_not_followed(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(GOOD)
     (tmp_path / "out").mkdir()
     precious = tmp_path / "precious"
@@ -93,7 +93,7 @@ async def test_an_old_file_is_replaced_whole_and_a_link_is_not_followed(tmp_path
     assert os.listdir(tmp_path / "out") == ["keadm"]
 
 
-async def test_a_running_program_can_be_replaced(tmp_path: Path) -> None:
+async def test_running_binary_can_be_replaced(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(GOOD)
     (tmp_path / "out").mkdir()
     place = tmp_path / "out" / "keadm"
@@ -105,7 +105,7 @@ async def test_a_running_program_can_be_replaced(tmp_path: Path) -> None:
     assert place.read_bytes() == program()
 
 
-async def test_a_folder_in_the_way_is_said(tmp_path: Path) -> None:
+async def test_directory_at_the_destination_is_rejected(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(GOOD)
     (tmp_path / "out" / "keadm" / "full").mkdir(parents=True)
     before = tree(tmp_path)
@@ -114,15 +114,15 @@ async def test_a_folder_in_the_way_is_said(tmp_path: Path) -> None:
     assert tree(tmp_path) == before
 
 
-async def test_a_file_in_place_of_a_folder_may_be_moved_away(tmp_path: Path) -> None:
+async def test_file_at_the_parent_path_is_a_transient_error(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(GOOD)
     (tmp_path / "out").write_bytes(b"")
     with pytest.raises(UnavailableError, match=r"Files of this host cannot be used .*out"):
         await take(tmp_path)
 
 
-async def test_the_order_of_steps_survives_a_power_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every file is synced before the first rename; every folder after the last."""
+async def test_syncs_and_renames_are_ordered_for_durability(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """All files are synced before the first rename, and their directory after the last."""
     Layout(tmp_path / "layout").add(tar(file(NAME, program()), file("edgecore", program())))
     steps: list[str] = []
     real_sync, real_rename = os.fsync, Path.rename
@@ -146,7 +146,7 @@ async def test_the_order_of_steps_survives_a_power_cut(tmp_path: Path, monkeypat
 
 
 @pytest.mark.parametrize("failing", ["write", "fsync", "rename"])
-async def test_a_full_disk_leaves_it_as_it_was(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failing: str) -> None:
+async def test_full_disk_leaves_no_changes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failing: str) -> None:
     Layout(tmp_path / "layout").add(GOOD)
     before = tree(tmp_path)
 
@@ -164,7 +164,7 @@ async def test_a_full_disk_leaves_it_as_it_was(tmp_path: Path, monkeypatch: pyte
     "name",
     [f"{REPOSITORY}:v1.23.0", f"docker.io/{REPOSITORY}:v1.23.0", f"index.docker.io/{REPOSITORY}:v1.23.0", "v1.23.0"],
 )
-async def test_names_in_a_layout(tmp_path: Path, name: str) -> None:
+async def test_equivalent_image_names_match(tmp_path: Path, name: str) -> None:
     layout = Layout(tmp_path / "layout")
     layout.name(layout.index(layout.manifest([GOOD])), name)
     assert (await take(tmp_path)).image.reference == f"docker.io/{REPOSITORY}:v1.23.0"
@@ -173,14 +173,14 @@ async def test_names_in_a_layout(tmp_path: Path, name: str) -> None:
 @pytest.mark.parametrize(
     "name", [f"quay.io/{REPOSITORY}:v1.23.0", "other:v1.23.0", f"{REPOSITORY}:v1.23", "", "../x:v1.23.0"]
 )
-async def test_other_names_in_a_layout_do_not_count(tmp_path: Path, name: str) -> None:
+async def test_other_image_names_do_not_match(tmp_path: Path, name: str) -> None:
     layout = Layout(tmp_path / "layout")
     layout.name(layout.index(layout.manifest([GOOD])), name)
     with pytest.raises(RejectedError, match=f"has no docker.io/{REPOSITORY}:v1.23.0"):
         await take(tmp_path)
 
 
-async def test_a_full_name_counts_more_than_a_bare_tag(tmp_path: Path) -> None:
+async def test_full_name_takes_precedence_over_a_bare_tag(tmp_path: Path) -> None:
     layout = Layout(tmp_path / "layout")
     layout.name(layout.index(layout.manifest([tar(file(NAME, program(text=b"another")))])), "v1.23.0")
     layout.add(GOOD)
@@ -189,7 +189,7 @@ async def test_a_full_name_counts_more_than_a_bare_tag(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("which", ["index_digest", "manifest_digest"])
-async def test_a_pin_needs_no_name(tmp_path: Path, which: str) -> None:
+async def test_pinned_image_needs_no_name(tmp_path: Path, which: str) -> None:
     layout = Layout(tmp_path / "layout")
     layout.add(GOOD)
     source = LayoutSource(directory=layout.directory)
@@ -199,7 +199,7 @@ async def test_a_pin_needs_no_name(tmp_path: Path, which: str) -> None:
     assert (await take(tmp_path, pin=pin)).image.manifest_digest is not None
 
 
-async def test_a_pin_of_another_machines_manifest_is_refused(tmp_path: Path) -> None:
+async def test_pin_for_another_architecture_is_rejected(tmp_path: Path) -> None:
     layout = Layout(tmp_path / "layout")
     other = layout.manifest([tar(file(NAME, program("arm64")))], "arm64")
     layout.name(layout.index(layout.manifest([GOOD]), other))
@@ -207,7 +207,7 @@ async def test_a_pin_of_another_machines_manifest_is_refused(tmp_path: Path) -> 
         await take(tmp_path, pin=str(other["digest"]))
 
 
-async def test_a_layout_that_is_not_there_is_named(tmp_path: Path) -> None:
+async def test_missing_layout_is_a_transient_error(tmp_path: Path) -> None:
     with pytest.raises(UnavailableError, match=f"There is no {tmp_path}/layout/index.json"):
         await take(tmp_path)
 
@@ -218,7 +218,7 @@ def archive_of(layout: Path, place: Path) -> ArchiveSource:
     return ArchiveSource(file=place)
 
 
-async def test_an_oci_archive_is_a_layout_in_a_tar(tmp_path: Path) -> None:
+async def test_oci_archive_is_read(tmp_path: Path) -> None:
     pin = Layout(tmp_path / "layout").add(GOOD, tar(file("big", bytes(3_000_000))))
     source = archive_of(tmp_path / "layout", tmp_path / "images.tar")
     done = await take(tmp_path, source, pin=pin)
@@ -227,7 +227,7 @@ async def test_an_oci_archive_is_a_layout_in_a_tar(tmp_path: Path) -> None:
 
 
 def docker_archive(place: Path, layers: list[bytes], **changes: object) -> ArchiveSource:
-    """What `docker save` wrote before it wrote layouts; the second and later layers are links, as for equal ones."""
+    """Write an archive in the legacy `docker save` format, with layers as symlinks as Docker uses for duplicates."""
     digests = [f"sha256:{sha256(layer).hexdigest()}" for layer in layers]
     config = {"architecture": "amd64", "os": "linux", "rootfs": {"type": "layers", "diff_ids": digests}}
     names = [f"{number}/layer.tar" for number in range(len(layers))]
@@ -239,7 +239,7 @@ def docker_archive(place: Path, layers: list[bytes], **changes: object) -> Archi
     return ArchiveSource(file=place)
 
 
-async def test_a_docker_archive(tmp_path: Path) -> None:
+async def test_docker_archive_is_read_but_cannot_be_pinned(tmp_path: Path) -> None:
     source = docker_archive(tmp_path / "saved.tar", [tar(file(NAME, b"old")), GOOD])
     done = await take(tmp_path, source)
     assert done.image.manifest_digest is None
@@ -260,7 +260,7 @@ async def test_a_docker_archive(tmp_path: Path) -> None:
         ({"Config": 5}, "manifest.json of Archive .* cannot be read"),
     ],
 )
-async def test_broken_docker_archives(tmp_path: Path, changes: dict[str, object], reason: str) -> None:
+async def test_corrupt_docker_archive_is_rejected(tmp_path: Path, changes: dict[str, object], reason: str) -> None:
     source = docker_archive(tmp_path / "saved.tar", [tar(file(NAME, program(text=b"old"))), GOOD], **changes)
     before = tree(tmp_path)
     with pytest.raises(RejectedError, match=reason):
@@ -268,7 +268,7 @@ async def test_broken_docker_archives(tmp_path: Path, changes: dict[str, object]
     assert tree(tmp_path) == before
 
 
-async def test_archives_that_are_none(tmp_path: Path) -> None:
+async def test_missing_or_invalid_archive_is_reported(tmp_path: Path) -> None:
     place = tmp_path / "images.tar"
     source = ArchiveSource(file=place)
     with pytest.raises(UnavailableError, match=f"There is no {place}"):
@@ -284,7 +284,7 @@ async def test_archives_that_are_none(tmp_path: Path) -> None:
         await take(tmp_path, source)
 
 
-async def test_the_demos_writer_makes_the_same_bytes_every_time(tmp_path: Path) -> None:
+async def test_demo_layout_writer_is_deterministic(tmp_path: Path) -> None:
     keadm = tmp_path / "keadm"
     keadm.write_bytes(program())
     files: Files = {KEADM: (keadm, 0o755), "/usr/local/bin/edgecore": (b"#!/bin/sh\n", 0o755)}
@@ -299,7 +299,7 @@ async def test_the_demos_writer_makes_the_same_bytes_every_time(tmp_path: Path) 
     assert (tmp_path / "out" / "keadm").read_bytes() == program("arm")
 
 
-async def test_the_demos_writer_keeps_other_images_and_replaces_its_own(tmp_path: Path) -> None:
+async def test_demo_layout_writer_replaces_only_the_same_tag(tmp_path: Path) -> None:
     layout = tmp_path / "layout"
     for tag, text in (("v1.22.0", b"old"), ("v1.23.0", b"first"), ("v1.23.0", b"second")):
         write_layout(layout, REPOSITORY, tag, {"amd64": {KEADM: (program(text=text), 0o755)}})
@@ -308,15 +308,15 @@ async def test_the_demos_writer_keeps_other_images_and_replaces_its_own(tmp_path
         assert (tmp_path / "out" / "keadm").read_bytes() == program(text=text)
 
 
-def test_importing_the_client_brings_no_http(tmp_path: Path) -> None:
-    """The edge process must start fast and stay small (performance.md)."""
+def test_import_does_not_load_httpx_or_zstandard(tmp_path: Path) -> None:
+    """The edge process must start quickly and use little memory."""
     code = "import sys, modules.upgrader.images; print(sorted({'httpx', 'zstandard'} & set(sys.modules)))"
     root = Path(__file__).parents[4]
     done = subprocess.run([sys.executable, "-c", code], cwd=root, capture_output=True, text=True, check=True)
     assert done.stdout == "[]\n"
 
 
-def test_resolving_from_a_layout_brings_no_http_either(tmp_path: Path) -> None:
+def test_layout_fetch_does_not_load_httpx_or_zstandard(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(GOOD)
     code = (
         "import sys, anyio; from pathlib import Path; from modules.upgrader.images import *\n"

@@ -1,4 +1,4 @@
-"""Which of an index' manifests is ours, and whether an image is what its labels say."""
+"""Tests selecting a platform's manifest from an index, and validating documents against their media types."""
 
 import pytest
 from hypothesis import given
@@ -20,7 +20,7 @@ from modules.upgrader.images.request import Limits
 
 
 def entry(platform: str, media_type: str = MANIFEST_TYPES[0]) -> Descriptor:
-    """`os/architecture/variant` as a descriptor whose digest is that text; "" has no platform."""
+    """Return a descriptor for `os/architecture/variant` with that text as its digest. "" means no platform."""
     system, architecture, variant = [*platform.split("/"), "", ""][:3]
     return Descriptor(media_type, platform, 1, Platform(architecture, system, variant) if platform else None)
 
@@ -52,7 +52,7 @@ CHOICES = [
 
 
 @pytest.mark.parametrize(("architecture", "there", "chosen"), CHOICES)
-def test_the_most_fitting_platform_is_chosen(architecture: str, there: str, chosen: str | None) -> None:
+def test_best_matching_platform_is_chosen(architecture: str, there: str, chosen: str | None) -> None:
     for entries in (there.split(" "), there.split(" ")[::-1]):
         index = Index(tuple(entry(platform) for platform in entries))
         if chosen is None:
@@ -62,18 +62,18 @@ def test_the_most_fitting_platform_is_chosen(architecture: str, there: str, chos
             assert choose(index, architecture).digest == chosen
 
 
-def test_the_first_of_two_equals_is_chosen() -> None:
+def test_first_of_equal_matches_is_chosen() -> None:
     first, second = entry("linux/amd64"), Descriptor(MANIFEST_TYPES[0], "other", 2, Platform("amd64", "linux"))
     assert choose(Index((first, second)), "amd64") is first
 
 
-def test_entries_that_are_no_images_are_passed_over() -> None:
+def test_non_image_entries_are_skipped() -> None:
     index = Index((entry("linux/amd64", "application/vnd.in-toto+json"), entry("linux/amd64")))
     assert choose(index, "amd64") is index.manifests[1]
 
 
 @given(st.sampled_from(["amd64", "arm64", "arm/v5", "arm/v6", "arm/v7", "arm", "386", "riscv64"]))
-def test_an_architecture_runs_itself_first(architecture: str) -> None:
+def test_own_architecture_ranks_first(architecture: str) -> None:
     best = acceptable(architecture)
     assert best[0][0] == architecture.partition("/")[0]
     assert len(set(best)) == len(best)
@@ -83,22 +83,22 @@ def test_an_architecture_runs_itself_first(architecture: str) -> None:
     ("kernel", "architecture"),
     [("x86_64", "amd64"), ("aarch64", "arm64"), ("armv7l", "arm/v7"), ("armv6l", "arm/v6"), ("riscv64", "riscv64")],
 )
-def test_the_kernels_names(kernel: str, architecture: str) -> None:
+def test_kernel_names_map_to_oci_architectures(kernel: str, architecture: str) -> None:
     assert architecture_of(kernel) == architecture
 
 
-def test_a_machine_without_images_is_refused() -> None:
+def test_unknown_machine_is_rejected() -> None:
     with pytest.raises(RejectedError, match="Machine 'vax' is none that images are built for"):
         architecture_of("vax")
 
 
 @pytest.mark.parametrize("declared", ["", "application/octet-stream", *INDEX_TYPES])
-def test_indexes_of_both_families(declared: str) -> None:
+def test_oci_and_docker_indexes_are_read(declared: str) -> None:
     assert isinstance(read_document(b'{"manifests": []}', declared), Index)
 
 
 @pytest.mark.parametrize("declared", MANIFEST_TYPES)
-def test_a_document_under_the_other_kinds_name_is_refused(declared: str) -> None:
+def test_mismatched_media_type_is_rejected(declared: str) -> None:
     with pytest.raises(RejectedError, match="not what its media type says"):
         read_document(b'{"manifests": []}', declared)
     body = f'{{"manifests": [], "mediaType": "{declared}"}}'.encode()
@@ -107,12 +107,12 @@ def test_a_document_under_the_other_kinds_name_is_refused(declared: str) -> None
 
 
 @given(st.binary(max_size=60) | st.sampled_from([b"{}", b"null", b"[]", b'{"layers": null}', b'{"manifests": [{}]}']))
-def test_any_bytes_are_a_document_or_refused(body: bytes) -> None:
+def test_arbitrary_bytes_are_parsed_or_rejected(body: bytes) -> None:
     try:
         read_document(body)
     except RejectedError as refused:
-        assert refused.reason.startswith("The image")  # noqa: PT017 - both outcomes are right
+        assert refused.reason.startswith("The image")  # noqa: PT017 - both outcomes are valid
 
 
-def test_limits_are_those_of_a_small_host() -> None:
+def test_default_limits_are_ordered() -> None:
     assert Limits().unpacked > Limits().download > Limits().file > Limits().document

@@ -1,4 +1,4 @@
-"""What a host's owner allows."""
+"""Tests the host's image policy."""
 
 import pytest
 
@@ -33,7 +33,7 @@ PIN = "sha256:" + "a" * 64
         ("kubeedge/x", (), False),
     ],
 )
-def test_patterns(image: str, allow: tuple[str, ...], allowed: bool) -> None:
+def test_allow_patterns(image: str, allow: tuple[str, ...], allowed: bool) -> None:
     if allowed:
         assert check_image(image, "", allow=allow, require_digest=False).name.endswith(image.partition(":v")[0])
         return
@@ -41,12 +41,12 @@ def test_patterns(image: str, allow: tuple[str, ...], allowed: bool) -> None:
         check_image(image, PIN, allow=allow, require_digest=False)
 
 
-def test_a_host_may_insist_on_a_digest() -> None:
+def test_require_digest_rejects_unpinned_images() -> None:
     with pytest.raises(RejectedError, match=r"only by digest .*imageDigestGatter"):
         check_image("", "", allow=KUBEEDGE_ONLY, require_digest=True)
     assert check_image("", PIN, allow=KUBEEDGE_ONLY, require_digest=True).host == "docker.io"
 
 
-def test_what_is_no_image_is_not_allowed_by_any_pattern() -> None:
+def test_invalid_image_name_matches_no_pattern() -> None:
     with pytest.raises(RejectedError, match="is not the name of an image"):
         check_image("a/../b", PIN, allow=("**/**",), require_digest=False)

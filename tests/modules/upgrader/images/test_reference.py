@@ -1,4 +1,4 @@
-"""Names of images: tables, KubeEdge's own vectors, laws."""
+"""Tests parsing image names, tags and digests, with tables and property tests."""
 
 import pytest
 from hypothesis import given
@@ -41,14 +41,14 @@ def test_images_are_normalised_as_docker_does(image: str, name: str) -> None:
         "٣/a", "a/" + "b" * 300, "$(id)/a", "h.example:123456/a", ":v1", "@",
     ],
 )  # fmt: skip
-def test_what_is_no_image_is_refused_in_a_sentence(image: str) -> None:
+def test_invalid_image_name_is_rejected(image: str) -> None:
     with pytest.raises(RejectedError, match="is not the name of an image; write one like") as caught:
         parse_repository(image)
     assert "\n" not in caught.value.reason
     assert len(caught.value.reason) < 400
 
 
-def test_docker_hub_is_spoken_to_at_its_own_address() -> None:
+def test_docker_hub_has_a_separate_address() -> None:
     assert parse_repository("a/b").address == "registry-1.docker.io"
     assert parse_repository("quay.io/a/b").address == "quay.io"
 
@@ -64,7 +64,7 @@ def test_docker_hub_is_spoken_to_at_its_own_address() -> None:
         ("v1.22.0-beta.0.2+abcdef", "v1.22.0-beta.0.2-abcdef"),
     ],
 )
-def test_a_version_has_one_tag(version: str, tag: str) -> None:
+def test_version_maps_to_a_tag(version: str, tag: str) -> None:
     assert tag_of(version) == tag
 
 
@@ -72,7 +72,7 @@ def test_a_version_has_one_tag(version: str, tag: str) -> None:
     "version",
     ["", "latest", "v1", "v1.2", "v1.2.3/../x", "v1.2.3\n", "v1.2.3 ", "v١.2.3", "v1.2.3-" + "a" * 130, "vv1.2.3"],
 )
-def test_what_is_no_version_has_no_tag(version: str) -> None:
+def test_invalid_version_has_no_tag(version: str) -> None:
     with pytest.raises(RejectedError):
         tag_of(version)
 
@@ -80,7 +80,7 @@ def test_what_is_no_version_has_no_tag(version: str) -> None:
 @pytest.mark.parametrize(
     "digest", ["", "sha256:", "a" * 64, "sha256:" + "a" * 63, "sha256:" + "g" * 64, "md5:" + "a" * 32, DIGEST + "\n"]
 )
-def test_only_sha256_digests_are_taken(digest: str) -> None:
+def test_only_sha256_digests_are_accepted(digest: str) -> None:
     with pytest.raises(RejectedError, match="is not a digest"):
         check_digest(digest)
     assert check_digest(DIGEST.upper().replace("SHA", "sha")) == DIGEST
@@ -95,14 +95,14 @@ HOST = st.from_regex(r"\A[a-z0-9]{1,8}\.[a-z]{2,5}(:[0-9]{2,4})?\Z")
     st.lists(PART, min_size=1, max_size=4),
     st.sampled_from(["", ":v1", ":v1.2.3-x", f"@{DIGEST}", f":v1@{DIGEST}"]),
 )
-def test_tag_and_digest_never_matter(host: str, parts: list[str], suffix: str) -> None:
+def test_tag_and_digest_are_ignored(host: str, parts: list[str], suffix: str) -> None:
     image = f"{host}/{'/'.join(parts)}"
     assert parse_repository(image + suffix).name == image
     assert parse_repository(parse_repository(image).name).name == image, "normalising twice changes nothing"
 
 
 @given(st.text(max_size=80))
-def test_any_text_is_parsed_or_refused(text: str) -> None:
+def test_arbitrary_text_is_parsed_or_rejected(text: str) -> None:
     try:
         repository = parse_repository(text)
     except RejectedError:

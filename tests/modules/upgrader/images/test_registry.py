@@ -1,4 +1,4 @@
-"""Registries: authentication, redirects, TLS, cuts, lies. Each test has a real HTTP server on loopback."""
+"""Tests the registry client against HTTP servers on loopback: authentication, redirects, TLS, resumption, bad data."""
 
 import asyncio
 import base64
@@ -56,7 +56,7 @@ async def pull(tmp_path: Path, registry: FakeRegistry, how: Access | None = None
 
 
 async def refusal(tmp_path: Path, registry: FakeRegistry, how: Access | None = None, **changes: str) -> str:
-    """Why it is refused; fails unless nothing was left."""
+    """Pull the image, assert that it is rejected without leaving files, and return the reason."""
     before = tree(tmp_path)
     with pytest.raises(RejectedError) as caught:
         await pull(tmp_path, registry, how, **changes)
@@ -66,7 +66,7 @@ async def refusal(tmp_path: Path, registry: FakeRegistry, how: Access | None = N
 
 
 def login(tmp_path: Path, address: str, password: str = "hive") -> Path:
-    """A file as `docker login` writes it."""
+    """Write a credentials file as `docker login` does, and return its path."""
     file = tmp_path / "config.json"
     auth = base64.b64encode(f"bee:{password}".encode()).decode()
     file.write_text(json.dumps({"auths": {address: {"auth": auth}}}))
@@ -82,7 +82,7 @@ def _is_layer(asked: Asked, answer: Answer) -> bool:
 
 
 def bearer(token: str, realm: str) -> Change:
-    """Asks for a bearer token and hands it out at `realm`'s path `/token/`."""
+    """Return a response hook that requires a bearer token and issues it at `{realm}/token/`."""
 
     def change(asked: Asked, answer: Answer) -> Answer:
         if asked.path.startswith("/token/"):
@@ -95,7 +95,7 @@ def bearer(token: str, realm: str) -> Change:
     return change
 
 
-async def test_an_image_is_found_and_its_file_placed(layout: Layout, tmp_path: Path) -> None:
+async def test_pull_installs_the_file(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         done = await pull(tmp_path, registry)
     assert (tmp_path / "out" / "keadm").read_bytes() == PROGRAM
@@ -109,7 +109,7 @@ def _config_size(layout: Layout, image: Resolved) -> int:
     return int(manifest["config"]["size"])
 
 
-async def test_looking_downloads_no_layer_and_writes_nothing(layout: Layout, tmp_path: Path) -> None:
+async def test_resolve_downloads_no_layer_and_writes_nothing(layout: Layout, tmp_path: Path) -> None:
     before = tree(tmp_path)
     async with FakeRegistry(layout.directory).running() as registry:
         found = await resolve(request(), [RegistrySource(host=registry.address)], access=access(registry))
@@ -120,7 +120,7 @@ async def test_looking_downloads_no_layer_and_writes_nothing(layout: Layout, tmp
 
 
 @pytest.mark.parametrize("which", ["index", "manifest"])
-async def test_a_pin_may_name_index_or_manifest(layout: Layout, tmp_path: Path, which: str) -> None:
+async def test_pin_may_be_an_index_or_manifest_digest(layout: Layout, tmp_path: Path, which: str) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         source = RegistrySource(host=registry.address)
         free = await resolve(request(), [source], access=access(registry))
@@ -130,7 +130,7 @@ async def test_a_pin_may_name_index_or_manifest(layout: Layout, tmp_path: Path, 
     assert f"/manifests/{pin}" in registry.requests("manifests")[-2 if which == "index" else -1].path
 
 
-async def test_a_tag_that_moves_between_check_and_use_has_no_effect(layout: Layout, tmp_path: Path) -> None:
+async def test_moved_tag_does_not_affect_a_pinned_pull(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         checked = await resolve(request(), [RegistrySource(host=registry.address)], access=access(registry))
         layout._entries.clear()
@@ -140,7 +140,7 @@ async def test_a_tag_that_moves_between_check_and_use_has_no_effect(layout: Layo
     assert done.image.manifest_digest == checked.manifest_digest
 
 
-async def test_a_wrong_pin_is_refused_and_both_digests_said(layout: Layout, tmp_path: Path) -> None:
+async def test_unknown_pin_error_names_both_digests(layout: Layout, tmp_path: Path) -> None:
     pin = "sha256:" + "5" * 64
     async with FakeRegistry(layout.directory).running() as registry:
         found = await resolve(request(), [RegistrySource(host=registry.address)], access=access(registry))
@@ -148,7 +148,7 @@ async def test_a_wrong_pin_is_refused_and_both_digests_said(layout: Layout, tmp_
     assert reason.endswith(f"nothing with the pinned digest {pin}; its tag v1.23.0 is {found.index_digest}.")
 
 
-async def test_a_registry_that_hands_out_something_else_for_a_pin(layout: Layout, tmp_path: Path) -> None:
+async def test_wrong_document_for_a_pin_is_rejected(layout: Layout, tmp_path: Path) -> None:
     pin = "sha256:" + "5" * 64
     other = layout.path(str(json.loads((layout.directory / "index.json").read_bytes())["manifests"][0]["digest"]))
 
@@ -160,7 +160,7 @@ async def test_a_registry_that_hands_out_something_else_for_a_pin(layout: Layout
         assert f"where {pin} is pinned" in await refusal(tmp_path, registry, pin=pin)
 
 
-async def test_a_missing_tag_is_refused(layout: Layout, tmp_path: Path) -> None:
+async def test_missing_tag_is_rejected(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         assert "has no such image" in await refusal(tmp_path, registry, version="v9.9.9")
 
@@ -178,7 +178,7 @@ async def test_bearer_tokens_are_fetched_and_sent(layout: Layout, tmp_path: Path
     assert token_request.headers.get("authorization") == expected
 
 
-async def test_a_token_that_expires_is_replaced(layout: Layout, tmp_path: Path) -> None:
+async def test_expired_token_is_replaced(layout: Layout, tmp_path: Path) -> None:
     tokens = iter(["first", "second"])
 
     async with FakeRegistry(layout.directory).running() as registry:
@@ -217,7 +217,7 @@ async def test_basic_authentication(layout: Layout, tmp_path: Path) -> None:
     assert (tmp_path / "out" / "keadm").exists()
 
 
-async def test_neither_password_nor_token_is_ever_logged(
+async def test_password_and_token_are_not_logged(
     layout: Layout, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)
@@ -241,14 +241,14 @@ CHALLENGES = [
 
 
 @pytest.mark.parametrize(("challenge", "reason"), CHALLENGES)
-async def test_challenges_that_lead_nowhere(layout: Layout, tmp_path: Path, challenge: str, reason: str) -> None:
+async def test_unusable_challenge_is_rejected(layout: Layout, tmp_path: Path, challenge: str, reason: str) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = lambda *_: Answer(401, {"WWW-Authenticate": challenge} if challenge else {})
         assert reason in await refusal(tmp_path, registry)
 
 
 @pytest.mark.parametrize("body", [b"", b"[]", b'{"token": ""}', b'{"token": "a\\r\\nX: y"}', b'{"x":' + b"[" * 9999])
-async def test_token_servers_that_hand_out_no_token(layout: Layout, tmp_path: Path, body: bytes) -> None:
+async def test_invalid_token_response_is_rejected(layout: Layout, tmp_path: Path, body: bytes) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         realm = f'Bearer realm="http://{registry.address}/token/"'
         registry.change = lambda asked, _: (
@@ -257,8 +257,8 @@ async def test_token_servers_that_hand_out_no_token(layout: Layout, tmp_path: Pa
         assert "something that is no token" in await refusal(tmp_path, registry)
 
 
-async def test_an_authorisation_stays_with_its_registry(layout: Layout, tmp_path: Path) -> None:
-    """Blobs are often stored elsewhere: the storage must not see the token."""
+async def test_authorization_is_not_forwarded_on_redirect(layout: Layout, tmp_path: Path) -> None:
+    """Registries often redirect blobs to a storage service, which must not receive the token."""
     async with (
         FakeRegistry(layout.directory).running() as registry,
         FakeRegistry(layout.directory).running() as storage,
@@ -278,7 +278,7 @@ async def test_an_authorisation_stays_with_its_registry(layout: Layout, tmp_path
     assert all(asked.headers["authorization"] == "Bearer t0ken" for asked in registry.requests("blobs"))
 
 
-async def test_a_storage_that_asks_for_credentials_gets_none(layout: Layout, tmp_path: Path) -> None:
+async def test_redirect_target_gets_no_credentials(layout: Layout, tmp_path: Path) -> None:
     async with (
         FakeRegistry(layout.directory).running() as registry,
         FakeRegistry(layout.directory).running() as storage,
@@ -290,7 +290,7 @@ async def test_a_storage_that_asks_for_credentials_gets_none(layout: Layout, tmp
     assert not any("authorization" in asked.headers for asked in storage.asked)
 
 
-async def test_a_storage_cannot_send_our_password_to_a_token_server_of_its_own(layout: Layout, tmp_path: Path) -> None:
+async def test_redirect_target_cannot_name_a_token_server(layout: Layout, tmp_path: Path) -> None:
     async with (
         FakeRegistry(layout.directory).running() as registry,
         FakeRegistry(layout.directory).running() as storage,
@@ -314,14 +314,16 @@ REDIRECTS = [
 
 
 @pytest.mark.parametrize(("location", "reason"), REDIRECTS)
-async def test_redirects_that_are_not_followed(layout: Layout, tmp_path: Path, location: str, reason: str) -> None:
+async def test_unsafe_or_endless_redirect_is_rejected(
+    layout: Layout, tmp_path: Path, location: str, reason: str
+) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = lambda *_: Answer(302, {"Location": location})
         assert reason in await refusal(tmp_path, registry)
     assert len(registry.asked) < 10
 
 
-async def test_plain_http_is_never_spoken_to_a_registry_that_is_not_listed(layout: Layout, tmp_path: Path) -> None:
+async def test_plain_http_requires_an_allowlist_entry(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         with pytest.raises(UnavailableError, match="cannot be reached"):
             await pull(tmp_path, registry, access(connect_timeout=0.2))
@@ -334,7 +336,7 @@ def tls(authority: trustme.CA, *names: str) -> ssl.SSLContext:
     return context
 
 
-async def test_an_own_authority_is_trusted_and_no_other(layout: Layout, tmp_path: Path) -> None:
+async def test_certificate_must_match_the_ca_file_and_host(layout: Layout, tmp_path: Path) -> None:
     authority, ca_file = trustme.CA(), tmp_path / "ca.crt"
     authority.cert_pem.write_to_path(str(ca_file))
     async with FakeRegistry(layout.directory).running(tls(authority, "127.0.0.1")) as registry:
@@ -347,14 +349,14 @@ async def test_an_own_authority_is_trusted_and_no_other(layout: Layout, tmp_path
     assert registry.asked == []
 
 
-async def test_a_broken_ca_file_is_named(layout: Layout, tmp_path: Path) -> None:
+async def test_unreadable_ca_file_is_reported(layout: Layout, tmp_path: Path) -> None:
     (tmp_path / "ca.crt").write_text("nonsense")
     async with FakeRegistry(layout.directory).running() as registry:
         for ca_file in (tmp_path / "ca.crt", tmp_path / "none.crt"):
             assert f"{ca_file} cannot be read" in await refusal(tmp_path, registry, access(ca_file=ca_file))
 
 
-async def test_https_does_not_lead_to_http(layout: Layout, tmp_path: Path) -> None:
+async def test_redirect_from_https_to_http_is_rejected(layout: Layout, tmp_path: Path) -> None:
     authority, ca_file = trustme.CA(), tmp_path / "ca.crt"
     authority.cert_pem.write_to_path(str(ca_file))
     async with FakeRegistry(layout.directory).running(tls(authority, "127.0.0.1")) as registry:
@@ -362,7 +364,7 @@ async def test_https_does_not_lead_to_http(layout: Layout, tmp_path: Path) -> No
         assert "without TLS" in await refusal(tmp_path, registry, access(ca_file=ca_file))
 
 
-async def test_a_cut_transfer_is_resumed_where_it_stopped(layout: Layout, tmp_path: Path) -> None:
+async def test_interrupted_transfer_is_resumed(layout: Layout, tmp_path: Path) -> None:
     cuts = iter([1_000_000, 700_001, 1, 900_000])
 
     def change(_: Asked, answer: Answer) -> Answer:
@@ -378,7 +380,7 @@ async def test_a_cut_transfer_is_resumed_where_it_stopped(layout: Layout, tmp_pa
     assert done.received == done.image.size, "no byte came twice"
 
 
-async def test_a_later_call_goes_on_where_an_earlier_one_gave_up(layout: Layout, tmp_path: Path) -> None:
+async def test_later_call_resumes_a_failed_download(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
 
         def dying(_: Asked, answer: Answer) -> Answer:
@@ -401,7 +403,7 @@ async def test_a_later_call_goes_on_where_an_earlier_one_gave_up(layout: Layout,
     assert not (tmp_path / "work").exists()
 
 
-async def test_a_mirror_hands_over_to_the_registry_in_the_middle_of_a_layer(layout: Layout, tmp_path: Path) -> None:
+async def test_next_source_resumes_a_mirrors_partial_layer(layout: Layout, tmp_path: Path) -> None:
     async with (
         FakeRegistry(layout.directory).running() as mirror,
         FakeRegistry(layout.directory).running() as registry,
@@ -419,7 +421,7 @@ async def test_a_mirror_hands_over_to_the_registry_in_the_middle_of_a_layer(layo
     assert (tmp_path / "out" / "keadm").read_bytes() == PROGRAM
 
 
-async def test_damage_in_what_was_kept_is_noticed_and_mended(layout: Layout, tmp_path: Path) -> None:
+async def test_corrupt_partial_download_is_restarted(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
 
         def dying(_: Asked, answer: Answer) -> Answer:
@@ -436,7 +438,7 @@ async def test_damage_in_what_was_kept_is_noticed_and_mended(layout: Layout, tmp
     assert (tmp_path / "out" / "keadm").read_bytes() == PROGRAM
 
 
-async def test_what_another_image_left_is_dropped(layout: Layout, tmp_path: Path) -> None:
+async def test_partial_download_of_another_image_is_deleted(layout: Layout, tmp_path: Path) -> None:
     (tmp_path / "work").mkdir()
     (tmp_path / "work" / f"sha256-{'0' * 64}.part").write_bytes(b"x" * 1000)
     async with FakeRegistry(layout.directory).running() as registry:
@@ -444,7 +446,7 @@ async def test_what_another_image_left_is_dropped(layout: Layout, tmp_path: Path
     assert not (tmp_path / "work").exists()
 
 
-async def test_a_symlink_in_the_work_directory_is_not_followed(layout: Layout, tmp_path: Path) -> None:
+async def test_symlink_in_the_work_directory_is_not_followed(layout: Layout, tmp_path: Path) -> None:
     precious = tmp_path / "precious"
     precious.write_bytes(b"x" * 10)
     documents = [path.read_bytes() for path in layout.directory.glob("blobs/sha256/*")]
@@ -459,7 +461,7 @@ async def test_a_symlink_in_the_work_directory_is_not_followed(layout: Layout, t
     assert precious.read_bytes() == b"x" * 10
 
 
-async def test_a_server_that_knows_no_ranges_starts_over(layout: Layout, tmp_path: Path) -> None:
+async def test_download_restarts_without_range_support(layout: Layout, tmp_path: Path) -> None:
     cuts = iter([1_500_000])
 
     def change(asked: Asked, _: Answer) -> Answer:
@@ -473,7 +475,7 @@ async def test_a_server_that_knows_no_ranges_starts_over(layout: Layout, tmp_pat
     assert done.received == done.image.size + 1_500_000
 
 
-async def test_a_server_that_answers_another_range_is_not_believed(layout: Layout, tmp_path: Path) -> None:
+async def test_wrong_content_range_is_an_error(layout: Layout, tmp_path: Path) -> None:
     cuts = iter([1_500_000])
 
     def change(asked: Asked, answer: Answer) -> Answer:
@@ -518,7 +520,7 @@ LIES: list[tuple[Change, str]] = [
 
 
 @pytest.mark.parametrize(("lie", "reason"), LIES, ids=[lie.__name__ for lie, _ in LIES])
-async def test_a_layer_that_is_not_what_its_manifest_names(
+async def test_layer_that_differs_from_its_descriptor_is_rejected(
     layout: Layout, tmp_path: Path, lie: Change, reason: str
 ) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
@@ -527,7 +529,7 @@ async def test_a_layer_that_is_not_what_its_manifest_names(
         assert registry.sent < 1.1 * len(PROGRAM), "a lie is not asked for again"
 
 
-async def test_a_layer_that_ends_early_without_a_word_is_a_cut(layout: Layout, tmp_path: Path) -> None:
+async def test_early_eof_without_content_length_is_resumed(layout: Layout, tmp_path: Path) -> None:
     def change(_: Asked, answer: Answer) -> Answer:
         answer.length, answer.cut_after = -1, 1_000_000
         return answer
@@ -539,7 +541,7 @@ async def test_a_layer_that_ends_early_without_a_word_is_a_cut(layout: Layout, t
 
 
 def respaced(_: Asked, answer: Answer) -> Answer:
-    """The same JSON in other bytes."""
+    """Change the JSON's whitespace and drop the digest header."""
     answer.body = answer.body.replace(b": ", b":\t", 1)
     answer.headers.pop("Docker-Content-Digest", None)
     return answer
@@ -564,9 +566,7 @@ async def test_manifests_and_configurations_are_verified(layout: Layout, tmp_pat
 
 
 @pytest.mark.parametrize("lie", [flipped, shorter, padded])
-async def test_a_tags_document_must_have_the_digest_that_it_is_announced_with(
-    layout: Layout, tmp_path: Path, lie: Change
-) -> None:
+async def test_document_must_match_the_digest_header(layout: Layout, tmp_path: Path, lie: Change) -> None:
     def change(asked: Asked, answer: Answer) -> Answer:
         stated = dict(answer.headers)
         answer = lie(asked, answer) if "/manifests/v" in asked.path else answer
@@ -578,14 +578,14 @@ async def test_a_tags_document_must_have_the_digest_that_it_is_announced_with(
         assert "the digest it was announced with" in await refusal(tmp_path, registry)
 
 
-async def test_a_manifest_without_end_is_cut_short(layout: Layout, tmp_path: Path) -> None:
+async def test_oversized_manifest_is_rejected(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = lambda *_: Answer(200, {}, b" " * (5 << 20), length=-1)
         assert "more than the 4,194,304 bytes" in await refusal(tmp_path, registry)
 
 
 @pytest.mark.parametrize("status", [429, 500, 503, 504])
-async def test_what_may_pass_is_tried_again_and_then_said(layout: Layout, tmp_path: Path, status: int) -> None:
+async def test_transient_status_is_retried(layout: Layout, tmp_path: Path, status: int) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = lambda *_: Answer(status, {"Retry-After": "0"})
         with pytest.raises(UnavailableError, match=f"not able to answer now .HTTP {status}.") as caught:
@@ -599,21 +599,21 @@ async def test_what_may_pass_is_tried_again_and_then_said(layout: Layout, tmp_pa
 
 
 @pytest.mark.parametrize("status", [400, 403, 405, 451, 501])
-async def test_what_does_not_pass_is_asked_once(layout: Layout, tmp_path: Path, status: int) -> None:
+async def test_permanent_status_is_not_retried(layout: Layout, tmp_path: Path, status: int) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = lambda *_: Answer(status)
         assert f"HTTP {status}" in await refusal(tmp_path, registry)
     assert len(registry.asked) == 1
 
 
-async def test_no_registry_at_all_may_pass(layout: Layout, tmp_path: Path) -> None:
+async def test_unreachable_registry_is_a_transient_error(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         pass
     with pytest.raises(UnavailableError, match=f"Registry {registry.address} cannot be reached"):
         await pull(tmp_path, registry)
 
 
-async def test_silence_is_a_cut(layout: Layout, tmp_path: Path) -> None:
+async def test_stalled_transfer_is_retried(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         never = asyncio.Event()
 
@@ -627,7 +627,7 @@ async def test_silence_is_a_cut(layout: Layout, tmp_path: Path) -> None:
     assert (tmp_path / "out" / "keadm").exists()
 
 
-async def test_cancelling_keeps_what_came_and_places_nothing(layout: Layout, tmp_path: Path) -> None:
+async def test_cancellation_keeps_the_download_and_installs_nothing(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         never, waiting = asyncio.Event(), asyncio.Event()
         cuts = iter([1_234_567])
@@ -650,7 +650,7 @@ async def test_cancelling_keeps_what_came_and_places_nothing(layout: Layout, tmp
     assert [file.stat().st_size for file in (tmp_path / "work").iterdir()] == [1_234_567]
 
 
-async def test_mirrors_come_first_and_all_failures_are_told(layout: Layout, tmp_path: Path) -> None:
+async def test_sources_are_tried_in_order_and_all_errors_reported(layout: Layout, tmp_path: Path) -> None:
     empty = Layout(tmp_path / "empty")
     empty.write_index()
     async with (
@@ -677,7 +677,7 @@ async def test_mirrors_come_first_and_all_failures_are_told(layout: Layout, tmp_
     assert done.image.reference == "docker.io/kubeedge/installation-package:v1.23.0"
 
 
-async def test_one_source_that_may_recover_makes_the_failure_pass(layout: Layout, tmp_path: Path) -> None:
+async def test_combined_error_of_unavailable_sources_is_transient(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = lambda *_: Answer(503)
         with pytest.raises(UnavailableError, match=r"There is no .*HTTP 503"):
@@ -689,8 +689,8 @@ async def test_one_source_that_may_recover_makes_the_failure_pass(layout: Layout
             )
 
 
-async def test_the_loop_is_never_blocked(tmp_path: Path) -> None:
-    """While 24 MB are verified and unpacked, another task is served all the time."""
+async def test_fetch_does_not_block_the_event_loop(tmp_path: Path) -> None:
+    """Another task keeps running while 24 MB are verified and extracted."""
     layout = Layout(tmp_path / "layout")
     layout.add(tar(file(KEADM.lstrip("/"), program(text=random.Random(2).randbytes(8_000_000) * 3))))
     longest = 0.0
@@ -704,7 +704,7 @@ async def test_the_loop_is_never_blocked(tmp_path: Path) -> None:
             longest, last = max(longest, now - last), now
 
     async with FakeRegistry(layout.directory).running() as registry, anyio.create_task_group() as group:
-        await pull(tmp_path, registry)  # httpx is imported, the server has read its file
+        await pull(tmp_path, registry)  # Warm up, so that imports are not measured.
         group.start_soon(watch)
         await take(tmp_path, access(), LayoutSource(directory=layout.directory))
         group.cancel_scope.cancel()

@@ -1,4 +1,4 @@
-"""The tar reader: agrees with the standard library on good archives, refuses the others."""
+"""Tests that the tar reader agrees with the standard library on valid archives and rejects invalid ones."""
 
 import io
 import tarfile
@@ -24,7 +24,7 @@ Seen = list[tuple[str, str, str, bytes]]
 
 
 def slowly(data: bytes, step: int) -> Callable[[int], bytes]:
-    """A stream that gives at most `step` bytes at a time."""
+    """Return a reader that yields at most `step` bytes per call."""
     stream = io.BytesIO(data)
     return lambda count: stream.read(min(count, step))
 
@@ -65,7 +65,7 @@ ENTRY = st.one_of(
     st.sampled_from([tarfile.PAX_FORMAT, tarfile.GNU_FORMAT]),
     st.sampled_from([1, 7, 511, 512, 513, 1 << 20]),
 )
-def test_good_archives_read_as_the_standard_library_reads_them(entries: list[Entry], how: int, step: int) -> None:
+def test_valid_archives_match_the_standard_library(entries: list[Entry], how: int, step: int) -> None:
     data = tar(*entries, format_=how)
     assert [(n.rstrip("/"), *rest) for n, *rest in read(data, step)] == by_standard_library(data)
 
@@ -76,30 +76,30 @@ def test_ustar_prefixes_are_joined() -> None:
     assert read(data) == [(name, "file", "", b"x")]
 
 
-def test_an_unread_member_is_passed_over() -> None:
+def test_unread_member_is_skipped() -> None:
     data = tar(file("a", b"x" * 70_000), file("b", b"y"))
     assert [member.name for member in TarReader(slowly(data, 4096))] == ["a", "b"]
 
 
 @given(st.binary(max_size=2000))
-def test_any_bytes_are_read_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_are_read_or_rejected(data: bytes) -> None:
     with_end = [data, tar(file("a", b"x" * 600))[:-BLOCK] + data]
     for one in with_end:
         try:
             read(one)
         except RejectedError as refused:
-            assert refused.reason.startswith("A layer of the image")  # noqa: PT017 - both outcomes are right
+            assert refused.reason.startswith("A layer of the image")  # noqa: PT017 - both outcomes are valid
 
 
 @given(st.integers(min_value=1, max_value=2 * BLOCK + 699))
-def test_an_archive_cut_inside_an_entry_is_refused(length: int) -> None:
+def test_truncated_entry_is_rejected(length: int) -> None:
     data = tar(file("a", b"x" * 700))
     assert data[BLOCK : BLOCK + 700] == b"x" * 700
     with pytest.raises(RejectedError, match="is cut off"):
         read(data[:length] if length % BLOCK else data[: length + 1])
 
 
-def test_an_archive_without_its_end_mark_is_read() -> None:
+def test_archive_without_an_end_marker_is_read() -> None:
     whole = tar(file("a", b"x" * BLOCK))
     assert len(read(whole[: 2 * BLOCK])) == 1
     assert len(read(whole[: 3 * BLOCK])) == 1, "one of the two empty blocks is enough"
@@ -148,12 +148,12 @@ LONG = header("././@LongLink", 4, b"L") + b"name" + bytes(508)
         (pax(record("path", "b")) + END, "in the middle of an entry"),
     ],
 )
-def test_what_can_be_read_in_two_ways_is_refused(data: bytes, reason: str) -> None:
+def test_malformed_or_ambiguous_archive_is_rejected(data: bytes, reason: str) -> None:
     with pytest.raises(RejectedError, match=reason):
         read(data)
 
 
-def test_negative_and_huge_binary_sizes_are_refused() -> None:
+def test_negative_and_huge_binary_sizes_are_rejected() -> None:
     for first in (b"\xff", b"\xc0", b"\xbf"):
         block = bytearray(ONE)
         block[124:136] = first + b"\xff" * 11
@@ -163,24 +163,24 @@ def test_negative_and_huge_binary_sizes_are_refused() -> None:
             read(bytes(block) + END)
 
 
-def test_a_large_binary_size_is_read() -> None:
+def test_large_binary_size_is_read() -> None:
     info = tarfile.TarInfo("big")
     info.size = 10 << 30
     reader = TarReader(slowly(info.tobuf(tarfile.GNU_FORMAT), 512))
     assert next(iter(reader)).size == 10 << 30
 
 
-def test_harmless_extended_headers_change_nothing() -> None:
+def test_irrelevant_pax_records_are_ignored() -> None:
     data = pax(record("comment", "made by git"), b"g") + pax(record("mtime", "1.5")) + ONE + END
     assert read(data) == [("a", "file", "", b"")]
 
 
-def test_extended_headers_name_their_entry_only() -> None:
+def test_pax_header_applies_to_one_entry() -> None:
     data = pax(record("path", "long") + record("size", "3")) + ONE + b"abc" + bytes(509) + header("b", 0) + END
     assert read(data) == [("long", "file", "", b"abc"), ("b", "file", "", b"")]
 
 
-def test_sparse_files_of_both_formats_are_told() -> None:
+def test_both_sparse_formats_are_detected() -> None:
     new = pax(record("GNU.sparse.major", "1") + record("GNU.sparse.name", "s")) + ONE + END
     assert read(new) == [("s", "sparse", "", b"")]
     block = bytearray(header("old", 5, b"S"))
@@ -192,11 +192,11 @@ def test_sparse_files_of_both_formats_are_told() -> None:
     assert read(old) == [("old", "sparse", "", b"abcde"), ("a", "file", "", b"")]
 
 
-def test_unknown_kinds_are_passed_over_with_their_data() -> None:
+def test_unknown_entry_type_is_read_as_special() -> None:
     data = header("vendor", 5, b"Z") + b"abcde" + bytes(507) + ONE + END
     assert [(name, kind) for name, kind, *_ in read(data)] == [("vendor", "special"), ("a", "file")]
 
 
-def test_links_have_no_data_whatever_their_header_says() -> None:
+def test_size_in_a_link_header_is_ignored() -> None:
     block = bytearray(header("l", 512, b"1"))
     assert [name for name, *_ in read(bytes(block) + ONE + END)] == ["l", "a"]
