@@ -1,4 +1,4 @@
-"""Local control on a real socket: who may ask, what is answered, and what does no harm."""
+"""Tests the control module on a real socket: access control, responses and handling of bad clients."""
 
 import asyncio
 import contextlib
@@ -40,7 +40,7 @@ def place(tmp_path: Path) -> Path:
 
 @contextlib.asynccontextmanager
 async def serving(place: Path, **settings: object) -> AsyncIterator[Peers]:
-    """The module, with somebody who knows an answer to everything."""
+    """Run the module with fake peers that answer all its requests."""
     async with alone(Control(Config(patience=Duration(1), **settings), place)) as peers:  # type: ignore[arg-type]
         peers.answer(LookAtHost, lambda _: NODE)
         peers.answer(ListAttempts, lambda _: IN_HAND)
@@ -52,7 +52,7 @@ async def serving(place: Path, **settings: object) -> AsyncIterator[Peers]:
 
 
 async def until(condition: Callable[[], bool], what: str) -> None:
-    """Wait for it; say what did not come."""
+    """Wait up to ten seconds for a condition, and fail naming `what` otherwise."""
     end = asyncio.get_running_loop().time() + 10
     while not condition():
         assert asyncio.get_running_loop().time() < end, f"{what} did not come"
@@ -60,14 +60,14 @@ async def until(condition: Callable[[], bool], what: str) -> None:
 
 
 async def answer(place: Path, question: Question) -> dict[str, object]:
-    """As a program would see it."""
+    """Send a request and return the response as plain JSON data."""
     found = await asyncio.to_thread(asked, place, question)
     shown: dict[str, object] = json.loads(msgspec.json.encode(found))
     return shown
 
 
 async def said(place: Path, data: bytes, *, then_end: bool = False) -> str:
-    """What comes back for these bytes."""
+    """Send raw bytes and return the response."""
     reader, writer = await asyncio.open_unix_connection(place)
     with contextlib.suppress(ConnectionError):
         writer.write(data)
@@ -75,7 +75,7 @@ async def said(place: Path, data: bytes, *, then_end: bool = False) -> str:
             writer.write_eof()
         await writer.drain()
     got = b""
-    with contextlib.suppress(ConnectionError):  # it was sent away before all of it was read
+    with contextlib.suppress(ConnectionError):  # The server may close the connection before reading everything.
         async with asyncio.timeout(10):
             while piece := await reader.read(65536):
                 got += piece
@@ -83,7 +83,7 @@ async def said(place: Path, data: bytes, *, then_end: bool = False) -> str:
     return got.decode()
 
 
-async def test_it_gathers_what_the_others_know(place: Path) -> None:
+async def test_status_and_logs_come_from_the_other_modules(place: Path) -> None:
     async with serving(place):
         found = await answer(place, Status())
         assert found["node"] == {"service": "edgecore", "active": True, "pid": 812, "version": "v1.22.0"}
@@ -94,7 +94,7 @@ async def test_it_gathers_what_the_others_know(place: Path) -> None:
 
 
 @pytest.mark.long
-async def test_one_that_gives_no_answer_is_named_and_the_rest_is_told(place: Path) -> None:
+async def test_status_is_partial_if_a_module_times_out(place: Path) -> None:
     async with serving(place) as peers:
         peers.answer(LinkState, lambda _: asyncio.sleep(3))
         found = await answer(place, Status())
@@ -103,7 +103,7 @@ async def test_one_that_gives_no_answer_is_named_and_the_rest_is_told(place: Pat
         assert "link" not in found
 
 
-async def test_the_owners_word_reaches_the_upgrader_and_its_answer_the_owner(place: Path) -> None:
+async def test_decision_is_forwarded_and_its_result_returned(place: Path) -> None:
     async with serving(place) as peers:
         found = await answer(place, Decide(confirmed=False, job="north", reason="shift"))
         assert peers.all_of(OwnerDecides) == [OwnerDecides(confirmed=False, job="north", reason="shift")]
@@ -112,7 +112,7 @@ async def test_the_owners_word_reaches_the_upgrader_and_its_answer_the_owner(pla
         assert (await answer(place, Decide(confirmed=True)))["problem"] == "there are no valid upgrade tasks to execute"
 
 
-async def test_a_nonce_comes_back_with_the_version_and_the_kernel_says_whose_it_is(place: Path) -> None:
+async def test_hello_returns_nonce_version_and_peer_pid(place: Path) -> None:
     async with serving(place):
         line, peer = await asyncio.to_thread(ask, place, msgspec.json.encode(Hello(nonce="n1")), 5)
         found = json.loads(line)
@@ -121,7 +121,7 @@ async def test_a_nonce_comes_back_with_the_version_and_the_kernel_says_whose_it_
         assert peer.pid == os.getpid()
 
 
-# ---- what does no harm -------------------------------------------------------------------------------------------
+# ---- Bad clients ----------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -141,7 +141,7 @@ async def test_a_nonce_comes_back_with_the_version_and_the_kernel_says_whose_it_
         b"x" * 9000 + b"\n",
     ],
 )
-async def test_what_is_no_question_gets_a_sentence_and_does_nothing(place: Path, data: bytes) -> None:
+async def test_invalid_request_gets_an_error_and_has_no_effect(place: Path, data: bytes) -> None:
     async with serving(place) as peers:
         found = json.loads(await said(place, data))
         assert list(found) == ["problem"]
@@ -150,7 +150,7 @@ async def test_what_is_no_question_gets_a_sentence_and_does_nothing(place: Path,
         assert "node" in await answer(place, Status()), "and the next one is answered"
 
 
-async def test_ten_megabytes_are_not_kept(place: Path) -> None:
+async def test_oversized_request_is_not_buffered(place: Path) -> None:
     async with serving(place):
         before = Path("/proc/self/statm").read_text().split()[1]
         assert await said(place, b"x" * 10_000_000) in ("", '{"problem":"a question has at most 8192 bytes"}\n')
@@ -159,7 +159,7 @@ async def test_ten_megabytes_are_not_kept(place: Path) -> None:
         assert "node" in await answer(place, Status())
 
 
-async def test_who_says_nothing_is_sent_away_and_who_leaves_is_forgotten(place: Path) -> None:
+async def test_incomplete_request_times_out_or_is_dropped(place: Path) -> None:
     async with serving(place):
         assert await said(place, b'{"ask": "sta') == '{"problem":"no question came within 1 s"}\n'
         assert await said(place, b'{"ask": "sta', then_end=True) == ""
@@ -167,7 +167,7 @@ async def test_who_says_nothing_is_sent_away_and_who_leaves_is_forgotten(place: 
         assert "node" in await answer(place, Status())
 
 
-async def test_who_connects_again_and_again_keeps_nobody_out_for_long(place: Path) -> None:
+async def test_connection_limit_is_enforced_and_recovers(place: Path) -> None:
     async with serving(place):
         silent = [socket.socket(socket.AF_UNIX) for _ in range(60)]
         for one in silent:
@@ -182,7 +182,7 @@ async def test_who_connects_again_and_again_keeps_nobody_out_for_long(place: Pat
         assert "node" in await answer(place, Status())
 
 
-async def test_who_never_reads_the_answer_is_given_up(place: Path) -> None:
+async def test_client_that_never_reads_is_disconnected(place: Path) -> None:
     async with serving(place) as peers:
         peers.answer(ReadLogs, lambda _: LogLines(tuple("x" * 1000 for _ in range(2000))))
         with socket.socket(socket.AF_UNIX) as deaf:
@@ -193,11 +193,11 @@ async def test_who_never_reads_the_answer_is_given_up(place: Path) -> None:
 
 
 def serving_tasks() -> list[object]:
-    """Connections that are being served in this process."""
+    """Return the tasks that are serving connections in this process."""
     return [task for task in asyncio.all_tasks() if "Control._serve(" in repr(task.get_coro())]
 
 
-# ---- who may ask -------------------------------------------------------------------------------------------------
+# ---- Access control -------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -210,13 +210,11 @@ def serving_tasks() -> list[object]:
         (Peer(1, 999, frozenset({999})), None, True),
     ],
 )
-def test_root_the_agents_own_user_and_the_members_of_the_group_may_ask(
-    peer: Peer, group: int | None, allowed: bool
-) -> None:
+def test_root_own_user_and_group_members_are_allowed(peer: Peer, group: int | None, allowed: bool) -> None:
     assert may_ask(peer, 999, group) is allowed
 
 
-async def test_the_socket_is_its_owners_alone_unless_a_group_is_named(place: Path) -> None:
+async def test_socket_mode_depends_on_the_group_setting(place: Path) -> None:
     async with serving(place):
         assert stat.S_IMODE(place.stat().st_mode) == 0o600
     assert not place.exists(), "nothing is left when the agent has ended"
@@ -226,8 +224,8 @@ async def test_the_socket_is_its_owners_alone_unless_a_group_is_named(place: Pat
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
-async def test_a_stranger_who_gets_to_the_socket_is_told_who_may_ask() -> None:
-    with tempfile.TemporaryDirectory(prefix="beehive-control-") as folder:  # pytest's own folders are root's alone
+async def test_unauthorised_user_gets_an_error() -> None:
+    with tempfile.TemporaryDirectory(prefix="beehive-control-") as folder:  # pytest's directories are private to root.
         place = Path(folder) / "control.sock"
         Path(folder).chmod(0o755)
         async with serving(place) as peers:
@@ -239,7 +237,7 @@ async def test_a_stranger_who_gets_to_the_socket_is_told_who_may_ask() -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
-async def test_a_member_of_the_group_may_speak_and_nobody_else_gets_in() -> None:
+async def test_only_group_members_can_connect() -> None:
     group = next(one for one in grp.getgrall() if one.gr_gid not in (0, os.getegid()))
     with tempfile.TemporaryDirectory(prefix="beehive-control-") as folder:
         place = Path(folder) / "control.sock"
@@ -251,7 +249,7 @@ async def test_a_member_of_the_group_may_speak_and_nobody_else_gets_in() -> None
 
 
 async def asked_by(user: int, place: Path, *groups: int) -> str:
-    """What this user, who is in these groups too, is answered."""
+    """Send a confirmation as this user with these supplementary groups, and return the response."""
     code = (
         "import os, sys; from pathlib import Path; from beehive.unix_socket import ask\n"
         "os.setgroups([int(one) for one in sys.argv[3:]]); os.setgid(int(sys.argv[2])); os.setuid(int(sys.argv[2]))\n"
@@ -266,15 +264,15 @@ async def asked_by(user: int, place: Path, *groups: int) -> str:
     return out.decode()
 
 
-def test_a_group_that_is_not_there_is_a_fault_of_the_configuration(place: Path) -> None:
+def test_unknown_group_is_a_config_error(place: Path) -> None:
     with pytest.raises(ConfigError, match=r"control\.group: there is no group 'beekeepers'"):
         Control(Config(group="beekeepers"), place)
 
 
-# ---- its place ---------------------------------------------------------------------------------------------------
+# ---- Socket path ----------------------------------------------------------------------------------------------------
 
 
-async def test_what_a_killed_agent_left_is_replaced_and_what_a_living_one_serves_is_not(place: Path) -> None:
+async def test_stale_socket_is_replaced_but_a_live_one_is_not(place: Path) -> None:
     listen(place).close()
     assert place.exists()
     async with serving(place):
@@ -284,18 +282,18 @@ async def test_what_a_killed_agent_left_is_replaced_and_what_a_living_one_serves
         assert "node" in await answer(place, Status())
 
 
-async def test_a_second_agent_waits_visibly_and_takes_nothing(place: Path) -> None:
+async def test_second_agent_reports_that_the_socket_is_in_use(place: Path) -> None:
     async with serving(place), alone(Control(Config(), place)) as second:
         await until(lambda: "Another process serves" in second.module.waits_for, "the second one's words")
 
 
-async def test_a_long_path_is_no_obstacle(tmp_path: Path) -> None:
+async def test_long_socket_path_works(tmp_path: Path) -> None:
     place = tmp_path / ("long" * 30) / ("folder" * 20) / "control.sock"
     async with serving(place):
         assert "node" in await answer(place, Status())
 
 
-def test_nobody_there_is_said_in_a_sentence(tmp_path: Path) -> None:
+def test_missing_socket_raises_unavailable(tmp_path: Path) -> None:
     for place in (tmp_path / "nothing", tmp_path / "no" / "folder", tmp_path):
         with pytest.raises(UnavailableError, match=f"nobody answers at {place}"):
             ask(place, b"{}", 1.0)

@@ -1,4 +1,4 @@
-"""KubeEdge's own way to confirm: one path of HTTP on loopback, for programs of this host only."""
+"""Tests KubeEdge's HTTP confirmation endpoint, which serves only local programs."""
 
 import asyncio
 import socket
@@ -23,7 +23,7 @@ def free_port() -> int:
 
 
 async def spoken(port: int, text: str) -> str:
-    """What comes back; the server may need a moment to open."""
+    """Send a raw request and return the response, retrying until the server listens."""
     for _ in range(500):
         try:
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -39,7 +39,7 @@ async def spoken(port: int, text: str) -> str:
     return answer
 
 
-async def test_kubeedges_keadm_can_confirm_by_it_and_hears_kubeedges_words(tmp_path: Path) -> None:
+async def test_confirm_returns_kubeedges_responses(tmp_path: Path) -> None:
     port = free_port()
     async with alone(Control(Config(http=f"127.0.0.1:{port}"), tmp_path / "s")) as peers:
         peers.answer(OwnerDecides, lambda _: Decided(job="north", version="v1.23.0", confirmed=True))
@@ -66,7 +66,7 @@ async def test_kubeedges_keadm_can_confirm_by_it_and_hears_kubeedges_words(tmp_p
         ("x" * 20_000, ""),
     ],
 )
-async def test_anything_else_confirms_nothing(tmp_path: Path, text: str, status: str) -> None:
+async def test_other_requests_confirm_nothing(tmp_path: Path, text: str, status: str) -> None:
     port = free_port()
     async with alone(Control(Config(http=f"127.0.0.1:{port}"), tmp_path / "s")) as peers:
         try:
@@ -77,7 +77,7 @@ async def test_anything_else_confirms_nothing(tmp_path: Path, text: str, status:
         assert peers.said == []
 
 
-async def test_it_is_off_unless_it_is_asked_for(tmp_path: Path) -> None:
+async def test_endpoint_is_disabled_by_default(tmp_path: Path) -> None:
     async with alone(Control(Config(), tmp_path / "s")):
         listening = {
             line.split()[1] for line in Path("/proc/net/tcp").read_text().splitlines()[1:] if line.split()[3] == "0A"
@@ -88,7 +88,7 @@ async def test_it_is_off_unless_it_is_asked_for(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "address", ["0.0.0.0:10550", "10.0.0.1:10550", "127.0.0.1", "127.0.0.1:0", "127.0.0.1:x", ":1"]
 )
-def test_an_address_that_is_not_loopback_is_refused(address: str) -> None:
+def test_invalid_listen_address_is_rejected(address: str) -> None:
     with pytest.raises(ConfigError, match=r"control\.http: .* is not a loopback address"):
         loopback(address)
 
@@ -100,5 +100,5 @@ def test_an_address_that_is_not_loopback_is_refused(address: str) -> None:
         ("localhost.evil.example", False), ("[", False), ("[::1", True), ("10.0.0.1:1", False),
     ],
 )  # fmt: skip
-def test_what_is_a_loopback_name(text: str, good: bool) -> None:
+def test_is_loopback_name(text: str, good: bool) -> None:
     assert is_loopback_name(text) is good

@@ -1,4 +1,4 @@
-"""A whole agent as a process, asked by its owner's commands."""
+"""Tests the `beehive edge` commands against a real agent process."""
 
 import json
 import os
@@ -22,7 +22,7 @@ upgrader: {{root: {0}, serviceManager: process}}
 
 
 class Agent:
-    """`beehive --mode edge` on a folder."""
+    """A `beehive --mode edge` process whose host is a directory."""
 
     def __init__(self, folder: Path) -> None:
         self.file = folder / "edge.yaml"
@@ -43,7 +43,7 @@ class Agent:
 
 
 def spoil(folder: Path, how: str) -> None:
-    """What a bad disk, a bad hand or another version left."""
+    """Damage the journals as a faulty disk, a user or another version might."""
     journal = folder / "data" / "journal"
     if how == "a file in its place":
         journal.mkdir(parents=True)
@@ -72,7 +72,7 @@ def agent(tmp_path: Path) -> Iterator[Agent]:
 
 
 def seen(agent: Agent, capsys: pytest.CaptureFixture[str]) -> dict[str, object]:
-    """What the owner's command shows, once an agent answers."""
+    """Wait until the agent responds, and return the JSON output of `beehive edge status`."""
     deadline = time.monotonic() + 30
     while True:
         code = run(["edge", "status", "--config", str(agent.file), "-o", "json"])
@@ -85,9 +85,7 @@ def seen(agent: Agent, capsys: pytest.CaptureFixture[str]) -> dict[str, object]:
         time.sleep(0.05)
 
 
-def test_it_answers_from_its_socket_and_is_found_again_after_it_was_killed(
-    agent: Agent, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_commands_work_before_and_after_an_agent_restart(agent: Agent, capsys: pytest.CaptureFixture[str]) -> None:
     found = seen(agent, capsys)
     assert isinstance(found["link"], dict)
     assert found["link"]["trouble"] == "this host has not joined"
@@ -105,7 +103,7 @@ def test_it_answers_from_its_socket_and_is_found_again_after_it_was_killed(
 
 
 @pytest.mark.parametrize("how", ["empty", "half", "newer", "a folder", "a stranger's", "a file in its place"])
-def test_whatever_lies_in_its_journals_it_comes_up_stays_up_and_says_so(
+def test_agent_survives_and_reports_a_corrupt_journal(
     tmp_path: Path, how: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     spoil(tmp_path, how)
@@ -127,9 +125,7 @@ def test_whatever_lies_in_its_journals_it_comes_up_stays_up_and_says_so(
         assert one.end(signal.SIGTERM) == 0
 
 
-def test_many_who_ask_nothing_neither_end_it_nor_keep_its_descriptors(
-    agent: Agent, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_invalid_requests_leak_no_descriptors(agent: Agent, capsys: pytest.CaptureFixture[str]) -> None:
     import socket  # noqa: PLC0415
 
     seen(agent, capsys)

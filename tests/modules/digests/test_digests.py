@@ -1,4 +1,4 @@
-"""Look-ups over real TLS on loopback: good answers, and every way in which a registry may be hostile or broken."""
+"""Tests digest lookups over real TLS on loopback, with working, faulty and malicious registries."""
 
 import asyncio
 import contextlib
@@ -51,7 +51,7 @@ def sha(body: bytes) -> str:
 
 
 class Registry:
-    """Answers every request as it was told to, over TLS; keeps what it was asked."""
+    """A TLS server that answers every request with the given handler and records the requests."""
 
     def __init__(self, serve: Serve) -> None:
         self.requests: list[str] = []
@@ -92,7 +92,7 @@ async def looked_up(
         return await peers.ask(LookUpDigests(host=host, token=token, image="k/pack:old", version="v1.30.4+k3s1"))
 
 
-async def test_an_index_pins_each_of_its_linux_platforms(tmp_path: Path) -> None:
+async def test_index_pins_each_linux_platform(tmp_path: Path) -> None:
     registry = Registry(says("200 OK", INDEX, content_type=INDEX_TYPES[0], docker_content_digest=sha(INDEX)))
     async with registry.running() as host:
         found = await looked_up(host, tmp_path)
@@ -103,7 +103,7 @@ async def test_an_index_pins_each_of_its_linux_platforms(tmp_path: Path) -> None
     assert all(kind in request for kind in INDEX_TYPES + MANIFEST_TYPES)
 
 
-async def test_a_manifest_that_stands_alone_pins_both_usual_platforms(tmp_path: Path) -> None:
+async def test_single_manifest_pins_amd64_and_arm64(tmp_path: Path) -> None:
     registry = Registry(says("200 OK", MANIFEST, content_type=f"{MANIFEST_TYPES[1]}; charset=utf-8"))
     async with registry.running() as host:
         assert await looked_up(host, tmp_path, token="") == Digests(dict.fromkeys(("amd64", "arm64"), sha(MANIFEST)))
@@ -133,9 +133,7 @@ async def test_a_manifest_that_stands_alone_pins_both_usual_platforms(tmp_path: 
               content_type=INDEX_TYPES[0]), "more than 16 platforms", False),
     ],
 )  # fmt: skip
-async def test_what_cannot_be_believed_is_refused_with_a_sentence(
-    tmp_path: Path, serve: Serve, sentence: str, may_pass: bool
-) -> None:
+async def test_bad_response_yields_a_reason(tmp_path: Path, serve: Serve, sentence: str, may_pass: bool) -> None:
     registry = Registry(serve)
     async with registry.running() as host:
         found = await looked_up(host, tmp_path)
@@ -147,7 +145,7 @@ async def test_what_cannot_be_believed_is_refused_with_a_sentence(
     assert found.reason.isprintable()
 
 
-async def test_a_redirect_to_another_host_never_reaches_it(tmp_path: Path) -> None:
+async def test_redirect_is_not_followed(tmp_path: Path) -> None:
     elsewhere = Registry(says("200 OK", INDEX, content_type=INDEX_TYPES[0]))
     async with elsewhere.running() as other:
         registry = Registry(says("302 Found", location=f"https://{other}/v2/k/pack/manifests/v1"))
@@ -157,7 +155,7 @@ async def test_a_redirect_to_another_host_never_reaches_it(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("announced", [True, False], ids=["announced", "without end"])
-async def test_a_huge_body_is_left_where_it_is(tmp_path: Path, announced: bool) -> None:
+async def test_oversized_body_is_not_read(tmp_path: Path, announced: bool) -> None:
     sent = 0
 
     async def serve(writer: asyncio.StreamWriter) -> None:
@@ -176,7 +174,7 @@ async def test_a_huge_body_is_left_where_it_is(tmp_path: Path, announced: bool) 
 
 
 @pytest.mark.parametrize("begins", [True, False], ids=["drip by drip", "not at all"])
-async def test_a_slow_one_is_not_waited_for(tmp_path: Path, begins: bool) -> None:
+async def test_slow_registry_times_out(tmp_path: Path, begins: bool) -> None:
     async def serve(writer: asyncio.StreamWriter) -> None:
         if begins:
             writer.write(b"HTTP/1.1 200 OK\r\ncontent-length: 1000\r\n\r\n")
@@ -190,7 +188,7 @@ async def test_a_slow_one_is_not_waited_for(tmp_path: Path, begins: bool) -> Non
     assert found == NoDigests(f"registry {host} did not answer within 0.5 s", may_pass=True)
 
 
-async def test_one_that_takes_the_call_and_says_nothing_leaves_no_connection(tmp_path: Path) -> None:
+async def test_stalled_tls_handshake_closes_the_connection(tmp_path: Path) -> None:
     held: list[asyncio.StreamReader] = []
 
     async def mute(reader: asyncio.StreamReader, _: asyncio.StreamWriter) -> None:
@@ -204,7 +202,7 @@ async def test_one_that_takes_the_call_and_says_nothing_leaves_no_connection(tmp
             assert (await held[0].read())[:1] == b"\x16", "it was hung up on in the TLS handshake"
 
 
-async def test_a_cut_may_pass(tmp_path: Path) -> None:
+async def test_truncated_response_is_transient(tmp_path: Path) -> None:
     async def serve(writer: asyncio.StreamWriter) -> None:
         writer.write(b"HTTP/1.1 200 OK\r\ncontent-length: 1000\r\n\r\n{")
 
@@ -215,7 +213,7 @@ async def test_a_cut_may_pass(tmp_path: Path) -> None:
     assert found.reason.startswith(f"registry {host} cannot be reached: ")
 
 
-async def test_a_registry_that_is_not_there_may_come(tmp_path: Path) -> None:
+async def test_refused_connection_is_transient(tmp_path: Path) -> None:
     async with Registry(says("200 OK")).running() as host:
         pass
     found = await looked_up(host, tmp_path)
@@ -223,7 +221,7 @@ async def test_a_registry_that_is_not_there_may_come(tmp_path: Path) -> None:
     assert found.may_pass
 
 
-async def test_a_certificate_of_somebody_else_gets_no_token(tmp_path: Path) -> None:
+async def test_untrusted_registry_gets_no_token(tmp_path: Path) -> None:
     registry = Registry(says("200 OK", INDEX, content_type=INDEX_TYPES[0]))
     async with registry.running(trustme.CA()) as host:
         found = await looked_up(host, tmp_path)
@@ -233,7 +231,7 @@ async def test_a_certificate_of_somebody_else_gets_no_token(tmp_path: Path) -> N
     assert registry.requests == []
 
 
-async def test_who_is_not_listed_is_not_asked(tmp_path: Path) -> None:
+async def test_unlisted_registry_is_not_contacted(tmp_path: Path) -> None:
     registry = Registry(says("200 OK", INDEX, content_type=INDEX_TYPES[0]))
     async with registry.running() as host:
         for hosts in ((), ("registry.example.org",), (host.partition(":")[0],), (f"x{host}",)):
@@ -244,7 +242,7 @@ async def test_who_is_not_listed_is_not_asked(tmp_path: Path) -> None:
     assert registry.requests == []
 
 
-async def test_plain_http_is_never_spoken(tmp_path: Path) -> None:
+async def test_plain_http_is_never_used(tmp_path: Path) -> None:
     heard = bytearray()
 
     async def talk(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -259,13 +257,13 @@ async def test_plain_http_is_never_spoken(tmp_path: Path) -> None:
     assert TOKEN.encode() not in heard
 
 
-async def test_a_token_that_no_header_can_hold_is_refused(tmp_path: Path) -> None:
+async def test_non_ascii_token_is_rejected(tmp_path: Path) -> None:
     async with Registry(says("200 OK")).running() as host:
         found = await looked_up(host, tmp_path, token="ü\u2603")
     assert found == NoDigests("spec.imageDigestGatter.registryAPI: the token holds what no header can")
 
 
-async def test_one_that_hangs_does_not_hold_up_the_others(tmp_path: Path) -> None:
+async def test_hanging_lookup_does_not_block_others(tmp_path: Path) -> None:
     ca = tmp_path / "ca.pem"
     CA.cert_pem.write_to_path(str(ca))
 
@@ -283,21 +281,21 @@ async def test_one_that_hangs_does_not_hold_up_the_others(tmp_path: Path) -> Non
             found = await peers.ask(LookUpDigests(host=quick, token="", image="a/b", version="v1.0.0"), 3)
             assert isinstance(found, Digests)
             assert not first.done()
-            while not registry.requests:  # noqa: ASYNC110 - httpx never closes what is cancelled in its TLS handshake
+            while not registry.requests:  # noqa: ASYNC110 - httpx leaks connections cancelled mid-handshake
                 await asyncio.sleep(0.01)
             first.cancel()
 
 
-# ---- pure --------------------------------------------------------------------------------------------------------
+# ---- Pure functions -------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("image", "whole"), vector("rule_v1alpha1_image_repo").items())
-def test_repositories_are_read_as_docker_reads_them(image: str, whole: str) -> None:
-    """KubeEdge's own look-up loses the registry (spec/kubeedge.md 4.7); ours asks the one that the job names."""
+def test_repository_is_parsed_as_docker_does(image: str, whole: str) -> None:
+    """KubeEdge's lookup also drops the image's registry. Beehive queries the registry that the job names."""
     assert repository(image) == whole.partition("/")[2]
 
 
-def test_the_tag_is_made_from_the_version() -> None:
+def test_tag_is_derived_from_the_version() -> None:
     assert path("r.io:5000/a/b/c:v9@sha256:0", "1.12.1") == "/v2/a/b/c/manifests/v1.12.1"
 
 
@@ -319,6 +317,6 @@ def test_hosts_are_compared_exactly(listed: str, asked: str, allowed: bool) -> N
 
 
 @pytest.mark.parametrize("host", ["https://r.io", "r.io/path", "*.r.io", "", "u:p@r.io"])
-def test_what_is_no_host_is_refused_at_the_start(host: str) -> None:
+def test_invalid_host_is_a_config_error(host: str) -> None:
     with pytest.raises(ConfigError, match="hosts"):
         DigestsModule(Config(hosts=(host,)))

@@ -1,4 +1,4 @@
-"""An edge behind its uplink: the rules of its own taskmanager, and a host that a test plays."""
+"""A simulated edge host for edgehub tests: taskmanager's real state machine with steps controlled by the test."""
 
 import asyncio
 
@@ -12,17 +12,17 @@ from tests.fakes.alone import Peers
 
 
 class Host:
-    """`takes`: each step goes well after so many seconds; None: the test says how a step ended."""
+    """The simulated host. Each step succeeds after `takes` seconds; if that is None, the test ends each step."""
 
     def __init__(self, hub: Peers, takes: float | None = None) -> None:
         self.hub, self.record = hub, Record()
         self.begun: list[tuple[str, int, str]] = []
-        """Uid, attempt and name of each step that was to be run, in order."""
+        """The UID, attempt and name of each requested step, in order."""
         self._takes = takes
         self._at_work: set[asyncio.Task[None]] = set()
 
     async def listen(self) -> None:
-        """Hears what the uplink says, until it is cancelled."""
+        """Feed messages from edgehub to the state machine until cancelled."""
         while True:
             message = await self.hub.heard(Message, timeout=1e9)
             if isinstance(message, CloudReached | StartTask | CancelTask | ReportSeen):
@@ -48,6 +48,6 @@ class Host:
         await self.hear(StepDone(uid=run.uid, attempt=run.attempt, step=run.step, ok=True, to_version=version))
 
     async def has_told_all(self) -> bool:
-        """Neither the uplink nor taskmanager has a word that no cloud has seen."""
+        """Return whether no attempt is running and neither edgehub nor taskmanager has an unacknowledged report."""
         unseen = [one for one in (*self.record.finished, *self.record.refused) if not one.seen]
         return not (unseen or self.record.attempt or (await self.hub.ask(LinkState())).waiting)

@@ -1,4 +1,4 @@
-"""A host that has not joined says so, once for each reason, and goes on looking."""
+"""Tests that a host without an identity logs the reason once and keeps waiting for one."""
 
 import asyncio
 import logging
@@ -15,7 +15,7 @@ from tests.fakes.alone import alone
 pytestmark = pytest.mark.virtual_time
 
 
-async def test_a_host_that_has_not_joined_logs_it_once(
+async def test_missing_identity_is_logged_once(
     tmp_path: Path, world: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.WARNING, "beehive.edgehub")

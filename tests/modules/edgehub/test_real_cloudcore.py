@@ -1,6 +1,7 @@
-"""An edge at a real CloudCore, which acknowledges nothing and ends a node's turn only at a result that is final to it.
+"""Tests edgehub against a simulated KubeEdge CloudCore, which sends no acknowledgements.
 
-The hub runs with the rules of the edge's own taskmanager, which says again what no cloud has seen.
+CloudCore frees a node's slot only on a result that it considers final. The tests include taskmanager's real state
+machine, which resubmits unacknowledged reports.
 """
 
 import asyncio
@@ -36,7 +37,7 @@ async def edge(tmp_path: Path, world: Environment, *links: Wire) -> AsyncIterato
 
 
 async def ends(host: Host, *steps: str, code: str = "") -> None:
-    """These actions of the first job end, each a minute after the one before."""
+    """Complete these steps of the first job, one minute apart."""
     for name in steps:
         done = {"from_version": "v1.22.0", "to_version": "v1.23.1", "reason": code and f"the host says {code}"}
         await host.hear(StepDone(uid="job-1", attempt=-1, step=name, ok=not code, code=code, **done))
@@ -44,7 +45,7 @@ async def ends(host: Host, *steps: str, code: str = "") -> None:
 
 
 async def start(link: Wire, job: str) -> None:
-    """A real CloudCore's Check; its id is what our edge knows the attempt by."""
+    """Send a CloudCore Check request. The edge uses its message ID as the attempt's UID."""
     frame = json.loads(wire.to_legacy_edge(TASK, "edge-a", job, 1.0))
     frame["route"]["resource"] = frame["route"]["resource"].replace(TASK.job, job)
     link.say(json.dumps(frame).encode())
@@ -52,7 +53,7 @@ async def start(link: Wire, job: str) -> None:
 
 
 def told(link: Wire) -> list[str]:
-    """Job, action and outcome of each report."""
+    """Return the job, action and outcome of each report sent."""
     assert all(b'"beehive"' not in data for data in link.reports())
     frames = [json.loads(data) for data in link.reports()]
     return [
@@ -61,10 +62,8 @@ def told(link: Wire) -> list[str]:
     ]
 
 
-async def test_each_result_goes_once_in_order_however_often_the_link_is_lost(
-    tmp_path: Path, world: Environment
-) -> None:
-    """A real CloudCore takes a result that is said again for news: the job that had ended is in progress again."""
+async def test_each_result_is_sent_once_in_order_across_reconnects(tmp_path: Path, world: Environment) -> None:
+    """CloudCore treats a repeated result as new, which puts a finished job back in progress."""
     links = [Wire(legacy=True) for _ in range(4)]
     async with edge(tmp_path, world, *links) as host:
         await start(links[0], "job-1")
@@ -84,9 +83,7 @@ async def test_each_result_goes_once_in_order_however_often_the_link_is_lost(
     ("code", "last"),
     [("AlreadyAtVersion", "job-1 Upgrade True"), ("Newer", "job-1 Check False"), ("Busy", "job-1 Check False")],
 )
-async def test_who_is_not_upgraded_gives_its_place_back(
-    tmp_path: Path, world: Environment, code: str, last: str
-) -> None:
+async def test_skipped_node_sends_a_final_result(tmp_path: Path, world: Environment, code: str, last: str) -> None:
     link = Wire(legacy=True)
     async with edge(tmp_path, world, link) as host:
         await start(link, "job-1")
@@ -98,7 +95,7 @@ async def test_who_is_not_upgraded_gives_its_place_back(
         assert await host.has_told_all()
 
 
-async def test_a_second_job_hears_that_the_node_is_busy_and_nothing_later(tmp_path: Path, world: Environment) -> None:
+async def test_second_job_gets_only_a_busy_result(tmp_path: Path, world: Environment) -> None:
     link = Wire(legacy=True)
     async with edge(tmp_path, world, link) as host:
         await start(link, "job-1")
@@ -111,7 +108,7 @@ async def test_a_second_job_hears_that_the_node_is_busy_and_nothing_later(tmp_pa
 
 
 async def test_reports_are_half_a_second_apart(tmp_path: Path, world: Environment) -> None:
-    """It mixes up the order of those that come close together (spec/kubeedge.md R7)."""
+    """CloudCore reorders reports that arrive close together."""
     done = tuple(
         ActionResult(action=name, status="True", time="2026-01-01T00:00:05Z") for name in ("Check", "BackUp", "Upgrade")
     )
@@ -126,7 +123,7 @@ async def test_reports_are_half_a_second_apart(tmp_path: Path, world: Environmen
     assert min(later - earlier for earlier, later in itertools.pairwise(times)) >= 0.5
 
 
-async def test_the_agent_warns_until_it_reaches_a_beehive_cloud_and_logs_it_once(tmp_path, world, caplog):
+async def test_cloudcore_warning_is_logged_once_and_cleared(tmp_path, world, caplog):
     links = [Wire(legacy=True), Wire(legacy=True), Wire()]
     agent = hub_with(tmp_path, world, *links)
     async with alone(agent, world=world):

@@ -1,4 +1,4 @@
-"""Changes of the host's routes: told soon, once, and not too often."""
+"""Tests the debouncing and rate limiting of network change notifications."""
 
 import asyncio
 
@@ -9,7 +9,7 @@ from modules.edgehub.netlink import Routes
 pytestmark = pytest.mark.virtual_time
 
 
-async def test_a_burst_is_told_once_and_an_interface_that_flaps_every_two_seconds() -> None:
+async def test_changes_are_debounced_and_rate_limited() -> None:
     loop = asyncio.get_running_loop()
     began, told = loop.time(), list[float]()
     routes = Routes(lambda: told.append(loop.time() - began))

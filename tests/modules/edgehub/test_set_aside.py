@@ -1,4 +1,4 @@
-"""A message of the cloud that trips a bug of ours spoils only itself (promise 11 of product.md 2)."""
+"""Tests that an error while handling or encoding one message affects only that message."""
 
 import logging
 from pathlib import Path
@@ -14,7 +14,7 @@ from modules.edgehub import unsupported_tasks
 from tests.modules.cloudhub.ends import TASK, edge, hub, until
 
 
-async def test_a_bug_in_taking_a_message_costs_that_message_alone(
+async def test_handler_exception_drops_only_that_message(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.ERROR)
@@ -41,7 +41,7 @@ async def test_a_bug_in_taking_a_message_costs_that_message_alone(
     assert any("internal error while handling a message of the cloud" in one.message for one in caplog.records)
 
 
-async def test_an_unencodable_message_costs_neither_hub_its_link(tmp_path: Path) -> None:
+async def test_unencodable_message_keeps_the_connection(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")

@@ -1,4 +1,4 @@
-"""The edge's link in virtual time, over a network that a test plays: heartbeats, silence, delays, legacy clouds."""
+"""Tests edgehub's heartbeats, timeouts, backoff and resending in virtual time over a scripted network."""
 
 import asyncio
 import itertools
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.virtual_time
 
 
 class Wire:
-    """One link in memory."""
+    """An in-memory connection."""
 
     def __init__(self, legacy: bool = False) -> None:
         self.legacy = legacy
@@ -74,7 +74,7 @@ class Wire:
 
 
 class Played(Network):
-    """The network: what each dial meets, in order; a number of dials that fail, or a link."""
+    """A scripted network. Each item of `script` is a number of failed connection attempts or a connection."""
 
     script: "list[int | Wire]"
 
@@ -105,7 +105,7 @@ def hub_with(tmp_path: Path, world: Environment, *script: "int | Wire") -> EdgeH
     return EdgeHub(Config(), world, Journal(tmp_path), Played)
 
 
-async def test_a_sign_of_life_every_fifteen_seconds_from_the_first_second(tmp_path: Path, world: Environment) -> None:
+async def test_keepalive_is_sent_at_once_and_every_15_seconds(tmp_path: Path, world: Environment) -> None:
     link = Wire()
     async with alone(hub_with(tmp_path, world, link), world=world) as host:
         await host.heard(CloudReached)
@@ -114,9 +114,7 @@ async def test_a_sign_of_life_every_fifteen_seconds_from_the_first_second(tmp_pa
         assert times == [0.0, 15.0, 30.0, 45.0, 60.0]
 
 
-async def test_a_cloud_that_died_silently_is_noticed_within_forty_five_seconds(
-    tmp_path: Path, world: Environment
-) -> None:
+async def test_silent_cloud_is_detected_within_45_seconds(tmp_path: Path, world: Environment) -> None:
     link, next_link = Wire(), Wire()
     async with alone(hub_with(tmp_path, world, link, next_link), world=world) as host:
         await host.heard(CloudReached)
@@ -128,7 +126,7 @@ async def test_a_cloud_that_died_silently_is_noticed_within_forty_five_seconds(
         await host.heard(CloudReached)
 
 
-async def test_the_state_says_how_long_the_last_answered_ping_took(tmp_path: Path, world: Environment) -> None:
+async def test_state_reports_the_last_ping_latency(tmp_path: Path, world: Environment) -> None:
     link, next_link = Wire(), Wire()
     link.takes = 0.012
     async with alone(hub_with(tmp_path, world, link, next_link), world=world) as host:
@@ -148,7 +146,7 @@ async def test_the_state_says_how_long_the_last_answered_ping_took(tmp_path: Pat
         assert (await host.ask(LinkState())).latency == 0.0, "another link, another way"
 
 
-async def test_delays_grow_and_the_state_says_why(tmp_path: Path, world: Environment) -> None:
+async def test_backoff_grows_and_state_reports_the_error(tmp_path: Path, world: Environment) -> None:
     link = Wire()
     async with alone(hub_with(tmp_path, world, 6, link), world=world) as host:
         await asyncio.sleep(0.1)
@@ -158,21 +156,21 @@ async def test_delays_grow_and_the_state_says_why(tmp_path: Path, world: Environ
         assert "connection refused" in host.module.waits_for
         await host.heard(CloudReached, timeout=120)
         gaps = [round(later - earlier, 3) for earlier, later in itertools.pairwise(Played.last.dials)]
-        assert gaps == [0.25, 0.5, 1.0, 2.0, 4.0, 8.0]  # chance is in the middle
+        assert gaps == [0.25, 0.5, 1.0, 2.0, 4.0, 8.0]  # The test's random source returns 0.5.
         assert host.module.waits_for == ""
 
 
-async def test_a_change_of_routes_dials_at_once(tmp_path: Path, world: Environment) -> None:
+async def test_route_change_connects_immediately(tmp_path: Path, world: Environment) -> None:
     hub = hub_with(tmp_path, world, 6, Wire())
     async with alone(hub, world=world):
-        await asyncio.sleep(5)  # the next dial is at 7.75
+        await asyncio.sleep(5)  # The next attempt is due at 7.75 s.
         hub.nudge()
         await asyncio.sleep(0.01)
         assert Played.last.dials[-1] == pytest.approx(5.0)
 
 
-async def test_a_change_of_routes_while_connected_doubts_the_link(tmp_path: Path, world: Environment) -> None:
-    """The way that the link took may be gone: who does not answer within 5 s is taken as gone, instead of 40."""
+async def test_route_change_checks_the_connection(tmp_path: Path, world: Environment) -> None:
+    """The connection's route may be gone, so a dead peer must be detected after 5 s instead of 40 s."""
     alive, dead = Wire(), Wire()
     module = hub_with(tmp_path, world, alive, dead, Wire())
     async with alone(module, name="edgehub", world=world) as host:
@@ -192,25 +190,23 @@ async def test_a_change_of_routes_while_connected_doubts_the_link(tmp_path: Path
         assert asyncio.get_running_loop().time() - began == pytest.approx(5, abs=0.1)
 
 
-async def test_a_change_of_routes_while_a_ping_is_under_way_ends_our_patience_with_it(
-    tmp_path: Path, world: Environment
-) -> None:
+async def test_route_change_shortens_a_pending_ping_timeout(tmp_path: Path, world: Environment) -> None:
     link = Wire()
     module = hub_with(tmp_path, world, link, Wire())
     async with alone(module, name="edgehub", world=world) as host:
         await host.heard(CloudReached)
         await asyncio.sleep(14)
         link.answers_pings = False
-        await asyncio.sleep(2)  # the ping of second 15 would be waited for until second 40
+        await asyncio.sleep(2)  # The ping sent at 15 s would time out at 40 s.
         began = asyncio.get_running_loop().time()
         module.nudge()
         await asyncio.sleep(3)
-        module.nudge()  # no second chance
+        module.nudge()  # A second change must not extend the timeout.
         await host.heard(CloudLost, timeout=60)
         assert asyncio.get_running_loop().time() - began == pytest.approx(5, abs=0.1)
 
 
-async def test_a_change_of_routes_while_connected_does_not_defeat_a_spread(tmp_path: Path, world: Environment) -> None:
+async def test_route_change_while_connected_keeps_the_reconnect_window(tmp_path: Path, world: Environment) -> None:
     first = Wire()
     module = hub_with(tmp_path, world, first, Wire())
     async with alone(module, name="edgehub", world=world) as host:
@@ -224,10 +220,8 @@ async def test_a_change_of_routes_while_connected_does_not_defeat_a_spread(tmp_p
         assert Played.last.dials[-1] - began == pytest.approx(100 * world.random(), abs=0.1)
 
 
-async def test_a_change_of_routes_during_a_dial_does_not_defeat_a_later_spread(
-    tmp_path: Path, world: Environment
-) -> None:
-    """As at every boot: the addresses come up while the first dial is under way."""
+async def test_route_change_while_connecting_keeps_the_reconnect_window(tmp_path: Path, world: Environment) -> None:
+    """This happens at every boot, when addresses come up during the first connection attempt."""
     first = Wire()
     first.opens_after = 0.5
     module = hub_with(tmp_path, world, first, Wire())
@@ -242,7 +236,7 @@ async def test_a_change_of_routes_during_a_dial_does_not_defeat_a_later_spread(
         assert Played.last.dials == pytest.approx([0.0, 3600.5 + 100 * world.random()])
 
 
-async def test_the_spread_of_a_close_is_obeyed(tmp_path: Path, world: Environment) -> None:
+async def test_reconnect_window_is_respected(tmp_path: Path, world: Environment) -> None:
     link = Wire()
     link.spread = 40.0
     async with alone(hub_with(tmp_path, world, link, Wire()), world=world) as host:
@@ -253,9 +247,7 @@ async def test_the_spread_of_a_close_is_obeyed(tmp_path: Path, world: Environmen
         assert Played.last.dials == [0.0, 20.0]
 
 
-async def test_a_report_is_repeated_every_twenty_seconds_and_at_each_new_link(
-    tmp_path: Path, world: Environment
-) -> None:
+async def test_report_is_resent_every_20_seconds_and_on_reconnect(tmp_path: Path, world: Environment) -> None:
     first, second = Wire(), Wire()
     async with alone(hub_with(tmp_path, world, first, second), world=world) as host:
         await host.heard(CloudReached)
@@ -278,8 +270,8 @@ async def test_a_report_is_repeated_every_twenty_seconds_and_at_each_new_link(
 
 
 @pytest.mark.long
-async def test_after_a_month_offline_the_report_is_still_said(tmp_path: Path, world: Environment) -> None:
-    """Two processes: the first ends in the middle of the month. It dials all the time, at the longest delay."""
+async def test_report_is_sent_after_a_month_offline(tmp_path: Path, world: Environment) -> None:
+    """The agent restarts halfway through the month, and keeps retrying at the maximum backoff."""
     config = Config(longest_delay=Duration(3600))
     done = report(7, final=True)
     Played.script = []
@@ -297,7 +289,7 @@ async def test_after_a_month_offline_the_report_is_still_said(tmp_path: Path, wo
         assert [wire.from_edge(data).body for data in link.reports()] == [done]
 
 
-async def test_a_hello_is_said_once_or_not_at_all(tmp_path: Path, world: Environment) -> None:
+async def test_lease_request_is_not_queued_or_resent(tmp_path: Path, world: Environment) -> None:
     link = Wire()
     asking = Hello(job="job-1", uid=UID, attempt=0, action="Upgrade")
     async with alone(hub_with(tmp_path, world, 1, link), world=world) as host:
@@ -311,11 +303,11 @@ async def test_a_hello_is_said_once_or_not_at_all(tmp_path: Path, world: Environ
 
 
 @pytest.mark.parametrize("error", [ConnectionResetError(104, "Connection reset by peer"), BrokenPipeError(32, "x")])
-def test_who_cuts_the_connection_off_is_named_with_what_it_may_mean(error: OSError) -> None:
+def test_connection_reset_message_names_likely_causes(error: OSError) -> None:
     assert "it does not lead, or a firewall" in _phrase(error)
 
 
-async def test_a_disk_that_takes_nothing_costs_no_report(tmp_path: Path, world: Environment) -> None:
+async def test_report_is_sent_despite_a_journal_error(tmp_path: Path, world: Environment) -> None:
     (tmp_path / "file").write_bytes(b"")
     link = Wire()
     Played.script = [link]
@@ -328,9 +320,7 @@ async def test_a_disk_that_takes_nothing_costs_no_report(tmp_path: Path, world: 
         assert hub.counters["journal_failures"] == 1
 
 
-async def test_while_taskmanager_has_no_room_the_link_is_not_read_and_not_taken_as_dead(
-    tmp_path: Path, world: Environment
-) -> None:
+async def test_backpressure_pauses_reading_without_disconnecting(tmp_path: Path, world: Environment) -> None:
     link = Wire()
     link.takes = 0.012
     async with alone(hub_with(tmp_path, world, link), world=world) as host:
@@ -342,7 +332,7 @@ async def test_while_taskmanager_has_no_room_the_link_is_not_read_and_not_taken_
         for attempt in range(3):
             task = StartTask(job="job-1", uid=UID, attempt=attempt, spec=TASK.spec, lease_seconds=1.0)
             link.say(wire.to_edge(task, "edge-a", f"m-{attempt}", 1.0))
-        link.answers_pings = False  # a websocket that is not read answers none
+        link.answers_pings = False  # Pongs are not received while the socket is not read.
         await asyncio.sleep(120)
         assert host.all_of(CloudLost) == []
         assert (await host.ask(LinkState())).latency == pytest.approx(0.012), "that of the last answer, not of silence"
@@ -352,8 +342,8 @@ async def test_while_taskmanager_has_no_room_the_link_is_not_read_and_not_taken_
         assert [(await host.heard(StartTask)).attempt for _ in range(3)] == [0, 1, 2]
 
 
-def test_the_edges_end_brings_no_library_of_the_cloud() -> None:
-    """architecture.md 3.4; `cryptography` and `httpx` come with the first join only."""
+def test_import_loads_no_cloud_libraries() -> None:
+    """The edge process must stay small. `cryptography` and `httpx` are loaded only to join or renew."""
     code = (
         "import sys; import modules.edgehub, modules.edgehub.module\n"
         "bad = ('starlette', 'uvicorn', 'kubernetes_asyncio', 'aiohttp', 'grpc', 'picows', 'cryptography', 'httpx',"
