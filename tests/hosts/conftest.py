@@ -1,11 +1,7 @@
-"""Hosts under systemd for tests, each on a disk of its own.
+"""Fixtures for tests on booted systemd hosts, each of which has its own disk image.
 
-===========  =======  ================================================================================================
-fixture      lives    what it is
-===========  =======  ================================================================================================
-``forge``    session  makes hosts: ``running.forge.Forge``
-``edge``     test     a function that makes and boots an edge host with an old version, and a new one asked for
-===========  =======  ================================================================================================
+`forge` (session scope) is the factory for hosts. `edge` (test scope) is a function that creates and boots an edge host
+with an old version installed and an upgrade requested.
 """
 
 import os
@@ -23,7 +19,7 @@ from tests.hosts.running.forge import Forge
 
 @pytest.fixture(scope="session")
 def forge(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Forge]:
-    """Fails the session if a mount, a loop device or a machine of ours outlives it; ends what one cut off has left."""
+    """Yield the host factory after cleaning up aborted sessions. Fail if a mount, loop device or host is leaked."""
     remains.end_those_of_others(Path(tempfile.gettempdir()))
     folder = Path(tempfile.mkdtemp(prefix=f"{remains.PREFIX}{uuid.uuid4().hex[:6]}-"))
     remains.write_down(folder / remains.OWNER, os.getpid())
@@ -36,7 +32,7 @@ def forge(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Forge]:
 
 @pytest.fixture
 def edge(forge: Forge) -> Iterator[Callable[..., Edge]]:
-    """Makes booted hosts, and removes them after the test."""
+    """Yield a factory for booted edge hosts, which are removed after the test."""
     made: list[Edge] = []
 
     def make(*arguments: object, **named: object) -> Edge:
@@ -51,7 +47,7 @@ def edge(forge: Forge) -> Iterator[Callable[..., Edge]]:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """A host takes seconds where a function takes milliseconds, and its machine may be busy."""
+    """Give host tests a long default timeout, because booting takes seconds and the machine may be busy."""
     for item in items:
         if "hosts" in item.path.parts and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(400))

@@ -1,4 +1,4 @@
-"""The agent as it is shipped, without a cloud in reach: it ends what it was told, whoever is killed meanwhile."""
+"""Tests that the agent, under its packaged unit and without a cloud, finishes its task even if processes are killed."""
 
 import os
 import stat
@@ -17,7 +17,7 @@ AGENT = "beehive-edge.service"
 
 
 def final_word(host: Edge) -> TaskReport:
-    """The agent's one report of the attempt's end."""
+    """Wait for the attempt to end and return the agent's single final report."""
     wait_until(lambda: host.agent().attempt is None, "the agent has its final word", 90, host.explain)
     (kept,) = host.agent().finished
     assert kept.report.final
@@ -41,7 +41,7 @@ def access(place: Path) -> tuple[int, int, int]:
     return found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode)
 
 
-def test_it_checks_backs_up_and_upgrades_with_no_more_power_than_its_unit_gives(edge: Make) -> None:
+def test_agent_upgrades_under_its_hardened_unit(edge: Make) -> None:
     host = edge(standin(NEW), agent=True)
     report = final_word(host)
     assert [(one.action, one.status) for one in report.results] == [
@@ -60,8 +60,8 @@ def test_it_checks_backs_up_and_upgrades_with_no_more_power_than_its_unit_gives(
     assert "not supported" not in host.machine.journal("-u", AGENT), "it hears of changed routes"
 
 
-def test_it_reports_a_rollback_with_the_reason(edge: Make) -> None:
-    """Data stay their owner's, though the agent that saved them could not give a file away."""
+def test_rollback_is_reported_and_keeps_file_owners(edge: Make) -> None:
+    """Restored files keep their owner, although the agent that saved them lacks CAP_CHOWN."""
     host = edge(standin(NEW, Variant.CRASHING), agent=True, prepare=give_away)
     report = final_word(host)
     assert [access(place) for place in owned(host)] == [(1234, 1235, 0o640), (1234, 1235, 0o755)]
@@ -70,8 +70,8 @@ def test_it_reports_a_rollback_with_the_reason(edge: Make) -> None:
     assert host.running() == OLD
 
 
-def test_an_agent_that_hangs_is_ended_and_started_anew(edge: Make) -> None:
-    """It stands still, as one does whose event loop is held; one that only waits for its cloud is left alone."""
+def test_watchdog_restarts_a_hung_agent(edge: Make) -> None:
+    """SIGSTOP simulates a blocked event loop. An agent that is only waiting for the cloud must not be restarted."""
 
     def short(host: Edge) -> None:
         place = host.machine.path(f"/etc/systemd/system/{AGENT}.d/short.conf")
@@ -92,8 +92,8 @@ def test_an_agent_that_hangs_is_ended_and_started_anew(edge: Make) -> None:
     assert host.running() == NEW
 
 
-def test_it_cannot_replace_a_program_itself(edge: Make) -> None:
-    """The power is the tool's: the agent's unit sees /usr and /etc read-only."""
+def test_agent_cannot_write_to_system_directories(edge: Make) -> None:
+    """Only keadm may replace binaries. The agent's unit mounts /usr and most of /etc read-only."""
     host = edge(standin(NEW), agent=True)
     final_word(host)
     pid = host.machine.show(AGENT, "MainPID")["MainPID"]
@@ -107,7 +107,7 @@ def test_it_cannot_replace_a_program_itself(edge: Make) -> None:
 
 
 @pytest.mark.parametrize("killed", [(AGENT,), (UNIT,), (AGENT, UNIT)], ids=["agent", "tool", "both"])
-def test_whoever_is_killed_somebody_brings_it_to_its_end(edge: Make, killed: tuple[str, ...]) -> None:
+def test_upgrade_completes_if_agent_or_keadm_is_killed(edge: Make, killed: tuple[str, ...]) -> None:
     host = edge(standin(NEW), agent=True, soak=3.0)
     wait_until(lambda: host.starts() == [OLD, NEW], "the new version's start", 60, host.explain)
     for unit in killed:

@@ -1,4 +1,4 @@
-"""The boot unit: what it finishes, what it undoes, what it leaves alone, and how long it takes."""
+"""Tests `beehive-recover.service`: what it finishes, rolls back or leaves alone, and how long it takes."""
 
 import os
 from collections.abc import Callable, Iterator
@@ -22,16 +22,16 @@ _TIMES = ("ExecMainStartTimestampMonotonic", "ExecMainExitTimestampMonotonic", "
 
 
 def took(host: Edge) -> float:
-    """Seconds that the boot unit took."""
+    """Assert that the recovery unit succeeded, and return its run time in seconds."""
     shown = host.machine.show(RECOVER, *_TIMES)
     assert (shown["ExecMainStatus"], shown["Result"]) == ("0", "success"), host.explain()
     return (int(shown[_TIMES[1]]) - int(shown[_TIMES[0]])) / 1_000_000
 
 
-def test_with_nothing_to_do_it_costs_the_boot_less_than_a_second(edge: Make) -> None:
+def test_idle_recovery_takes_under_a_second(edge: Make) -> None:
     host = edge(standin(NEW))
     times = [took(host)]
-    while min(times) > 1.0 and len(times) < 3:  # the machine may be busy with something else
+    while min(times) > 1.0 and len(times) < 3:  # The machine may be busy with other work.
         host.machine.shut_down()
         host.machine.boot()
         times.append(took(host))
@@ -41,7 +41,7 @@ def test_with_nothing_to_do_it_costs_the_boot_less_than_a_second(edge: Make) -> 
     assert host.running() == OLD
 
 
-def test_the_target_starts_after_it(edge: Make) -> None:
+def test_service_starts_after_recovery(edge: Make) -> None:
     host = edge(standin(NEW))
     ended = int(host.machine.show(RECOVER, _TIMES[1])[_TIMES[1]])
     assert ended <= int(host.machine.show("edgecore.service", _TIMES[0])[_TIMES[0]])
@@ -49,7 +49,7 @@ def test_the_target_starts_after_it(edge: Make) -> None:
 
 @pytest.fixture(scope="module")
 def half_swapped(forge: Forge) -> Iterator[Path]:
-    """The disk of a host that was cut off just before the new program got its place."""
+    """Yield the disk of a host that lost power just before the new binary was renamed into place."""
     for cut in moments(forge, "swap", standin(NEW), lambda cut: cut.name == "before rename .edgecore.new"):
         if cut.disk.exists():
             break
@@ -61,7 +61,7 @@ def half_swapped(forge: Forge) -> Iterator[Path]:
 
 @pytest.fixture
 def swapping(forge: Forge, half_swapped: Path) -> Iterator[Edge]:
-    """A host of its own with that disk."""
+    """Yield an unbooted host with its own copy of the half-swapped disk."""
     copy = half_swapped.with_suffix(".copy")
     copy_image(half_swapped, copy)
     host = Edge(forge.machine(copy), soak=0.3)
@@ -69,14 +69,14 @@ def swapping(forge: Forge, half_swapped: Path) -> Iterator[Edge]:
     host.machine.remove()
 
 
-def test_an_interrupted_swap_is_finished_before_the_target_starts(swapping: Edge) -> None:
+def test_interrupted_swap_is_finished_before_the_service_starts(swapping: Edge) -> None:
     swapping.machine.boot()
     wait_until(lambda: at_rest(swapping), "the end", 45, swapping.explain)
     assert judged(swapping, standin(NEW), standin(OLD)) == "new"
     assert swapping.starts() == [OLD, NEW], "the target was started once, and with the new program"
 
 
-def test_a_swap_whose_new_program_was_lost_is_undone_before_the_target_starts(swapping: Edge) -> None:
+def test_swap_with_a_lost_binary_is_rolled_back_at_boot(swapping: Edge) -> None:
     swapping.machine.mount()
     swapping.layout.artefact(NEW).write_bytes(b"half")
     swapping.layout.executable.write_bytes(b"half")
@@ -86,7 +86,7 @@ def test_a_swap_whose_new_program_was_lost_is_undone_before_the_target_starts(sw
     assert swapping.starts() == [OLD, OLD]
 
 
-def test_settings_that_nobody_can_read_do_not_keep_a_host_from_being_mended(swapping: Edge) -> None:
+def test_invalid_settings_do_not_block_recovery(swapping: Edge) -> None:
     swapping.machine.mount()
     swapping.machine.path("/etc/beehive/edge.yaml").write_text("upgrader: [")
     swapping.machine.boot()
@@ -94,7 +94,7 @@ def test_settings_that_nobody_can_read_do_not_keep_a_host_from_being_mended(swap
     assert judged(swapping, standin(NEW), standin(OLD)) == "new"
 
 
-def test_a_third_boot_without_a_verdict_goes_back_to_the_old_version(swapping: Edge) -> None:
+def test_third_boot_without_a_result_rolls_back(swapping: Edge) -> None:
     machine = swapping.machine
     cut = machine.folder / "cut"
     cut.mkdir()
@@ -118,7 +118,7 @@ def test_a_third_boot_without_a_verdict_goes_back_to_the_old_version(swapping: E
     assert swapping.starts()[-1] == OLD
 
 
-def test_a_tool_that_is_killed_again_and_again_is_rolled_back_without_a_boot(edge: Make) -> None:
+def test_repeatedly_killed_keadm_is_rolled_back_without_a_reboot(edge: Make) -> None:
     host = edge(standin(NEW), soak=8.0)
     identity = host.machine.path("/etc/beehive/pki/identity.json")
     identity.parent.mkdir()
@@ -138,14 +138,14 @@ def test_a_tool_that_is_killed_again_and_again_is_rolled_back_without_a_boot(edg
     assert digest_of(host.layout.executable) == digest_of(standin(OLD))
     assert host.report()["success"]
     assert not host.layout.lock.exists()
-    told = "the cloud is not told: the identity in"  # by the tool's unit, though that had failed too often
+    told = "the cloud is not told: the identity in"  # Logged by keadm's unit, despite its earlier failures.
     wait_until(
         lambda: host.machine.journal("-u", UNIT).count(told), "its verdict is to be told at once", 60, host.explain
     )
     wait_until(lambda: host.state(UNIT) == "inactive", "that ends well", 30, host.explain)
 
 
-def test_when_the_recovery_is_killed_too_somebody_is_left_to_end_it(edge: Make) -> None:
+def test_rollback_completes_if_recovery_is_killed_too(edge: Make) -> None:
     host = edge(standin(NEW), soak=8.0)
     host.upgrade()
     wait_until(lambda: host.running() == NEW, "the new version", 30, host.explain)
@@ -160,8 +160,8 @@ def test_when_the_recovery_is_killed_too_somebody_is_left_to_end_it(edge: Make) 
     assert host.running() == OLD
 
 
-def test_between_two_starts_of_the_tool_it_is_left_to_systemd(edge: Make) -> None:
-    """From version 254 on systemd calls the boot unit after each failure of the tool, not after the last alone."""
+def test_recovery_does_nothing_between_keadm_restarts(edge: Make) -> None:
+    """From version 254 on, systemd triggers recovery after every keadm failure, not only the last."""
 
     def patient(host: Edge) -> None:
         place = host.machine.path("/etc/systemd/system/beehive-tool@.service.d/pause.conf")
@@ -182,7 +182,7 @@ def test_between_two_starts_of_the_tool_it_is_left_to_systemd(edge: Make) -> Non
     assert (record.verdict.step, record.verdict.ok, record.starts) == ("Upgrade", True, 2), host.explain()
 
 
-def test_a_verdict_that_had_not_reached_the_report_file_is_written_there(edge: Make) -> None:
+def test_boot_writes_an_unreported_result_to_the_report_file(edge: Make) -> None:
     host = edge(standin(NEW))
     host.upgrade()
     record = host.until_verdict()
@@ -197,8 +197,8 @@ def test_a_verdict_that_had_not_reached_the_report_file_is_written_there(edge: M
     assert host.layout.report.read_bytes() == wanted
 
 
-def test_a_version_that_crashes_only_after_the_cut_is_taken_back(forge: Forge) -> None:
-    """The plug is pulled while the new version is on trial; after the boot it dies."""
+def test_version_that_crashes_after_a_power_loss_is_rolled_back(forge: Forge) -> None:
+    """The power is cut during the soak, and the new version crashes after the reboot."""
     host = forge.edge(standin(NEW, Variant.DYING, lives="2s"), soak=30.0)
     try:
         host.machine.boot()

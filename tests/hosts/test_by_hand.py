@@ -1,4 +1,4 @@
-"""`keadm` called by a person or by EdgeCore on a systemd host: it moves into its own unit, and outlives its caller."""
+"""Tests that `keadm`, called by a user or EdgeCore under systemd, runs in its own unit and outlives its caller."""
 
 from collections.abc import Callable
 
@@ -16,7 +16,7 @@ KEADM = "/usr/local/bin/keadm"
 UPGRADE = (KEADM, "upgrade", "edge", "--toVersion", NEW, "--force")
 
 
-def test_a_person_has_the_exit_code_and_the_unit_has_the_work(edge: Make) -> None:
+def test_manual_upgrade_runs_in_a_unit_and_returns_its_result(edge: Make) -> None:
     host = edge(standin(NEW), agent=True)
     host.machine.run("systemctl", "stop", "beehive-edge")
     done = host.machine.say(*UPGRADE, timeout=90)
@@ -30,7 +30,7 @@ def test_a_person_has_the_exit_code_and_the_unit_has_the_work(edge: Make) -> Non
     assert not host.layout.lock.exists()
 
 
-def test_a_rolled_back_upgrade_is_exit_code_1_with_the_reason(edge: Make) -> None:
+def test_rolled_back_upgrade_exits_with_1_and_the_reason(edge: Make) -> None:
     host = edge(standin(NEW, Variant.CRASHING), agent=True)
     host.machine.run("systemctl", "stop", "beehive-edge")
     done = host.machine.say(*UPGRADE, timeout=90)
@@ -39,8 +39,8 @@ def test_a_rolled_back_upgrade_is_exit_code_1_with_the_reason(edge: Make) -> Non
     assert host.running() == OLD
 
 
-def test_what_a_person_was_told_is_done_is_there_after_a_cut_in_the_next_moment(edge: Make) -> None:
-    """A backup, the owner's word, and the end of a rollback by hand."""
+def test_completed_commands_survive_an_immediate_power_loss(edge: Make) -> None:
+    """The commands are a backup, a confirmation and a manual rollback."""
 
     def waits(host: Edge) -> None:
         wait_for(Files(), host.layout, Waiting(job="north", uid=UID, attempt=0, version=NEW, since=1.0))
@@ -68,8 +68,8 @@ def test_what_a_person_was_told_is_done_is_there_after_a_cut_in_the_next_moment(
     assert open_records(host.layout) == {}
 
 
-def test_it_outlives_who_called_it(edge: Make) -> None:
-    """A real EdgeCore calls it as its child and is then stopped, with its whole cgroup unless `KillMode=process`."""
+def test_upgrade_outlives_its_caller(edge: Make) -> None:
+    """EdgeCore runs keadm as its child and is then stopped, with its whole cgroup unless `KillMode=process` is set."""
     host = edge(standin(NEW), agent=True, soak=2.0)
     host.machine.run("systemctl", "stop", "beehive-edge")
     caller = host.machine.begin(*UPGRADE)

@@ -15,7 +15,7 @@ class TestStandIns(EdgeCoreContract):
     def programs(self):
         return lambda name, version: getattr(standins, name)(version)
 
-    def test_it_needs_port_10350_and_is_healthy_without_a_hub(self, host):
+    def test_stand_in_needs_port_10350_and_is_healthy_without_a_hub(self, host):
         """This is outside the contract because the real program opens the port only with a container runtime."""
         host.layout.config.write_text("kind: EdgeCore\n")
         with host.network.call(socket.create_server, ("127.0.0.1", 10350)):

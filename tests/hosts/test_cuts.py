@@ -1,7 +1,7 @@
-"""Promise 1 on real hosts: the power is cut at every moment of an upgrade and of a rollback, on ext4, under systemd.
+"""Tests that a power loss during an upgrade or rollback leaves a working old or new version, on ext4 under systemd.
 
-For a target that is one file, and for one that is a folder behind a symlink. By default every boundary of the tool's
-record and every twelfth of the other moments; `BEEHIVE_CUTS=all` tries all.
+Both single-file and directory targets are covered. By default the power is cut around every write of keadm's record and
+at every twelfth other pause point. `BEEHIVE_CUTS=all` tries every pause point.
 """
 
 import os
@@ -18,7 +18,7 @@ from tests.real.running.standins import Variant, standin
 _ALL = os.environ.get("BEEHIVE_CUTS") == "all"
 _RANDOM = 40 if _ALL else 12
 RUNS = {"upgrade": (Variant.GOOD, 150 if _ALL else 25), "rollback": (Variant.CRASHING, 200 if _ALL else 35)}
-"""What the new version is like, and how many moments are tried at least."""
+"""The new version's behaviour and the minimum number of pause points to try, for each run."""
 
 
 def chosen(cut: Cut) -> bool:
@@ -36,7 +36,7 @@ def judge(matrix: Matrix, note: Note) -> None:
 @pytest.mark.parametrize("run", RUNS)
 @pytest.mark.parametrize("kind", SHAPES)
 @pytest.mark.timeout(3600 if _ALL else 900)
-def test_a_cut_at_any_moment_ends_in_the_old_or_the_new_version(
+def test_power_loss_at_any_point_leaves_a_working_version(
     forge: Forge, kind: str, run: str, record_property: Note
 ) -> None:
     name, (variant, least) = f"{run} {kind}", RUNS[run]
@@ -51,7 +51,7 @@ def test_a_cut_at_any_moment_ends_in_the_old_or_the_new_version(
 
 
 @pytest.mark.timeout(1500)
-def test_a_plug_pulled_at_random_and_again_in_the_recovery(forge: Forge, record_property: Note) -> None:
+def test_random_power_losses_including_during_recovery(forge: Forge, record_property: Note) -> None:
     matrix = Matrix()
     good, bad, old = standin(NEW), standin(NEW, Variant.CRASHING), standin(OLD)
     with ThreadPoolExecutor(2) as workers:

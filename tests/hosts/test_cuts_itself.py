@@ -1,6 +1,7 @@
-"""Promise 1 for Beehive's own build, as `make dist` packs it: the power is cut while it replaces itself, and back.
+"""Tests that Beehive's packaged build survives a power loss while it upgrades itself or rolls back.
 
-One host bears all cuts. By default one in each direction and one on trial; `BEEHIVE_CUTS=all` cuts in each phase.
+One host is used throughout. By default the power is cut during the swap, the verification and the restore.
+`BEEHIVE_CUTS=all` cuts it in every listed phase.
 """
 
 import os
@@ -28,12 +29,12 @@ BACK = (Phase.UNDO_STOP, Phase.UNDO_RESTORE, Phase.UNDO_START, Phase.UNDO_VERIFY
 
 
 def last(host: Itself) -> Record | None:
-    """The record of the attempt that began last."""
+    """Return the record of the most recent attempt."""
     return next(reversed(all_records(host.layout).values()), None)
 
 
 def cut_in(host: Itself, phase: Phase, before: int) -> None:
-    """Pull the plug as soon as an attempt after the first `before` is there, or beyond."""
+    """Cut the power and reboot as soon as an attempt numbered above `before` reaches or passes this phase."""
 
     def there() -> bool:
         record = last(host)
@@ -46,9 +47,9 @@ def cut_in(host: Itself, phase: Phase, before: int) -> None:
 
 
 def settled(host: Itself, before: int) -> Record:
-    """The attempt after the first `before`, when it has its verdict, no tool is at work and an agent answers.
+    """Wait until an attempt numbered above `before` has finished and the agent responds, and return its record.
 
-    A record that was there for a moment only went with the cut: then the agent asks its tool for it anew.
+    A record that was not yet durable may be lost with the power. The agent then starts keadm again.
     """
 
     def over() -> bool:
@@ -63,7 +64,7 @@ def settled(host: Itself, before: int) -> Record:
 
 
 def wrong(host: Itself, record: Record) -> str:
-    """What is not as it must be after an attempt; empty: nothing."""
+    """Describe the host's problems after an attempt, or return an empty string if there are none."""
     assert record.verdict
     ended = record.verdict.to_version
     order = record.order
@@ -84,7 +85,7 @@ def wrong(host: Itself, record: Record) -> str:
 
 
 class Cuts:
-    """One host, cut again and again; it always runs one of two versions."""
+    """A series of power losses on one host, which must always end up running one of two versions."""
 
     def __init__(self, host: Itself, layer: Mapping[str, Path]) -> None:
         self.host = host
@@ -93,14 +94,14 @@ class Cuts:
         self.wrong: list[str] = []
 
     def upgrade(self, phase: Phase) -> None:
-        """To the next version, cut there."""
+        """Upgrade to the next version and cut the power in this phase."""
         number = self._number()
         uid = f"{number + 1:08x}-0000-4000-8000-000000000000"
         self.host.order(NEXT, self.layer, uid)
         self._cut(phase, number)
 
     def roll_back(self, phase: Phase) -> None:
-        """By a person, cut there."""
+        """Roll back manually and cut the power in this phase."""
         number = self._number()
         caller = self.host.machine.begin("/usr/local/bin/beehive", "keadm", "rollback", "edge")
         self._cut(phase, number)
@@ -122,14 +123,14 @@ class Cuts:
 
 
 def enlarge(disk: Path) -> None:
-    """Room for the trees, backups and images of two versions."""
+    """Grow the disk to hold the trees, backups and images of two versions."""
     os.truncate(disk, 1600 << 20)
     for command in (("e2fsck", "-fy", disk), ("resize2fs", disk)):
         subprocess.run(command, capture_output=True, check=True)
 
 
-@pytest.mark.timeout(3600 if _ALL else 1200)  # the first test of a new state of the source builds it twice
-def test_a_cut_while_it_replaces_itself_ends_in_one_of_the_two_builds(
+@pytest.mark.timeout(3600 if _ALL else 1200)  # After a source change, the first test builds twice.
+def test_power_loss_during_self_upgrade_leaves_a_working_build(
     forge: Forge, tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     machine = forge.machine()
@@ -146,7 +147,7 @@ def test_a_cut_while_it_replaces_itself_ends_in_one_of_the_two_builds(
                 cuts.upgrade(forward.pop(0))
             elif back and host.speaks() != first:
                 cuts.roll_back(back.pop(0))
-            elif host.speaks() != first:  # nothing to cut here any more
+            elif host.speaks() != first:  # No rollback phase is left to test.
                 assert host.say_to_shell("beehive keadm rollback edge")[0] == 0, host.explain()
             else:
                 break

@@ -1,4 +1,4 @@
-"""What else can be wrong with a host or a new version: it is borne, said in a sentence, and leaves a host that runs."""
+"""Tests that faults of the host or the new version are reported clearly and leave a working host."""
 
 import os
 import socket
@@ -23,7 +23,7 @@ _ALL = os.environ.get("BEEHIVE_CUTS") == "all"
 
 
 def taken_back(host: Edge, seconds: float = 60.0) -> str:
-    """The reason of the rollback."""
+    """Run the upgrade, assert that it is rolled back, and return the reason."""
     host.upgrade()
     record = host.until_verdict(seconds)
     assert record.verdict
@@ -34,10 +34,10 @@ def taken_back(host: Edge, seconds: float = 60.0) -> str:
     return record.verdict.reason
 
 
-# ---- the new version -----------------------------------------------------------------------------------------------
+# ---- The new version ------------------------------------------------------------------------------------------------
 
 
-def test_a_crash_after_twenty_seconds_is_within_the_default_soak(edge: Make) -> None:
+def test_default_soak_catches_a_crash_after_20_seconds(edge: Make) -> None:
     host = edge(standin(NEW, Variant.DYING, lives="20s"), soak=Config().soak)
     reason = taken_back(host, 90)
     assert reason.startswith(f"{NEW} exited with code 1 after 20.")
@@ -45,11 +45,11 @@ def test_a_crash_after_twenty_seconds_is_within_the_default_soak(edge: Make) -> 
     assert host.starts() == [OLD, NEW, OLD]
 
 
-def test_another_version_than_was_asked_for_is_taken_back(edge: Make) -> None:
+def test_wrong_version_is_rolled_back(edge: Make) -> None:
     assert taken_back(edge(standin("v1.24.0"))) == f"edgecore runs v1.24.0, not {NEW}"
 
 
-def test_one_that_finds_its_port_taken_is_taken_back_with_that_reason(edge: Make) -> None:
+def test_port_conflict_is_rolled_back_with_the_reason(edge: Make) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
 
@@ -60,11 +60,11 @@ def test_one_that_finds_its_port_taken_is_taken_back_with_that_reason(edge: Make
     assert f"listen tcp {address}: bind: address already in use" in reason
 
 
-# ---- the old version -----------------------------------------------------------------------------------------------
+# ---- The old version ------------------------------------------------------------------------------------------------
 
 
-def test_an_old_version_that_will_not_stop_is_killed(edge: Make) -> None:
-    """It ignores SIGTERM, and its unit would let systemd wait for ever."""
+def test_old_version_that_does_not_stop_is_killed(edge: Make) -> None:
+    """The old version ignores SIGTERM, and its unit has no stop timeout."""
 
     def patient(host: Edge) -> None:
         drop_in(host, "edgecore.service", "[Service]\nTimeoutStopSec=infinity\n")
@@ -85,11 +85,11 @@ def drop_in(host: Edge, unit: str, text: str) -> None:
     place.write_text(text)
 
 
-# ---- the disk ------------------------------------------------------------------------------------------------------
+# ---- The disk -------------------------------------------------------------------------------------------------------
 
 
-def test_a_disk_that_fills_up_at_any_write_leaves_a_host_that_runs(edge: Make) -> None:
-    """From not a block to enough for all; every attempt ends by itself, and the next one finds a host as before."""
+def test_full_disk_at_any_write_leaves_a_working_host(edge: Make) -> None:
+    """The free space ranges from zero to enough. Each attempt must end by itself and leave a clean host."""
     host = edge(standin(NEW), soak=0.3)
     rounds, ends = Rounds(host), dict[int, str]()
     program = digest_blocks(standin(NEW))
@@ -102,7 +102,7 @@ def test_a_disk_that_fills_up_at_any_write_leaves_a_host_that_runs(edge: Make) -
         wait_until(lambda: over(host), f"the tool ends with {leave} blocks", 90, host.explain)
         runs = host.running()
         filler.unlink()
-        if not (record := host.record()) or record.verdict is None:  # not even that could be written
+        if not (record := host.record()) or record.verdict is None:  # Not even the record or result could be written.
             assert runs == before, f"with {leave} blocks {runs or 'nothing'} runs"
             host.machine.say("/usr/local/bin/keadm", "recover", "edge")
         wait_until(lambda: over(host), f"the attempt with {leave} blocks is settled", 60, host.explain)
@@ -121,8 +121,8 @@ def digest_blocks(program: Path) -> int:
 
 
 @pytest.mark.parametrize("moment", ["before _perform save", "before _perform swap", "after _perform swap"])
-def test_a_disk_that_turns_read_only_leaves_a_target_that_runs(edge: Make, moment: str) -> None:
-    """As ext4 does after an error of the disk (`errors=remount-ro`); then somebody turns the power off and on."""
+def test_read_only_disk_leaves_an_intact_binary(edge: Make, moment: str) -> None:
+    """ext4 remounts read-only after a disk error (`errors=remount-ro`). The host is then power-cycled."""
     stepping = Stepping(moment)
     host = edge(standin(NEW), soak=0.3, prepare=stepping.share)
     subprocess.run(["mount", "-o", "remount,errors=remount-ro", str(host.machine.root)], check=True)
@@ -147,7 +147,7 @@ def test_a_disk_that_turns_read_only_leaves_a_target_that_runs(edge: Make, momen
 
 
 def assert_explained(host: Edge, *why: str) -> None:
-    """Whoever looks at the tool's unit reads what was wrong (one of these), in sentences."""
+    """Assert that keadm's or recovery's journal contains one of these messages and no traceback."""
     said = host.machine.journal("-u", host.unit, "-u", "beehive-recover")
     assert any(one in said for one in why), said
     assert "Traceback" not in said, said
@@ -161,7 +161,7 @@ def break_disk(host: Edge) -> None:
     wait_until(lambda: host.machine.say("touch", "/etc/kubeedge/here").returncode, "the disk is read-only", 10)
 
 
-def test_a_tmp_from_which_nothing_may_be_executed_is_no_matter(edge: Make) -> None:
+def test_upgrade_works_with_a_noexec_tmp(edge: Make) -> None:
     def mounted(host: Edge) -> None:
         drop_in(host, "beehive-edge.service", "[Unit]\nRequires=noexec.service\nAfter=noexec.service\n")
         host.machine.path("/etc/systemd/system/noexec.service").write_text(
@@ -176,15 +176,15 @@ def test_a_tmp_from_which_nothing_may_be_executed_is_no_matter(edge: Make) -> No
     assert host.running() == NEW
 
 
-# ---- many times ----------------------------------------------------------------------------------------------------
+# ---- Repeated upgrades ----------------------------------------------------------------------------------------------
 
 
 _MANY = int(os.environ.get("BEEHIVE_BACK_AND_FORTH", "6"))
 
 
 @pytest.mark.timeout(400 + 30 * _MANY)
-def test_many_upgrades_leave_no_more_than_one(edge: Make, record_property: Callable[[str, object], None]) -> None:
-    """By default six to and fro; `BEEHIVE_BACK_AND_FORTH=50` is the promise."""
+def test_repeated_upgrades_leak_no_files_or_units(edge: Make, record_property: Callable[[str, object], None]) -> None:
+    """The default is six alternating upgrades. Set `BEEHIVE_BACK_AND_FORTH=50` for the full test."""
     host = edge(standin(NEW), soak=0.2)
     rounds, many = Rounds(host), _MANY
     for _ in range(2):
@@ -209,14 +209,14 @@ def test_many_upgrades_leave_no_more_than_one(edge: Make, record_property: Calla
 
 
 def used(host: Edge) -> int:
-    """KB of what is ours on the disk."""
+    """Return the disk usage in KB of the directories that upgrades write to."""
     places = ("/etc/kubeedge", "/var/lib/beehive", "/usr/local", "/var/lib/kubeedge/edgecore.db")
     done = host.machine.run("du", "-skxc", *places)
     return int(done.splitlines()[-1].split()[0])
 
 
 def file_list(host: Edge) -> set[str]:
-    """Paths of all files in the places where ours lie."""
+    """Return the paths of all files in the directories that upgrades write to."""
     places = (
         "/etc/kubeedge",
         "/etc/systemd",
@@ -228,10 +228,10 @@ def file_list(host: Edge) -> set[str]:
     return set(host.machine.run("find", *places, "-xdev", "-type", "f", "-o", "-type", "l").splitlines())
 
 
-# ---- no systemd ----------------------------------------------------------------------------------------------------
+# ---- Without systemd ------------------------------------------------------------------------------------------------
 
 
-def test_without_systemd_the_tool_says_what_to_set_and_changes_nothing(edge: Make) -> None:
+def test_without_systemd_keadm_names_the_setting_and_changes_nothing(edge: Make) -> None:
     host = edge(standin(NEW))
     host.machine.shut_down()
     before = host.starts()
@@ -244,7 +244,7 @@ def test_without_systemd_the_tool_says_what_to_set_and_changes_nothing(edge: Mak
     assert not host.layout.lock.exists()
 
 
-def test_without_systemd_it_upgrades_and_rolls_back_by_processes(edge: Make) -> None:
+def test_process_manager_upgrades_and_rolls_back(edge: Make) -> None:
     host = edge(standin(NEW))
     host.machine.shut_down()
     settings = host.machine.mount() / "etc/beehive/edge.yaml"
@@ -259,14 +259,14 @@ def test_without_systemd_it_upgrades_and_rolls_back_by_processes(edge: Make) -> 
     assert not host.layout.lock.exists()
 
 
-# ---- clocks --------------------------------------------------------------------------------------------------------
+# ---- Clocks ---------------------------------------------------------------------------------------------------------
 
 _A_YEAR = 366 * 86400.0
 
 
 @pytest.mark.parametrize("jump", ["on from 1970", "back to 1970", "a year on", "a year back"])
-def test_a_clock_that_stands_in_1970_or_jumps_changes_nothing(edge: Make, jump: str) -> None:
-    """The jump comes while the target stands still."""
+def test_wrong_or_jumping_clock_does_not_affect_an_upgrade(edge: Make, jump: str) -> None:
+    """The clock jumps while the service is stopped."""
     stepping, year_1970 = Stepping("before _perform start"), 60.0 - time.time()
     first, then = {
         "on from 1970": (year_1970, 0.0),

@@ -1,4 +1,4 @@
-"""Runs inside a booted host what can only be tried there."""
+"""Tests that need a booted host or the agent's restricted capabilities."""
 
 import re
 import subprocess
@@ -14,7 +14,7 @@ from tests.real.running.standins import standin
 _PASSED = re.compile(r"(\d+) passed")
 
 
-def test_systemd_keeps_the_contract_of_a_service_manager(forge: Forge) -> None:
+def test_systemd_passes_the_service_manager_contract(forge: Forge) -> None:
     host = forge.edge(standin("v1.23.0"))
     host.machine.boot()
     try:
@@ -47,7 +47,7 @@ def test_systemd_keeps_the_contract_of_a_service_manager(forge: Forge) -> None:
         host.machine.remove()
 
 
-def test_systemd_has_nothing_to_say_against_the_shipped_units(forge: Forge) -> None:
+def test_packaged_units_pass_systemd_analyze(forge: Forge) -> None:
     host = forge.edge(standin("v1.23.0"))
     host.machine.boot()
     try:
@@ -104,15 +104,15 @@ _OF_THE_UNIT = re.compile(r"^CapabilityBoundingSet=(.*)$", re.MULTILINE)
     ],
     ids=["answers", "hangs", "kills all that it can"],
 )
-def test_with_the_agents_rights_alone_a_program_that_was_asked_is_ended(text: str, answer: str, tmp_path: Path) -> None:
-    """The agent may not signal other users' processes, and this one runs as nobody."""
+def test_version_probe_is_killed_with_only_the_agents_capabilities(text: str, answer: str, tmp_path: Path) -> None:
+    """The agent lacks CAP_KILL, and the probed program runs as another user."""
     unit = Path(__file__).parents[2] / "configs/systemd/beehive-edge.service"
     (rights,) = _OF_THE_UNIT.findall(unit.read_text())
     kept = ",".join(f"+{one.removeprefix('CAP_').lower()}" for one in rights.split())
     program = tmp_path / "edgecore"
     program.write_text(f"#!/bin/sh\n{text}\n")
     program.chmod(0o755)
-    # In a pid namespace: one of these programs kills whatever it sees of its user, and hosts of other tests run here.
+    # Use a PID namespace, because one program tries to kill all its user's processes and other tests run here.
     alone = ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc")
     done = subprocess.run(
         (*alone, "setpriv", f"--bounding-set=-all,{kept}", "--no-new-privs", sys.executable, "-c", _ASK, program),

@@ -1,6 +1,6 @@
-"""Nobody's power is cut, but somebody is killed: the agent, the tool or both, in each step of an upgrade.
+"""Tests killing the agent, keadm or both at each step and phase of an upgrade, all on one host.
 
-By default one of the three at each moment, in turn; `BEEHIVE_CUTS=all` kills each at each. One host bears it all.
+By default the three cases take turns from one pause point to the next. `BEEHIVE_CUTS=all` tries each at every point.
 """
 
 import itertools
@@ -29,16 +29,16 @@ _ALL = os.environ.get("BEEHIVE_CUTS") == "all"
 
 @dataclass(frozen=True)
 class Kill:
-    """Whom, and when."""
+    """Which processes to kill, and at which pause point."""
 
     who: tuple[str, ...]
     moment: str
     good: bool = True
-    """Would the new version come up?"""
+    """Whether the new version works."""
 
 
 def kills() -> Iterator[Kill]:
-    """Those of this run."""
+    """Yield the kills to try in this run."""
     moments = [f"{when} _perform {phase}" for phase in FORWARD for when in ("before", "after")]
     undo = [f"{when} _perform {phase}" for phase in BACK for when in ("before", "after")]
     turn = itertools.cycle(WHO)
@@ -51,7 +51,7 @@ def kills() -> Iterator[Kill]:
 
 @pytest.fixture
 def host(forge: Forge) -> Iterator[Edge]:
-    """Its agent starts anew at once after a crash (and may say where it is), and has nothing to do yet."""
+    """Yield a booted idle host whose agent restarts quickly after a crash and supports pause points."""
     made = Edge(forge.machine(), soak=0.3)
     made.install(standin(OLD))
     quick = made.machine.path("/etc/systemd/system/beehive-edge.service.d/quick.conf")
@@ -66,7 +66,7 @@ def host(forge: Forge) -> Iterator[Edge]:
 
 
 def tried(host: Edge, number: int, kill: Kill) -> TaskReport:
-    """One upgrade with one kill; the agent's final word."""
+    """Run one upgrade with one kill, and return the agent's final report."""
     before, cut = host.running(), host.machine.folder / "cut"
     version = (NEW if before == OLD else OLD) if kill.good else BAD
     program = standin(version, Variant.GOOD if kill.good else Variant.CRASHING)
@@ -85,7 +85,7 @@ def tried(host: Edge, number: int, kill: Kill) -> TaskReport:
 
 
 def wrong(host: Edge, kill: Kill, before: str, begun: Sequence[str], report: TaskReport) -> str:
-    """What is not as it must be; empty: all is well."""
+    """Describe the problems after a kill, or return an empty string if there are none."""
     version = (NEW if before == OLD else OLD) if kill.good else BAD
     steps = [(one.action, one.status) for one in report.results]
     good = [("Check", "True"), ("BackUp", "True"), ("Upgrade", "True")]
@@ -105,7 +105,7 @@ def wrong(host: Edge, kill: Kill, before: str, begun: Sequence[str], report: Tas
 
 
 @pytest.mark.timeout(1500)
-def test_somebody_is_always_left_to_act(host: Edge) -> None:
+def test_attempt_completes_after_any_kill(host: Edge) -> None:
     bystander = host.machine.show("bystander.service", "MainPID", "NRestarts")
     found = {}
     for number, kill in enumerate(kills()):

@@ -1,4 +1,4 @@
-"""The tool as one file on a host from whose /tmp nothing may be executed: it unpacks itself where it is told to."""
+"""Tests the single-file keadm on a host whose /tmp is mounted noexec, where it must unpack itself elsewhere."""
 
 import re
 from collections.abc import Iterator
@@ -13,13 +13,13 @@ from tests.real.running.images import OciLayout, installation_package
 from tests.real.running.shipped import TOP, tool
 from tests.real.running.standins import edgecore
 
-pytestmark = pytest.mark.timeout(900)  # the first test of a new state of the source builds it
+pytestmark = pytest.mark.timeout(900)  # After a source change, the first test runs the build.
 IMAGES = "/var/lib/images"
 
 
 @pytest.fixture
 def host(forge: Forge) -> Iterator[Bare]:
-    """With EdgeCore, and nothing of ours but the one file."""
+    """Yield a booted host with EdgeCore and the single-file keadm only."""
     made = Bare(forge.machine(), edgecore(OLD))
     keadm = made.machine.path("/usr/local/bin/keadm")
     keadm.write_bytes(tool().read_bytes())
@@ -33,14 +33,14 @@ def host(forge: Forge) -> Iterator[Bare]:
 
 
 def told() -> str:
-    """What docs/install.md says to write into EdgeCore's unit: its environment is keadm's."""
+    """Return the variable that docs/install.md says to add to EdgeCore's unit, from which keadm inherits it."""
     text = (TOP / "docs/install.md").read_text().partition("## Upgrading with a real EdgeCore")[2].partition("\n## ")[0]
     found = re.search(r"^    Environment=(TMPDIR=\S+)$", text, re.MULTILINE)
     assert found
     return found[1]
 
 
-def test_it_works_where_it_may_execute_what_it_unpacks(host: Bare) -> None:
+def test_single_file_keadm_works_with_the_documented_tmpdir(host: Bare) -> None:
     for folder in ("/tmp", "/var/tmp"):
         host.machine.run("mount", "-t", "tmpfs", "-o", "noexec,nosuid,nodev", "tmpfs", folder)
     upgrade = ("/usr/local/bin/keadm", "upgrade", "edge", "--force", "--toVersion", NEW)

@@ -1,4 +1,4 @@
-"""docs/install.md typed word by word: a host on which nothing is installed, a cloud at the ports that it names."""
+"""Runs the commands in docs/install.md verbatim, on a fresh host and against a cloud on the documented ports."""
 
 import json
 import re
@@ -22,10 +22,20 @@ from tests.real.running.shipped import tarball
 from tests.real.running.standins import edgecore
 from tests.support.docs import blocks
 
-pytestmark = pytest.mark.timeout(900)  # the first test of a new state of the source builds it
+pytestmark = pytest.mark.timeout(900)  # After a source change, the first test runs the build.
 ADDRESS = "127.77.0.1"
-"""Where `hub.example` is: the documented ports, at an address of the loopback that nobody else takes."""
+"""The address of `hub.example`: an otherwise unused loopback address, so that the documented ports are free."""
 IN_THE_POD = "kubectl -n kubeedge exec deploy/beehive -- beehive "
+
+
+def blocks(title: str) -> list[str]:
+    """Return the command blocks under a heading of docs/install.md."""
+    text = (TOP / "docs/install.md").read_text(encoding="utf-8")
+    (section,) = re.findall(rf"^## {title}\n(.*?)(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
+    return [
+        re.sub(r"^    ", "", block, flags=re.MULTILINE)
+        for block in re.findall(r"(?:^    .*\n)+", section, re.MULTILINE)
+    ]
 
 
 @pytest.fixture
@@ -65,14 +75,14 @@ def host(forge: Forge) -> Iterator[Bare]:
 
 
 def typed(host: Bare, block: str) -> str:
-    """In one shell, as a person who looks at every line's outcome."""
+    """Run a block in one shell, asserting that every command succeeds, and return its output."""
     code, said = host.say_to_shell(f"set -e; export HOME=/root; {block}")
     assert code == 0, f"{block}\n{said}\n{host.explain()}"
     return said
 
 
-def test_what_the_papers_tell_to_type_works(host: Bare, cluster: Cluster, registry: Registry) -> None:
-    make_token, join, leave = blocks("install.md", "Edge hosts")
+def test_documented_installation_works(host: Bare, cluster: Cluster, registry: Registry) -> None:
+    make_token, join, leave = blocks("Edge hosts")
     assert make_token.startswith(IN_THE_POD)
     here = make_token.replace(IN_THE_POD, f"{sys.executable} -m beehive_cli ")
     here = here.replace("/etc/beehive/cloud.yaml", str(cluster.cloud.config))
@@ -103,7 +113,7 @@ def test_what_the_papers_tell_to_type_works(host: Bare, cluster: Cluster, regist
 
 
 def sit_down(host: Bare, cluster: Cluster) -> None:
-    """A kubectl, and the administrator's kubeconfig where it is looked for."""
+    """Install kubectl and the administrator's kubeconfig on the host."""
     shutil.copy(build(KUBECTL), host.machine.path("/usr/local/bin/kubectl"))
     host.network.forward(cluster.url.removeprefix("https://"))
     home = host.machine.path("/root/.kube")

@@ -1,4 +1,4 @@
-"""A test session that was cut off leaves hosts that run: the next one ends them, and nobody else's."""
+"""Tests that a test session stops the hosts left by an aborted session, and no others."""
 
 import os
 import shutil
@@ -36,7 +36,7 @@ def parent() -> Iterator[Path]:
     shutil.rmtree(made)
 
 
-def test_hosts_of_a_session_that_was_cut_off_are_ended_by_the_next_one(parent: Path) -> None:
+def test_hosts_of_an_aborted_session_are_cleaned_up(parent: Path) -> None:
     folder = parent / f"{remains.PREFIX}cut-off"
     folder.mkdir()
     pipe = subprocess.PIPE
@@ -52,7 +52,7 @@ def test_hosts_of_a_session_that_was_cut_off_are_ended_by_the_next_one(parent: P
     assert groups.left(name) == []
 
 
-def test_a_pid_that_belongs_to_somebody_else_by_now_is_left_alone(tmp_path: Path) -> None:
+def test_reused_pid_is_ignored(tmp_path: Path) -> None:
     place = tmp_path / remains.HOST
     remains.write_down(place, os.getpid())
     assert remains.living(place) == [os.getpid()]

@@ -1,4 +1,4 @@
-"""Beehive upgrades itself on a booted systemd host, as `make dist` packs it: to another version, and back again."""
+"""Tests that Beehive's packaged build upgrades itself and rolls back on a booted systemd host."""
 
 import json
 import tarfile
@@ -22,7 +22,7 @@ from tests.real.running.images import OciLayout
 from tests.real.running.shipped import tarball, tarball_of
 from tests.real.running.standins import Variant, edgecore, standin
 
-pytestmark = pytest.mark.timeout(900)  # the first test of a new state of the source builds it twice
+pytestmark = pytest.mark.timeout(900)  # After a source change, the first test builds twice.
 NEXT = "0.99.0"
 LIB = "/usr/local/lib/beehive"
 IMAGES = "/var/lib/beehive/images"
@@ -40,10 +40,10 @@ Make = Callable[[], "Itself"]
 
 
 class Itself(Bare):
-    """A host whose target is our own agent, installed by the script of the tarball."""
+    """A host whose upgrade target is the Beehive agent, installed by the tarball's script."""
 
     def set_up(self) -> None:
-        """Install it, say what is to be upgraded, and run it; it has joined no cloud."""
+        """Install the agent, configure it as its own target and start it, without joining a cloud."""
         unpack = f"mkdir {TREE} && tar xf beehive-*.tar.gz -C {TREE} --strip-components=1"
         code, said = self.say_to_shell(f"{unpack} && {TREE}/install.sh && rm -rf {TREE} beehive-*.tar.gz")
         assert code == 0, said
@@ -59,17 +59,17 @@ class Itself(Bare):
         wait_until(lambda: self.speaks() is not None, "the agent answers", 60, self.explain)
 
     def status(self) -> dict[str, object]:
-        """`beehive edge status -o json`."""
+        """Return the output of `beehive edge status -o json`, or {} if it fails."""
         done = self.machine.say("/usr/local/bin/beehive", "edge", "status", "-o", "json")
         found: dict[str, object] = json.loads(done.stdout) if done.returncode == 0 else {}
         return found
 
     def speaks(self) -> str | None:
-        """The version of the agent that answers now; None: none does."""
+        """Return the version of the running agent, or None if none responds."""
         return str(self.status().get("agent", "")) or None
 
     def order(self, version: str, layer: Mapping[str, Path], uid: str) -> None:
-        """The agent was told, wrote that down, and has not begun; the image is on the host."""
+        """Put the image on the host and an unstarted task in the journal, and restart the agent."""
         self.uid = uid
         self.machine.run("systemctl", "stop", AGENT)
         OciLayout(self.machine.path(IMAGES)).add(f"v{version}", [layer])
@@ -80,7 +80,7 @@ class Itself(Bare):
         self.machine.run("systemctl", "start", "--no-block", AGENT)
 
     def final_word(self) -> TaskReport:
-        """The agent's, whichever version it is by then."""
+        """Wait for the attempt to end and return its final report, from whichever agent version then runs."""
         wait_until(self._has_ended, "the agent has its final word", 240, self.explain)
         return self.agent().finished[-1].report
 
@@ -90,7 +90,7 @@ class Itself(Bare):
 
 
 def files_of(packed: Path, folder: Path) -> dict[str, Path]:
-    """The program of a tarball as a layer of an image."""
+    """Unpack a tarball and return its program as the files of an image layer."""
     with tarfile.open(packed) as tar:
         tar.extractall(folder, filter="tar")
     (tree,) = folder.iterdir()
@@ -116,7 +116,7 @@ def itself(forge: Forge) -> Iterator[Make]:
 
 
 def assert_reads_its_journal(host: Itself, uid: str) -> None:
-    """What the other version wrote is what this one goes on with."""
+    """Assert that the running version has read the journal that the other version wrote."""
     assert not list(host.machine.path("/var/lib/beehive/journal").rglob("*.bad"))
     assert uid in [one.report.uid for one in host.agent().finished]
     attempts = host.status()["attempts"]
@@ -125,7 +125,7 @@ def assert_reads_its_journal(host: Itself, uid: str) -> None:
     assert "in_hand" not in attempts
 
 
-def test_it_brings_itself_to_another_version_and_a_person_brings_it_back(itself: Make, tmp_path: Path) -> None:
+def test_self_upgrade_and_manual_rollback(itself: Make, tmp_path: Path) -> None:
     host = itself()
     before = host.speaks()
     assert before
@@ -154,9 +154,7 @@ def test_it_brings_itself_to_another_version_and_a_person_brings_it_back(itself:
     assert_reads_its_journal(host, UID)
 
 
-def test_a_version_of_itself_that_cannot_start_is_taken_back_and_the_old_one_tells_it(
-    itself: Make, tmp_path: Path
-) -> None:
+def test_crashing_self_upgrade_is_rolled_back_and_reported(itself: Make, tmp_path: Path) -> None:
     host = itself()
     before = host.speaks()
     broken = files_of(tarball(), tmp_path / "broken")

@@ -1,4 +1,4 @@
-"""What is shipped, on a booted systemd without Python: the tarball by its script, the tool by its one file."""
+"""Tests the release tarball, its install script and the single-file keadm on a systemd host without Python."""
 
 import re
 import subprocess
@@ -20,7 +20,7 @@ from tests.real.running.registry import Registry
 from tests.real.running.shipped import TOP, tarball
 from tests.real.running.standins import Variant, edgecore, standin
 
-pytestmark = pytest.mark.timeout(900)  # the first test of a new state of the source builds it
+pytestmark = pytest.mark.timeout(900)  # After a source change, the first test runs the build.
 REPOSITORY = "kubeedge/installation-package"
 UNPACK = f"mkdir {TREE} && tar xf beehive-*.tar.gz -C {TREE} --strip-components=1"
 Make = Callable[..., Bare]
@@ -28,7 +28,7 @@ Make = Callable[..., Bare]
 
 @pytest.fixture
 def bare(forge: Forge) -> Iterator[Make]:
-    """Makes booted hosts with the tarball in /root, and removes them after the test."""
+    """Yield a factory for booted hosts with the tarball in /root, which are removed after the test."""
     made: list[Bare] = []
 
     def make(*, packed: bool = True, kubeedge: bool = True) -> Bare:
@@ -59,7 +59,7 @@ def registry(tmp_path: Path) -> Iterator[Registry]:
 
 
 def joining(host: Bare, cluster: Cluster, token: str) -> str:
-    """What a person types after unpacking; the token is in a file."""
+    """Write the token to a file, forward the cloud's ports, and return the command that installs and joins."""
     (host.machine.root / "root/join.token").write_text(f"{token}\n")
     cloud = cluster.cloud
     for port in (cloud.https_port, cloud.websocket_port):
@@ -70,7 +70,7 @@ def joining(host: Bare, cluster: Cluster, token: str) -> str:
     )
 
 
-def test_one_line_joins_a_second_changes_nothing_and_a_boot_brings_it_back(bare: Make, cluster: Cluster) -> None:
+def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: Cluster) -> None:
     host, token = bare(), cluster.cloud.join_token()
     line = joining(host, cluster, token)
     with Onlooker().looking() as seen:
@@ -101,10 +101,8 @@ def test_one_line_joins_a_second_changes_nothing_and_a_boot_brings_it_back(bare:
     wait_until(lambda: host.state(AGENT) == "active" and host.is_connected(), "it is back", 60, host.explain)
 
 
-def test_on_a_host_without_kubeedge_the_agent_starts_and_checks_a_program_in_its_sandbox(
-    bare: Make, cluster: Cluster, registry: Registry
-) -> None:
-    """The staged program is run inside the agent's hardened unit, and the running one inside the tool's."""
+def test_upgrade_works_on_a_host_without_kubeedge(bare: Make, cluster: Cluster, registry: Registry) -> None:
+    """The staged binary is probed inside the agent's hardened unit, and the running one inside keadm's unit."""
     host, image = bare(kubeedge=False), f"{registry.address}/{REPOSITORY}"
     registry.push(REPOSITORY, NEW, installation_package(standin(NEW)))
     host.put_in_place(standin(OLD))
@@ -124,10 +122,10 @@ def test_on_a_host_without_kubeedge_the_agent_starts_and_checks_a_program_in_its
     assert host.starts() == [OLD, NEW]
 
 
-def test_settings_that_name_no_admin_port_leave_10350_to_edgecore(bare: Make, cluster: Cluster) -> None:
-    """The first release installed such settings, and the installer never overwrites them."""
+def test_default_admin_port_leaves_10350_to_edgecore(bare: Make, cluster: Cluster) -> None:
+    """The first release installed settings without an admin port, and the installer never overwrites them."""
     host = bare()
-    host.machine.run("systemctl", "stop", "edgecore")  # the agent binds first
+    host.machine.run("systemctl", "stop", "edgecore")  # Let the agent bind first.
     host.machine.path("/etc/beehive").mkdir()
     host.machine.path("/etc/beehive/edge.yaml").write_text('edgehub:\n  servers: ["cloud.example:10000"]\n')
     code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
@@ -138,12 +136,12 @@ def test_settings_that_name_no_admin_port_leave_10350_to_edgecore(bare: Make, cl
     host.machine.run("beehive", "ready", "--config", "/etc/beehive/edge.yaml")
 
 
-def test_the_next_run_starts_what_others_only_installed_and_the_version_before_stays(bare: Make) -> None:
+def test_install_starts_a_staged_version_and_keeps_the_previous_one(bare: Make) -> None:
     host, lib = bare(), "/usr/local/lib/beehive"
     agents = f"readlink /proc/$(systemctl show --property MainPID --value {AGENT})/exe"
 
     def install(version: str, *words: str) -> str:
-        """Of a tarball of this version; what the agent's program is then."""
+        """Install the tarball as this version, and return the path of the running agent's executable."""
         other = f"cd {TREE}; echo {version} > VERSION; sed -i '/  VERSION$/d' SHA256SUMS"
         code, said = host.say_to_shell(f"{other}; ./install.sh {' '.join(words)}")
         assert code == 0, said
@@ -164,7 +162,7 @@ def test_the_next_run_starts_what_others_only_installed_and_the_version_before_s
     assert (host.machine.show(AGENT, "InvocationID"), trees()) == (before, kept)
 
 
-def test_a_secret_in_the_journal_or_in_a_log_fails_the_test_that_wrote_it(forge: Forge) -> None:
+def test_secret_in_a_journal_or_log_fails_the_test(forge: Forge) -> None:
     token = "of-a-cloud." + "s" * 30
     for place in ("systemd-cat echo", "mkdir -p /var/log/kubeedge; tee /var/log/kubeedge/keadm.log <<<"):
         machine = forge.machine()
@@ -175,7 +173,7 @@ def test_a_secret_in_the_journal_or_in_a_log_fails_the_test_that_wrote_it(forge:
             machine.remove()
 
 
-def test_what_is_said_to_be_installed_is_there_after_a_power_cut_in_the_next_moment(bare: Make) -> None:
+def test_installation_survives_an_immediate_power_loss(bare: Make) -> None:
     host = bare()
     code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
     assert code == 0, said
@@ -187,7 +185,7 @@ def test_what_is_said_to_be_installed_is_there_after_a_power_cut_in_the_next_mom
     assert host.machine.run("systemctl", "is-enabled", "beehive-recover.service").strip() == "enabled"
 
 
-def test_a_wrong_token_leaves_a_host_that_the_right_one_lets_in(bare: Make, cluster: Cluster) -> None:
+def test_install_can_be_retried_after_a_wrong_token(bare: Make, cluster: Cluster) -> None:
     host, token = bare(), cluster.cloud.join_token()
     line = joining(host, cluster, f"{token[:-4]}AAAA")
     code, said = host.say_to_shell(f"{UNPACK} && {line}")
@@ -200,9 +198,7 @@ def test_a_wrong_token_leaves_a_host_that_the_right_one_lets_in(bare: Make, clus
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
 
 
-def test_an_installed_host_is_upgraded_by_a_job_and_removing_beehive_leaves_the_backups(
-    bare: Make, cluster: Cluster, registry: Registry
-) -> None:
+def test_job_upgrades_the_host_and_uninstall_keeps_backups(bare: Make, cluster: Cluster, registry: Registry) -> None:
     registry.push(REPOSITORY, NEW, installation_package(edgecore(NEW)))
     host, image = bare(), f"{registry.address}/{REPOSITORY}"
     line = joining(host, cluster, cluster.cloud.join_token())
@@ -237,14 +233,14 @@ def test_an_installed_host_is_upgraded_by_a_job_and_removing_beehive_leaves_the_
 
 
 def ended(cluster: Cluster) -> list[tuple[str, str]]:
-    """Node → phase, when the job has ended."""
+    """Return each node's name and phase once the job has ended, and an empty list until then."""
     status = cluster.job("north").status
     if status.phase not in ("Completed", "Failure"):
         return []
     return [(entry.node_name, entry.phase) for entry in status.node_status or ()]
 
 
-def test_while_a_tool_is_at_work_nothing_is_installed_or_removed(bare: Make) -> None:
+def test_install_and_uninstall_are_blocked_during_an_upgrade(bare: Make) -> None:
     host = bare()
     code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
     assert code == 0, said
@@ -282,7 +278,7 @@ ExecReload=/bin/sh -c 'setsid /usr/local/bin/keadm upgrade edge --force --toVers
 
 
 class RealEdgeCore:
-    """What KubeEdge's own agent does with an installation package, step by step (spec/kubeedge.md 7.4, 7.5)."""
+    """A reproduction of the steps that KubeEdge's EdgeCore performs with an installation package."""
 
     def __init__(self, host: Bare, buildah: Buildah, registry: Registry) -> None:
         self._host, self._buildah, self._registry = host, buildah, registry
@@ -290,18 +286,18 @@ class RealEdgeCore:
         host.owner_allows({"soak": "1s", "images": {"allow": [self.image], "insecureHosts": [registry.address]}})
 
     def publish(self, version: str, program: Path) -> None:
-        """Our package with an EdgeCore in it, in the registry."""
+        """Push Beehive's installation package, with this EdgeCore binary added, to the registry."""
         self._buildah.with_file("package", program, "/usr/local/bin/edgecore", f"package-{version}")
         self._buildah.push(f"package-{version}", f"{self.image}:{version}")
 
     def copy_keadm(self, version: str) -> None:
-        """By the image's own shell, in a container that sees the host's folder."""
+        """Copy keadm to the host with the image's own shell, in a container that mounts the host's directory."""
         root = self._buildah.mount(f"package-{version}")
         inside = ("unshare", "--mount", "--propagation=private", "/bin/sh", "-euc", _COPY, "sh")
         subprocess.run([*inside, root, self._host.machine.path("/usr/local/bin")], check=True, capture_output=True)
 
     def upgrade(self, version: str) -> None:
-        """As a child of its own, which lives on when the unit is stopped."""
+        """Run keadm as a child of the EdgeCore service that survives the stop of its unit, and wait for it."""
         drop_in = self._host.machine.path("/etc/systemd/system/edgecore.service.d/reload.conf")
         drop_in.parent.mkdir(exist_ok=True)
         drop_in.write_text(_AS_ITS_CHILD.format(version=version, image=self.image))
@@ -315,10 +311,8 @@ class RealEdgeCore:
         return self._host.machine.say("cat", "/tmp/keadm.log").stdout + self._host.explain()
 
 
-def test_a_real_edgecore_can_use_the_tool_as_one_file_from_the_package(
-    bare: Make, buildah: Buildah, registry: Registry
-) -> None:
-    """Nothing else of ours is on the host: no tree, no units, no Python."""
+def test_edgecore_can_use_the_packaged_single_file_keadm(bare: Make, buildah: Buildah, registry: Registry) -> None:
+    """The host has no Beehive installation, units or Python."""
     host = bare(packed=False)
     peer = RealEdgeCore(host, buildah, registry)
     peer.publish(NEW, edgecore(NEW))
@@ -349,8 +343,8 @@ PACKAGED = "/usr/local/lib/beehive/package/beehive"
 
 
 def itself() -> dict[str, object]:
-    """The target that docs/upgrading-beehive.md shows for hosts on which Beehive upgrades itself."""
-    section = (TOP / "docs/upgrading-beehive.md").read_text().partition("## Edge hosts")[2].partition("\n## ")[0]
+    """Return the target settings that docs/install.md shows for Beehive's self-upgrade."""
+    section = (TOP / "docs/install.md").read_text().partition("## Upgrading Beehive itself")[2].partition("\n## ")[0]
     shown = yaml.safe_load("".join(line[4:] for line in section.splitlines(keepends=True) if line.startswith("    ")))
     target: dict[str, object] = shown["upgrader"]["target"]
     assert target["imagePath"] == PACKAGED
@@ -358,7 +352,7 @@ def itself() -> dict[str, object]:
 
 
 def as_version(buildah: Buildah, version: str, folder: Path) -> str:
-    """The package, with a tree that is of this version by its own metadata; the image's name."""
+    """Build a package image whose metadata declares this version, and return the image's name."""
     (metadata,) = (buildah.mount("package") / PACKAGED.lstrip("/")).glob("lib/beehive-*.dist-info/METADATA")
     text = re.sub(r"^Version: .*$", f"Version: {version}", metadata.read_text(), count=1, flags=re.MULTILINE)
     (folder / "METADATA").write_text(text)
@@ -379,7 +373,7 @@ def test_beehive_upgrades_itself_from_the_package_and_goes_back(
     host.owner_allows({"soak": "1s", "images": images, "target": itself()})
     host.machine.run("systemctl", "restart", AGENT)
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
-    host.machine.run("rm", "-r", TREE)  # the disk has little room
+    host.machine.run("rm", "-r", TREE)  # The disk is small.
 
     cluster.add_node("edge-7", f"v{old}")
     cluster.create_job("north", {"version": "v9.9.9", "image": image, "nodeNames": ["edge-7"]})

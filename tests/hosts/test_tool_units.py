@@ -1,4 +1,4 @@
-"""The service's own unit on a booted systemd: the program that it starts, its drop-ins, its enablement, its starts."""
+"""Tests how keadm handles the target's unit on a booted systemd host: its binary, drop-ins, enablement and starts."""
 
 import json
 from collections.abc import Callable
@@ -23,7 +23,7 @@ printf '[Service]\\nEnvironment=MEDDLED=1\\n' > /etc/systemd/system/edgecore.ser
 systemctl daemon-reload
 cp --remove-destination "$1" "$2"
 """
-"""What KubeEdge's own keadm does to a unit, and worse."""
+"""A provider script that modifies the unit as KubeEdge's keadm does, and in further ways."""
 
 
 def drop_in(host: Edge, name: str, text: str) -> None:
@@ -38,14 +38,14 @@ def shown(host: Edge) -> dict[str, str]:
 
 
 def by_provider(host: Edge, *run: str) -> None:
-    """The upgrade that was asked for is to be done by this command."""
+    """Change the pending request to use this command as its provider."""
     place = host.layout.request(unit_key(UID, 0))
     request, config = read_request(place)
     config = msgspec.structs.replace(config, providers={"own": Provider(run=run, image=False)})
     write_request(Files(), host.layout, msgspec.structs.replace(request, tool="own", settings=settings_of(config)))
 
 
-def test_a_rollback_puts_back_what_a_provider_did_to_the_unit(edge: Make) -> None:
+def test_rollback_reverts_a_providers_unit_changes(edge: Make) -> None:
     host = edge(standin(NEW, Variant.CRASHING))
     drop_in(host, "10-old.conf", "[Service]\nEnvironment=OWN=1\n")
     before = shown(host)
@@ -67,8 +67,8 @@ def test_a_rollback_puts_back_what_a_provider_did_to_the_unit(edge: Make) -> Non
     assert host.running() == OLD
 
 
-def test_what_a_provider_copied_and_left_to_the_disk_is_there_after_a_cut(edge: Make) -> None:
-    """`install` takes the old file away, writes another and syncs nothing, as KubeEdge's keadm does."""
+def test_unsynced_provider_write_survives_a_power_loss(edge: Make) -> None:
+    """Like KubeEdge's keadm, `install` deletes the old file, writes a new one and syncs nothing."""
     host = edge(standin(NEW))
     by_provider(host, "/usr/bin/install", "-m", "755", "{program}", "{executable}")
     host.upgrade()
@@ -81,9 +81,10 @@ def test_what_a_provider_copied_and_left_to_the_disk_is_there_after_a_cut(edge: 
     wait_until(lambda: host.running() == NEW, "the new version runs again", 60, host.explain)
 
 
-def test_the_program_is_the_one_that_the_unit_starts_and_finds_its_report_at_each_start(edge: Make) -> None:
-    """In /usr/bin, as some distributions have it. What a real EdgeCore would read when it connects is read here just
-    before it runs, and taken away."""
+def test_binary_is_found_from_the_unit_and_sees_each_report(edge: Make) -> None:
+    """The binary is in /usr/bin, as in some distributions. Before each start, the unit reads and deletes the report
+    file as EdgeCore would.
+    """
     host = edge(standin(NEW, Variant.CRASHING), agent=True)
     host.machine.run("systemctl", "stop", "beehive-edge", "edgecore")
     host.machine.run("mv", "/usr/local/bin/edgecore", "/usr/bin/edgecore")

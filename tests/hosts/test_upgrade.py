@@ -1,4 +1,4 @@
-"""A real service upgraded on a booted systemd by the shipped units: a good version stays, a bad one is taken back."""
+"""Tests upgrades and rollbacks of a real service with the packaged units on a booted systemd host."""
 
 import contextlib
 import os
@@ -19,7 +19,7 @@ _SEEN = ("MainPID", "NRestarts", "InvocationID", "ActiveState")
 
 
 def upgraded(host: Edge) -> Record:
-    """The record of the attempt after its verdict; nobody else was touched, nothing is left."""
+    """Run the upgrade and return its record, asserting that other services are untouched and nothing is left over."""
     assert host.running() == OLD
     before, boot, units = host.machine.show("bystander.service", *_SEEN), boot_of(host), unit_list(host)
     assert before["ActiveState"] == "active"
@@ -36,14 +36,14 @@ def upgraded(host: Edge) -> Record:
 
 
 def boot_of(host: Edge) -> str:
-    """Its boot id, and when its first process started."""
+    """Return the host's boot ID and the start time of its PID 1."""
     found = host.machine.run("cat", "/proc/sys/kernel/random/boot_id").strip()
     assert found
     return f"{found} {host.machine.run('cut', '-d ', '-f22', '/proc/1/stat').strip()}"
 
 
 def taken_back(host: Edge, record: Record) -> str:
-    """The reason, after everything else of a rollback has been looked at."""
+    """Assert that the upgrade was fully rolled back, and return the reason."""
     assert record.verdict
     assert (record.verdict.step, record.verdict.ok, record.verdict.code) == ("RollBack", True, "RolledBack"), record
     assert host.running() == OLD
@@ -65,7 +65,7 @@ def schema(host: Edge) -> int:
         database.close()
 
 
-def test_a_good_version_is_installed_and_stays_up(edge: Make) -> None:
+def test_good_version_is_installed_and_stays_up(edge: Make) -> None:
     host = edge(standin(NEW))
     record = upgraded(host)
     assert record.verdict
@@ -77,8 +77,8 @@ def test_a_good_version_is_installed_and_stays_up(edge: Make) -> None:
     assert record.down < 3, f"the target was down for {record.down:.1f} s"
 
 
-def test_a_good_version_stays_though_its_process_takes_its_time_to_become_it(edge: Make) -> None:
-    """systemd calls a service of `Type=simple` up from the fork on; here it waits at a gate before the exec."""
+def test_delayed_exec_does_not_cause_a_rollback(edge: Make) -> None:
+    """systemd reports a `Type=simple` service as active from the fork on. Here a FIFO blocks it before the exec."""
     host = edge(standin(NEW))
     gate = host.machine.path("/var/lib/kubeedge/gate")
     os.mkfifo(gate)
@@ -109,14 +109,14 @@ def verdict(host: Edge) -> object:
 
 
 def passed(gate: Path) -> bool:
-    """Let one that waits for somebody to write there go on."""
-    with contextlib.suppress(OSError):  # nobody waits there yet
+    """Open the FIFO for writing to release a blocked reader, and return whether there was one."""
+    with contextlib.suppress(OSError):  # There is no reader yet.
         os.close(os.open(gate, os.O_WRONLY | os.O_NONBLOCK))
         return True
     return False
 
 
-def test_one_that_crashes_at_start_is_taken_back_at_once(edge: Make) -> None:
+def test_crash_at_start_is_rolled_back_immediately(edge: Make) -> None:
     host = edge(standin(NEW, Variant.CRASHING))
     record = upgraded(host)
     reason = taken_back(host, record)
@@ -125,7 +125,7 @@ def test_one_that_crashes_at_start_is_taken_back_at_once(edge: Make) -> None:
     assert host.starts() == [OLD, NEW, OLD], "systemd was not given the time to start it again"
 
 
-def test_one_that_dies_after_a_while_is_taken_back(edge: Make) -> None:
+def test_crash_during_the_soak_is_rolled_back(edge: Make) -> None:
     host = edge(standin(NEW, Variant.DYING, lives="700ms"), soak=2.0)
     reason = taken_back(host, upgraded(host))
     assert reason.startswith(f"{NEW} exited with code 1 after 0.")
@@ -133,7 +133,7 @@ def test_one_that_dies_after_a_while_is_taken_back(edge: Make) -> None:
     assert host.starts() == [OLD, NEW, OLD]
 
 
-def test_one_that_hangs_in_its_start_and_ignores_sigterm_is_taken_back(edge: Make) -> None:
+def test_hanging_start_that_ignores_sigterm_is_rolled_back(edge: Make) -> None:
     host = edge(standin(NEW, Variant.HANGING), kind="notify")
     reason = taken_back(host, upgraded(host))
     assert "timed out" in reason or "timeout" in reason, reason
@@ -141,12 +141,12 @@ def test_one_that_hangs_in_its_start_and_ignores_sigterm_is_taken_back(edge: Mak
     assert host.starts()[-1] == OLD
 
 
-def test_one_that_lies_about_its_version_is_taken_back(edge: Make) -> None:
+def test_misreported_version_is_rolled_back(edge: Make) -> None:
     host = edge(standin(NEW, Variant.LYING))
     assert taken_back(host, upgraded(host)) == f"edgecore runs v0.0.0-lie, not {NEW}"
 
 
-def test_data_that_the_new_version_migrated_are_put_back(edge: Make, tmp_path: Path) -> None:
+def test_rollback_restores_migrated_data(edge: Make, tmp_path: Path) -> None:
     old = standin(OLD, schema=8)
     host = edge(standin(NEW, Variant.MIGRATING, schema=9), old=old)
     host.upgrade()
@@ -158,7 +158,7 @@ def test_data_that_the_new_version_migrated_are_put_back(edge: Make, tmp_path: P
     assert schema(host) == 8
 
 
-def test_the_tools_unit_names_what_is_wrong_when_there_is_no_request(edge: Make) -> None:
+def test_missing_request_fails_the_unit_with_a_clear_error(edge: Make) -> None:
     host = edge(standin(NEW))
     host.layout.request("6b1f2c34-0").unlink()
     host.machine.run("systemctl", "start", UNIT)

@@ -1,1 +1,1 @@
-"""What runs inside a test host, with the Python and the code that are bound into it."""
+"""Code that runs inside a test host, using the Python and source tree that are bind-mounted into it."""

@@ -1,4 +1,4 @@
-"""The service manager's contract on a booted systemd: run by pytest inside a test host, never outside."""
+"""The service manager contract tests for systemd. They must only be run inside a test host."""
 
 import subprocess
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ _UNITS = Path("/run/systemd/system")
 
 
 class UnitWriting(SystemdServices):
-    """Writes the unit that a service's `argv` asks for; otherwise the product's own."""
+    """The production systemd manager, extended to write a unit file from a service's `argv`."""
 
     extra = ""
 
@@ -41,10 +41,8 @@ class TestSystemdServices(Contract):
             subprocess.run(["systemctl", "reset-failed", unit.name], check=False, capture_output=True)
         subprocess.run(["systemctl", "daemon-reload"], check=True)
 
-    def test_one_that_systemd_will_start_again_later_has_ended_for_now(
-        self, manager: UnitWriting, tmp_path: Path
-    ) -> None:
-        """`Restart=always` with its pause: the unit is "activating", and nobody must wait out the pause to know."""
+    def test_exit_is_visible_during_the_restart_delay(self, manager: UnitWriting, tmp_path: Path) -> None:
+        """With `Restart=always` the unit is "activating" during the delay, but the exit must be reported at once."""
         manager.extra = "Restart=always\nRestartSec=60\n"
         service = Service("again", (str(script(tmp_path, "echo 'last words'\nexit 7")),))
         manager.start(service)
@@ -55,7 +53,7 @@ class TestSystemdServices(Contract):
         manager.stop(service)
         assert not manager.status(service).active
 
-    def test_restarts_are_counted_since_somebody_started_it(self, manager: UnitWriting, tmp_path: Path) -> None:
+    def test_explicit_start_resets_the_restart_count(self, manager: UnitWriting, tmp_path: Path) -> None:
         manager.extra = "Restart=always\nRestartSec=0\nStartLimitBurst=100\n"
         service = Service("dies", (str(script(tmp_path, "sleep 0.1\nexit 1")),))
         manager.start(service)
@@ -65,14 +63,14 @@ class TestSystemdServices(Contract):
         assert manager.status(service).restarts == 0
         manager.stop(service)
 
-    def test_one_that_failed_too_often_can_be_started_all_the_same(self, manager: UnitWriting, tmp_path: Path) -> None:
+    def test_start_limit_does_not_block_a_start(self, manager: UnitWriting, tmp_path: Path) -> None:
         service = Service("limited", (str(script(tmp_path, "exit 1")),))
-        for _ in range(8):  # systemd's own limit is five within ten seconds
+        for _ in range(8):  # systemd's limit is five starts in ten seconds.
             manager.start(service)
             until(lambda: not manager.status(service).active, "the end")
         assert manager.status(service).exit_code == 1
 
-    def test_a_launch_does_not_wait_for_what_must_come_before(self, manager: UnitWriting, tmp_path: Path) -> None:
+    def test_launch_does_not_wait_for_dependencies(self, manager: UnitWriting, tmp_path: Path) -> None:
         first = _UNITS / "first.service"
         first.write_text("[Service]\nType=oneshot\nExecStart=/bin/sleep 60\n")
         later = _UNITS / "later.service"
@@ -85,6 +83,6 @@ class TestSystemdServices(Contract):
         until(lambda: manager.status(Service("later")).active, "its turn")
 
 
-def test_the_manager_is_one(tmp_path: Path) -> None:
+def test_unwrapped_manager_reports_an_unknown_service_as_inactive(tmp_path: Path) -> None:
     manager: ServiceManager = SystemdServices(start_timeout=1, stop_timeout=1)
     assert not manager.status(Service("nobody")).active

@@ -1,9 +1,9 @@
-"""The real tool or agent, one moment at a time: ``python -m tests.hosts.inside.stepping ARGUMENTS`` for ``beehive``.
+"""Runs the real keadm or agent with pause points: `python -m tests.hosts.inside.stepping ARGUMENTS` replaces `beehive`.
 
-A moment lies before and after whatever the tool does to the disk or to a service, before each fsync, and before and
-after each phase of the tool and each step of the agent. At each that /cut/stepping names (a part of a name on a line;
-when it is empty: at each but those of phases) it writes the moment's number and name to /cut/at and waits for /cut/go
-to hold that number: meanwhile somebody outside may copy the disk, pull the plug, or kill whom he likes.
+Pause points ("moments") lie before and after each of keadm's file and service operations, before each fsync, and before
+and after each keadm phase and agent step. Each line of /cut/stepping selects the moments whose name contains it; an
+empty file selects all except those of phases. At a selected moment the process writes its number and name to /cut/at
+and waits until /cut/go reaches that number. Meanwhile a test can copy the disk, cut the power or kill processes.
 """
 
 import functools
@@ -28,14 +28,14 @@ _SERVICES = ("start", "stop")
 
 
 class Moments:
-    """Counts them."""
+    """The counter of pause points."""
 
     def __init__(self) -> None:
         self.number = 0
         self.only = (CUT / "stepping").read_text().split("\n")
 
     def pause(self, name: str) -> None:
-        """Say where we are; wait for leave to go on."""
+        """Announce this pause point if it is selected, and wait until the test releases it."""
         if not any(wanted in name for wanted in self.only):
             return
         at, beside = CUT / "at", CUT / "at.new"
@@ -52,7 +52,7 @@ def _named(one: Path | Phase) -> str:
 
 
 def around(moments: Moments, owner: Any, name: str, *, after: bool) -> None:
-    """Put a moment before (and after) a function."""
+    """Wrap a function with a pause point before it and, optionally, after it."""
     function: Callable[..., Any] = getattr(owner, name)
 
     @functools.wraps(function)
@@ -68,7 +68,7 @@ def around(moments: Moments, owner: Any, name: str, *, after: bool) -> None:
 
 
 def around_steps(moments: Moments) -> None:
-    """Put a moment before and after each step of the agent."""
+    """Add pause points before and after each step of the agent."""
     function = Steps.run
 
     @functools.wraps(function)
@@ -78,11 +78,11 @@ def around_steps(moments: Moments) -> None:
         moments.pause(f"after step {task.step}")
         return done
 
-    setattr(Steps, "run", paused)  # noqa: B010 - a method is not assigned to in plain sight
+    setattr(Steps, "run", paused)  # noqa: B010 - avoids a direct assignment to a method
 
 
 def run() -> int:
-    """The exit code."""
+    """Install the pause points, run the command and return its exit code."""
     moments, arguments = Moments(), sys.argv[1:]
     if arguments[:1] != ["keadm"]:
         around_steps(moments)

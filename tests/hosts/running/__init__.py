@@ -1,1 +1,1 @@
-"""Test hosts: Debian under systemd, on an ext4 file system of their own, with a power plug to pull."""
+"""Test hosts: Debian containers that boot systemd from their own ext4 image and support simulated power loss."""

@@ -1,4 +1,4 @@
-"""Power cuts: at each moment of a run of the tool, what a cut would leave on the disk, and what becomes of that."""
+"""Simulates a power loss at each pause point of a keadm run, boots the resulting disk and checks the outcome."""
 
 import contextlib
 import random
@@ -21,25 +21,25 @@ from tests.hosts.running.treehost import TreeEdge
 
 SOAK = 0.3
 SHAPES: dict[str, type[Edge]] = {"file": Edge, "tree": TreeEdge}
-"""How a target is laid out."""
+"""The host class for each target layout."""
 
 
 @dataclass(frozen=True)
 class Cut:
-    """A disk as a cut left it."""
+    """A disk image as a power loss at one pause point would leave it."""
 
     run: str
     number: int
     name: str
-    """Where in the tool's work: `before rename .edgecore.new`."""
+    """The pause point's name, such as `before rename .edgecore.new`."""
     shape: type[Edge]
     disk: Path
-    """Not there yet before the moment is chosen."""
+    """The image's path. The file exists only if the pause point was chosen."""
 
 
 @dataclass
 class Matrix:
-    """What became of all cuts."""
+    """The outcomes of all simulated power losses."""
 
     ends: Counter[tuple[str, str]] = field(default_factory=Counter)
     wrong: list[str] = field(default_factory=list)
@@ -47,7 +47,7 @@ class Matrix:
     left_out: int = 0
 
     def lines(self) -> list[str]:
-        """For people."""
+        """Return a summary table."""
         runs = sorted({run for run, _ in self.ends})
         table = [f"{'run':<14} {'moments':>8} {'ended old':>10} {'ended new':>10}"]
         for run in runs:
@@ -60,7 +60,7 @@ class Matrix:
 def moments(
     forge: Forge, run: str, new: Path, chosen: Callable[[Cut], bool], shape: type[Edge] = Edge
 ) -> Iterator[Cut]:
-    """Every moment of one upgrade, in order, with the disk of each that is chosen."""
+    """Yield every pause point of one upgrade in order, with a disk snapshot for the chosen ones."""
     host = forge.edge(new, soak=SOAK, shape=shape)
     cut = host.machine.folder / "cut"
     cut.mkdir()
@@ -84,7 +84,7 @@ def moments(
 
 
 def _reached(host: Edge, cut: Path, number: int) -> str:
-    """The name of the moment; empty when the tool has ended."""
+    """Wait for this pause point and return its name, or an empty string if keadm has exited."""
 
     def over() -> bool:
         return bool(number) and host.state(UNIT) in ("inactive", "failed")
@@ -95,14 +95,14 @@ def _reached(host: Edge, cut: Path, number: int) -> str:
 
 
 def reached(cut: Path) -> list[str]:
-    """Number and name of the moment at which the tool waits; empty: it has not begun."""
+    """Return the number and name of keadm's latest pause point, or an empty list before the first."""
     with contextlib.suppress(FileNotFoundError):
         return (cut / "at").read_text().split(" ", 1)
     return []
 
 
 def recovered(forge: Forge, cut: Cut, new: Path, old: Path, matrix: Matrix) -> None:
-    """Boot what the cut left, and judge what becomes of it."""
+    """Boot a snapshot, wait for recovery and record the outcome."""
     host = cut.shape(forge.machine(cut.disk), soak=SOAK)
     try:
         host.machine.boot()
@@ -123,7 +123,7 @@ def _note(matrix: Matrix, cut: Cut, host: Edge, ended: str, boots: int) -> None:
 
 
 def at_rest(host: Edge) -> bool:
-    """Nothing is open, no tool is at work, and the target is up."""
+    """Return whether no attempt is unfinished, neither keadm nor recovery is running, and the service is up."""
     if open_records(host.layout) or not host.running():
         return False
     busy = {"active", "activating", "deactivating"}
@@ -131,7 +131,7 @@ def at_rest(host: Edge) -> bool:
 
 
 def judged(host: Edge, new: Path, old: Path) -> str:
-    """`old`, `new`, or what is wrong."""
+    """Return `old` or `new` for a consistent host, or else a description of its problems."""
     digest = host.installed()
     ended = {host.digest(old): "old", host.digest(new): "new"}.get(digest)
     if ended is None:
@@ -172,14 +172,14 @@ def _read(path: Path) -> bytes:
 
 
 def is_boundary(cut: Cut) -> bool:
-    """Does this moment lie directly before or after a change of the tool's record?"""
+    """Return whether the pause point is directly before or after a write of keadm's record."""
     return "rename" in cut.name and ".json" in cut.name
 
 
 def recover_all(
     forge: Forge, run: str, new: Path, old: Path, chosen: Callable[[Cut], bool], shape: type[Edge] = Edge
 ) -> Matrix:
-    """Cut at each moment, recover the chosen ones, two at once, and say what became of them."""
+    """Snapshot the chosen pause points, recover them two at a time, and return the outcomes."""
     matrix, waiting = Matrix(), threading.BoundedSemaphore(4)
 
     def one(cut: Cut) -> None:
@@ -203,7 +203,7 @@ def _raise(done: "Future[None]") -> None:
 
 
 def random_cuts(forge: Forge, seed: int, new: Path, old: Path, matrix: Matrix, kind: str) -> None:
-    """Pull the plug at a random moment of an upgrade, and up to twice again while the host recovers from that."""
+    """Cut the power at a random time during an upgrade, and up to twice more during recovery."""
     chance = random.Random(seed)
     host, boots = forge.edge(new, soak=SOAK, shape=SHAPES[kind]), 1
     cut = Cut(f"random {kind}", seed, "", SHAPES[kind], host.machine.disk)

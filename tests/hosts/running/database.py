@@ -1,4 +1,4 @@
-"""The owner's data on a test host: fifty rows that no upgrade, however it ends, may lose."""
+"""A test database of fifty rows, which must survive every upgrade whatever its outcome."""
 
 import sqlite3
 from contextlib import closing
@@ -9,7 +9,7 @@ _SIZE = 500
 
 
 def make_database(place: Path) -> None:
-    """As the old version keeps it."""
+    """Create the database with the old version's schema."""
     place.parent.mkdir(parents=True)
     with closing(sqlite3.connect(place)) as database:
         database.execute("CREATE TABLE meta_v2 (key TEXT PRIMARY KEY, value TEXT)")
@@ -20,7 +20,7 @@ def make_database(place: Path) -> None:
 
 
 def damage(place: Path | None) -> str:
-    """What is wrong with it; empty: every row is there, or this target has none."""
+    """Describe any damage. Return an empty string if all rows are intact or the target has no database."""
     if place is None:
         return ""
     try:

@@ -1,4 +1,4 @@
-"""An edge host: KubeEdge's layout, its service, our units as they are shipped, and a program to upgrade."""
+"""An edge test host with KubeEdge's layout and service, Beehive's packaged units, and a binary to upgrade."""
 
 import compileall
 import json
@@ -69,7 +69,7 @@ _BYSTANDER = "[Service]\nExecStart=/bin/sleep infinity\nRestart=always\n[Install
 
 
 def code(folder: Path) -> Path:
-    """Our code as it is now, compiled; what others change meanwhile does not reach the hosts."""
+    """Copy and compile the source tree, so that later edits do not affect running hosts."""
     for name in _CODE:
         shutil.copytree(REPOSITORY / name, folder / name, ignore=shutil.ignore_patterns("__pycache__", "servers"))
     compileall.compile_dir(str(folder), quiet=2, stripdir=str(folder), prependdir="/opt/beehive", workers=1)
@@ -77,7 +77,7 @@ def code(folder: Path) -> Path:
 
 
 def binds(code_folder: Path) -> dict[str, Path]:
-    """What a host needs of this machine to run our code, read-only."""
+    """Return the read-only bind mounts that a host needs to run Beehive from source."""
     return {
         "/opt/python": Path(sys.base_prefix),
         "/opt/site-packages": Path(sysconfig.get_path("purelib")),
@@ -87,29 +87,29 @@ def binds(code_folder: Path) -> dict[str, Path]:
 
 @dataclass
 class Edge:
-    """The host, and what a test asks of it."""
+    """An edge host and the operations that tests perform on it."""
 
     machine: Machine
     kind: str = "simple"
-    """`Type=` of the target's unit."""
+    """The `Type=` of the target's unit."""
     soak: float = 1.0
     settings: dict[str, Any] = field(default_factory=dict)
     uid: str = UID
-    """Of the attempt at hand."""
+    """The job UID of the current attempt."""
 
     @property
     def unit(self) -> str:
-        """The tool's, for the attempt at hand."""
+        """Return the name of keadm's unit for the current attempt."""
         return f"beehive-tool@{unit_key(self.uid, 0)}.service"
 
     @property
     def target(self) -> Target:
-        """What is upgraded here."""
+        """Return the upgrade target of this host."""
         return Target()
 
     @property
     def config(self) -> Config:
-        """The section `upgrader` of this host."""
+        """Return this host's `upgrader` settings."""
         return Config(
             target=self.target,
             soak=Duration(self.soak),
@@ -122,15 +122,15 @@ class Edge:
 
     @property
     def layout(self) -> Layout:
-        """Where things lie, seen from this machine."""
+        """Return the host's paths as seen from the test machine."""
         layout = Layout(Config(root=str(self.machine.root), target=self.target))
         assert layout.database
         return layout
 
-    # ---- before its first boot ------------------------------------------------------------------------------------
+    # ---- Before the first boot --------------------------------------------------------------------------------------
 
     def install(self, old: Path) -> None:
-        """Lay out the host on its mounted disk."""
+        """Mount the disk and install Beehive, the units, the old binary and the database."""
         root = self.machine.mount()
         _put(root / "usr/local/bin/beehive", _BEEHIVE, 0o755)
         _put(root / "usr/local/bin/keadm", f'{_WRAPPER}exec {_PYTHON} -m modules.upgrader.tool "$@"\n', 0o755)
@@ -153,34 +153,34 @@ class Edge:
         make_database(self.layout.database)
 
     def unit_text(self) -> str:
-        """Of the target."""
+        """Return the content of the target's unit file."""
         return EDGECORE_UNIT.format(kind=self.kind, program=self.target.executable or EDGECORE)
 
     def put_in_place(self, program: Path) -> None:
-        """Install it, before there is anything."""
+        """Install the initial version of the target."""
         self.lay(program, self.layout.executable)
 
     def lay(self, program: Path, place: Path) -> None:
-        """What an image would have brought, with this program."""
+        """Write a program to `place` in the form in which an image would provide it."""
         shutil.copy(program, place)
         place.chmod(0o755)
 
     def digest(self, program: Path) -> str:
-        """Of what `lay` makes of this program."""
+        """Return the digest of what `lay` writes for this program."""
         return digest_of(program)
 
     def installed(self) -> str:
-        """The digest of what is installed."""
+        """Return the digest of the installed program."""
         return digest_of(self.layout.executable)
 
     def enable(self, unit: str) -> None:
-        """As `systemctl enable` would, before there is a systemd."""
+        """Enable a unit without a running systemd, by creating its symlink."""
         wants = self.machine.root / "etc/systemd/system/multi-user.target.wants"
         wants.mkdir(exist_ok=True)
         (wants / unit).symlink_to(f"/etc/systemd/system/{unit}")
 
     def offer(self, new: Path, version: str = NEW) -> None:
-        """What the check leaves: the new program, extracted, and its manifest."""
+        """Stage the new program and its manifest, as the Check step does."""
         layout = self.layout
         layout.upgrade(version).mkdir(parents=True, exist_ok=True)
         self.lay(new, layout.artefact(version))
@@ -188,7 +188,7 @@ class Edge:
         (layout.upgrade(version) / MANIFEST).write_bytes(json.dumps(_plain(extracted)).encode())
 
     def ask(self, new: Path, *, uid: str = UID, old_version: str = OLD, version: str = NEW) -> None:
-        """Write the agent's request to the tool; from now on this is the attempt at hand."""
+        """Write the agent's request to keadm and make it the current attempt."""
         self.uid = uid
         request = Request(
             job="north",
@@ -202,7 +202,7 @@ class Edge:
         write_request(Files(), self.layout, request)
 
     def give_to_agent(self, new: Path, *, uid: str = UID, version: str = NEW, **spec: Any) -> None:
-        """An agent that was told to upgrade, wrote that down, and has not begun; the image is on the host."""
+        """Put the image on the host and an accepted but unstarted task in the agent's journal."""
         self.uid, root = uid, self.machine.root
         OciLayout(root / _IMAGES.lstrip("/")).add(version, installation_package(new))
         asked = TaskSpec(version=version, image="kubeedge/installation-package", **spec)
@@ -210,24 +210,24 @@ class Edge:
         kept = journal.load(RECORD, Kept) or Kept()
         journal.save(RECORD, replace(kept, attempt=Attempt(job="north", uid=uid, attempt=0, spec=asked)))
 
-    # ---- while it runs --------------------------------------------------------------------------------------------
+    # ---- While the host runs ----------------------------------------------------------------------------------------
 
     def upgrade(self) -> None:
-        """Start the tool's unit, as the agent does."""
+        """Start keadm's unit, as the agent does."""
         self.machine.run("systemctl", "start", self.unit)
 
     def record(self) -> Record | None:
-        """The tool's record of the attempt."""
+        """Return keadm's record of the current attempt."""
         return load_record(self.layout, attempt_key(self.uid, 0))
 
     def agent(self) -> Kept:
-        """What the agent remembers."""
+        """Return the record in the agent's journal."""
         kept = Journal(self.machine.path("/var/lib/beehive/journal/taskmanager")).load(RECORD, Kept)
         assert kept
         return kept
 
     def until_verdict(self, seconds: float = 60.0) -> Record:
-        """Wait until the attempt has its verdict and its tool has ended."""
+        """Wait until the attempt has a result and keadm has exited, and return the record."""
         wait_until(self._settled, "the attempt has a verdict and no tool runs", seconds, self.explain)
         record = self.record()
         assert record
@@ -244,18 +244,18 @@ class Edge:
         }
 
     def state(self, unit: str) -> str:
-        """`active`, `inactive`, `failed`, …"""
+        """Return a unit's `ActiveState`, such as `active` or `failed`."""
         return self.machine.show(unit, "ActiveState")["ActiveState"]
 
     def report(self) -> dict[str, Any]:
-        """KubeEdge's report file."""
+        """Return the content of KubeEdge's report file."""
         found: dict[str, Any] = json.loads(self.layout.report.read_bytes())
         return found
 
     def running(self) -> str:
-        """The version of the process that the target's unit runs, by the process's own word; empty: none.
+        """Return the version that the service's process reports, or an empty string if none runs.
 
-        systemd calls it up from the fork on: one that has not said its word yet is given its time.
+        systemd reports the service as active from the fork on, so this waits for a new process to write its version.
         """
         deadline = time.monotonic() + _FIRST_WORD
         while pid := self.main_pid():
@@ -271,21 +271,21 @@ class Edge:
         state = self.machine.path("/var/lib/kubeedge/running")
         try:
             word = json.loads(state.read_text())
-        except (FileNotFoundError, ValueError):  # half: of the time before a cut, the program does not sync it
+        except (FileNotFoundError, ValueError):  # The file is not synced, so a power loss may truncate it.
             return None
         return str(word["version"]) if word["pid"] == pid else None
 
     def main_pid(self) -> int:
-        """Of the target; 0: it does not run."""
+        """Return the service's main PID, or 0 if it is not running."""
         return int(self.machine.show("edgecore.service", "MainPID")["MainPID"])
 
     def starts(self) -> list[str]:
-        """The version of each start of the target."""
+        """Return the version of each start of the service, in order."""
         log = self.machine.path("/var/lib/kubeedge/starts.log")
         return [line.split()[0] for line in log.read_text().splitlines()] if log.exists() else []
 
     def explain(self) -> str:
-        """Everything that helps when a test failed."""
+        """Return the record and the relevant journal lines, for a failure message."""
         units = ("-u", "beehive-tool@*", "-u", "beehive-recover", "-u", "edgecore", "-u", "beehive-edge")
         return f"{self.record()}\n{self.machine.journal(*units)}"
 

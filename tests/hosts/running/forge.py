@@ -1,4 +1,4 @@
-"""Makes hosts, all from one disk, in one folder."""
+"""Creates test hosts from a base disk image, all within one directory."""
 
 import itertools
 import shutil
@@ -13,20 +13,20 @@ from tests.real.running.standins import standin
 
 
 class Forge:
-    """The workshop of one test session."""
+    """The host factory of one test session."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.names: list[str] = []
-        """Of all machines that were made."""
+        """The names of all machines created so far."""
         self._binds = binds(code(folder / "code"))
         self._numbers = itertools.count()
         self._lock = threading.Lock()
 
     def machine(self, image: Path | None = None, *, base: Path | None = None) -> Machine:
-        """A host that is not booted yet. It takes the disk `image`, or else a copy of `base` or of the usual disk.
+        """Create a host without booting it. It takes over `image`, or else copies `base` or the default image.
 
-        Only hosts with the usual disk see this checkout's code and Python.
+        This checkout's code and Python are mounted unless `base` is given.
         """
         with self._lock:
             number = next(self._numbers)
@@ -46,9 +46,11 @@ class Forge:
         shape: type[Edge] = Edge,
         prepare: Callable[[Edge], None] | None = None,
     ) -> Edge:
-        """An edge host that is not booted yet, with the old version installed and the new one asked for: by a request
-        to the tool, or by a job that its agent knows of. `shape` is how its target is
-        laid out, `prepare` what else is to be done to its disk."""
+        """Create an unbooted edge host with the old version installed and an upgrade to `new` requested.
+
+        The upgrade is a request to keadm or, with `agent`, a task in the agent's journal. `shape` selects the target's
+        layout, and `prepare` can make further changes to the disk.
+        """
         host = shape(self.machine(), kind=kind, soak=soak)
         host.install(old or standin(OLD))
         if agent:
@@ -63,5 +65,5 @@ class Forge:
         return host
 
     def remove(self) -> None:
-        """Forget everything."""
+        """Delete the session's directory."""
         shutil.rmtree(self.folder)

@@ -1,4 +1,4 @@
-"""A control group for each test host. Without one, the hosts of a machine would share the groups of their units."""
+"""Gives each test host its own cgroup. Otherwise the units of different hosts would share cgroups."""
 
 import contextlib
 import os

@@ -1,11 +1,11 @@
-"""What a session with test hosts must not leave behind: mounts, loop devices, machines, its folder."""
+"""Detects resources leaked by a test session: mounts, loop devices, running hosts and its directory."""
 
 import subprocess
 from pathlib import Path
 
 
 def found(folder: Path) -> list[str]:
-    """A sentence for each thing of ours that is left; `folder` is the session's own."""
+    """Describe each leaked resource of the session whose directory is `folder`."""
     return [*_mounts(folder), *_loops(folder), *_machines(folder), *_folder(folder)]
 
 
@@ -24,7 +24,7 @@ def _loops(folder: Path) -> list[str]:
 
 
 def _machines(folder: Path) -> list[str]:
-    """Processes in a mount namespace of their own that holds a disk of ours."""
+    """Describe the processes in other mount namespaces that still have one of the session's disks mounted."""
     left, here = [], Path("/proc/self/ns/mnt").readlink()
     for process in Path("/proc").glob("[0-9]*"):
         try:

@@ -1,4 +1,4 @@
-"""One test host: a disk image, mounted, booted by systemd-nspawn; its power can be cut."""
+"""A test host that systemd-nspawn boots from a mounted disk image, with simulated power loss."""
 
 import contextlib
 import os
@@ -22,7 +22,7 @@ _ENVIRONMENT = ("/usr/bin/env", "-i", "PATH=/usr/local/sbin:/usr/local/bin:/usr/
 
 
 class Machine:
-    """A host from its first boot to its last. `folder` is its own; `binds` are read-only: place in the host → here."""
+    """One test host, kept in its own `folder`. `binds` maps paths in the host to read-only local paths."""
 
     def __init__(
         self, folder: Path, image: Path, binds: Mapping[str, Path] | None = None, *, move: bool = False
@@ -32,11 +32,11 @@ class Machine:
         self.root = folder / "root"
         self.binds = dict(binds or {})
         self.shared: dict[str, Path] = {}
-        """Writable binds: place in the host → here. What lies there is not on the host's disk."""
+        """Writable bind mounts, from paths in the host to local paths. Their content is not on the host's disk."""
         self.network: Network | None = None
-        """Its own network namespace, closed by `remove`. None: it shares this machine's network."""
+        """The host's network namespace, which `remove` closes. If None, the host shares this machine's network."""
         self.options: list[str] = []
-        """More options of systemd-nspawn, such as a network namespace to boot in."""
+        """Additional options for systemd-nspawn, such as a network namespace to boot in."""
         self.name = f"beehive-{uuid.uuid4().hex[:12]}"
         self._nspawn: subprocess.Popen[bytes] | None = None
         self._leader = 0
@@ -46,34 +46,34 @@ class Machine:
         else:
             copy_image(image, self.disk)
 
-    # ---- the disk -------------------------------------------------------------------------------------------------
+    # ---- Disk -------------------------------------------------------------------------------------------------------
 
     def mount(self) -> Path:
-        """The disk's files, here."""
+        """Mount the disk if necessary and return the mount point."""
         if not os.path.ismount(self.root):
             self.root.mkdir(exist_ok=True)
-            # Nothing but an fsync brings anything to the disk within the minute that a test may take.
+            # The long commit interval ensures that, during a test, only an fsync commits the journal.
             _do(["mount", "-o", "loop,commit=300", str(self.disk), str(self.root)])
         return self.root
 
     def sync(self) -> None:
-        """What was written from here is on the disk."""
+        """Flush the mounted file system to the disk image."""
         _do(["sync", "-f", str(self.root)])
 
     def unmount(self) -> None:
-        """Write everything to the image and let it go."""
+        """Unmount the disk, which flushes all writes to the image."""
         if os.path.ismount(self.root):
             _until(lambda: _works(["umount", str(self.root)]), "its disk is let go", _END)
 
-    # ---- power ----------------------------------------------------------------------------------------------------
+    # ---- Power ------------------------------------------------------------------------------------------------------
 
     def boot(self) -> None:
-        """Power on; returns when systemd has done what its boot wants."""
+        """Power on and wait until systemd has finished booting."""
         self.power_on()
         _until(self.has_booted, f"{self.folder.name} boots", _BOOT, self._console)
 
     def power_on(self) -> None:
-        """Begin to boot."""
+        """Start booting without waiting."""
         self.mount()
         binds = [f"--bind-ro={here}:{there}" for there, here in self.binds.items()]
         binds += [f"--bind={here}:{there}" for there, here in self.shared.items()]
@@ -103,7 +103,7 @@ class Machine:
         self._write_down()
 
     def has_booted(self) -> bool:
-        """Has systemd done what its boot wants? False while it can't be asked."""
+        """Return whether systemd has finished booting. The result is False while systemd is unreachable."""
         assert self._nspawn is not None
         if self._nspawn.poll() is not None:
             raise HostsError(f"systemd-nspawn ended with code {self._nspawn.returncode}: {self._console()}")
@@ -115,21 +115,21 @@ class Machine:
         return self.say("systemctl", "is-system-running", "--wait").stdout.strip() in ("running", "degraded")
 
     def _write_down(self) -> None:
-        """For whoever must end it when this session was cut off."""
+        """Record the host's PIDs, so that a later session can stop it if this one is aborted."""
         assert self._nspawn is not None
         ours = [pid for pid in (self._nspawn.pid, self._leader) if pid]
         remains.write_down(self.folder / remains.HOST, *ours, name=self.name)
 
     def pull_the_plug(self) -> None:
-        """A power cut: what had not reached the disk is gone."""
+        """Simulate a power loss, discarding all writes that have not reached the disk."""
         self._kill()
         beside = self.folder / "cut.img"
-        copy_image(self.disk, beside)  # before unmounting, which would write what the cut took
+        copy_image(self.disk, beside)  # Copy first, because unmounting would flush the lost writes.
         self.unmount()
         beside.replace(self.disk)
 
     def snapshot(self, image: Path) -> None:
-        """What a power cut in this moment would leave: everything in the host is stopped while its disk is copied."""
+        """Copy the disk as a power loss would leave it now. The host's processes are stopped during the copy."""
         stopped = self._stop_all()
         try:
             copy_image(self.disk, image)
@@ -139,7 +139,7 @@ class Machine:
                     os.kill(pid, signal.SIGCONT)
 
     def _stop_all(self) -> list[int]:
-        """Returns when no process of the host can write any more; one that waits for the disk gets that first."""
+        """Stop all of the host's processes and return their PIDs. Disk I/O in progress completes first."""
         stopped: list[int] = []
         while running := [pid for pid, state in _processes_of(self._leader) if state not in "TtZX"]:
             for pid in running:
@@ -149,17 +149,17 @@ class Machine:
         return stopped
 
     def shut_down(self) -> None:
-        """End in good order."""
+        """Shut the host down cleanly."""
         if self._leader:
             with contextlib.suppress(ProcessLookupError):
-                os.kill(self._leader, signal.SIGRTMIN + 4)  # systemd: power off
+                os.kill(self._leader, signal.SIGRTMIN + 4)  # This signal makes systemd power off.
             assert self._nspawn is not None
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self._nspawn.wait(_END)
         self._kill()
 
     def remove(self) -> None:
-        """Leave nothing. Raises HostsError when a secret of the host stands in its journal or in a log."""
+        """Stop and delete the host. Raises HostsError if one of its secrets appears in its journal or a log."""
         self._kill()
         told = self._spilled()
         self.unmount()
@@ -182,10 +182,10 @@ class Machine:
     def _kill(self) -> None:
         if self._nspawn is None:
             return
-        # Its processes first: without its nspawn a host goes on, and nobody would know it any more.
+        # Kill the host's processes first, because they would survive nspawn and could no longer be found.
         _until(self._is_dead, "the host ends", _END)
         with contextlib.suppress(subprocess.TimeoutExpired):
-            self._nspawn.wait(_END)  # by itself it tidies up
+            self._nspawn.wait(_END)  # Let nspawn clean up.
         self._nspawn.kill()
         self._nspawn.wait()
         self._nspawn, self._leader = None, 0
@@ -197,14 +197,14 @@ class Machine:
         for pid in inside:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        if not inside and not self._leader:  # killed between two of its own steps
+        if not inside and not self._leader:  # nspawn has not started the host yet.
             self._nspawn.kill()
         return not inside and (self._leader > 0 or self._nspawn.poll() is not None)
 
-    # ---- inside ---------------------------------------------------------------------------------------------------
+    # ---- Commands inside the host -----------------------------------------------------------------------------------
 
     def say(self, *command: str, timeout: float = 60.0) -> "subprocess.CompletedProcess[str]":
-        """Run a command in the host, as root."""
+        """Run a command in the host as root, and return the completed process."""
         enter = ("nsenter", "-t", str(self._leader), "-m", "-u", "-i", "-p", "-n", "-r", "-w")
         return subprocess.run(
             [*enter, *_ENVIRONMENT, *command],
@@ -217,7 +217,7 @@ class Machine:
         )
 
     def alone(self, *command: str, timeout: float = 120.0) -> "subprocess.CompletedProcess[str]":
-        """Run a command on the host's disk while the host is off, without systemd."""
+        """Run a command on the host's disk without booting systemd. The host must be off."""
         self.mount()
         binds = [f"--bind-ro={here}:{there}" for there, here in self.binds.items()]
         nspawn = ["systemd-nspawn", "-q", "-D", str(self.root), "--as-pid2", "--register=no", "--keep-unit"]
@@ -227,33 +227,33 @@ class Machine:
         )  # fmt: skip
 
     def begin(self, *command: str) -> "subprocess.Popen[bytes]":
-        """Begin a command in the host; whoever calls this ends it."""
+        """Start a command in the host. The caller must end it."""
         enter = ("nsenter", "-t", str(self._leader), "-m", "-u", "-i", "-p", "-n", "-r", "-w")
         null = subprocess.DEVNULL
         return subprocess.Popen([*enter, *_ENVIRONMENT, *command], stdin=null, stdout=null, stderr=null)
 
     def run(self, *command: str, timeout: float = 60.0) -> str:
-        """The same; its output. It must succeed."""
+        """Run a command in the host and return its output. Raises HostsError if it fails."""
         done = self.say(*command, timeout=timeout)
         if done.returncode:
             raise HostsError(f"{' '.join(command)} ended with {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout
 
     def show(self, unit: str, *properties: str) -> dict[str, str]:
-        """What systemd knows of a unit."""
+        """Return the given systemd properties of a unit."""
         text = self.run("systemctl", "show", f"--property={','.join(properties)}", unit)
         return dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
 
     def path(self, place: str) -> Path:
-        """A file of the host, while it runs or its disk is mounted."""
+        """Return the local path of a file in the host. The disk must be mounted."""
         return self.root / place.lstrip("/")
 
     def kill_main(self, unit: str) -> None:
-        """SIGKILL to a unit's main process."""
+        """Send SIGKILL to a unit's main process."""
         self.run("systemctl", "kill", "--kill-whom=main", "--signal=SIGKILL", unit)
 
     def journal(self, *arguments: str) -> str:
-        """For a failure's message."""
+        """Return the last 6000 characters of the matching journal output."""
         return self.say("journalctl", "--no-pager", "-q", "-o", "short-precise", *arguments).stdout[-6000:]
 
     def _in_network(self) -> list[str]:
@@ -264,14 +264,14 @@ class Machine:
 
 
 def copy_image(source: Path, target: Path) -> None:
-    """Copy a disk, holes as holes."""
+    """Copy a disk image, preserving holes."""
     _do(["cp", "--sparse=auto", "--reflink=auto", str(source), str(target)])
 
 
 def wait_until(
     condition: Callable[[], object], what: str, seconds: float = 30.0, seen: Callable[[], str] = str
 ) -> None:
-    """Wait for a condition; say what was seen instead."""
+    """Wait for a condition. On timeout, raise HostsError with the output of `seen`."""
     _until(condition, what, seconds, seen)
 
 
@@ -284,7 +284,7 @@ def _until(condition: Callable[[], object], what: str, seconds: float, seen: Cal
 
 
 def _child_of(pid: int) -> int:
-    """systemd in the host: the child of nspawn that has become it."""
+    """Return the PID of the host's systemd, which is a child of nspawn, or 0 if there is none yet."""
     with contextlib.suppress(OSError):
         for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
             if Path(f"/proc/{child}/comm").read_text().strip() == "systemd":
@@ -293,7 +293,7 @@ def _child_of(pid: int) -> int:
 
 
 def _descendants_of(pid: int) -> list[int]:
-    """Children first."""
+    """Return a process's descendants, each before its own children."""
     found: list[int] = []
     with contextlib.suppress(OSError):
         for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
@@ -302,7 +302,7 @@ def _descendants_of(pid: int) -> list[int]:
 
 
 def _processes_of(leader: int) -> list[tuple[int, str]]:
-    """Every process of a host with its state, as /proc says it."""
+    """Return the PID and /proc state of every process in the host."""
     space = os.readlink(f"/proc/{leader}/ns/pid")
     found = []
     for place in Path("/proc").glob("[0-9]*"):

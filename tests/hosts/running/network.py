@@ -14,14 +14,14 @@ _CLONE_NEWNET = 0x40000000
 
 
 class Network:
-    """It has no route out. ``forward`` makes a server of the test reachable inside, at the same loopback address."""
+    """A network namespace with no route out. `forward` exposes a test's server inside at the same loopback address."""
 
     def __init__(self):
         self._listeners = []
-        # A namespace belongs to a thread: this one makes every socket and process that must be inside.
+        # A namespace is per thread, so this thread creates every socket and process that must be inside.
         self._thread = ThreadPoolExecutor(1)
         self.path = self.call(_unshare)
-        """For ``nsenter --net``; valid until ``close``."""
+        """The namespace's path for `nsenter --net`, valid until `close`."""
 
     def call(self, function, *arguments, **named):
         """Call the function inside the namespace and return its result."""

@@ -1,6 +1,6 @@
-"""Hosts of a test session that was cut off: found by what that session wrote down, ended, and their disks let go.
+"""Stops and unmounts the hosts left by aborted test sessions, using the PID files that those sessions wrote.
 
-A process is known by its pid, the boot of this machine, and the tick at which it started; never by its name.
+A process is identified by its PID, the boot ID and its start time, never by its name.
 """
 
 import contextlib
@@ -22,13 +22,13 @@ _PATIENCE = 20.0
 
 
 def write_down(place: Path, *pids: int, name: str = "") -> None:
-    """Who is at work here; `name` is the host's."""
+    """Write a PID file. `name` is the name of the host that the processes belong to."""
     lines = [f"{boot_id()} {name}", *(f"{pid} {start_ticks(pid)}" for pid in pids)]
     place.write_text("\n".join(lines) + "\n")
 
 
 def living(place: Path) -> list[int]:
-    """Those written down there that are still the same processes."""
+    """Return the PIDs in a PID file that still refer to the same processes."""
     with contextlib.suppress(OSError, ValueError):
         head, *lines = place.read_text().splitlines()
         if head.split()[0] == boot_id():
@@ -38,7 +38,7 @@ def living(place: Path) -> list[int]:
 
 
 def end_those_of_others(parent: Path) -> list[str]:
-    """End the hosts of every session below `parent` whose own process is gone; the folders that were taken away."""
+    """Clean up every session below `parent` whose process is gone, and return the removed directories."""
     return [str(folder) for folder in parent.glob(f"{PREFIX}*") if _end_session(folder)]
 
 
@@ -46,10 +46,10 @@ def _end_session(folder: Path) -> bool:
     owner = folder / OWNER
     try:
         file = owner.open("rb")
-    except FileNotFoundError:  # it begins just now
+    except FileNotFoundError:  # The session is just starting.
         return False
     with file:
-        fcntl.flock(file, fcntl.LOCK_EX)  # two test processes may come upon it at once
+        fcntl.flock(file, fcntl.LOCK_EX)  # Two test processes may try to clean up at once.
         if not owner.exists() or living(owner):
             return False
         for host in folder.glob(f"*/{HOST}"):
@@ -77,7 +77,7 @@ def _end(host: Path) -> None:
 
 
 def _below(pid: int) -> list[int]:
-    """Descendants, children first."""
+    """Return a process's descendants, each after its own children."""
     found: list[int] = []
     with contextlib.suppress(OSError):
         for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():

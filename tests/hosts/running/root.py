@@ -1,6 +1,6 @@
-"""The disk that every test host starts from: Debian with systemd, made once per machine and kept in the user's cache.
+"""Builds the base disk image for test hosts, Debian with systemd, once per machine in the user's cache.
 
-``python -m tests.hosts.running.root`` makes it if it is missing and prints where it lies.
+`python -m tests.hosts.running.root` builds it if it is missing and prints its path.
 """
 
 import fcntl
@@ -17,26 +17,26 @@ from pathlib import Path
 SUITE = "bookworm"
 PACKAGES = (
     *("systemd", "systemd-sysv", "dbus", "ca-certificates", "iproute2"),
-    *("libsqlite3-0", "libffi8", "libssl3", "libbz2-1.0", "liblzma5", "zlib1g"),  # what our Python links to
+    *("libsqlite3-0", "libffi8", "libssl3", "libbz2-1.0", "liblzma5", "zlib1g"),  # Python links against these.
 )
 SIZE = "768M"
 _FIRST_BOOT = "b7d1f3a25c9e4860a1d2c3b4e5f60718"
-"""The hosts' machine id: one that is there, or systemd takes every boot after a cut for its first."""
+"""A fixed machine ID. Without one, systemd treats every boot after a power loss as the first boot."""
 _UNWANTED = ("apt-daily.timer", "apt-daily-upgrade.timer", "fstrim.timer", "e2scrub_all.timer", "e2scrub_reap.service")
 
 
 class HostsError(Exception):
-    """A host could not be made or driven; the text says why."""
+    """A test host could not be created or controlled."""
 
 
 def cache_folder() -> Path:
-    """Where the disk is kept."""
+    """Return the directory in which the image is cached."""
     base = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     return Path(base) / "beehive" / "hosts"
 
 
 def base_image(packages: Sequence[str] = PACKAGES, size: str = SIZE) -> Path:
-    """The disk, made now unless it is there (about a minute). Several at once wait for each other."""
+    """Return the base image, building it if needed (about a minute). Concurrent callers wait for one build."""
     key = hashlib.sha256(repr((SUITE, tuple(packages), size, _UNWANTED)).encode()).hexdigest()[:12]
     image = cache_folder() / f"{SUITE}-{key}.img"
     with _locked(cache_folder() / f".{key}.lock"):

@@ -1,4 +1,4 @@
-"""One upgrade after the other on one booted host, each an attempt of its own."""
+"""Helpers for running consecutive upgrades on one booted host, each as a separate attempt."""
 
 import os
 from pathlib import Path
@@ -14,7 +14,7 @@ BLOCK = 4096
 
 
 class Rounds:
-    """Counts them. The version that runs is always `OLD` or `NEW`."""
+    """A series of upgrades that alternates between `OLD` and `NEW`."""
 
     def __init__(self, host: Edge) -> None:
         self.host = host
@@ -22,11 +22,11 @@ class Rounds:
 
     @property
     def next(self) -> str:
-        """The version that does not run now."""
+        """Return the version that is not currently running."""
         return NEW if self.host.running() == OLD else OLD
 
     def ask(self, program: Path | None = None, version: str = "") -> str:
-        """Ask for the next version (by default a good program); returns it."""
+        """Request the next version, by default with a working binary, and return that version."""
         version = version or self.next
         program, host, self.number = program or standin(version), self.host, self.number + 1
         host.offer(program, version)
@@ -35,7 +35,7 @@ class Rounds:
         return version
 
     def upgrade(self) -> None:
-        """The next version, and it must be a success."""
+        """Upgrade to the next version and assert that it succeeds."""
         version = self.ask()
         self.host.upgrade()
         record = self.host.until_verdict()
@@ -45,13 +45,13 @@ class Rounds:
 
 
 def over(host: Edge) -> bool:
-    """No tool is at work for the attempt at hand; it may have ended without a verdict."""
+    """Return whether neither keadm nor recovery is running. The attempt may still have no result."""
     busy = {"active", "activating", "deactivating"}
     return not {host.state(host.unit), host.state("beehive-recover.service")} & busy
 
 
 def sound(host: Edge) -> str:
-    """What is not as it must be on a host without an open attempt; empty: it runs one of the two versions, whole."""
+    """Describe the problems of an idle host, or return an empty string if it runs an intact version."""
     wait_until(host.running, "the target runs", 20, host.explain)
     runs, layout = host.running(), host.layout
     places = (layout.executable.parent, layout.records, layout.etc, layout.backups, layout.upgrades)
@@ -67,13 +67,15 @@ def sound(host: Edge) -> str:
 
 
 def unit_list(host: Edge) -> set[str]:
-    """Names of all units that systemd knows, but for what comes and goes by itself."""
+    """Return the names of all service, timer and path units. Other unit types come and go by themselves."""
     listed = host.machine.run("systemctl", "list-units", "--all", "--plain", "--no-legend").splitlines()
     return {name for line in listed if (name := line.split()[0]).partition(".")[2] in ("service", "timer", "path")}
 
 
 def fill(host: Edge, leave: int) -> Path:
-    """Fill the disk but for so many blocks, by one file. (What ext4 keeps for itself no statistics leave out.)"""
+    """Fill the disk with one file, leaving `leave` blocks free. It allocates until failure, as statistics are
+    inexact.
+    """
     filler = host.machine.path("/filler")
     with filler.open("wb") as file:
         step = 1 << 13

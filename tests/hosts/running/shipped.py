@@ -1,4 +1,4 @@
-"""A host on which nothing of ours is installed yet: Debian's systemd, EdgeCore as KubeEdge lays it out, no Python."""
+"""A test host without Beehive or Python: only Debian's systemd, and EdgeCore in KubeEdge's layout."""
 
 import contextlib
 import shutil
@@ -30,9 +30,9 @@ WantedBy=multi-user.target
 
 
 class Bare(Edge):
-    """Such a host, with a network of its own; `say_to_shell` is what a person types as root in /root.
+    """A host with its own network namespace and nothing prepared for Beehive.
 
-    Nothing is prepared for Beehive. With `old=None` the host has never seen KubeEdge either.
+    With `old=None`, KubeEdge is not installed either.
     """
 
     def __init__(self, machine: Machine, old: Path | None, packed: Path | None = None) -> None:
@@ -59,12 +59,12 @@ class Bare(Edge):
         make_database(database)
 
     def say_to_shell(self, script: str, seconds: float = 240) -> tuple[int, str]:
-        """Its exit code, and all that it printed."""
+        """Run a shell script as root in /root, and return its exit code and combined output."""
         done = self.machine.say("/bin/sh", "-c", f"cd /root; {script}", timeout=seconds)
         return done.returncode, done.stdout + done.stderr
 
     def owner_allows(self, more: Mapping[str, object]) -> None:
-        """The owner's own, in the section `upgrader` of the agent's settings. Its registries become reachable."""
+        """Merge settings into the agent's `upgrader` section, and make the registries they list reachable."""
         place = self.machine.path("/etc/beehive/edge.yaml")
         place.parent.mkdir(exist_ok=True)
         found = yaml.safe_load(place.read_text()) if place.exists() else {}
@@ -74,19 +74,19 @@ class Bare(Edge):
             self.network.forward(registry)
 
     def is_connected(self) -> bool:
-        """Its agent has a session with the cloud, by its own readiness."""
+        """Return whether the agent's readiness endpoint reports a session with the cloud."""
         response = self.get("http://127.0.0.1:10360/readyz")
         return response is not None and response.status_code == 200
 
     def get(self, url: str) -> httpx.Response | None:
-        """The response to a request from inside the host; None if nothing listens."""
+        """Send a GET request from inside the host and return the response, or None if it fails."""
         try:
             return self.network.call(httpx.get, url, timeout=5, trust_env=False)
         except httpx.HTTPError:
             return None
 
     def listing(self) -> dict[str, tuple[int, int, int]]:
-        """Everything that an installation makes: mode, i-node and time of writing."""
+        """Return the mode, inode and modification time of every file in the installation directories."""
         places = [self.machine.path(place) for place in ("/usr/local", "/etc/beehive", "/etc/systemd/system")]
         found = [path for place in places for path in [place, *place.rglob("*")]]
         return {str(path): (path.lstat().st_mode, path.lstat().st_ino, path.lstat().st_mtime_ns) for path in found
@@ -94,13 +94,13 @@ class Bare(Edge):
 
 
 def tools_at_work(host: Bare) -> str:
-    """The units of tools that have not ended."""
+    """Return systemd's listing of the keadm units that are still running."""
     states = "--state=active,activating,deactivating"
     return host.machine.run("systemctl", "list-units", "--plain", "--no-legend", states, "beehive-tool@*")
 
 
 class Onlooker:
-    """Somebody who lists the processes again and again, command lines and environments."""
+    """An observer that repeatedly collects the command lines and environments of all processes."""
 
     def __init__(self) -> None:
         self.lines: set[bytes] = set()
@@ -109,7 +109,7 @@ class Onlooker:
 
     @contextlib.contextmanager
     def looking(self) -> Iterator["Onlooker"]:
-        """While the block runs."""
+        """Collect in a background thread for the duration of the context."""
         thread = threading.Thread(target=self._look)
         thread.start()
         try:

@@ -1,4 +1,4 @@
-"""This side of `tests.hosts.inside.stepping`: say at which moments a tool or an agent waits, and let it go on."""
+"""The test's side of `tests.hosts.inside.stepping`: selects where keadm or the agent pauses, and releases it."""
 
 from pathlib import Path
 
@@ -8,34 +8,34 @@ from tests.hosts.running.machine import wait_until
 
 
 class Stepping:
-    """One host's; `moment` is a part of the names of those at which it waits."""
+    """The pause control of one host. Processes pause at the points whose name contains `moment`."""
 
     def __init__(self, moment: str) -> None:
         self.moment = moment
         self._cut = Path()
 
     def share(self, host: Edge) -> None:
-        """Before the host's first boot."""
+        """Mount the control directory into the host. Call this before its first boot."""
         self._cut = host.machine.folder / "cut"
         self._cut.mkdir()
         host.machine.shared["/cut"] = self._cut
         (self._cut / "stepping").write_text(self.moment)
 
     def wait(self, host: Edge, seconds: float = 60.0) -> None:
-        """Until the moment is there."""
+        """Wait until a process has reached the pause point."""
         wait_until(lambda: reached(self._cut), f"the moment {self.moment}", seconds, host.explain)
 
     def no_more(self) -> None:
-        """Who starts from now on waits nowhere."""
+        """Disable pausing for processes that start from now on."""
         (self._cut / "stepping").unlink()
 
     def go(self) -> None:
-        """Who waits goes on to its end."""
+        """Release the paused process and let it run to its end."""
         (self._cut / "go.new").write_text("1000000")
         (self._cut / "go.new").rename(self._cut / "go")
 
     def clock(self, wrong: float) -> None:
-        """By how many seconds the wall clock of all that we start in the host goes wrong."""
+        """Offset the wall clock of Beehive's processes in the host by this many seconds."""
         beside = self._cut / "clock.new"
         beside.write_text(f"{wrong}\n")
         beside.rename(self._cut / "clock")

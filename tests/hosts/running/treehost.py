@@ -1,4 +1,4 @@
-"""An edge host whose target is a folder behind a symlink, laid out as Beehive's own one-dir build is."""
+"""An edge test host whose target is a directory behind a symlink, like Beehive's own packaged build."""
 
 import shutil
 import tempfile
@@ -14,7 +14,7 @@ _LIB = "/usr/local/lib/edgecore"
 
 
 class TreeEdge(Edge):
-    """Its folder holds the program, a file and a link; all of it is of one version, or it is not whole."""
+    """A host whose target directory holds the binary, a version-specific file and a symlink."""
 
     @property
     def target(self) -> Target:
@@ -36,7 +36,7 @@ class TreeEdge(Edge):
         return _digest(program)
 
     def installed(self) -> str:
-        """Tools start from what is installed, as soon as an attempt has ended."""
+        """Return the digest of the directory that the target's symlink points to."""
         assert self.layout.link
         return digest_of_tree(self.layout.link.resolve())
 

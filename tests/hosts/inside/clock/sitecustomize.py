@@ -1,6 +1,6 @@
-"""A wall clock that a test sets: Python imports this by itself where /cut/clock says how many seconds it is wrong.
+"""Offsets the wall clock by the seconds in /cut/clock. Python imports this module automatically if that file exists.
 
-In place of libfaketime, which (0.9.10) answers Python's `time.sleep` with EINVAL or sleeps for years.
+libfaketime is not used, because version 0.9.10 makes Python's `time.sleep` fail with EINVAL or sleep for years.
 """
 
 import time
