@@ -131,7 +131,7 @@ class Steps:
         Its attempt may already have been reported, so its lock must not make the next attempt fail as busy.
         """
         with anyio.move_on_after(_LETTING_GO):
-            # polls another process
+            # Poll, because the lock is held by another process.
             while await anyio.to_thread.run_sync(inspection.is_ending, self._host):  # noqa: ASYNC110
                 await anyio.sleep(_LOOK_SOON)
 

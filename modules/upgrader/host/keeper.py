@@ -21,7 +21,7 @@ _stopping = False
 def start_ticks(pid: int) -> int:
     """Return a process's start time in ticks since boot, or 0 if it is gone. This guards against PID reuse."""
     try:
-        # avoids importing pathlib
+        # The built-in open avoids the cost of importing pathlib.
         with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:  # noqa: PTH123
             fields = file.read().rpartition(")")[2].split()
     except OSError:
