@@ -28,16 +28,6 @@ ADDRESS = "127.77.0.1"
 IN_THE_POD = "kubectl -n kubeedge exec deploy/beehive -- beehive "
 
 
-def blocks(title: str) -> list[str]:
-    """Return the command blocks under a heading of docs/install.md."""
-    text = (TOP / "docs/install.md").read_text(encoding="utf-8")
-    (section,) = re.findall(rf"^## {title}\n(.*?)(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
-    return [
-        re.sub(r"^    ", "", block, flags=re.MULTILINE)
-        for block in re.findall(r"(?:^    .*\n)+", section, re.MULTILINE)
-    ]
-
-
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     (tmp_path / "cluster").mkdir()
@@ -82,7 +72,7 @@ def typed(host: Bare, block: str) -> str:
 
 
 def test_documented_installation_works(host: Bare, cluster: Cluster, registry: Registry) -> None:
-    make_token, join, leave = blocks("Edge hosts")
+    make_token, join, leave = blocks("install.md", "Edge hosts")
     assert make_token.startswith(IN_THE_POD)
     here = make_token.replace(IN_THE_POD, f"{sys.executable} -m beehive_cli ")
     here = here.replace("/etc/beehive/cloud.yaml", str(cluster.cloud.config))

@@ -343,8 +343,8 @@ PACKAGED = "/usr/local/lib/beehive/package/beehive"
 
 
 def itself() -> dict[str, object]:
-    """Return the target settings that docs/install.md shows for Beehive's self-upgrade."""
-    section = (TOP / "docs/install.md").read_text().partition("## Upgrading Beehive itself")[2].partition("\n## ")[0]
+    """Return the target settings that docs/upgrading-beehive.md shows for Beehive's self-upgrade."""
+    section = (TOP / "docs/upgrading-beehive.md").read_text().partition("## Edge hosts")[2].partition("\n## ")[0]
     shown = yaml.safe_load("".join(line[4:] for line in section.splitlines(keepends=True) if line.startswith("    ")))
     target: dict[str, object] = shown["upgrader"]["target"]
     assert target["imagePath"] == PACKAGED
