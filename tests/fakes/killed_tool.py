@@ -50,7 +50,7 @@ def run(request: str, boundary: int, *, full: bool = False) -> int:
                 (attempts, "write_report"),
             ):
                 vars(where)[name] = _full
-        vars(attempts)["Tool"] = KilledTool
+        vars(attempts)["UpgradeExecutor"] = KilledTool
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
         os.dup2(1, 2)
         os._exit(main(["upgrade", "edge", "--force", "--request", request]))

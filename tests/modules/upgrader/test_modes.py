@@ -54,7 +54,9 @@ async def test_upgrade_files_are_private(edge: Make, open_umask: None) -> None:
             ended = await done(peers, step)
             assert ended.ok, ended
         await at_rest(peers)
+    # The unprivileged version query must be able to run these. Their directories are private.
     programs = {host.layout.artefact("v1.23.0"), host.layout.backup("v1.22.0") / host.layout.executable.name}
+    programs.add(host.layout.upgrade("v1.23.0") / "keadm")
     open_ones = [
         one
         for place in (
