@@ -1,4 +1,4 @@
-"""What both a real part and its stand-in must do: each test class here is run on both."""
+"""Contract tests. Each test class here runs against both a real component and its stand-in."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A client of a Kubernetes API server that tidies up behind a test."""
+"""A Kubernetes API client for tests, which deletes the objects that it created."""
 
 import json
 import ssl
@@ -26,11 +26,11 @@ LEASES: Final = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 BUILT_IN: Final = (NODES, SECRETS, CONFIGMAPS, EVENTS, PODS, LEASES)
 
 UNCHECKED: Final = ("<nil>", "FieldValueInvalid")
-"""The cause that says that CEL rules were not looked at, because the object is too wrong for them."""
+"""The cause that the server adds when an object is too invalid for its CEL rules to be evaluated."""
 
 
 class Api:
-    """Requests, with assertions on their status; names that nobody else uses."""
+    """A client that sends requests and asserts their status."""
 
     def __init__(self, client: httpx.Client, trust: ssl.SSLContext) -> None:
         self.client = client
@@ -47,7 +47,7 @@ class Api:
         accept: str = "application/json",
         **query: str,
     ) -> httpx.Response:
-        """One request; the body is sent as JSON, bytes as they are."""
+        """Send a request. A body of bytes is sent unchanged, and any other body as JSON."""
         content = body if isinstance(body, bytes) else None if body is None else json.dumps(body).encode()
         headers = {"Accept": accept, **({} if content is None else {"Content-Type": media})}
         answer = self.client.request(method, path, content=content, headers=headers, params=query)
@@ -56,13 +56,13 @@ class Api:
         return answer
 
     def ok(self, method: str, path: str, body: object = None, **options: str) -> Object:
-        """The answer's body; any status but 200 and 201 fails the test."""
+        """Return the response body. Any status other than 200 or 201 fails the test."""
         answer = self.request(method, path, body, **options)
         assert answer.status_code in {200, 201}, answer.text
         return answer.json()  # type: ignore[no-any-return]
 
     def refused(self, code: int, reason: str, method: str, path: str, body: object = None, **options: str) -> Object:
-        """The Status with which the request is refused; another code or reason fails the test."""
+        """Return the Status of a rejected request. Any other code or reason fails the test."""
         answer = self.request(method, path, body, **options)
         status = answer.json()
         assert (answer.status_code, status.get("reason", "")) == (code, reason), answer.text
@@ -71,32 +71,32 @@ class Api:
         return status  # type: ignore[no-any-return]
 
     def make(self, path: str, body: Mapping[str, Any]) -> Object:
-        """A new object."""
+        """Create an object."""
         return self.ok("POST", path, body)
 
     def get(self, path: str, **query: str) -> Object:
-        """An object or list."""
+        """Get an object or a list."""
         return self.ok("GET", path, **query)
 
     def patch(self, path: str, body: object, media: str = MERGE_PATCH, **query: str) -> Object:
-        """The object after a patch."""
+        """Patch an object and return the result."""
         return self.ok("PATCH", path, body, media=media, **query)
 
     def causes(self, method: str, path: str, body: object, **options: str) -> set[tuple[str, str]]:
-        """(field, reason) of each cause for which the request is refused as Invalid."""
+        """Return the field and reason of each cause for which the request is rejected as Invalid."""
         status = self.refused(422, "Invalid", method, path, body, **options)
         return {(cause.get("field", ""), cause["reason"]) for cause in status["details"]["causes"]}
 
     @contextmanager
     def watch(self, path: str, **query: str) -> Iterator[Iterator[Object]]:
-        """The events of a watch; waiting for the next one fails after 15 s."""
+        """Yield an iterator over the events of a watch. Waiting for an event fails after 15 s."""
         parameters = {"watch": "true", **query}
         with self.client.stream("GET", path, params=parameters, timeout=httpx.Timeout(15)) as answer:
             assert answer.status_code == 200, answer.read()
             yield (json.loads(line) for line in answer.iter_lines())
 
     def tidy(self) -> None:
-        """Delete what was made through this client."""
+        """Delete the objects that this client created."""
         for path in reversed(self._made):
             if self.request("PATCH", path, {"metadata": {"finalizers": None}}, media=MERGE_PATCH).status_code == 200:
                 self.request("DELETE", path, {"gracePeriodSeconds": 0})
@@ -104,12 +104,12 @@ class Api:
 
 
 def fresh(prefix: str = "c") -> str:
-    """A name that nobody else uses."""
+    """Return a unique name."""
     return f"{prefix}-{uuid.uuid4().hex[:10]}"
 
 
 def configmap(name: str, labels: Mapping[str, str] | None = None, **data: str) -> Object:
-    """A ConfigMap."""
+    """Return a ConfigMap manifest."""
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -119,12 +119,12 @@ def configmap(name: str, labels: Mapping[str, str] | None = None, **data: str) -
 
 
 def node(name: str, **labels: str) -> Object:
-    """A Node."""
+    """Return a Node manifest."""
     return {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}}
 
 
 def lease(name: str, holder: str) -> Object:
-    """A Lease."""
+    """Return a Lease manifest."""
     spec = {"holderIdentity": holder, "leaseDurationSeconds": 15}
     return {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": name}, "spec": spec}
 

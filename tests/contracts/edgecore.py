@@ -120,7 +120,7 @@ class EdgeCoreContract:
     @pytest.mark.parametrize("version", [OLD, NEW])
     @pytest.mark.parametrize("name", ["edgecore", "keadm"])
     def test_without_linker_flags_the_sandbox_finds_the_version(self, host, monkeypatch, name, version):
-        """A build with -trimpath looks like this."""
+        """A build with -trimpath also has no linker flags in its build information."""
         monkeypatch.setattr(buildinfo.BuildInfo, "kubeedge_version", lambda _: "")
         assert host.network.call(version_of, host.programs(name, version), 60) == version
 

@@ -1,4 +1,4 @@
-"""A proxy before an API server that does to its callers what networks and busy servers do."""
+"""A proxy in front of an API server that injects the faults of networks and overloaded servers."""
 
 import asyncio
 import ssl
@@ -15,23 +15,23 @@ _DROPPED = {"transfer-encoding", "content-length", "connection", "host"}
 
 
 def watches(path: str = "") -> Fits:
-    """Watches of this path."""
+    """Match watches of this path."""
     return lambda request: "watch" in request.query and request.path.endswith(path)
 
 
 def lists(path: str) -> Fits:
-    """Lists of this path, and each page of them."""
+    """Match lists of this path, including each page."""
     return lambda request: request.method == "GET" and request.path.endswith(path) and "watch" not in request.query
 
 
 def calls(method: str, part: str) -> Fits:
-    """Requests of this method with this in their path."""
+    """Match requests with this method whose path contains `part`."""
     return lambda request: request.method == method and part in request.path
 
 
 @dataclass
 class Fault:
-    """What happens to fitting requests instead of being passed on; `times` None: for ever."""
+    """An action that replaces the forwarding of matching requests. If `times` is None, it applies indefinitely."""
 
     fits: Fits
     act: Act
@@ -41,16 +41,16 @@ class Fault:
 
 @dataclass
 class Proxy:
-    """Counts requests, passes them on, or does what a fault says. `address` is where it listens."""
+    """A proxy at `address` that records requests, and either forwards them or applies a fault."""
 
     target: str
     trust: ssl.SSLContext | None = None
     address: str = ""
     faults: list[Fault] = field(default_factory=list)
     seen: list[str] = field(default_factory=list)
-    """Method and path with query of each request."""
+    """The method, path and query of each request."""
     held: asyncio.Event = field(default_factory=asyncio.Event)
-    """Clear: what open watches bring is held back."""
+    """While this event is clear, data from open watches is held back."""
 
     async def __aenter__(self) -> "Proxy":
         self.held.set()
@@ -69,17 +69,17 @@ class Proxy:
         await self._session.close()
 
     def fail(self, fits: Fits, act: Act, times: int | None = None) -> Fault:
-        """From now on, before older faults."""
+        """Add a fault, which takes precedence over older ones."""
         fault = Fault(fits, act, times)
         self.faults.insert(0, fault)
         return fault
 
     def heal(self) -> None:
-        """No more faults."""
+        """Remove all faults."""
         self.faults.clear()
 
     def cut(self) -> None:
-        """Every connection breaks now."""
+        """Break every open connection."""
         for connection in list(self._runner.server.connections if self._runner.server else ()):
             if connection.transport:
                 connection.transport.abort()
@@ -96,10 +96,10 @@ class Proxy:
         try:
             return await self.forward(request)
         except (aiohttp.ClientError, ConnectionError):
-            return await breaks(request)  # as without a proxy: the server is away, or the caller is
+            return await breaks(request)  # the server or the caller is gone, as it would be without a proxy
 
     async def forward(self, request: web.Request) -> web.StreamResponse:
-        """Pass it on, and what comes back as it comes."""
+        """Forward the request and stream the response back."""
         headers = {name: value for name, value in request.headers.items() if name.lower() not in _DROPPED}
         async with self._session.request(
             request.method,
@@ -125,7 +125,7 @@ class Proxy:
 
 
 def answers(status: int, body: str = "", **headers: str) -> Act:
-    """This answer, at once."""
+    """Return an action that sends this response immediately."""
 
     async def act(_: web.Request) -> web.StreamResponse:
         shown = {name.replace("_", "-"): value for name, value in headers.items()}
@@ -135,13 +135,13 @@ def answers(status: int, body: str = "", **headers: str) -> Act:
 
 
 def refuses(status: int, reason: str, message: str = "", **headers: str) -> Act:
-    """A Status, as the API server refuses."""
+    """Return an action that rejects the request with a Status, as the API server does."""
     body = f'{{"kind":"Status","status":"Failure","reason":"{reason}","message":"{message}","code":{status}}}'
     return answers(status, body, **headers)
 
 
 def streams(*lines: str, close: bool = True) -> Act:
-    """A watch that brings these bytes and then ends, or stays open and silent."""
+    """Return an action that streams these lines as a watch, and then closes or stays open without sending more."""
 
     async def act(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(status=200, headers={"Content-Type": "application/json"})
@@ -157,20 +157,20 @@ def streams(*lines: str, close: bool = True) -> Act:
 
 
 async def hangs(_: web.Request) -> web.StreamResponse:
-    """No answer, ever."""
+    """Never respond."""
     await asyncio.Event().wait()
     raise AssertionError("unreachable")
 
 
 async def breaks(request: web.Request) -> web.StreamResponse:
-    """The connection breaks without an answer."""
+    """Break the connection without responding."""
     if request.transport:
         request.transport.abort()
     return web.Response()
 
 
 def breaks_after(*lines: str) -> Act:
-    """A watch that brings these bytes and then breaks."""
+    """Return an action that streams these lines as a watch, and then breaks the connection."""
 
     async def act(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(status=200)

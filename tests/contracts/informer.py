@@ -1,6 +1,6 @@
-"""What the informer does on any API server that is one: the embedded and the real one run this very class.
+"""The informer's contract, which runs against both the embedded API server and kube-apiserver.
 
-A class that inherits it has a fixture `place`. The server may be shared, so tests look only at objects of their own.
+A subclass provides the fixture `place`. The server may be shared, so each test looks only at its own objects.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ INIT = (op("add", "/status", {"phase": "Init", "total": 1}),)
 
 
 def guards(body: Object) -> dict[str, str]:
-    """Name, uid and version of an object, as a decision was made on it."""
+    """Return the name, UID and resource version that guard a patch of this object."""
     meta = body["metadata"]
     return {"name": meta["name"], "uid": meta["uid"], "resource_version": meta["resourceVersion"]}
 
@@ -62,7 +62,7 @@ def node_of(answer: WriteAnswer) -> Node:
 
 
 async def hear(peers: Peers, kind: type[M], fits: Callable[[M], bool]) -> M:
-    """The next message of this kind about what the test made."""
+    """Wait for the next message of this type that matches `fits`."""
     while True:
         message = await peers.heard(kind)
         if fits(message):
@@ -71,16 +71,16 @@ async def hear(peers: Peers, kind: type[M], fits: Callable[[M], bool]) -> M:
 
 @asynccontextmanager
 async def leading(place: Place, **changes: Any) -> AsyncIterator[Peers]:
-    """An informer that is ready and leads."""
+    """Run an informer, and wait until it is ready and is the leader."""
     async with alone(place.informer(**changes)) as peers:
         assert (await peers.heard(LeadershipChanged)).until > asyncio.get_running_loop().time()
         yield peers
 
 
 class InformerContract:
-    """See above."""
+    """Tests of the informer's lists, watches and guarded writes."""
 
-    # ---- what there is -----------------------------------------------------------------------------------------
+    # ---- lists and watches ------------------------------------------------------------------------------------------
 
     async def test_what_is_there_at_the_start_is_told_and_listed(self, place: Place) -> None:
         node, job = await place.node(), await place.job()
@@ -125,7 +125,7 @@ class InformerContract:
             await hear(peers, NodeGone, lambda said: said.name == name)
 
     async def test_watches_that_end_are_opened_again(self, place: Place) -> None:
-        """Longer than two watches live: nothing is missed, nothing is told twice."""
+        """The test outlasts two watches, and no change is missed or published twice."""
         name = (await place.node())["metadata"]["name"]
         async with alone(place.informer(watch_timeout=1.0)) as peers:
             for step in range(6):

@@ -1,4 +1,4 @@
-"""The other half of the informer's contract: Secrets, single objects, Events, and who may write at all."""
+"""The second part of the informer's contract: Secrets, single objects, Events and leadership."""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -31,7 +31,7 @@ from tests.fakes.alone import alone
 
 
 class InformerOthersContract:
-    """See `InformerContract`."""
+    """Tests that need the same fixture `place` as `InformerContract`."""
 
     # ---- other writes ------------------------------------------------------------------------------------------
 
@@ -70,7 +70,7 @@ class InformerOthersContract:
             assert [said.name for said in peers.all_of(SecretChanged)].count(name) == 3
 
     async def test_single_objects_are_merge_patched(self, place: Place) -> None:
-        path, name = f"/api/v1/namespaces/{place.namespace}/configmaps", "beehive-etcd"  # the shipped rights name it
+        path, name = f"/api/v1/namespaces/{place.namespace}/configmaps", "beehive-etcd"  # named in the RBAC rules
         await place.client.delete(f"{path}/{name}")
         async with alone(place.informer()) as peers:
             change = {"data": {"a": None, "c": "3"}}

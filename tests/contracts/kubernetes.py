@@ -1,7 +1,7 @@
-"""The contract of a Kubernetes API server, as far as Beehive and kubectl use one.
+"""The contract of a Kubernetes API server, as far as Beehive and kubectl use it.
 
-A test module gives the fixtures ``api`` (`tests.contracts.api.Api`, with `tests.contracts.rollout.CRD` and Beehive's
-own CRD) and ``forget`` (makes the server forget its history), and a class that inherits this one.
+A test module subclasses `KubernetesContract` and provides two fixtures. ``api`` is a `tests.contracts.api.Api` for a
+server with `tests.contracts.rollout.CRD` and Beehive's CRD. ``forget`` compacts the server's history.
 """
 
 from tests.contracts.kubernetes_history import History
@@ -16,4 +16,4 @@ from tests.contracts.kubernetes_watches import Watches
 
 
 class KubernetesContract(Objects, Statuses, Patches, Rules, Lists, Watches, History, Surface, Jobs):
-    """Everything."""
+    """All of the API server contract tests."""

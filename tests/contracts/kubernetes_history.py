@@ -1,10 +1,10 @@
-"""Contract: what happens to those who ask for a past that is forgotten."""
+"""Contract tests for requests that refer to compacted resource versions."""
 
 from tests.contracts.api import CONFIGMAPS, Api, Forget, configmap, fresh
 
 
 class History:
-    """410, in its three forms."""
+    """Tests of the three kinds of request that get status 410."""
 
     def test_a_watch_from_a_forgotten_version(self, api: Api, forget: Forget) -> None:
         version = api.get(CONFIGMAPS)["metadata"]["resourceVersion"]

@@ -1,4 +1,4 @@
-"""Contract: NodeUpgradeJobs under Beehive's own CRD, at a server that knows nothing else of Beehive."""
+"""Contract tests for NodeUpgradeJobs on a server that has Beehive's CRD but no webhook or controller."""
 
 import json
 from typing import Any
@@ -12,7 +12,7 @@ INVALID, REQUIRED = "FieldValueInvalid", "FieldValueRequired"
 
 
 def job(**spec: Any) -> dict[str, Any]:
-    """A valid job; ``spec`` changes it, None takes a field out."""
+    """Return a valid job with ``spec`` overridden. A value of None removes the field."""
     body = {"version": "v1.23.0", "nodeNames": ["edge-1", "edge-2"], **spec}
     kept = {key: value for key, value in body.items() if value is not None}
     head = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
@@ -20,7 +20,7 @@ def job(**spec: Any) -> dict[str, Any]:
 
 
 class Jobs:
-    """What the CRD says is what both servers do."""
+    """Tests that both servers enforce the CRD in the same way."""
 
     def test_defaults(self, api: Api) -> None:
         spec = api.make(JOBS, job())["spec"]

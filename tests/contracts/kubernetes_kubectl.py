@@ -1,4 +1,4 @@
-"""Contract: kubectl at work."""
+"""Contract tests for kubectl commands."""
 
 import json
 import subprocess
@@ -11,14 +11,14 @@ from tests.contracts.rollout import ROLLOUTS, rollout
 
 
 class Kubectl:
-    """Runs kubectl for one server."""
+    """A kubectl for one server."""
 
     def __init__(self, program: Path, kubeconfig: Path, home: Path) -> None:
         self._command = [str(program), f"--kubeconfig={kubeconfig}", f"--cache-dir={home}"]
         self._environment = {"HOME": str(home), "PATH": "/usr/bin:/bin"}
 
     def run(self, *arguments: str, stdin: object = None) -> subprocess.CompletedProcess[str]:
-        """One command; ``stdin`` is sent as JSON."""
+        """Run a command, sending ``stdin`` as JSON."""
         text = "" if stdin is None else json.dumps(stdin)
         command = [*self._command, *arguments]
         return subprocess.run(
@@ -26,25 +26,25 @@ class Kubectl:
         )
 
     def start(self, *arguments: str) -> subprocess.Popen[str]:
-        """A command that goes on beside the test."""
+        """Start a command in the background."""
         pipe = subprocess.PIPE
         return subprocess.Popen(
             [*self._command, *arguments], stdout=pipe, stderr=pipe, text=True, env=self._environment
         )
 
     def __call__(self, *arguments: str, stdin: object = None) -> str:
-        """What it prints; a failure of kubectl fails the test."""
+        """Run a command and return its output. The test fails if kubectl does."""
         done = self.run(*arguments, stdin=stdin)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
 
 class KubectlContract:
-    """Fixtures: ``api``, and ``kubectl`` for the same server."""
+    """Tests that need the fixtures ``api`` and ``kubectl`` for the same server."""
 
     @pytest.fixture
     def name(self, api: Api) -> str:
-        """The name of a Rollout that exists."""
+        """Create a Rollout and return its name."""
         made = api.make(ROLLOUTS, rollout(fresh()))
         return str(made["metadata"]["name"])
 
@@ -156,7 +156,8 @@ class KubectlContract:
         assert api.get(f"{ROLLOUTS}/{name}")["spec"]["concurrency"] == 4
 
     def test_watch(self, api: Api, kubectl: Kubectl, name: str) -> None:
-        # A list is watched from its version on; one object by name is not, and a change in between would go unseen.
+        # kubectl watches a list from its resource version. It does not do so for a named object, and could miss a
+        # change.
         process = kubectl.start("get", "ro", f"--field-selector=metadata.name={name}", "--watch", "--no-headers")
         try:
             assert process.stdout is not None

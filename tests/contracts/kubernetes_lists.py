@@ -1,4 +1,4 @@
-"""Contract: lists, selectors, pages."""
+"""Contract tests for lists, selectors and pagination."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ def _names(listed: dict[str, Any]) -> list[str]:
 
 
 class Lists:
-    """Many objects at once."""
+    """Tests of list requests."""
 
     def test_a_list_has_its_kind_and_a_version(self, api: Api) -> None:
         made = api.make(ROLLOUTS, rollout(fresh()))

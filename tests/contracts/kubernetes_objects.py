@@ -1,4 +1,4 @@
-"""Contract: create, read, replace, delete."""
+"""Contract tests for creating, reading, replacing and deleting objects."""
 
 import base64
 import re
@@ -8,7 +8,7 @@ from tests.contracts.rollout import ROLLOUTS, rollout
 
 
 class Objects:
-    """Whole objects."""
+    """Tests of requests on whole objects."""
 
     def test_create_gives_what_only_the_server_gives(self, api: Api) -> None:
         name = fresh()

@@ -1,4 +1,4 @@
-"""Contract: the kinds of patches."""
+"""Contract tests for each type of patch."""
 
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -31,7 +31,7 @@ def _with_nodes(api: Api, *names: str) -> tuple[dict[str, Any], str]:
 
 
 class Patches:
-    """JSON, merge, strategic merge and apply patches."""
+    """Tests of JSON, merge, strategic merge and apply patches."""
 
     def test_a_guarded_patch(self, api: Api) -> None:
         made, path = _with_nodes(api, "a", "b")

@@ -1,4 +1,4 @@
-"""Contract: what a CRD's schema refuses, fills in and forgets."""
+"""Contract tests for the validation, defaulting and pruning of custom resources."""
 
 from typing import Any
 
@@ -9,7 +9,7 @@ from tests.contracts.rollout import ROLLOUTS, rollout
 
 
 class Rules:
-    """Schema, defaults, pruning, CEL."""
+    """Tests of schemas, defaults, pruning and CEL rules."""
 
     def test_defaults(self, api: Api) -> None:
         spec = api.make(ROLLOUTS, rollout(fresh()))["spec"]

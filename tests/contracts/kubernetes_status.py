@@ -1,11 +1,11 @@
-"""Contract: spec, status, generation, and who may change which."""
+"""Contract tests for which requests change the spec, the status and the generation."""
 
 from tests.contracts.api import MERGE_PATCH, NODES, UNCHECKED, Api, fresh, node
 from tests.contracts.rollout import ROLLOUTS, rollout
 
 
 class Statuses:
-    """The status subresource."""
+    """Tests of the status subresource."""
 
     def test_create_drops_the_status_of_a_custom_resource(self, api: Api) -> None:
         assert "status" not in api.make(ROLLOUTS, {**rollout(fresh()), "status": {"phase": "Completed"}})

@@ -1,4 +1,4 @@
-"""Contract: paths, forms, discovery, tables, limits, doors."""
+"""Contract tests for paths, formats, discovery, tables, size limits and authentication."""
 
 import json
 from typing import Any
@@ -22,7 +22,7 @@ USED = {
 
 
 class Surface:
-    """What is not about one object."""
+    """Tests of server behaviour that is not specific to one object."""
 
     @pytest.mark.parametrize("path", ["/healthz", "/livez", "/readyz"])
     def test_health(self, api: Api, path: str) -> None:

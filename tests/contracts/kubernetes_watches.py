@@ -1,4 +1,4 @@
-"""Contract: watches."""
+"""Contract tests for watches."""
 
 import time
 from collections.abc import Iterator
@@ -21,7 +21,7 @@ def _take(events: Iterator[Object], count: int) -> list[tuple[str, str]]:
 
 
 class Watches:
-    """Streams of changes."""
+    """Tests of watch streams."""
 
     def test_from_a_version_on(self, api: Api) -> None:
         name = fresh()

@@ -1,4 +1,4 @@
-"""A cluster as others see it: what they make, change and delete while an informer looks on."""
+"""Helpers that create, change and delete objects as other clients would, while an informer watches."""
 
 import asyncio
 import uuid
@@ -21,16 +21,16 @@ NODES = "/api/v1/nodes"
 JOBS = "/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs"
 EDGE = {"node-role.kubernetes.io/edge": ""}
 QUICK = Lease(duration=Duration(3), renew_deadline=Duration(2), retry_period=Duration(0.2))
-"""Times that a busy machine can keep."""
+"""Lease timings that are short but still work on a busy machine."""
 
 
 def fresh(prefix: str) -> str:
-    """A name that nobody else uses."""
+    """Return a unique name."""
     return f"{prefix}-{uuid.uuid4().hex[:8]}"
 
 
 class Place:
-    """An API server: `reach` is how to get there (server, tokenFile, caFile), as the admin or as the informer."""
+    """An API server. `reach` has the connection settings (server, tokenFile, caFile) of the admin or the informer."""
 
     def __init__(self, admin: Config, reach: Config | None = None) -> None:
         self.namespace = (reach or admin).namespace
@@ -45,7 +45,7 @@ class Place:
         await self._connection.__aexit__()
 
     def config(self, **changes: Any) -> Config:
-        """An informer's settings: a Lease of its own, short times."""
+        """Return informer settings with a private Lease and short timings."""
         lease = msgspec.structs.replace(QUICK, name=fresh("lease"))
         settings = {"lease": lease, "watch_timeout": Duration(2), **changes}
         return msgspec.structs.replace(self.reach, **settings)
@@ -54,7 +54,7 @@ class Place:
         return Informer(self.config(**changes), Environment())
 
     async def ok(self, reply: Awaitable[Reply]) -> Object:
-        """The body of a good answer; any other fails the test."""
+        """Return the body of a successful response. Any other response fails the test."""
         answer = await reply
         assert 200 <= answer.status <= 299, (answer.status, answer.body)
         body: Object = msgspec.json.decode(answer.body)
@@ -82,7 +82,7 @@ class Place:
         return await self.standing(node["metadata"]["name"], "True", "2026-01-01T00:00:00Z")
 
     async def standing(self, name: str, ready: str, beat: str, reason: str = "KubeletReady") -> Object:
-        """What a kubelet reports: its Ready condition, with a heartbeat."""
+        """Write the Node's Ready condition with a heartbeat, as a kubelet does."""
         condition = {
             "type": "Ready",
             "status": ready,
@@ -116,7 +116,9 @@ class Place:
 
 
 async def until(condition: Callable[[], object], what: str, seconds: float = 20.0) -> None:
-    """Waits until it (or what it awaits) is true; at the deadline the test fails and says what was waited for."""
+    """Wait until `condition`, which may be async, is true. After `seconds`, fail the test with `what` in the
+    message.
+    """
     try:
         async with asyncio.timeout(seconds):
             while True:

@@ -1,4 +1,4 @@
-"""A custom resource that uses whatever of a CRD Beehive's own may use."""
+"""A custom resource that uses every CRD feature that Beehive's CRD may use."""
 
 from typing import Any, Final
 
@@ -141,6 +141,6 @@ ROLLOUTS: Final = "/apis/contract.test/v1/rollouts"
 
 
 def rollout(name: str, **spec: Any) -> Object:
-    """A valid Rollout; ``spec`` adds to its spec."""
+    """Return a valid Rollout, with ``spec`` added to its spec."""
     body = {"version": "v1.2", "names": ["node-1"], **spec}
     return {"apiVersion": "contract.test/v1", "kind": "Rollout", "metadata": {"name": name}, "spec": body}
