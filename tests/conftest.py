@@ -1,4 +1,4 @@
-"""What every tier shares: virtual time, the switch that regenerates transcripts, a look for secrets in logs."""
+"""Set-up for every tier: virtual time, the option that regenerates transcripts, and a check for secrets in logs."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,7 @@ from beehive.environment import Environment
 from tests.fakes.virtual_time import VirtualLoop, virtual_world
 from tests.real.running.spilled import spilled
 
-# How long Hypothesis takes says how busy this machine is, and nothing of the product.
+# Hypothesis' timings depend on the load of the machine, not on the product.
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("any machine")
 
@@ -19,7 +19,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 LONG = ("tests/modules/demo/", "tests/modules/informer/", "tests/modules/upgrader/")
-"""Modules tried on real sockets, disks and processes: marked long as a whole."""
+"""Test directories that use real sockets, disks and processes. All of their tests are marked as long."""
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -35,7 +35,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def _nothing_spilled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Fails the session if a token or a private key of its tests stands in a log that it left."""
+    """Fail the session if one of its logs contains a token or a private key that its tests used."""
     yield
     told = spilled(tmp_path_factory.getbasetemp())
     assert not told, "a secret got into a log:\n  " + "\n  ".join(told)
@@ -43,7 +43,7 @@ def _nothing_spilled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]
 
 @pytest.fixture
 def anyio_backend(request: pytest.FixtureRequest) -> tuple[str, dict[str, object]]:
-    """asyncio for all; tests marked `virtual_time` run on the leaping loop."""
+    """Run async tests on asyncio. Tests marked `virtual_time` use the event loop with a virtual clock."""
     if request.node.get_closest_marker("virtual_time"):
         return "asyncio", {"loop_factory": VirtualLoop}
     return "asyncio", {}
@@ -51,12 +51,12 @@ def anyio_backend(request: pytest.FixtureRequest) -> tuple[str, dict[str, object
 
 @pytest.fixture
 def world() -> Environment:
-    """The virtual world (for tests marked `virtual_time`)."""
+    """Return the virtual environment, for tests marked `virtual_time`."""
     return virtual_world()
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print what tests recorded for the reader, whichever worker ran them."""
+    """Print the output that tests recorded for the summary, from all workers."""
     reports = [one for kind in ("passed", "failed") for one in terminalreporter.stats.get(kind, [])]
     for name, title in (("cuts", "power cuts"), ("upgrades", "many upgrades"), ("transcript", "on real software")):
         texts = [text for one in reports for called, text in getattr(one, "user_properties", []) if called == name]

@@ -1,8 +1,8 @@
-"""Runs the tiers of tests that were asked for: sets up what each needs, says in the end which ran and which did not.
+"""Set up and run the requested test tiers, and report which ran and which did not.
 
-``python -m tests.tiers unit real`` is what ``make test`` calls; ``-k EXPRESSION`` selects tests as pytest's does, and
-leaves out the other checks of a tier. A tier that can't run counts as failed and says what to install.
-To add a tier, add a line to ``TIERS``.
+``make test`` calls ``python -m tests.tiers unit real``. ``-k EXPRESSION`` selects tests as in pytest, and skips a
+tier's other checks. A tier that cannot run counts as failed, with a message that says what to install. To add a tier,
+add an entry to ``TIERS``.
 """
 
 import argparse
@@ -19,7 +19,7 @@ from tests.real.running.go import BuildError, install_go
 
 BIN = Path(sys.executable).parent
 WORKERS = ("-n", "2", "--dist", "worksteal")
-"""Two test processes: most tests wait for something. Each has its own real servers."""
+"""Two workers, because most tests spend their time waiting. Each worker has its own real servers."""
 NO_TESTS = 5
 """pytest's exit code when nothing was selected."""
 
@@ -30,17 +30,19 @@ class Tier:
 
     folders: tuple[str, ...]
     checks: tuple[str, ...] = ()
-    """Commands of the environment that must also succeed."""
+    """Commands in the virtual environment that must also succeed."""
     programs: Mapping[str, str] = field(default_factory=dict)
-    """Program that it needs → Debian package that has it."""
+    """The Debian package of each required program, by program name."""
     servers: bool = False
-    """Whether it needs the servers built from Go."""
+    """Whether the tier needs the real servers."""
     go: bool = False
-    """Whether it needs Go itself, for the programs that its tests build."""
+    """Whether the tier needs Go, because its tests build programs."""
     root: bool = False
-    """Whether it needs to be root: it mounts disks and boots hosts."""
+    """Whether the tier must run as root, to mount disks and boot hosts."""
     variables: tuple[str, ...] = ()
-    """Environment variables that name programs which cannot be installed. Without them it is not run by default."""
+    """Environment variables that name programs which cannot be installed. The tier is not run by default without
+    them.
+    """
 
 
 _HOST_PROGRAMS = {
@@ -97,26 +99,26 @@ TIERS = {
 
 
 class CannotRunError(Exception):
-    """A tier lacks something; the text says what to install."""
+    """A tier's requirement is missing. The message says what to install."""
 
 
 def missing_packages(tier: Tier) -> list[str]:
-    """Debian packages of the programs that this machine lacks."""
+    """Return the Debian packages of the required programs that are not installed."""
     return sorted({package for program, package in tier.programs.items() if shutil.which(program) is None})
 
 
 def unset_variables(tier: Tier) -> list[str]:
-    """The environment variables that the tier needs and that are not set."""
+    """Return the environment variables that the tier needs and that are not set."""
     return [name for name in tier.variables if not os.environ.get(name)]
 
 
 def default_tiers() -> list[str]:
-    """Every tier, except those for which none of their variables is set."""
+    """Return every tier, except those that need environment variables of which none is set."""
     return [name for name, tier in TIERS.items() if not tier.variables or set(tier.variables) & os.environ.keys()]
 
 
 def prepare(name: str, tier: Tier) -> None:
-    """Installs and builds what the tier needs and this machine lacks; ``CannotRunError`` if it can't."""
+    """Install and build the tier's missing requirements. Raise ``CannotRunError`` if that is not possible."""
     if tier.root and os.geteuid() != 0:
         raise CannotRunError(f"the {name} tier mounts disks and boots hosts: run it as root")
     if unset := unset_variables(tier):
@@ -149,7 +151,7 @@ def _install(name: str, packages: list[str]) -> None:
 
 
 def run(name: str, tier: Tier, expression: str) -> str:
-    """Prepares and runs one tier: ``passed``, ``failed``, ``nothing selected``, or why it can't run."""
+    """Prepare and run one tier. Return ``passed``, ``failed``, ``nothing selected``, or why it cannot run."""
     sys.stdout.write(f"== {name}\n")
     sys.stdout.flush()
     try:
@@ -172,7 +174,7 @@ def _code(command: list[str]) -> int:
 
 
 def summary(results: Mapping[str, str]) -> str:
-    """The last line: how each tier ended, and which were left out."""
+    """Return the summary line, with each tier's result and the tiers that were left out."""
     ran = ", ".join(f"{name} {result}" for name, result in results.items())
     left_out = [
         f"{name} (set {' and '.join(unset)})" if (unset := unset_variables(tier)) else name
@@ -183,12 +185,12 @@ def summary(results: Mapping[str, str]) -> str:
 
 
 def succeeded(results: Mapping[str, str]) -> bool:
-    """Whether something ran and nothing failed."""
+    """Return whether something ran and nothing failed."""
     return "passed" in results.values() and set(results.values()) <= {"passed", "nothing selected"}
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Runs the tiers named in ``arguments``; 0 if all passed."""
+    """Run the tiers named in ``arguments``. Return 0 if all passed."""
     parser = argparse.ArgumentParser(prog="make test")
     parser.add_argument("tiers", nargs="*", metavar="TIERS", help=f"any of {', '.join(TIERS)}")
     parser.add_argument("-k", dest="expression", default="")

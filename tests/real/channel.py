@@ -1,4 +1,4 @@
-"""What the tests of the channel share beside its two ends."""
+"""Helpers shared by the tests of the connection between cloudhub and edgehub."""
 
 import asyncio
 import ssl
@@ -16,7 +16,7 @@ on_both_loops = pytest.mark.parametrize("anyio_backend", ["asyncio", "uvloop"], 
 
 @pytest.fixture
 def anyio_backend(request: pytest.FixtureRequest) -> tuple[str, dict[str, object]]:
-    """The product runs on uvloop; the stock loop stays possible."""
+    """Select the event loop. The product runs on uvloop, but also supports asyncio's default loop."""
     return "asyncio", {"use_uvloop": getattr(request, "param", "uvloop") == "uvloop"}
 
 
@@ -31,7 +31,7 @@ async def closed(websocket: ClientConnection, timeout: float = 10.0) -> Connecti
 
 
 async def forbidden(connecting: Awaitable[ClientConnection]) -> str:
-    """The sentence with which an upgrade is answered 403."""
+    """Return the message of the 403 response to a WebSocket upgrade."""
     with pytest.raises(InvalidStatus) as refusal:
         await connecting
     assert refusal.value.response.status_code == 403
@@ -39,7 +39,7 @@ async def forbidden(connecting: Awaitable[ClientConnection]) -> str:
 
 
 def credulous(directory: Path) -> ssl.SSLContext:
-    """Shows this identity and believes any hub: so whoever refuses is the hub."""
+    """Return a TLS context that presents this identity and trusts any hub, so that only the hub can reject."""
     _, context = identity.load(directory)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context

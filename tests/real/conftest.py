@@ -1,21 +1,21 @@
-"""Real servers for tests, started when the first test asks for one and ended with the session or the test.
+"""Fixtures for real servers. Each starts on first use and stops at the end of its scope.
 
 ===================  =======  ====================================================================================
-fixture              lives    what it is
+Fixture              Scope    Value
 ===================  =======  ====================================================================================
-``apiserver``        session  ``running.apiserver.ApiServer``: kube-apiserver with RBAC on its own etcd, shared: give
-                              your objects names of your own, delete what has no namespace
-``own_apiserver``    test     another one (2 s), to pause, stop, restart or fill
-``etcd_cluster``     test     ``running.etcd.EtcdCluster``: three members with mutual TLS (1 s)
-``etcd_place``       test     ``etcd_place.EtcdPlace``: an API server and such a cluster, for etcdmanager
-``registry``         session  ``running.registry.Registry``: docker-registry over plain HTTP
-``secure_registry``  session  the same with TLS and basic authentication
-``fleet``            test     ``fleet.Fleet``: API server, registry, a cloud that is ready, hosts as processes
-``standin``          session  the function ``running.standins.standin``: builds an upgradable program, good or bad
+``apiserver``        session  ``running.apiserver.ApiServer``: kube-apiserver with RBAC and its own etcd. It is
+                              shared, so use unique names and delete the cluster-scoped objects that you create.
+``own_apiserver``    test     A private API server to pause, stop, restart or fill. It starts in 2 s.
+``etcd_cluster``     test     ``running.etcd.EtcdCluster``: three members with mutual TLS. It starts in 1 s.
+``etcd_place``       test     ``etcd_place.EtcdPlace``: an API server and an etcd cluster, for etcdmanager.
+``registry``         session  ``running.registry.Registry``: docker-registry over plain HTTP.
+``secure_registry``  session  A registry with TLS and basic authentication.
+``fleet``            test     ``fleet.Fleet``: an API server, a registry, a ready cloud, and hosts as processes.
+``standin``          session  ``running.standins.standin``, which builds a working or faulty program to upgrade.
 ===================  =======  ====================================================================================
 
-A test that starts processes by itself uses ``running.processes.Daemon``, or at least keeps the environment variable
-``BEEHIVE_TEST_SESSION`` in theirs: by it the check at the end of the session finds what was left.
+A test that starts its own processes must use ``running.processes.Daemon``, or at least pass on the environment
+variable ``BEEHIVE_TEST_SESSION``. The check at the end of the session uses it to find leftover processes.
 """
 
 import tempfile
@@ -36,10 +36,10 @@ from tests.real.running.registry import Registry
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Here servers are killed under open connections.
+    """Keep warnings about unclosed sockets from failing these tests, which kill servers that have open connections.
 
-    What the garbage collector says of such a socket falls on whatever test runs at that moment, so it is no error of
-    that test; processes, ports and files are looked at in the end.
+    The garbage collector raises such a warning in whichever test happens to be running. Leaked processes, ports and
+    files are checked at the end of the session instead.
     """
     for item in items:
         if "tests/real/" in item.path.as_posix():
@@ -48,8 +48,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def _nothing_left(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Fails the session if a process, a port or a temporary file of ours outlives it."""
-    tmp_path_factory.getbasetemp()  # pytest's own folders stay where they are
+    """Fail the session if it leaves a process, a listening port or a temporary file behind."""
+    tmp_path_factory.getbasetemp()  # pytest's own directories keep their location
     mark = uuid.uuid4().hex
     with pytest.MonkeyPatch.context() as patch:
         temporary = Path(tempfile.mkdtemp(prefix="beehive-"))
@@ -78,7 +78,7 @@ def apiserver(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iter
 
 @pytest.fixture
 def own_apiserver(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    """A kube-apiserver of this test alone."""
+    """A kube-apiserver that is private to the test."""
     yield from _apiserver(tmp_path_factory.mktemp("own-apiserver"))
 
 
@@ -91,7 +91,7 @@ def _apiserver(folder: Path) -> Iterator[ApiServer]:
 
 @pytest.fixture
 def etcd_cluster(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
-    """Three etcd members with mutual TLS, of this test alone."""
+    """Three etcd members with mutual TLS that are private to the test."""
     cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "cluster")
     yield cluster
     cluster.remove()
@@ -115,13 +115,13 @@ def secure_registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Regist
 
 @pytest.fixture(scope="session")
 def standin() -> Callable[..., Path]:
-    """Builds a program to be upgraded: ``standin("v1.23.0", Variant.CRASHING)``."""
+    """Return a function that builds a program to upgrade, as in ``standin("v1.23.0", Variant.CRASHING)``."""
     return standins.standin
 
 
 @pytest.fixture
 def fleet(own_apiserver: ApiServer, registry: Registry, standin: Build, tmp_path: Path) -> Iterator[Fleet]:
-    """Everything that one upgrade needs, of this test alone; the cloud is ready."""
+    """A private fleet with everything that an upgrade needs. Its cloud is ready."""
     made = Fleet(own_apiserver, registry, standin, tmp_path)
     try:
         made.cloud.start()
@@ -133,7 +133,7 @@ def fleet(own_apiserver: ApiServer, registry: Registry, standin: Build, tmp_path
 
 @pytest.fixture
 def etcd_place(own_apiserver: ApiServer, etcd_cluster: EtcdCluster, tmp_path: Path) -> Iterator[EtcdPlace]:
-    """An API server and an etcd cluster beside it."""
+    """An API server and a separate etcd cluster."""
     made = EtcdPlace(own_apiserver, etcd_cluster, tmp_path)
     try:
         yield made

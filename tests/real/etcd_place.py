@@ -1,5 +1,7 @@
-"""Clouds with etcdmanager between a real kube-apiserver and a real etcd cluster with mutual TLS, under the shipped
-rights: the conditions on the Nodes, and how many writes and orders they cost."""
+"""Run etcdmanager in cloud processes against a real kube-apiserver and a real etcd cluster with mutual TLS.
+
+The clouds have the shipped RBAC rules. Helpers read the Node conditions and count writes and membership changes.
+"""
 
 import json
 import re
@@ -24,7 +26,7 @@ ORDERS = re.compile("(promote|evict|remove|moveleader)_(done|unknown)")
 
 
 class EtcdPlace:
-    """An API server, a cluster, Nodes, and one cloud process or several."""
+    """An API server, an etcd cluster, Nodes, and one or more cloud processes."""
 
     def __init__(self, server: ApiServer, cluster: EtcdCluster, directory: Path) -> None:
         self.server, self.cluster, self.directory = server, cluster, directory
@@ -37,7 +39,7 @@ class EtcdPlace:
     def cloud(
         self, name: str = "cloud", identity: Identity | None = None, election: bool = True, **etcdmanager: Any
     ) -> Cloud:
-        """A cloud's configuration; not started yet."""
+        """Configure a cloud without starting it."""
         who = identity or self.cluster.client
         lease = {"duration": "2s", "renewDeadline": "1500ms", "retryPeriod": "500ms"}
         informer = {
@@ -54,13 +56,13 @@ class EtcdPlace:
         return made
 
     def start(self, cloud: Cloud) -> None:
-        """With the two modules that this needs."""
+        """Start the cloud with only informer and etcdmanager."""
         words = ("--mode", "cloud", "--config", str(cloud.config), "--modules", "informer,etcdmanager")
         cloud.process = Child(cloud.directory.name, (*COMMAND, *words), cloud.log)
         cloud.wait_until_ready()
 
     def add_node(self, name: str, member: str, annotation: str = "etcd.k3s.cattle.io/node-name") -> None:
-        """That says it runs this member."""
+        """Create a Node whose annotation names this member."""
         self.server.apply(
             {
                 "apiVersion": "v1", "kind": "Node",
@@ -76,60 +78,60 @@ class EtcdPlace:
         return found
 
     def conditions(self, field: str = "reason") -> dict[str, str]:
-        """Node -> reason (or another field) of `EtcdIsVoter`."""
+        """Return the reason, or another field, of `EtcdIsVoter` by Node name."""
         return {
             node["metadata"]["name"]: one[field]
             for node in self.nodes() for one in node["status"].get("conditions", []) if one["type"] == "EtcdIsVoter"
         }  # fmt: skip
 
     def status(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
-        """`beehive etcd status`."""
+        """Run `beehive etcd status`."""
         words = (*COMMAND, "etcd", "status", "--config", str(self.clouds[0].config), *arguments)
         return subprocess.run(words, capture_output=True, text=True, timeout=60, check=False)
 
     def kept(self) -> Any:
-        """The verdict in its ConfigMap."""
+        """Return the report from its ConfigMap."""
         found = json.loads(self.server.kubectl("-n", "kubeedge", "get", "configmap", "beehive-etcd", "-o", "json"))
         return json.loads(found["data"]["report.json"])
 
     def writes(self) -> int:
-        """PATCHes of Nodes' status, as kube-apiserver counts them."""
+        """Return kube-apiserver's count of PATCH requests for Node status."""
         return sum(int(found) for found in WRITES.findall(self.server.kubectl("get", "--raw", "/metrics")))
 
     def orders(self) -> int:
-        """Orders to etcd that were carried out or got no answer, of all clouds, as they count them."""
+        """Return the number of membership changes, summed over all clouds, that succeeded or got no response."""
         return sum(_orders(one) for one in self.running())
 
     def running(self) -> list[Cloud]:
-        """Those that were started and not killed."""
+        """Return the clouds that are running."""
         return [one for one in self.clouds if one.process and one.process.runs()]
 
     def settle(self, passes: int = 3) -> None:
-        """Until each cloud made so many passes more: what is going to be written has been written."""
+        """Wait until each cloud has run this many more cycles, so that all pending writes are done."""
         wanted = {id(one): counted(one)["passes"] + passes for one in self.running()}
         wait_until(
             lambda: all(counted(one)["passes"] >= wanted[id(one)] for one in self.running()), 60, f"{passes} passes"
         )
 
     def wait(self, wanted: Mapping[str, str], seconds: float = 30) -> None:
-        """Until the conditions have these reasons."""
+        """Wait until the conditions have these reasons."""
         wait_until(lambda: self.conditions() == wanted, seconds, f"the conditions are {wanted}")
 
     def end(self) -> None:
-        """End the clouds."""
+        """Stop the clouds."""
         for one in self.clouds:
             one.end()
 
 
 def memory(cloud: Cloud) -> int:
-    """Bytes that its process holds."""
+    """Return the memory use of the cloud's process in bytes."""
     assert cloud.process is not None
     status = Path(f"/proc/{cloud.process.pid}/status").read_text(encoding="utf-8")
     return int(status.split("VmRSS:")[1].split()[0]) * 1024
 
 
 def counted(cloud: Cloud) -> dict[str, int]:
-    """What its etcdmanager counted, as Prometheus would scrape it."""
+    """Return the counters of the cloud's etcdmanager from its metrics."""
     address = (cloud.directory / "data" / "admin.address").read_text(encoding="utf-8").strip()
     text = httpx.get(f"http://{address}/metrics", timeout=10, trust_env=False).text
     return {what: int(float(number)) for what, number in COUNTED.findall(text)}

@@ -1,5 +1,7 @@
-"""A fleet on real parts: a kube-apiserver with its etcd, a registry, the cloud and the agents as processes of the one
-executable, programs that are real executables. `conftest.py` has it as the fixture `fleet`."""
+"""A fleet of real components, which `conftest.py` provides as the fixture `fleet`.
+
+It consists of a kube-apiserver with etcd, a registry, cloud and agent processes, and real executables to upgrade.
+"""
 
 import json
 import subprocess
@@ -24,7 +26,7 @@ Build = Callable[..., Path]
 
 
 def beehive(*arguments: str) -> subprocess.CompletedProcess[str]:
-    """One of beehive's own commands."""
+    """Run a `beehive` command."""
     return subprocess.run((*COMMAND, *arguments), capture_output=True, text=True, timeout=60, check=False)
 
 
@@ -46,12 +48,12 @@ class Fleet:
         self.cloud = Cloud(directory / "cloud", informer, etcdmanager=etcdmanager)
 
     def push(self, version: str, variant: Variant = Variant.GOOD, schema: int = 0) -> None:
-        """Put a release into the registry."""
+        """Push a release to the registry."""
         program = self._build(version, variant, schema=schema)
         self.registry.push(REPOSITORY, version, installation_package(program))
 
     def add_host(self, name: str, *, schema: int, online: bool = True) -> Host:
-        """A host that runs the old program; joined, and its agent started unless it is to be offline."""
+        """Add and join a host that runs the old program. Start its agent if `online` is true."""
         source = {
             "images": {"insecureHosts": [self.registry.address], "allow": [f"{self.registry.address}/{REPOSITORY}"]},
             "target": {
@@ -73,7 +75,7 @@ class Fleet:
         return host
 
     def add_node(self, name: str, labels: dict[str, str], annotations: dict[str, str] | None = None) -> None:
-        """Register a Ready node, as its kubelet would: who has written a condition meanwhile keeps it."""
+        """Register a Ready Node as its kubelet would, keeping any condition that was written in the meantime."""
         metadata = {"name": name, "labels": labels, "annotations": annotations or {}}
         self.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": metadata})
         ready = {"type": "Ready", "status": "True", "reason": "KubeletReady"}
@@ -85,14 +87,14 @@ class Fleet:
         return json.loads(self.server.kubectl("get", "nuj", name, "-o", "json"))
 
     def entries(self, name: str) -> dict[str, Any]:
-        """The entries of a job, by node."""
+        """Return a job's status entries by node name."""
         return {entry["nodeName"]: entry for entry in self.job(name).get("status", {}).get("nodeStatus", [])}
 
     def node(self, name: str) -> Any:
         return json.loads(self.server.kubectl("get", "node", name, "-o", "json"))
 
     def apply_job(self, name: str, **spec: Any) -> None:
-        """`kubectl apply`."""
+        """Create a job with `kubectl apply`."""
         image = f"{self.registry.address}/{REPOSITORY}"
         self.server.apply(
             {
@@ -102,12 +104,12 @@ class Fleet:
         )  # fmt: skip
 
     def wait_for_end(self, name: str, condition: str = "Complete") -> Any:
-        """`kubectl wait`, as an operator's script would; then the job."""
+        """Wait for the job with `kubectl wait`, as an operator's script would, and return the job."""
         self.server.kubectl("wait", f"--for=condition={condition}", f"nuj/{name}", "--timeout=80s")
         return self.job(name)
 
     def wait_for_action(self, job: str, node: str, action: str) -> None:
-        """Until the node has reported that this action ended."""
+        """Wait until the node has reported the end of this action."""
 
         def reported() -> bool:
             flow = self.entries(job).get(node, {}).get("actionFlow", [])
@@ -122,7 +124,7 @@ class Fleet:
 
 
 def assert_runs(host: Host, version: str, starts: list[str]) -> None:
-    """The host's own records: what answers, what runs, and each start that ever was."""
+    """Check the installed version, the running version and the history of starts against the host's own records."""
     assert version in host.answers()
     assert host.runs()
     assert host.starts() == starts

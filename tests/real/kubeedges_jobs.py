@@ -1,4 +1,4 @@
-"""Jobs that KubeEdge left behind: its definition, and what its controllers wrote."""
+"""KubeEdge's CRD, and jobs in the states in which its controllers leave them."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -16,7 +16,7 @@ def _object(**properties: Any) -> dict[str, Any]:
 
 
 def kubeedges_crd() -> dict[str, Any]:
-    """As KubeEdge defines it (spec/kubeedge.md 1.1-1.4): both versions, no conversion, no default."""
+    """Return the CRD as KubeEdge defines it, with both versions, no conversion and no defaults."""
     text, number = {"type": "string"}, {"type": "integer", "format": "int32"}
     names_ = {"type": "array", "items": text}
     spec = _object(
@@ -53,17 +53,17 @@ LEFT = {
 
 
 def leave_jobs_of_kubeedge(server: ApiServer) -> None:
-    """Its definition, and jobs as its controllers left them; then ours over it."""
+    """Install KubeEdge's CRD, create its leftover jobs, and then apply Beehive's CRD over it."""
     server.apply(kubeedges_crd())
     server.kubectl("wait", "--for=condition=Established", f"crd/{crd()['metadata']['name']}", "--timeout=30s")  # type: ignore[index]
     for name, (path, kind) in LEFT.items():
         body = vector(kind)
-        pins: dict[str, Any] = {}  # KubeEdge's clients write null, kube-apiserver drops it
+        pins: dict[str, Any] = {}  # KubeEdge's clients write null, which kube-apiserver drops
         leave(server, path, name, {**body, "spec": {**body["spec"], "imageDigestGatter": pins}})
 
 
 def leave(server: ApiServer, path: str, name: str, job: Mapping[str, Any]) -> None:
-    """One job with its status."""
+    """Create a job and write its status."""
     made = server.request("POST", path, {**job, "metadata": {"name": name}})
     assert made.status == 201, made
     answer = server.request("PUT", f"{path}/{name}/status", {**made.json(), "status": job["status"]})

@@ -1,4 +1,4 @@
-"""A cloud and agents on a real API server, each of which runs either today's source or the released source."""
+"""A cloud and agents on a real API server, each of which runs either the current source or the released source."""
 
 import subprocess
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ CRD = "crd/nodeupgradejobs.operations.kubeedge.io"
 _STAY_UP = "while :; do sleep 0.2; done"
 """Short sleeps, so that none outlives a program that is killed."""
 Command = Sequence[str]
-"""How one version of `beehive` is started."""
+"""The command that starts one version of `beehive`."""
 
 
 def run(beehive: Command, *arguments: object) -> str:
@@ -27,7 +27,7 @@ def run(beehive: Command, *arguments: object) -> str:
 
 
 class MixedFleet:
-    """`installer` is the version whose CRD is installed. The upgraded programs are shell scripts."""
+    """A fleet of mixed versions. The CRD is that of `installer`, and the upgraded programs are shell scripts."""
 
     def __init__(self, server: ApiServer, directory: Path, installer: Command) -> None:
         self.server, self.directory = server, directory
@@ -47,11 +47,11 @@ class MixedFleet:
         self._cloud_command = installer
 
     def update_crd(self, beehive: Command) -> None:
-        """Applies this version's CRD as the documents say. The cloud registers its address again when it starts."""
+        """Apply this version's CRD as documented. The cloud registers its webhook address again when it starts."""
         self.server.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=run(beehive, "crd"))
 
     def start_cloud(self, beehive: Command) -> None:
-        """Replaces the cloud that runs, if one does."""
+        """Start a cloud, replacing the running one if there is one."""
         self.cloud.end()
         self._cloud_command = beehive
         arguments = (*beehive, "--mode", "cloud", "--config", str(self.cloud.config))
@@ -62,7 +62,7 @@ class MixedFleet:
         self.images.add(version, installation_package(program(version, manner=manner)))
 
     def join(self, name: str, beehive: Command, executable: bytes, **upgrader: Any) -> Host:
-        """A host with its Node and its identity, on which nothing runs yet."""
+        """Create a host with a Node and an identity, without starting anything on it."""
         images = {"layout": str(self.images.folder), "registry": False}
         host = Host(name, self.directory / name, self.cloud, {"images": images, **upgrader})
         self.hosts.append(host)
@@ -77,7 +77,7 @@ class MixedFleet:
         return host
 
     def add_host(self, name: str, beehive: Command) -> Host:
-        """A host whose program runs and whose agent is connected."""
+        """Add a host whose program is running and whose agent is connected."""
         start = ["{executable}", "--config", "{config}", "{database}"]
         target = {"format": "any", "database": "/var/lib/kubeedge/schema", "start": start}
         host = self.join(name, beehive, program(OLD, manner=_STAY_UP), target=target)
@@ -86,7 +86,7 @@ class MixedFleet:
         return host
 
     def start_agent(self, host: Host, beehive: Command) -> None:
-        """Replaces the agent that runs, if one does."""
+        """Start an agent, replacing the running one if there is one."""
         if host.agent:
             host.agent.end()
         arguments = (*beehive, "--mode", "edge", "--config", str(host.directory / "edge.yaml"))
@@ -94,7 +94,7 @@ class MixedFleet:
         wait_until(host.is_connected, 60, f"The connection of {host.name}", host.agent)
 
     def apply_job(self, name: str, version: str, **spec: Any) -> None:
-        """A job for all hosts."""
+        """Create a job for all hosts."""
         spec = {"version": version, "nodeNames": [host.name for host in self.hosts], "onOffline": "Wait", **spec}
         head = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
         self.server.apply({**head, "metadata": {"name": name}, "spec": spec})
@@ -104,7 +104,7 @@ class MixedFleet:
         return self.server.request("GET", path).json().get("status", {})
 
     def outcome(self, job: str) -> list[tuple[str, str]]:
-        """The phase and the reason code of each node, once the job has ended."""
+        """Wait for the job to end, and return the phase and reason code of each node."""
         wait_until(lambda: self.status(job).get("completionTime"), 90, f"The end of job {job}", self.cloud.process)
         return [(one["phase"], one.get("reasonCode", "")) for one in self.status(job)["nodeStatus"]]
 

@@ -1,6 +1,6 @@
-"""A process that is an informer and nothing else, so that its memory can be measured.
+"""A process that runs only an informer, so that its memory use can be measured.
 
-It takes the folder that says how to reach the API server, runs until the first lists are read, and prints `Found`.
+Its argument is a file with the informer's configuration. It runs until the initial lists are read, and prints `Found`.
 """
 
 import asyncio
@@ -25,21 +25,21 @@ PAGE = 500
 
 
 class Found(Struct, frozen=True):
-    """Of one process."""
+    """The measurements of one process."""
 
     nodes: int
     plain: float
-    """Seconds that the bare reading of all pages took, with nothing done about them."""
+    """Seconds taken to read all pages without processing them."""
     plain_bytes: int
     sync: float
-    """Seconds from the start to ready: all is listed."""
+    """Seconds from the informer's start until it has listed everything and is ready."""
     before: int
-    """Resident bytes before the start; the pages were read once by then, so the client's own memory is in it."""
+    """Resident bytes before the informer starts. This includes the client, which has already read the pages once."""
     after: int
 
 
 async def found(config: Config) -> Found:
-    """Read everything plainly, then as an informer."""
+    """Measure a plain read of all pages, and then the informer's initial sync."""
     plain, size = await _plainly(config)
     gc.collect()
     before, began = resident(), time.monotonic()
@@ -65,7 +65,7 @@ async def _plainly(config: Config) -> tuple[float, int]:
 
 
 def resident() -> int:
-    """Bytes of this process in memory."""
+    """Return the resident memory of this process in bytes."""
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 

@@ -1,4 +1,4 @@
-"""A real kube-apiserver asks our webhook, over TLS on loopback: verdicts, warnings, certificates."""
+"""The admission webhook, called over TLS by a real kube-apiserver: validation, warnings and certificates."""
 
 import asyncio
 import base64
@@ -31,19 +31,19 @@ from tests.real.webhook import (
 
 @pytest.fixture(scope="module")
 def account(apiserver: ApiServer) -> Iterator[str]:
-    """A token of the ServiceAccount in the shared API server, everything else as it is shipped."""
+    """Install the shipped objects in the shared API server, and yield a ServiceAccount token."""
     yield installed(apiserver)
     removed(apiserver)
 
 
 @pytest.fixture
 def token(apiserver: ApiServer, account: str) -> Iterator[str]:
-    """The same, for a test that may leave jobs."""
+    """Yield the ServiceAccount token, and delete the test's jobs afterwards."""
     yield account
     emptied(apiserver)
 
 
-async def test_it_refuses_what_no_schema_can_say(apiserver: ApiServer, token: str) -> None:
+async def test_rejects_what_the_schema_cannot_check(apiserver: ApiServer, token: str) -> None:
     bad = job("bad", nodeNames=None, labelSelector={"matchLabels": {"a b": "c"}})
     assert (await call(apiserver, "POST", f"{JOBS}?dryRun=All", bad)).status == 201, "the schema alone takes it"
     async with webhook(apiserver, token):
@@ -57,7 +57,7 @@ async def test_it_refuses_what_no_schema_can_say(apiserver: ApiServer, token: st
         assert "would not fit into one object; make several jobs" in refusal.json()["message"]
 
 
-async def test_good_jobs_pass_and_change_as_they_may(apiserver: ApiServer, token: str) -> None:
+async def test_valid_jobs_and_allowed_updates_are_admitted(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
         assert (await call(apiserver, "POST", JOBS, job("good"))).status == 201
         for patch in (
@@ -74,7 +74,7 @@ async def test_good_jobs_pass_and_change_as_they_may(apiserver: ApiServer, token
         assert (await call(apiserver, "PATCH", f"{JOBS}/good", off, kind=MERGE)).status == 200
 
 
-async def test_kubectl_prints_the_warnings_and_the_old_version_is_one(apiserver: ApiServer, token: str) -> None:
+async def test_kubectl_prints_warnings_including_for_v1alpha1(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
         odd = job("odd", "v1alpha1", version="1.23.1", image="a/b:v1")
         done = await kubectl(apiserver, "apply", "-f", "-", stdin=json.dumps(odd))
@@ -92,9 +92,7 @@ async def test_kubectl_prints_the_warnings_and_the_old_version_is_one(apiserver:
         assert "unchanged" in again.stdout
 
 
-async def test_with_the_webhook_down_jobs_are_still_taken_and_the_schema_still_judges(
-    apiserver: ApiServer, token: str
-) -> None:
+async def test_schema_still_validates_while_webhook_is_down(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
         pass
     assert (await call(apiserver, "GET", f"{HOOKS}/validatingwebhookconfigurations/beehive")).status == 200
@@ -102,9 +100,7 @@ async def test_with_the_webhook_down_jobs_are_still_taken_and_the_schema_still_j
     assert (await call(apiserver, "POST", JOBS, job("bad", version="latest"))).status == 422
 
 
-async def test_a_new_ca_reaches_crd_and_configurations_and_no_call_fails_meanwhile(
-    apiserver: ApiServer, token: str
-) -> None:
+async def test_new_ca_is_registered_without_failed_calls(apiserver: ApiServer, token: str) -> None:
     secrets = Secrets()
     async with webhook(apiserver, token, secrets) as module:
         old, new = module.ca, make_ca(Environment().now())
@@ -123,7 +119,7 @@ def _bundle(server: ApiServer) -> bytes:
     return base64.b64decode(found["spec"]["conversion"]["webhook"]["clientConfig"]["caBundle"])
 
 
-def test_our_account_may_keep_these_three_objects_right_and_no_others(apiserver: ApiServer, token: str) -> None:
+def test_service_account_can_update_only_its_three_registrations(apiserver: ApiServer, token: str) -> None:
     for path in (DEFINITION, f"{HOOKS}/validatingwebhookconfigurations/beehive"):
         assert apiserver.request("PATCH", path, {}, token=token, kind=MERGE).status == 200
     for path in (
@@ -135,8 +131,8 @@ def test_our_account_may_keep_these_three_objects_right_and_no_others(apiserver:
     assert apiserver.request("DELETE", DEFINITION, token=token).status == 403
 
 
-async def test_a_registration_that_points_at_kubeedges_path_works_too(apiserver: ApiServer, token: str) -> None:
-    """Their rule names v1alpha1; with `Equivalent`, the default, requests of v1alpha2 come so, too."""
+async def test_registration_with_kubeedge_path_works(apiserver: ApiServer, token: str) -> None:
+    """KubeEdge's rule names v1alpha1. With the default policy `Equivalent`, it also matches v1alpha2 requests."""
     ours, name = f"{HOOKS}/validatingwebhookconfigurations/beehive", "validatenodeupgradejob.kubeedge.io"
     bad = job("bad", nodeNames=None, labelSelector={"matchLabels": {"a": "-"}})
     async with webhook(apiserver, token) as module:
@@ -149,7 +145,7 @@ async def test_a_registration_that_points_at_kubeedges_path_works_too(apiserver:
         assert (await call(apiserver, "POST", f"{HOOKS}/validatingwebhookconfigurations", theirs)).status == 201
         try:
             async with asyncio.timeout(20):
-                while not await _refused(apiserver, bad, name):  # noqa: ASYNC110 - the server sets no event
+                while not await _refused(apiserver, bad, name):  # noqa: ASYNC110 - the server must be polled
                     await asyncio.sleep(0.05)
             assert (await call(apiserver, "POST", JOBS, job("good"))).status == 201
             assert (await call(apiserver, "DELETE", f"{JOBS}/good")).status == 200

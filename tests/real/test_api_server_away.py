@@ -1,10 +1,11 @@
-"""The API server dies, hangs, refuses writes or is slow in the middle of a job, for longer than a Lease is good.
+"""The API server dies, hangs, rejects writes or slows down during a job, for longer than the Lease duration.
 
-Nodes in flight finish, their last words wait unacknowledged at the edge and none is lost, readiness or a warning says
-why, nothing runs twice, and within seconds afterwards the job goes on. The Lease lasts 3 s here and the outage 9 s, as
-15 s and 45 s would be; five minutes pass in virtual time in `tests/modules/taskmanager/test_cloud_restart.py`. With
-`BEEHIVE_AWAY=300` in the environment it is really away for five minutes, and the Lease and the planner have the times
-that are shipped.
+Nodes in flight finish, and their final reports wait unacknowledged at the edge, so none is lost. Readiness or a warning
+gives the cause. Nothing runs twice, and the job continues within seconds of the recovery.
+
+The Lease lasts 3 s here and the outage 9 s, in proportion to 15 s and 45 s.
+`tests/modules/taskmanager/test_cloud_restart.py` covers five minutes in virtual time. With `BEEHIVE_AWAY=300`, the
+outage really lasts five minutes, and the Lease and the planner use their default timings.
 """
 
 import asyncio
@@ -28,7 +29,7 @@ NODES = names(12)
 _SHIPPED = "BEEHIVE_AWAY" in os.environ
 _OUTAGE = float(os.environ.get("BEEHIVE_AWAY", "9"))
 _BACK = 15.0
-"""Seconds until all that waited stands: a look, a pause of at most 10 s, and a loaded machine."""
+"""Seconds allowed for pending reports to be stored: one reconcile, a backoff of up to 10 s, and machine load."""
 _QUICK = {"cloud": {"retryFirst": "500ms", "retryCap": "3s", "askTimeout": "5s", "offlineAfter": "60s"}}
 
 
@@ -52,7 +53,7 @@ def field(place: Field, tmp_path: Path) -> Iterator[Field]:
 
 
 def begun(field: Field, url: str = "") -> Cloud:
-    """A cloud that leads."""
+    """Start a cloud and wait until it is the leader."""
     lease, planner = ({}, {}) if _SHIPPED else (QUICK, _QUICK)
     cloud = field.add_cloud(url, lease, taskmanager=planner)
     cloud.start()
@@ -62,7 +63,7 @@ def begun(field: Field, url: str = "") -> Cloud:
 
 
 def wait_for_middle(field: Field) -> None:
-    """Some are done, and others are at work: their marks and their cordons stand."""
+    """Wait until some nodes are done and others are in flight, with their assignments and cordons stored."""
 
     def some_fly() -> bool:
         status = field.status("north")
@@ -73,7 +74,7 @@ def wait_for_middle(field: Field) -> None:
 
 
 def must_be_right(status: Any, saw: Records, began: float, ended: float) -> None:
-    """One run on each host; words that came in the outage stood after it, and were not acknowledged before."""
+    """Check that each host ran once, and that reports from the outage were stored and acknowledged only after it."""
     assert (status["phase"], status["successful"]) == ("Completed", len(NODES)), status
     assert saw.ran() == dict.fromkeys(NODES, 1)
     assert saw.unseen == 0
@@ -87,7 +88,7 @@ def must_be_right(status: Any, saw: Records, began: float, ended: float) -> None
 
 
 def watched(cloud: Cloud, until: float, ready_ends_it: bool = False) -> dict[str, float]:
-    """What readiness complains of until then -> when it said so last."""
+    """Poll readiness until `until`, and return the time at which each complaint was last seen."""
     said: dict[str, float] = {}
     while (now := time.monotonic()) < until:
         lines = cloud.readyz().splitlines()
@@ -100,7 +101,7 @@ def watched(cloud: Cloud, until: float, ready_ends_it: bool = False) -> dict[str
 
 @pytest.mark.timeout(120 + 2 * _OUTAGE)
 @pytest.mark.parametrize("how", ["dies", "hangs"])
-def test_away(field: Field, how: str) -> None:
+def test_job_continues_after_api_server_outage(field: Field, how: str) -> None:
     cloud = begun(field)
     server = field.server.process
     with field.edges(work=2.0) as edges:
@@ -131,7 +132,7 @@ def test_away(field: Field, how: str) -> None:
 
 
 def tell(how: str, said: dict[str, float], ready: float, over: float) -> None:
-    """`pytest -s` shows it to whoever writes about it."""
+    """Print the measurements, which `pytest -s` shows."""
     lines = [
         f"the API server {how} for {_OUTAGE:.0f} s:",
         *(f"  until {at:5.1f} s {line}" for line, at in said.items()),
@@ -149,7 +150,7 @@ def slowly(proxy: Proxy) -> Act:
 
 
 def is_write(request: web.Request) -> bool:
-    """But for the Lease: who leads goes on leading, and cannot store anything."""
+    """Match every write except those of the Lease, so that the leader stays leader but cannot store anything."""
     return request.method != "GET" and "/leases" not in request.path
 
 
@@ -163,7 +164,7 @@ REFUSALS = {
 
 @pytest.mark.timeout(120 + 2 * _OUTAGE)
 @pytest.mark.parametrize("how", sorted(REFUSALS))
-async def test_every_write_is_refused(field: Field, how: str) -> None:
+async def test_job_continues_after_writes_were_rejected(field: Field, how: str) -> None:
     async with Proxy(field.server.url, field.server.tls()) as proxy:
         await asyncio.to_thread(_refused, field, proxy, how)
 
@@ -175,7 +176,7 @@ def _refused(field: Field, proxy: Proxy, how: str) -> None:
         wait_for_middle(field)
         proxy.fail(is_write, REFUSALS[how])
         began = time.monotonic()
-        patience = 30 if how == "429" else _OUTAGE  # a 429 is waited for inside the call, until its timeout
+        patience = 30 if how == "429" else _OUTAGE  # a 429 is retried within the call until its timeout
         field.wait(lambda: "job north cannot be written" in cloud.readyz(), "it is said on /readyz", patience)
         said = watched(cloud, began + _OUTAGE)
         proxy.heal()
@@ -189,8 +190,8 @@ def _refused(field: Field, proxy: Proxy, how: str) -> None:
     field.delete_jobs()
 
 
-async def test_every_write_takes_a_second(field: Field) -> None:
-    """A job then keeps the server busy for a tenth of the time at most, and nothing is doubled."""
+async def test_slow_writes_are_paced(field: Field) -> None:
+    """With writes that take a second, a job keeps the server busy at most a tenth of the time. Nothing runs twice."""
     async with Proxy(field.server.url, field.server.tls()) as proxy:
         await asyncio.to_thread(_slow, field, proxy)
 

@@ -1,4 +1,4 @@
-"""Both ends over real TLS on loopback: join, connect, task, report, acknowledgement; sessions and leadership."""
+"""cloudhub and edgehub over real TLS on loopback: joining, tasks, reports, sessions and leadership."""
 
 import asyncio
 from pathlib import Path
@@ -27,7 +27,7 @@ def frame_of(name: str) -> str:
     return (KUBEEDGE / f"{name}.json").read_text()
 
 
-# ---- the path ----------------------------------------------------------------------------------------------------
+# ---- tasks and reports ----------------------------------------------------------------------------------------------
 
 
 @on_both_loops
@@ -64,7 +64,7 @@ async def test_join_connect_task_report_acknowledgement(tmp_path: Path) -> None:
         assert uplink.counters["refused_frames"] == 0
 
 
-async def test_a_report_is_said_again_until_it_is_seen_also_after_both_ends_were_killed(tmp_path: Path) -> None:
+async def test_report_is_resent_until_acknowledged_across_restarts(tmp_path: Path) -> None:
     secrets = Secrets()
     async with hub(tmp_path, secrets) as cloud:
         await cloud.lead()
@@ -87,7 +87,7 @@ async def test_a_report_is_said_again_until_it_is_seen_also_after_both_ends_were
             assert (await host.ask(LinkState())).waiting == 0
 
 
-async def test_after_the_hub_was_killed_the_edge_is_back_with_a_greater_epoch(tmp_path: Path) -> None:
+async def test_edge_reconnects_with_higher_epoch_after_hub_is_killed(tmp_path: Path) -> None:
     secrets = Secrets()
     async with hub(tmp_path, secrets) as first:
         await first.lead()
@@ -116,7 +116,7 @@ def _listens(port: int) -> bool:
     return any(line.split()[1].endswith(f":{port:04X}") and line.split()[3] == "0A" for line in lines)
 
 
-async def test_several_addresses_are_tried_in_order_and_a_standby_turns_away_at_once(tmp_path: Path) -> None:
+async def test_addresses_are_tried_in_order_and_standby_rejects_immediately(tmp_path: Path) -> None:
     secrets = Secrets()
     async with hub(tmp_path / "1", secrets) as standby, hub(tmp_path / "2", secrets) as leader:
         await leader.lead()
@@ -129,7 +129,7 @@ async def test_several_addresses_are_tried_in_order_and_a_standby_turns_away_at_
 # ---- sessions ----------------------------------------------------------------------------------------------------
 
 
-async def test_the_newest_session_wins_and_the_end_of_the_old_one_means_nothing(tmp_path: Path) -> None:
+async def test_newest_session_wins_and_old_close_is_ignored(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -149,7 +149,7 @@ async def test_the_newest_session_wins_and_the_end_of_the_old_one_means_nothing(
         assert (await cloud.peers.heard(NodeOffline)).epoch == second.epoch
 
 
-async def test_a_mute_peer_is_cut_off_and_a_keepalive_is_life(tmp_path: Path) -> None:
+async def test_silent_peer_is_disconnected_unless_it_sends_keepalives(tmp_path: Path) -> None:
     async with hub(tmp_path, keepalive=Duration(0.4)) as cloud:
         await cloud.lead()
         for node in ("mute", "alive"):
@@ -172,7 +172,7 @@ async def test_a_mute_peer_is_cut_off_and_a_keepalive_is_life(tmp_path: Path) ->
 
 
 @on_both_loops
-async def test_a_large_message_on_a_slow_way_is_life_before_it_is_whole(tmp_path: Path) -> None:
+async def test_partial_message_counts_as_activity(tmp_path: Path) -> None:
     async with hub(tmp_path, keepalive=Duration(1)) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -187,7 +187,7 @@ async def test_a_large_message_on_a_slow_way_is_life_before_it_is_whole(tmp_path
         await until(lambda: cloud.counted("cut_mute") == 1, "then it says nothing more")
 
 
-async def test_pings_are_life_too(tmp_path: Path) -> None:
+async def test_pings_count_as_activity(tmp_path: Path) -> None:
     async with hub(tmp_path, keepalive=Duration(0.4)) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -200,7 +200,7 @@ async def test_pings_are_life_too(tmp_path: Path) -> None:
 
 
 @on_both_loops
-async def test_a_full_inbox_stops_that_socket_and_nothing_is_lost(tmp_path: Path) -> None:
+async def test_full_inbox_pauses_socket_without_loss(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -221,7 +221,7 @@ async def test_a_full_inbox_stops_that_socket_and_nothing_is_lost(tmp_path: Path
 
 
 @on_both_loops
-async def test_who_does_not_read_is_cut_off_and_costs_the_others_nothing(tmp_path: Path) -> None:
+async def test_peer_that_does_not_read_is_disconnected_without_affecting_others(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         for node in ("slow", "quick"):
@@ -253,13 +253,13 @@ async def test_without_leadership_connections_are_closed_before_tls(tmp_path: Pa
 
 
 @on_both_loops
-async def test_the_end_of_the_leadership_closes_every_session_with_1012_and_a_spread(tmp_path: Path) -> None:
+async def test_leadership_loss_closes_sessions_with_1012_and_reconnect_spread(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         websocket = await raw(cloud.server, tmp_path / "a")
         came = await cloud.peers.heard(NodeOnline)
-        cloud.grant(0.3)  # nobody renews it, and nobody says that it ended
+        cloud.grant(0.3)  # the lease expires without a renewal or a notification
         end = await closed(websocket)
         assert end.rcvd is not None
         assert end.rcvd.code == 1012
@@ -292,7 +292,7 @@ async def test_draining_closes_with_1012(tmp_path: Path) -> None:
         assert (await cloud.online()).open_since == 0.0
 
 
-async def test_an_api_server_that_is_away_is_waited_for_visibly(tmp_path: Path) -> None:
+async def test_hub_reports_that_it_waits_for_api_server(tmp_path: Path) -> None:
     secrets = Secrets()
     secrets.away = "connection refused"
     async with hub(tmp_path, secrets) as cloud:

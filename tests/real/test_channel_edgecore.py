@@ -1,8 +1,8 @@
-"""A peer that behaves like a real EdgeCore (spec/kubeedge.md 7.1, 11.2): an hour of its traffic, sixty times as fast.
+"""Replay an hour of a real EdgeCore's traffic at sixty times the speed, against a real API server and two clouds.
 
-Keepalives, the traffic of its other modules, two jobs, lost links, and a leader that is killed; on a real
-kube-apiserver and two cloud processes. It must hear `Check` once for each attempt and not one frame more: anything else
-crashes it, and a second `Check` makes it upgrade twice.
+The hour has keepalives, traffic from EdgeCore's other modules, two jobs, lost connections and a killed leader. The peer
+must receive one `Check` per attempt and no other frame. Any other frame would crash EdgeCore, and a second `Check`
+would make it upgrade twice.
 """
 
 import json
@@ -32,18 +32,18 @@ ACTIONS = ("check_ok", "waitingconfirmation_ok", "backup_ok", "upgrade_ok_final"
 
 
 def frame(name: str, job: str = "job-1") -> str:
-    """A recorded one, about our node."""
+    """Return a recorded frame, adapted to the test's node."""
     return (KUBEEDGE / f"{name}.json").read_text().replace("edge-a", NODE).replace("job-1", job)
 
 
 def report(action: str, job: str, version: str) -> str:
-    """One that ended just now."""
+    """Return the report of an action that has just ended."""
     recorded = frame(f"ws_upstream_v1alpha2_{action}", job).replace("v1.23.1", version)
     return recorded.replace("2026-01-01T00:00:05Z", rfc3339(time.time()))
 
 
 def other(number: int, operation: str, resource: str, **header: Any) -> str:
-    """What its other modules say (metaManager, edged), which expects answers from a real CloudCore."""
+    """Return a message from another EdgeCore module (metaManager or edged), which a real CloudCore would answer."""
     route = {"source": "edged", "group": "resource", "operation": operation, "resource": resource}
     return json.dumps(
         {"header": {"msg_id": f"o-{number}", "timestamp": 1, **header}, "route": route, "content": {"x": 1}}
@@ -61,7 +61,9 @@ OTHERS = (
 
 
 class EdgeCore(threading.Thread):
-    """Dials one replica after the other; answers each `Check` with its four reports, minutes apart."""
+    """A simulated EdgeCore. It tries each replica in turn, and answers each `Check` with four reports, minutes
+    apart.
+    """
 
     def __init__(self, servers: tuple[str, ...], context: ssl.SSLContext) -> None:
         super().__init__(daemon=True)
@@ -70,7 +72,7 @@ class EdgeCore(threading.Thread):
         self.ends: list[str] = []
         self.said = 0
         self.silent = False
-        """It does not begin to report yet."""
+        """Holds back the reports."""
         self.lose = threading.Event()
         self.stop = threading.Event()
         self._servers, self._context = servers, context
@@ -101,7 +103,8 @@ class EdgeCore(threading.Thread):
             now = time.monotonic()
             if self.lose.is_set():
                 self.lose.clear()
-                link.send('{"header":{"msg_id":"","timestamp":0},"route":{},"content":null}')  # as it does when it ends
+                # EdgeCore sends this when it exits
+                link.send('{"header":{"msg_id":"","timestamp":0},"route":{},"content":null}')
                 link.socket.shutdown(socket.SHUT_RDWR)
                 self.lost += 1
                 return
@@ -138,7 +141,7 @@ def field(_programs: None, tmp_path: Path) -> Iterator[Field]:
         for _ in range(2):
             cloud = made.add_cloud(taskmanager={"cloud": {"offlineAfter": "30s", "flush": "200ms"}})
             config = json.loads(cloud.config.read_text())
-            config["cloudhub"]["keepalive"] = "2s"  # 30 s, fifteen times as fast: this machine is busy
+            config["cloudhub"]["keepalive"] = "2s"  # 30 s at only 15 times the speed, to allow for machine load
             cloud.config.write_text(json.dumps(config))
             cloud.start()
         for cloud in made.clouds:
@@ -149,7 +152,7 @@ def field(_programs: None, tmp_path: Path) -> Iterator[Field]:
         server.remove()
 
 
-def test_an_hour_with_a_real_edgecore(field: Field) -> None:
+def test_edgecore_receives_one_check_per_attempt_over_an_hour(field: Field) -> None:
     identities = field.directory / "identities"
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(identities / "ca.pem")
@@ -161,7 +164,7 @@ def test_an_hour_with_a_real_edgecore(field: Field) -> None:
         field.wait(lambda: edgecore.links == 1, "it is connected")
         field.apply_job("job-a", timeoutSeconds=3600)
         field.wait(lambda: len(edgecore.heard) >= 1, "it was told")
-        edgecore.lose.set()  # before it said anything
+        edgecore.lose.set()  # before its first report
         field.wait(lambda: edgecore.links == 2, "it is back")
         field.wait(lambda: field.status("job-a")["nodeStatus"][0].get("actionFlow"), "its first report stands")
 
@@ -171,7 +174,7 @@ def test_an_hour_with_a_real_edgecore(field: Field) -> None:
         first.process.kill()
         field.wait_for_leader(first)
         field.wait(lambda: edgecore.links == 3, "it is with the new leader")
-        time.sleep(BETWEEN_REPORTS)  # in which a second Check would come
+        time.sleep(BETWEEN_REPORTS)  # long enough for a second Check to arrive
         edgecore.silent = False
         first.start()
         first.wait_until_ready()

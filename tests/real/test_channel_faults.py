@@ -1,8 +1,8 @@
-"""The network between edge and cloud goes wrong (toxiproxy); no task and no result is lost, and nothing is done twice.
+"""No task or result is lost and no step runs twice when toxiproxy disrupts the network between edge and cloud.
 
-Lost: upgrades whose end the cloud never heard. Doubled: steps that a host began again. Repeated: reports that the cloud
-heard again, as it must when an acknowledgement was lost.
-`pytest tests/real/test_channel_faults.py -s` prints the table.
+`pytest tests/real/test_channel_faults.py -s` prints a table. "Lost" counts upgrades whose result never reached the
+cloud. "Doubled" counts steps that a host started again. "Repeated" counts reports that the cloud received again, which
+is expected after a lost acknowledgement.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ pytestmark = pytest.mark.usefixtures("_programs")
 
 
 async def nothing(_: Proxy) -> None:
-    """For comparison."""
+    """Inject no fault, as a baseline."""
 
 
 async def slow(proxy: Proxy) -> None:
@@ -66,7 +66,7 @@ async def reset(proxy: Proxy) -> None:
 
 
 async def half_open(proxy: Proxy) -> None:
-    """Everything is swallowed, and neither end is told."""
+    """Drop all traffic without notifying either end."""
     proxy.add("timeout", "both", timeout=0)
     await asyncio.sleep(4)
 
@@ -115,7 +115,7 @@ def rows() -> Iterator[list[str]]:
 
 
 async def acknowledge(cloud: Hub) -> None:
-    """taskmanager: each report is seen."""
+    """Acknowledge each report, as taskmanager does."""
     while True:
         heard = await cloud.peers.heard(Heard, timeout=3600)
         if isinstance(heard.body, TaskReport):
@@ -129,7 +129,7 @@ def reports(cloud: Hub) -> list[TaskReport]:
 
 
 async def upgrade(cloud: Hub) -> None:
-    """taskmanager: one upgrade after the other, each told until the node says that it works on it, and no more."""
+    """Run upgrades one after another as taskmanager does, resending each only until the node reports on it."""
     for uid in UPGRADES:
         while not any(one.uid == uid and one.action for one in reports(cloud)):
             await cloud.peers.send(Tell(node="edge-a", body=replace(TASK, uid=uid)))
@@ -176,4 +176,4 @@ async def test_nothing_is_lost_and_nothing_done_twice(
             assert len(host.begun) == 3 * len(UPGRADES)
             assert uplink.counters["refused_frames"] == cloud.counted("refused_frames") == 0
             assert took < 6.0
-    await asyncio.sleep(GOODBYE + 0.2)  # so long TLS waits for the goodbye of an end that is gone
+    await asyncio.sleep(GOODBYE + 0.2)  # TLS waits this long for a vanished peer to close

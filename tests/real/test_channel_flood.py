@@ -1,4 +1,4 @@
-"""Floods and dribbles: who misbehaves costs himself, and those who are connected notice nothing."""
+"""Clients that flood the hub or send slowly harm only themselves, and do not affect connected nodes."""
 
 import asyncio
 import contextlib
@@ -29,7 +29,7 @@ __all__ = ["anyio_backend"]
 
 
 async def echo(websocket: ClientConnection) -> float:
-    """Seconds until the hub answers a control message: through TLS, decoder and fleet."""
+    """Return the round-trip time in seconds of a control message through TLS, the decoder and the node registry."""
     began = time.perf_counter()
     ping = wire.Frame(wire.Header("m"), wire.Route("websocket", "", "hub", "ping", "node"))
     await websocket.send(wire.encode(ping).decode())
@@ -40,7 +40,7 @@ async def echo(websocket: ClientConnection) -> float:
 
 @asynccontextmanager
 async def connected(directory: Path, **settings: Any) -> AsyncIterator[tuple[Hub, ClientConnection]]:
-    """A hub, and a node that is connected to it."""
+    """Yield a hub and the connection of one node."""
     async with hub(directory, **settings) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", directory / "a")
@@ -50,7 +50,7 @@ async def connected(directory: Path, **settings: Any) -> AsyncIterator[tuple[Hub
 
 
 async def dumb(server: str, count: int, first: bytes = b"") -> list[asyncio.StreamWriter]:
-    """TCP connections that say `first` and nothing more."""
+    """Open TCP connections that send `first` and nothing else."""
     host, _, port = server.partition(":")
     made = []
     for _ in range(count):
@@ -60,8 +60,8 @@ async def dumb(server: str, count: int, first: bytes = b"") -> list[asyncio.Stre
     return made
 
 
-async def test_a_thousand_handshakes_at_once_do_not_starve_who_is_connected(tmp_path: Path) -> None:
-    """The clients do their half of the TLS in this same process and thread, so it is worse than in the field."""
+async def test_thousand_handshakes_do_not_starve_connected_nodes(tmp_path: Path) -> None:
+    """The clients' side of TLS runs in the hub's thread, so the load is higher than in production."""
     async with connected(tmp_path) as (cloud, websocket):
         await cloud.join("edge-b", tmp_path / "b")
         _, context = identity.load(tmp_path / "b")
@@ -86,18 +86,18 @@ async def test_a_thousand_handshakes_at_once_do_not_starve_who_is_connected(tmp_
 
 
 @pytest.mark.parametrize("first", [b"", b"\x16\x03\x01\x02\x00\x01"], ids=["mute", "half a ClientHello"])
-async def test_an_address_that_dribbles_its_handshakes_takes_its_own_places_only(tmp_path: Path, first: bytes) -> None:
+async def test_slow_handshakes_occupy_only_their_address_slots(tmp_path: Path, first: bytes) -> None:
     settings: dict[str, Any] = {"handshakes": 20, "handshakes_per_address": 10, "handshake_timeout": Duration(2)}
     async with connected(tmp_path, **settings) as (cloud, websocket):
         dribblers = await dumb(cloud.server, 40, first)
         assert await echo(websocket) < 1.0
-        # Another address is received at once, though 40 wait.
+        # Another address is accepted immediately, although 40 connections are waiting.
         host, _, port = cloud.server.partition(":")
         _, context = identity.load(tmp_path / "a")
         async with asyncio.timeout(1.5):
             _, writer = await asyncio.open_connection(host, int(port), ssl=context, local_addr=("127.0.0.2", 0))
         writer.close()
-        # They end by themselves, ten at a time, and then this address is received again.
+        # The stalled handshakes time out ten at a time, and then this address is accepted again.
         async with asyncio.timeout(20):
             again = await raw(cloud.server, tmp_path / "a", open_timeout=20)
         await (await again.ping())
@@ -106,7 +106,9 @@ async def test_an_address_that_dribbles_its_handshakes_takes_its_own_places_only
             one.close()
 
 
-async def test_a_slow_reader_of_http_takes_its_own_places_only(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_slow_http_client_occupies_only_its_address_slots(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(https_server, "CONNECTION_LIFETIME", 2.0)
     monkeypatch.setattr(module, "ROOM", Room(places=20, places_each=10))
     async with connected(tmp_path) as (cloud, _):
@@ -121,13 +123,13 @@ async def test_a_slow_reader_of_http_takes_its_own_places_only(tmp_path: Path, m
         writer.write(b"GET /ca.crt HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
         assert (await reader.read()).startswith(b"HTTP/1.1 200 ")
         writer.close()
-        async with client(cloud) as http:  # waits until the places of this address are free
+        async with client(cloud) as http:  # waits until this address has a free slot
             assert (await http.get("/ca.crt", timeout=10)).status_code == 200
         for one in dribblers:
             one.close()
 
 
-async def test_who_talks_too_much_is_read_more_slowly_and_nothing_is_lost(tmp_path: Path) -> None:
+async def test_node_over_message_rate_is_throttled_without_loss(tmp_path: Path) -> None:
     async with connected(tmp_path, messages_per_second=500.0, message_burst=50) as (cloud, websocket):
         await cloud.join("edge-b", tmp_path / "b")
         other = await raw(cloud.server, tmp_path / "b")
@@ -147,7 +149,7 @@ async def test_who_talks_too_much_is_read_more_slowly_and_nothing_is_lost(tmp_pa
         assert cloud.counted("cut_mute") == 0
 
 
-async def test_a_frame_of_a_hundred_megabytes_is_refused_at_its_head(tmp_path: Path) -> None:
+async def test_oversized_frame_is_rejected_at_its_header(tmp_path: Path) -> None:
     async with connected(tmp_path) as (cloud, websocket):
         head = bytes((0x81, 0xFF)) + (100 << 20).to_bytes(8, "big") + b"mask"
         websocket.transport.write(head + b"x" * 4096)
@@ -156,7 +158,7 @@ async def test_a_frame_of_a_hundred_megabytes_is_refused_at_its_head(tmp_path: P
         await until(lambda: not cloud.module.fleet or cloud.module.fleet.peer("edge-a") is None, "it is gone")
 
 
-async def test_compression_is_not_spoken(tmp_path: Path) -> None:
+async def test_compression_is_not_negotiated(tmp_path: Path) -> None:
     async with connected(tmp_path) as (cloud, _):
         node, context = identity.load(tmp_path / "a")
         headers = {"node_id": node, "project_id": "p", "ConnectionUse": "msg"}
@@ -166,12 +168,12 @@ async def test_compression_is_not_spoken(tmp_path: Path) -> None:
         await websocket.close()
 
 
-async def test_a_bomb_of_headers_ends_the_upgrade(tmp_path: Path) -> None:
+async def test_oversized_headers_abort_the_upgrade(tmp_path: Path) -> None:
     async with connected(tmp_path) as (cloud, _):
         node, context = identity.load(tmp_path / "a")
         good = {"node_id": node, "ConnectionUse": "msg"}
         upgrade = partial(connect, f"wss://{cloud.server}/", ssl=context, proxy=None)
-        websocket = await upgrade(additional_headers=good | {"X": "x" * 1000})  # so only their size is wrong below
+        websocket = await upgrade(additional_headers=good | {"X": "x" * 1000})  # so only the size is wrong below
         for bomb in ({"X": "x" * 1_000_000}, {f"X-{number}": "x" * 100 for number in range(5000)}):
             with pytest.raises((InvalidHandshake, OSError, ConnectionClosed, EOFError)):
                 await upgrade(additional_headers=good | bomb)
@@ -179,7 +181,7 @@ async def test_a_bomb_of_headers_ends_the_upgrade(tmp_path: Path) -> None:
         assert await echo(websocket) < 1.0
 
 
-async def test_tls_1_1_is_not_spoken_and_no_ticket_is_given(tmp_path: Path) -> None:
+async def test_tls_1_1_is_rejected_and_no_session_ticket_is_issued(tmp_path: Path) -> None:
     async with connected(tmp_path) as (cloud, _):
         host, _, port = cloud.server.partition(":")
         old = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -187,7 +189,7 @@ async def test_tls_1_1_is_not_spoken_and_no_ticket_is_given(tmp_path: Path) -> N
         old.load_cert_chain(tmp_path / "a" / identity.PAIR)
         with pytest.warns(DeprecationWarning, match="TLSv1_1"):
             old.minimum_version = old.maximum_version = ssl.TLSVersion.TLSv1_1
-        old.set_ciphers("ALL:@SECLEVEL=0")  # or it would not even ask
+        old.set_ciphers("ALL:@SECLEVEL=0")  # otherwise the client would not offer TLS 1.1
         with pytest.raises((ssl.SSLError, ConnectionError)):
             await asyncio.open_connection(host, int(port), ssl=old)
         await until(lambda: cloud.counted("handshake_unsupported_protocol") == 1, "it is the hub that refuses")
@@ -199,8 +201,8 @@ async def test_tls_1_1_is_not_spoken_and_no_ticket_is_given(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("port", ["websocket", "https"])
-async def test_tls_is_not_negotiated_anew(tmp_path: Path, port: str) -> None:
-    """OpenSSL's own client asks for it (`R`) under TLS 1.2, where each one would cost us a handshake."""
+async def test_tls_renegotiation_is_rejected(tmp_path: Path, port: str) -> None:
+    """OpenSSL's client requests a TLS 1.2 renegotiation with `R`. Each one would cost the hub a handshake."""
     async with connected(tmp_path) as (cloud, websocket):
         address = cloud.server if port == "websocket" else cloud.url.removeprefix("https://")
         pair = str(tmp_path / "a" / identity.PAIR)
@@ -228,9 +230,7 @@ async def test_tls_is_not_negotiated_anew(tmp_path: Path, port: str) -> None:
         assert await echo(websocket) < 1.0
 
 
-async def test_who_is_refused_again_and_again_is_in_the_log_once(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_repeated_rejections_are_logged_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")

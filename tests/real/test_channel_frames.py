@@ -1,4 +1,4 @@
-"""Frames that cannot be used, over real TLS, and peers that know only KubeEdge."""
+"""Invalid frames over real TLS, and peers that speak only KubeEdge's protocol."""
 
 import contextlib
 import json
@@ -29,11 +29,11 @@ def frame_of(name: str) -> str:
 
 IN_ANOTHER_SCRIPT = frame_of("ws_upstream_v1alpha2_check_ok").replace('"Check"', f'"{"级" * 40}"')
 
-# ---- frames that cannot be used ----------------------------------------------------------------------------------
+# ---- invalid frames -------------------------------------------------------------------------------------------------
 
 
 async def ends_well(cloud: Hub, websocket: object) -> None:
-    """The same connection still works."""
+    """Check that the connection still works."""
     good = report(99)
     await websocket.send(wire.to_cloud(good, "edge-a", "m-99", 1.0).decode())  # type: ignore[attr-defined]
     heard = await cloud.peers.heard(Heard)
@@ -54,7 +54,7 @@ async def ends_well(cloud: Hub, websocket: object) -> None:
         (frame_of("ws_downstream_v1alpha2_nodeupgradejob_check_full_spec"), "unknown_operations"),
     ],
 )
-async def test_one_bad_frame_is_counted_answered_and_spoils_only_itself(
+async def test_bad_frame_is_counted_and_answered_and_connection_survives(
     tmp_path: Path, text: str, counter: str
 ) -> None:
     async with hub(tmp_path) as cloud:
@@ -71,7 +71,7 @@ async def test_one_bad_frame_is_counted_answered_and_spoils_only_itself(
         await websocket.close()
 
 
-async def test_a_legacy_peer_gets_no_answer_to_what_it_should_not_have_said(tmp_path: Path) -> None:
+async def test_legacy_peer_gets_no_error_response(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -86,7 +86,7 @@ async def test_a_legacy_peer_gets_no_answer_to_what_it_should_not_have_said(tmp_
 
 
 @pytest.mark.parametrize("nonsense", ["x", IN_ANOTHER_SCRIPT], ids=["no JSON", "another script"])
-async def test_who_says_nothing_usable_is_sent_away(tmp_path: Path, nonsense: str) -> None:
+async def test_peer_that_sends_only_bad_frames_is_disconnected(tmp_path: Path, nonsense: str) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -102,7 +102,7 @@ async def test_who_says_nothing_usable_is_sent_away(tmp_path: Path, nonsense: st
 
 
 @pytest.mark.parametrize("fragments", [False, True])
-async def test_two_megabytes_are_refused_at_one(tmp_path: Path, fragments: bool) -> None:
+async def test_message_over_one_megabyte_is_rejected(tmp_path: Path, fragments: bool) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -119,7 +119,7 @@ async def test_two_megabytes_are_refused_at_one(tmp_path: Path, fragments: bool)
         await again.close()
 
 
-async def test_a_message_in_fragments_is_joined(tmp_path: Path) -> None:
+async def test_fragmented_message_is_reassembled(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -130,8 +130,8 @@ async def test_a_message_in_fragments_is_joined(tmp_path: Path) -> None:
         await websocket.close()
 
 
-async def test_bad_frames_from_the_cloud_do_not_end_the_edges_link(tmp_path: Path) -> None:
-    """The edge talks to a hub that a test has taken over: the frames of its socket are written by hand."""
+async def test_edge_stays_connected_after_bad_frames_from_cloud(tmp_path: Path) -> None:
+    """The test writes frames directly to the hub's end of the socket."""
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -162,7 +162,7 @@ async def test_bad_frames_from_the_cloud_do_not_end_the_edges_link(tmp_path: Pat
 # ---- legacy peers ------------------------------------------------------------------------------------------------
 
 
-async def test_a_real_edgecore_is_told_check_once_per_attempt_and_nothing_else(tmp_path: Path) -> None:
+async def test_edgecore_receives_only_one_check_per_attempt(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -195,7 +195,7 @@ async def test_a_real_edgecore_is_told_check_once_per_attempt_and_nothing_else(t
         assert (await cloud.peers.heard(NodeOffline)).node == "edge-a"
 
 
-async def test_every_recorded_frame_of_an_edge_leaves_the_connection_standing(tmp_path: Path) -> None:
+async def test_recorded_edge_frames_keep_the_connection_open(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")

@@ -1,4 +1,4 @@
-"""Identity over time: revoked, renewed, expired, a CA that is replaced, a clock that stands in 1970."""
+"""The life cycle of certificates: revocation, renewal, expiry, CA rotation, and a clock that is set to 1970."""
 
 import asyncio
 import json
@@ -34,7 +34,7 @@ __all__ = ["anyio_backend"]
 
 
 async def hubs_certificate(cloud: Hub, trusting: Path) -> bytes:
-    """What the hub shows at a new connection, in DER."""
+    """Return the certificate that the hub presents to a new connection, in DER format."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(trusting / identity.CA)
     host, _, port = cloud.url.removeprefix("https://").partition(":")
@@ -51,10 +51,10 @@ async def until_another(cloud: Hub, trusting: Path, before: bytes) -> None:
     await until(other, "the hub shows another certificate")
 
 
-# ---- revoked -----------------------------------------------------------------------------------------------------
+# ---- revocation -----------------------------------------------------------------------------------------------------
 
 
-async def test_a_revoked_node_is_out_within_two_seconds_and_may_join_again(tmp_path: Path) -> None:
+async def test_revoked_node_is_disconnected_and_can_rejoin(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -68,11 +68,11 @@ async def test_a_revoked_node_is_out_within_two_seconds_and_may_join_again(tmp_p
         assert (end.rcvd.code, end.rcvd.reason) == (1008, "its certificate was revoked: stolen")
         assert (await cloud.peers.heard(NodeOffline)).node == "edge-a"
         assert await forbidden(raw(cloud.server, tmp_path / "a")) == "its certificate was revoked: stolen"
-        async with client(cloud, tmp_path / "a") as http:  # no new certificate for the old one
+        async with client(cloud, tmp_path / "a") as http:  # the revoked certificate cannot be renewed
             answer = await certificate(http, "edge-a", csr())
             assert (answer.status_code, "was revoked" in answer.text) == (401, True)
         shutil.rmtree(tmp_path / "a")
-        await cloud.join("edge-a", tmp_path / "a")  # a token says that it may
+        await cloud.join("edge-a", tmp_path / "a")  # a new token allows the node to rejoin
         await until(lambda: Environment().now() >= identity.read(tmp_path / "a").begins, "the new certificate is good")
         await raw(cloud.server, tmp_path / "a")
         assert (await cloud.peers.heard(NodeOnline)).node == "edge-a"
@@ -80,7 +80,7 @@ async def test_a_revoked_node_is_out_within_two_seconds_and_may_join_again(tmp_p
         assert cloud.counted("cut_revoked") == 1
 
 
-async def test_a_long_reason_in_any_script_ends_no_other_nodes_session(tmp_path: Path) -> None:
+async def test_long_unicode_revocation_reason_does_not_affect_other_nodes(tmp_path: Path) -> None:
     reason = "设备于三月三日在上海仓库被盗，请勿再次接入系统，如有疑问请联系运维团队负责人。"
     async with hub(tmp_path) as cloud:
         await cloud.lead()
@@ -91,12 +91,12 @@ async def test_a_long_reason_in_any_script_ends_no_other_nodes_session(tmp_path:
         end = await closed(revoked)
         assert end.rcvd is not None
         assert end.rcvd.code == 1008
-        for said in (end.rcvd.reason, await forbidden(raw(cloud.server, tmp_path / "edge-a"))):  # it comes again
+        for said in (end.rcvd.reason, await forbidden(raw(cloud.server, tmp_path / "edge-a"))):  # reconnects
             assert said.startswith("its certificate was revoked: 设备于三月三日在上海仓库被盗")
         await (await other.ping())
 
 
-async def test_a_list_that_cannot_be_read_lets_nobody_in_and_throws_nobody_out(tmp_path: Path) -> None:
+async def test_unreadable_revocation_list_blocks_only_new_connections(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         cloud.secrets.write("beehive-revoked", {"revoked": b"{"})
         cloud.grant(600)
@@ -110,14 +110,14 @@ async def test_a_list_that_cannot_be_read_lets_nobody_in_and_throws_nobody_out(t
         failed = cloud.counted("keyring_failures")
         cloud.peers.publish(SecretChanged(name="beehive-revoked"))
         await until(lambda: cloud.counted("keyring_failures") > failed, "it could not be read")
-        assert cloud.peers.module.waits_for == ""  # who is connected can work: it stays ready
+        assert cloud.peers.module.waits_for == ""  # the hub stays ready for connected nodes
         await (await websocket.ping())
 
 
-# ---- renewed -----------------------------------------------------------------------------------------------------
+# ---- renewal --------------------------------------------------------------------------------------------------------
 
 
-async def test_an_edge_renews_its_certificate_before_it_ends_and_goes_over_to_it(tmp_path: Path) -> None:
+async def test_edge_renews_certificate_before_expiry_and_uses_it(tmp_path: Path) -> None:
     async with hub(tmp_path, certificate_lifetime=Duration(4)) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -135,7 +135,7 @@ async def test_an_edge_renews_its_certificate_before_it_ends_and_goes_over_to_it
         assert cloud.counted("cut_expired") == 0
 
 
-async def test_a_session_ends_with_its_certificate(tmp_path: Path) -> None:
+async def test_session_closes_when_certificate_expires(tmp_path: Path) -> None:
     async with hub(tmp_path, certificate_lifetime=Duration(1.5)) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -143,12 +143,12 @@ async def test_a_session_ends_with_its_certificate(tmp_path: Path) -> None:
         assert end.rcvd is not None
         assert (end.rcvd.code, end.rcvd.reason) == (1008, "its certificate has expired")
         assert cloud.counted("cut_expired") == 1
-        with pytest.raises(Exception):  # noqa: B017, PT011 - which one depends on when TLS 1.3 tells
+        with pytest.raises(Exception):  # noqa: B017, PT011 - the error depends on TLS 1.3 timing
             await closed(await raw(cloud.server, tmp_path / "a"))
         await until(lambda: cloud.counted("handshake_certificate_has_expired") == 1, "counted by its reason")
 
 
-async def test_after_its_end_an_edge_joins_again_with_a_token_and_without_one_says_what_to_do(tmp_path: Path) -> None:
+async def test_expired_edge_rejoins_with_token_or_explains_how(tmp_path: Path) -> None:
     async with hub(tmp_path, certificate_lifetime=Duration(1)) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -172,7 +172,7 @@ async def test_after_its_end_an_edge_joins_again_with_a_token_and_without_one_sa
 
 @pytest.mark.parametrize("cut", ["ca.crt", "node.pem", "identity.json"])
 @pytest.mark.parametrize("elsewhere", [False, True], ids=["where it joined", "at another address"])
-async def test_a_power_cut_in_the_middle_of_a_renewal_leaves_a_whole_identity(
+async def test_power_cut_during_renewal_leaves_valid_identity(
     tmp_path: Path, cut: str, elsewhere: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with hub(tmp_path) as cloud:
@@ -196,17 +196,17 @@ async def test_a_power_cut_in_the_middle_of_a_renewal_leaves_a_whole_identity(
             await host.heard(CloudReached)
 
 
-# ---- the hub's own -----------------------------------------------------------------------------------------------
+# ---- the hub's certificate and CA -----------------------------------------------------------------------------------
 
 
-async def test_the_hubs_certificate_is_replaced_without_dropping_a_socket(tmp_path: Path) -> None:
+async def test_hub_certificate_is_replaced_without_dropping_connections(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         websocket = await raw(cloud.server, tmp_path / "a")
         await cloud.peers.heard(NodeOnline)
         before = await hubs_certificate(cloud, tmp_path / "a")
-        cloud.secrets.write("beehive-hub", {})  # another replica, or an operator, took it away: it is made anew
+        cloud.secrets.write("beehive-hub", {})  # as if another replica or an operator had removed it
         cloud.peers.publish(SecretChanged(name="beehive-hub"))
         await until_another(cloud, tmp_path / "a", before)
         await websocket.send(wire.to_cloud(report(1), "edge-a", "m-1", 1.0).decode())
@@ -215,7 +215,7 @@ async def test_the_hubs_certificate_is_replaced_without_dropping_a_socket(tmp_pa
 
 
 async def change_ca(cloud: Hub, change: Any) -> pki.Authority:
-    """As `beehive ca rotate` or `retire`, and until the hub has heard of it."""
+    """Change the CA as `beehive ca rotate` or `retire` does, and wait until the hub has loaded it."""
 
     async def ask(request: Any) -> Any:
         return cloud.secrets.put(request) if isinstance(request, PutSecret) else cloud.secrets.get(request)
@@ -225,8 +225,10 @@ async def change_ca(cloud: Hub, change: Any) -> pki.Authority:
     return made
 
 
-async def test_a_ca_is_replaced_with_overlap_and_then_retired(tmp_path: Path) -> None:
-    """Nobody is locked out: who knows the old CA, who joins, who renews. After the end the old one counts no more."""
+async def test_ca_is_rotated_with_overlap_and_then_retired(tmp_path: Path) -> None:
+    """During the overlap, nodes can connect with the old CA, join and renew. After retirement the old CA is
+    rejected.
+    """
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -237,14 +239,14 @@ async def test_a_ca_is_replaced_with_overlap_and_then_retired(tmp_path: Path) ->
         made = await change_ca(cloud, lambda one: pki.rotate(one, Environment().now()))
         await until_another(cloud, tmp_path / "a", old)
         await (await standing.ping())
-        assert cloud.peers.all_of(NodeOffline) == []  # nobody was sent away
-        await cloud.join("edge-b", tmp_path / "b")  # with the new CA alone
+        assert cloud.peers.all_of(NodeOffline) == []  # no node was disconnected
+        await cloud.join("edge-b", tmp_path / "b")  # trusts only the new CA
         async with edge(tmp_path / "b", cloud.server) as (_, host):
             await host.heard(CloudReached)
         async with edge(tmp_path / "a", cloud.server) as (
             uplink,
             host,
-        ):  # with the old CA alone, by the cross signature
+        ):  # trusts only the old CA, and relies on the cross-signature
             await host.heard(CloudReached)
             uplink._keeper._draw = 0.0
             uplink._keeper._news.set()
@@ -252,9 +254,9 @@ async def test_a_ca_is_replaced_with_overlap_and_then_retired(tmp_path: Path) ->
         ours = x509.load_pem_x509_certificate((tmp_path / "a" / identity.PAIR).read_bytes())
         ours.verify_directly_issued_by(x509.load_der_x509_certificate(made.ca.certificate))
         assert (tmp_path / "a" / identity.CA).read_bytes() == pki.to_pem(made.ca.certificate)
-        other = await raw(cloud.server, tmp_path / "left behind")  # the old one is still believed
+        other = await raw(cloud.server, tmp_path / "left behind")  # the old CA is still trusted
         await change_ca(cloud, pki.retire)
-        end = await closed(other)  # everybody shows again who it is
+        end = await closed(other)  # every node must authenticate again
         assert end.rcvd is not None
         assert end.rcvd.code == 1012
         with pytest.raises((OSError, EOFError, InvalidHandshake)):
@@ -264,7 +266,7 @@ async def test_a_ca_is_replaced_with_overlap_and_then_retired(tmp_path: Path) ->
             await host.heard(CloudReached)
 
 
-async def test_who_is_connected_hears_of_a_new_ca_and_is_not_locked_out_at_the_end_of_the_old_one(
+async def test_connected_node_gets_new_ca_and_survives_retirement(
     tmp_path: Path,
 ) -> None:
     async with hub(tmp_path) as cloud:
@@ -274,7 +276,7 @@ async def test_who_is_connected_hears_of_a_new_ca_and_is_not_locked_out_at_the_e
         legacy = await raw(cloud.server, tmp_path / "legacy", own=False)
         async with edge(tmp_path / "edge-a", cloud.server) as (uplink, host):
             await host.heard(CloudReached)
-            uplink._keeper._draw = 0.0  # it is the first of the ten minutes
+            uplink._keeper._draw = 0.0  # renew at the start of the ten-minute window
             await change_ca(cloud, lambda one: pki.rotate(one, Environment().now()))
             await until(lambda: uplink.counters["renewals"] == 1, "it renews")
             await host.heard(CloudReached)
@@ -282,15 +284,15 @@ async def test_who_is_connected_hears_of_a_new_ca_and_is_not_locked_out_at_the_e
             first = json.loads(await legacy.recv())
             assert first["route"]["operation"] == "response", "a real EdgeCore was told nothing that it does not know"
             await change_ca(cloud, pki.retire)
-            await host.heard(CloudReached)  # everybody shows again who it is
+            await host.heard(CloudReached)  # every node must authenticate again
 
 
 # ---- the clock ---------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("clock", ["@1970-01-01 00:00:30", "@2020-01-01 00:00:00"])
-async def test_a_clock_that_is_behind_at_boot_does_not_lock_a_host_out(tmp_path: Path, clock: str) -> None:
-    """The agent as a process under `faketime`: the TLS library sees that clock too."""
+async def test_clock_behind_at_boot_does_not_lock_host_out(tmp_path: Path, clock: str) -> None:
+    """The agent runs as a process under libfaketime, so the TLS library also sees the wrong time."""
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -301,7 +303,7 @@ async def test_a_clock_that_is_behind_at_boot_does_not_lock_a_host_out(tmp_path:
             "upgrader": {"root": str(tmp_path / "root"), "serviceManager": "process"},
         }))  # fmt: skip
         command = (*COMMAND, "--mode", "edge", "--config", str(config))
-        # `faketime` itself would stand between us and the agent.
+        # The `faketime` command would be an extra process between the test and the agent.
         preload = subprocess.run(("faketime", "-f", clock, "printenv", "LD_PRELOAD"), capture_output=True, check=True)
         environment = {
             **os.environ, "LD_PRELOAD": preload.stdout.decode().strip(), "FAKETIME": clock,

@@ -1,4 +1,4 @@
-"""Who is let in: by certificates over real TLS, and by join tokens."""
+"""Authentication of nodes by certificate over real TLS, and by join token."""
 
 import asyncio
 import contextlib
@@ -29,7 +29,7 @@ __all__ = ["anyio_backend"]
 
 
 @on_both_loops
-async def test_whoever_claims_to_be_another_node_is_refused(tmp_path: Path) -> None:
+async def test_claiming_another_node_name_is_rejected(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -40,7 +40,7 @@ async def test_whoever_claims_to_be_another_node_is_refused(tmp_path: Path) -> N
         assert cloud.peers.all_of(NodeOnline) == []
 
 
-async def test_what_a_refused_peer_says_is_not_heard(tmp_path: Path) -> None:
+async def test_messages_of_rejected_peer_are_not_delivered(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -55,7 +55,7 @@ async def test_what_a_refused_peer_says_is_not_heard(tmp_path: Path) -> None:
         assert cloud.peers.all_of(Heard) == []
 
 
-async def test_a_host_shows_why_it_is_refused_though_a_standby_is_tried_last(tmp_path: Path) -> None:
+async def test_host_shows_rejection_even_if_standby_is_tried_last(tmp_path: Path) -> None:
     async with hub(tmp_path / "1") as cloud, hub(tmp_path / "2") as standby:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -67,7 +67,7 @@ async def test_a_host_shows_why_it_is_refused_though_a_standby_is_tried_last(tmp
 
 
 @on_both_loops
-async def test_a_certificate_of_another_ca_or_none_does_not_get_through_the_handshake(tmp_path: Path) -> None:
+async def test_foreign_or_missing_certificate_fails_handshake(tmp_path: Path) -> None:
     async with hub(tmp_path / "1") as cloud, hub(tmp_path / "2") as other:
         await cloud.lead()
         await other.lead()
@@ -89,8 +89,8 @@ async def test_a_certificate_of_another_ca_or_none_does_not_get_through_the_hand
             assert "not trusted" in (await host.ask(LinkState())).trouble
 
 
-async def test_the_hubs_own_certificate_is_no_nodes(tmp_path: Path) -> None:
-    """It is signed by the same CA, but for a server."""
+async def test_hub_certificate_is_rejected_as_node_certificate(tmp_path: Path) -> None:
+    """The hub's certificate is signed by the same CA, but only for server authentication."""
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -100,13 +100,13 @@ async def test_the_hubs_own_certificate_is_no_nodes(tmp_path: Path) -> None:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.load_verify_locations(tmp_path / "a" / identity.CA)
         context.load_cert_chain(chain)
-        with pytest.raises(Exception) as refusal:  # noqa: PT011 - which one depends on when TLS 1.3 tells
+        with pytest.raises(Exception) as refusal:  # noqa: PT011 - the error depends on TLS 1.3 timing
             await raw(cloud.server, tmp_path / "a", context=context)
         assert not isinstance(refusal.value, AssertionError)
         assert (await cloud.online()).sessions == ()
 
 
-async def test_an_upgrade_without_kubeedges_header_is_refused(tmp_path: Path) -> None:
+async def test_upgrade_without_kubeedge_header_is_rejected(tmp_path: Path) -> None:
     from websockets.asyncio.client import connect  # noqa: PLC0415
     from websockets.exceptions import InvalidStatus  # noqa: PLC0415
 
@@ -122,7 +122,7 @@ async def test_an_upgrade_without_kubeedges_header_is_refused(tmp_path: Path) ->
 # ---- joining -----------------------------------------------------------------------------------------------------
 
 
-async def test_a_token_for_another_cloud_is_noticed_before_anything_is_sent(tmp_path: Path) -> None:
+async def test_token_of_another_cloud_is_detected_before_sending(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         token = cloud.secrets.token()
@@ -134,20 +134,20 @@ async def test_a_token_for_another_cloud_is_noticed_before_anything_is_sent(tmp_
             identity.load(tmp_path / "a")
 
 
-async def test_a_lost_answer_costs_no_use_of_the_token(tmp_path: Path) -> None:
+async def test_lost_response_does_not_use_up_token(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         token = cloud.secrets.token(uses=1)
         key = tmp_path / "a" / "node.key.pending"
         await join(cloud.url, token, "edge-a", tmp_path / "a")
-        key.write_bytes((tmp_path / "a" / identity.PAIR).read_bytes())  # as if the answer had never come
+        key.write_bytes((tmp_path / "a" / identity.PAIR).read_bytes())  # as if the response had been lost
         await join(cloud.url, token, "edge-a", tmp_path / "a")
         with pytest.raises(RejectedError, match="used up"):
             await join(cloud.url, token, "edge-b", tmp_path / "b")
         assert cloud.counted("certificates") == 2
 
 
-async def test_the_files_of_an_identity_are_the_owners_alone(tmp_path: Path) -> None:
+async def test_identity_files_are_private(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -156,7 +156,7 @@ async def test_the_files_of_an_identity_are_the_owners_alone(tmp_path: Path) -> 
         assert (tmp_path / "a").stat().st_mode & 0o777 == 0o700
 
 
-async def test_an_edge_that_has_not_joined_waits_visibly_and_goes_on_by_itself(tmp_path: Path) -> None:
+async def test_unjoined_edge_reports_waiting_and_connects_after_join(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         async with edge(tmp_path / "a", cloud.server) as (_, host):
@@ -174,24 +174,24 @@ async def test_an_edge_that_has_not_joined_waits_visibly_and_goes_on_by_itself(t
         ("https://127.0.0.1:1", "Edge_A", "cannot be the name"),
     ],
 )
-async def test_join_says_what_to_write_instead(tmp_path: Path, url: str, node: str, text: str) -> None:
+async def test_join_error_suggests_correction(tmp_path: Path, url: str, node: str, text: str) -> None:
     with pytest.raises(RejectedError, match=text):
         await join(url, "0" * 64 + ".a.b.c", node, tmp_path / "a")
 
 
 @pytest.mark.parametrize("token", ["", "x", "a.b.c.d", "0" * 64, "0" * 64 + ".a.b", "é" * 64 + ".a.b.c"])
-async def test_a_token_in_the_wrong_format(tmp_path: Path, token: str) -> None:
+async def test_malformed_token_is_rejected(tmp_path: Path, token: str) -> None:
     with pytest.raises(RejectedError, match="four parts"):
         await join("https://127.0.0.1:1", token, "edge-a", tmp_path / "a")
 
 
-async def test_a_cloud_that_does_not_answer_may_later(tmp_path: Path) -> None:
+async def test_unreachable_cloud_is_transient_error(tmp_path: Path) -> None:
     with pytest.raises(UnavailableError, match="does not answer"):
         await join("https://127.0.0.1:1", "0" * 64 + ".a.b.c", "edge-a", tmp_path / "a")
 
 
 @pytest.mark.parametrize("encoding", [b"gzip", b"identity"])
-async def test_a_stranger_at_the_clouds_address_cannot_fill_a_hosts_memory(tmp_path: Path, encoding: bytes) -> None:
+async def test_untrusted_server_cannot_exhaust_host_memory(tmp_path: Path, encoding: bytes) -> None:
     bomb = gzip.compress(bytes(48 << 20)) if encoding == b"gzip" else bytes(48 << 20)
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

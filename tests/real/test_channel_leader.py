@@ -1,8 +1,8 @@
-"""A fleet and two replicas on a real kube-apiserver; the leader hangs, is killed, and is restarted in place.
+"""A fleet and two replicas on a real kube-apiserver, while the leader hangs, is killed and is restarted in place.
 
-What counts is what the hosts saw, what the job says, and which Pod carries the label. `BEEHIVE_EDGES=5000` takes as
-many edges as one hub is made for; by default there are 300. The edges are a process of their own.
-`pytest tests/real/test_channel_leader.py -s` prints how long each change took.
+The test checks the hosts' records, the job's status and which Pod has the leader label. The edges run in a separate
+process. There are 300 by default, and `BEEHIVE_EDGES=5000` runs as many as one hub is designed for. `pytest
+tests/real/test_channel_leader.py -s` prints how long each leader change took.
 """
 
 import json
@@ -25,9 +25,9 @@ from tests.real.waving import Field
 COUNT = int(os.environ.get("BEEHIVE_EDGES", "300"))
 NODES = names(COUNT)
 PATIENCE = 60.0 + COUNT / 20
-"""Seconds, on a machine that others use too."""
+"""The timeout in seconds, which allows for a busy machine."""
 OFFLINE_AFTER = f"{min(90.0, PATIENCE / 2):g}s"
-"""At most what is shipped, and less than the test waits: a fleet that comes back slowly is seen to be skipped."""
+"""At most the default, and less than the test's timeout, so that nodes that reconnect slowly show up as skipped."""
 PODS = "/api/v1/namespaces/kubeedge/pods"
 LEADERS = f"{PODS}?labelSelector=beehive%2Frole%3Dleader"
 
@@ -58,14 +58,14 @@ class Replicas:
         assert answer.status == 201, answer.body
 
     def labelled(self) -> list[str]:
-        """The Pods that carry the label."""
+        """Return the Pods that have the leader label."""
         return [one["metadata"]["name"] for one in self.field.server.request("GET", LEADERS).json()["items"]]
 
     def pod(self, cloud: Cloud) -> str:
         return f"cloud-{self.field.clouds.index(cloud)}"
 
     def all_are_with(self, cloud: Cloud, began: float, what: str) -> None:
-        """Until every edge has a session there, and the label is on its Pod alone."""
+        """Wait until every edge is connected to this cloud, and only its Pod has the leader label."""
         self.field.wait(lambda: connected(cloud) == COUNT, f"all are back after {what}", PATIENCE)
         self.took.append(f"{what:<26}{COUNT} back after {time.monotonic() - began:5.1f} s")
         self.field.wait(lambda: self.labelled() == [self.pod(cloud)], f"the label after {what}", 10)
@@ -80,7 +80,7 @@ class Replicas:
 
 
 def connected(cloud: Cloud) -> int:
-    """What its own metrics say; -1 while it does not answer."""
+    """Return the number of connected nodes from the cloud's metrics, or -1 if it does not respond."""
     try:
         text = httpx.get(f"http://{cloud._admin()}/metrics", timeout=5, trust_env=False).text
     except (OSError, httpx.HTTPError):
@@ -102,7 +102,7 @@ def replicas(_programs: None, tmp_path: Path) -> Iterator[Replicas]:
 
 
 @pytest.mark.timeout(1200)
-def test_a_fleet_outlives_every_end_of_a_leader(replicas: Replicas) -> None:
+def test_fleet_survives_every_kind_of_leader_change(replicas: Replicas) -> None:
     field = replicas.field
     repeat = 3.0 + COUNT / 400
     with field.edges(PATIENCE, work=0.5, repeat=repeat, dead_after=5.0 + COUNT / 200, linger=repeat + 5.0) as edges:
@@ -130,7 +130,7 @@ def test_a_fleet_outlives_every_end_of_a_leader(replicas: Replicas) -> None:
 
         began = time.monotonic()
         assert third.process
-        third.process.kill()  # and the other one is down: only it itself can come back
+        third.process.kill()  # the other replica is down, so this one must take over again
         third.start()
         third.wait_until_ready(60)
         assert field.wait_for_leader() is third

@@ -1,4 +1,4 @@
-"""The channel as an operator sees it: one cloud process on a real kube-apiserver, and the commands."""
+"""The operator's commands for tokens, nodes and the CA, with one cloud process on a real kube-apiserver."""
 
 import json
 import ssl
@@ -29,7 +29,7 @@ def beehive(*arguments: str, **environment: str) -> subprocess.CompletedProcess[
 
 
 class Operator:
-    """A cloud, and what is done with it by hand."""
+    """A cloud, with helpers for the commands that an operator runs."""
 
     def __init__(self, server: ApiServer, directory: Path) -> None:
         self.server, self.directory = server, directory
@@ -52,7 +52,7 @@ class Operator:
         return done.stdout
 
     def joins(self, node: str, token: str) -> subprocess.CompletedProcess[str]:
-        """`beehive edge join` on a host."""
+        """Run `beehive edge join` for a host."""
         home = self.directory / node
         home.mkdir(exist_ok=True)
         (home / "token").write_text(token)
@@ -63,7 +63,7 @@ class Operator:
         )  # fmt: skip
 
     def connects(self, node: str) -> ClientConnection:
-        """A session of one of our own edges, whose frames the test writes."""
+        """Open a session as a Beehive agent. The test writes the frames."""
         _, context = identity.load(self.directory / node / "pki")
         headers = {"node_id": node, "project_id": "p", "ConnectionUse": "msg", wire.PROTOCOL_HEADER: wire.PROTOCOL}
         url = f"wss://127.0.0.1:{self.cloud.websocket_port}/p/{node}/events"
@@ -81,7 +81,7 @@ class Operator:
         self.server.kubectl("patch", "node", name, "--subresource=status", "--type=merge", "-p", patch)
 
     def entry(self, job: str) -> Any:
-        """The first entry of a job."""
+        """Return the first status entry of a job."""
         entries = json.loads(self.server.kubectl("get", "nuj", job, "-o", "json")).get("status", {}).get("nodeStatus")
         return entries[0] if entries else {}
 
@@ -93,7 +93,7 @@ def operator(apiserver: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> 
     made.cloud.end()
 
 
-def test_a_revoked_token_is_refused_within_two_seconds(operator: Operator) -> None:
+def test_revoked_token_is_rejected_promptly(operator: Operator) -> None:
     text = operator.does("token", "create", "--uses", "0").strip()
     assert operator.joins("op-a", text).returncode == 0
     token_id = next(one["id"] for one in json.loads(operator.does("token", "list", "-o", "json")) if not one["uses"])
@@ -111,7 +111,7 @@ def test_a_revoked_token_is_refused_within_two_seconds(operator: Operator) -> No
     assert text.split(".")[3] not in log
 
 
-def test_a_revoked_node_is_out_within_two_seconds(operator: Operator) -> None:
+def test_revoked_node_is_disconnected_promptly(operator: Operator) -> None:
     assert operator.joins("op-c", operator.does("token", "create").strip()).returncode == 0
     with operator.connects("op-c") as session:
         operator.does("edge", "revoke", "op-c", "--reason", "stolen")
@@ -127,8 +127,8 @@ def test_a_revoked_node_is_out_within_two_seconds(operator: Operator) -> None:
         session.ping().wait(5)
 
 
-def test_a_tools_verdict_by_post_ends_the_nodes_entry(operator: Operator) -> None:
-    """The whole way: marked, told over the websocket, ended by POST; and words about nothing are 404."""
+def test_keadm_result_by_post_finishes_the_entry(operator: Operator) -> None:
+    """The node is assigned, dispatched over the WebSocket and finished by POST. A report without an entry gets 404."""
     node, job = "op-d", "op-job"
     operator.add_node(node)
     assert operator.joins(node, operator.does("token", "create").strip()).returncode == 0
@@ -151,20 +151,20 @@ def test_a_tools_verdict_by_post_ends_the_nodes_entry(operator: Operator) -> Non
         uid, attempt = told["beehive"]["uid"], told["beehive"]["attempt"]
         answer = http.post("/nodeupgrade", json=body | {"HistoryID": f"{uid}.{attempt}"})
         assert (answer.status_code, answer.text) == (200, "ok")
-        entry = operator.entry(job)  # it was answered when the API server had it
+        entry = operator.entry(job)  # the response came only after the result was stored
         assert (entry["phase"], entry["reasonCode"], entry["reason"]) == ("Failure", "RolledBack", "it crashed")
         assert [(one["action"], one["status"]) for one in entry["actionFlow"]] == [
             ("Upgrade", "False"), ("RollBack", "True"),
         ]  # fmt: skip
         again = http.post("/nodeupgrade", json=body | {"HistoryID": f"{uid}.{attempt}", "Status": "upgrade_success"})
         assert again.status_code == 200
-        assert operator.entry(job) == entry  # a second verdict changes nothing
+        assert operator.entry(job) == entry  # a second result changes nothing
         other = http.post("/nodeupgrade", json=body | {"HistoryID": f"{uid[:-4]}0000.{attempt}"})
         assert other.status_code == 404
 
 
-def test_many_posts_at_once_do_not_stop_the_hub(operator: Operator) -> None:
-    """65 of them end all reporting to KubeEdge's CloudCore (spec/kubeedge.md S2)."""
+def test_concurrent_posts_do_not_block_the_hub(operator: Operator) -> None:
+    """In KubeEdge's CloudCore, 65 such requests block all further reports."""
     assert operator.joins("op-e", operator.does("token", "create").strip()).returncode == 0
     task = {"NodeName": "op-e", "Event": "Upgrade", "Action": "Success", "Time": "2026-01-01T00:00:05Z"}
     with operator.http("op-e") as http:
@@ -173,13 +173,13 @@ def test_many_posts_at_once_do_not_stop_the_hub(operator: Operator) -> None:
 
 
 def refusal(operator: Operator, node: str) -> Exception:
-    """How the hub refuses the node's certificate: TLS 1.3 tells only after the client's part is done."""
+    """Return the error for the node's rejected certificate, which TLS 1.3 reports only after the client's handshake."""
     with pytest.raises(Exception) as refused:  # noqa: PT011
         operator.connects(node).recv(timeout=5.0)
     return refused.value.__cause__ if isinstance(refused.value.__cause__, Exception) else refused.value
 
 
-def test_the_ca_is_replaced_under_a_running_cloud(operator: Operator) -> None:
+def test_ca_is_rotated_while_cloud_runs(operator: Operator) -> None:
     assert operator.joins("op-f", operator.does("token", "create").strip()).returncode == 0
     digest = identity.read(operator.directory / "op-f" / "pki").ca
     assert f"{digest}  signs" in operator.does("ca", "show")
@@ -195,7 +195,7 @@ def test_the_ca_is_replaced_under_a_running_cloud(operator: Operator) -> None:
     assert operator.joins("op-g", operator.does("token", "create").strip()).returncode == 0
     with operator.connects("op-f") as session:
         operator.does("ca", "retire", "--yes")
-        with pytest.raises(ConnectionClosed) as end:  # everybody shows again who it is
+        with pytest.raises(ConnectionClosed) as end:  # every node must authenticate again
             session.recv(timeout=2.0)
         assert end.value.rcvd is not None
         assert end.value.rcvd.code == 1012

@@ -1,4 +1,4 @@
-"""Rates: of an address's handshakes that show no node, and of a node's messages over all its connections."""
+"""Rate limits on anonymous handshakes per address, and on messages per node across all of its connections."""
 
 import asyncio
 import contextlib
@@ -26,7 +26,7 @@ SLOW: dict[str, Any] = {"handshakes_per_address": 2, "anonymous_per_second": 10.
 
 
 async def knock(port: int, context: ssl.SSLContext | None, address: str = "127.0.0.1") -> None:
-    """Says something that is neither TLS nor HTTP, and waits for the end."""
+    """Send data that is neither TLS nor HTTP, and wait for the connection to close."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, local_addr=(address, 0))
     writer.write(b"nonsense\r\n\r\n")
     with contextlib.closing(writer), contextlib.suppress(OSError):
@@ -34,7 +34,7 @@ async def knock(port: int, context: ssl.SSLContext | None, address: str = "127.0
 
 
 @pytest.mark.parametrize(("port", "shakes"), [("websocket_port", False), ("https_port", False), ("https_port", True)])
-async def test_handshakes_that_show_no_node_have_a_rate(
+async def test_anonymous_handshakes_are_rate_limited(
     tmp_path: Path, port: str, shakes: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "ROOM", Room(places=20, places_each=2))
@@ -45,7 +45,7 @@ async def test_handshakes_that_show_no_node_have_a_rate(
         assert time.monotonic() - began > 1.0
 
 
-async def test_nodes_other_addresses_and_who_gave_up_waiting_pay_nothing(tmp_path: Path) -> None:
+async def test_other_addresses_and_abandoned_connections_do_not_limit_nodes(tmp_path: Path) -> None:
     async with connected(tmp_path, **SLOW | {"anonymous_per_second": 0.01}) as (cloud, _first), asyncio.timeout(10):
         port = cloud.module.websocket_port
         for _ in range(4):
@@ -58,7 +58,7 @@ async def test_nodes_other_addresses_and_who_gave_up_waiting_pay_nothing(tmp_pat
 
 @on_both_loops
 @pytest.mark.parametrize("way", ["replaced", "closed"])
-async def test_a_new_connection_brings_no_new_allowance(tmp_path: Path, way: str) -> None:
+async def test_reconnecting_does_not_reset_message_allowance(tmp_path: Path, way: str) -> None:
     async with connected(tmp_path, messages_per_second=0.01, message_burst=10) as (cloud, first):
         for _ in range(6):
             await echo(first)
@@ -69,12 +69,12 @@ async def test_a_new_connection_brings_no_new_allowance(tmp_path: Path, way: str
         for _ in range(6):
             await second.pong()
         await until(lambda: cloud.counted("throttled") == 1, "it has used up what was left", 2)
-        with pytest.raises(InvalidStatus, match="429"):  # what comes together with an upgrade would be read
+        with pytest.raises(InvalidStatus, match="429"):  # otherwise data sent with the upgrade would be read
             await raw(cloud.server, tmp_path / "a")
 
 
-async def test_what_a_name_has_said_too_much_is_soon_forgiven(tmp_path: Path) -> None:
-    """Or who had a node's certificate for a minute would silence its owner for an hour."""
+async def test_negative_allowance_recovers_quickly(tmp_path: Path) -> None:
+    """Otherwise, using a stolen certificate for a minute could silence the real node for an hour."""
     async with connected(tmp_path, messages_per_second=100.0, message_burst=10) as (cloud, _first):
         assert cloud.module.fleet
         peer = cloud.module.fleet.peer("edge-a")
@@ -82,6 +82,6 @@ async def test_what_a_name_has_said_too_much_is_soon_forgiven(tmp_path: Path) ->
         peer.allowance = -1e6
         peer.cut()
         await cloud.peers.heard(NodeOffline)
-        await asyncio.sleep(0.2)  # earns 20
+        await asyncio.sleep(0.2)  # adds 20 messages to the allowance
         async with asyncio.timeout(5):
             await echo(await raw(cloud.server, tmp_path / "a"))

@@ -1,4 +1,4 @@
-"""Whom neither port lets in, whatever is wrong with its certificate; and who gets in and then says nothing whole."""
+"""Invalid certificates on both hub ports, and authenticated peers that do not complete a request or message."""
 
 import asyncio
 import contextlib
@@ -38,7 +38,7 @@ HOUR = 3600.0
 
 
 class Shown(NamedTuple):
-    """What a certificate says."""
+    """The contents of a test certificate."""
 
     name: str = "system:node:edge-a"
     organisation: str = "system:nodes"
@@ -47,7 +47,7 @@ class Shown(NamedTuple):
     ends: float = HOUR
     usage: x509.ObjectIdentifier = ExtendedKeyUsageOID.CLIENT_AUTH
     ours: bool = True
-    """Our CA signed it."""
+    """Whether the hub's CA signed the certificate."""
 
 
 GOOD = Shown()
@@ -66,7 +66,7 @@ BAD = {
 
 
 def context_of(cloud: Hub, shown: Shown, path: Path) -> ssl.SSLContext:
-    """Trusts the cloud, and shows such a certificate."""
+    """Return a TLS context that trusts the cloud and presents such a certificate."""
     data = cloud.secrets.stored["beehive-ca"][1]
     ca = pki.Pair(data["cadata"], data["cakeydata"]) if shown.ours else pki.make_ca(0.0)
     issuer, signer = x509.load_der_x509_certificate(ca.certificate), load_der_private_key(ca.key, None)
@@ -93,7 +93,7 @@ def context_of(cloud: Hub, shown: Shown, path: Path) -> ssl.SSLContext:
 
 
 async def by_websocket(cloud: Hub, context: ssl.SSLContext, directory: Path) -> str:
-    """It connects as edge-a and says something; how it was turned away."""
+    """Connect as edge-a and send a message. Return how the connection was rejected."""
     try:
         websocket = await raw(cloud.server, directory, context=context)
     except InvalidStatus as refusal:
@@ -107,7 +107,7 @@ async def by_websocket(cloud: Hub, context: ssl.SSLContext, directory: Path) -> 
 
 
 async def by_post(cloud: Hub, context: ssl.SSLContext) -> str:
-    """It reports about edge-a: the status, or how it was turned away."""
+    """Post a report about edge-a. Return the status, or how the connection was rejected."""
     body = json.dumps(VERDICT).encode()
     head = f"POST /nodeupgrade HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {len(body)}\r\n\r\n"
     host, _, port = cloud.url.removeprefix("https://").partition(":")
@@ -122,12 +122,12 @@ async def by_post(cloud: Hub, context: ssl.SSLContext) -> str:
 
 
 def refusals(cloud: Hub) -> dict[str, float]:
-    """By reason, as the metric tells them."""
+    """Return the metric of rejected handshakes by reason."""
     return {labels[0]: count for labels, count in metrics.refused(cloud.module.counters, 0).items() if count}
 
 
 @pytest.mark.parametrize(("shown", "reason"), BAD.values(), ids=BAD.keys())
-async def test_a_certificate_that_does_not_count_opens_neither_port(
+async def test_invalid_certificate_is_rejected_on_both_ports(
     tmp_path: Path, shown: Shown, reason: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with hub(tmp_path) as cloud:
@@ -145,8 +145,8 @@ async def test_a_certificate_that_does_not_count_opens_neither_port(
         assert 1 <= len(caplog.messages) <= 2, "each peer is in the log once a minute"
 
 
-async def test_one_that_counts_opens_both(tmp_path: Path) -> None:
-    """So that it is the fault that is refused above, and not the way in which these certificates are made."""
+async def test_valid_certificate_is_accepted_on_both_ports(tmp_path: Path) -> None:
+    """This shows that the certificates above are rejected for their faults, not for how the test creates them."""
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -170,7 +170,7 @@ async def test_a_report_without_a_certificate_is_counted(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("half", [b"", b"GET / HTTP/1.1\r\nHost: x\r\nnode_"], ids=["nothing", "half a request"])
-async def test_who_has_shaken_hands_must_upgrade_in_its_time(tmp_path: Path, half: bytes) -> None:
+async def test_upgrade_must_follow_handshake_within_timeout(tmp_path: Path, half: bytes) -> None:
     async with connected(tmp_path, handshake_timeout=Duration(1)) as (cloud, websocket):
         host, _, port = cloud.server.partition(":")
         _, context = identity.load(tmp_path / "a")
@@ -190,7 +190,7 @@ async def test_who_has_shaken_hands_must_upgrade_in_its_time(tmp_path: Path, hal
 
 
 @pytest.mark.parametrize("own", [True, False], ids=["our own edge", "a real EdgeCore"])
-async def test_a_message_that_trips_a_bug_is_answered_and_set_aside(
+async def test_message_that_raises_is_answered_and_dropped(
     tmp_path: Path, own: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with hub(tmp_path) as cloud:
@@ -212,7 +212,7 @@ async def test_a_message_that_trips_a_bug_is_answered_and_set_aside(
             assert answer["route"]["operation"] == "error"
             assert incident in caplog.text, "who was answered and who reads the log speak of the same thing"
         assert "a bug of ours" in caplog.text
-        # The connection stands, and this peer's and all others' next message passes.
+        # The connection stays open, and later messages from this and other peers are delivered.
         await websocket.send(wire.to_cloud(report(2), "edge-a", "m-2", 1.0).decode())
         assert (await cloud.peers.heard(Heard)).body == report(2)
         assert cloud.counted("failed") == 1

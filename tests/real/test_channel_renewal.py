@@ -1,4 +1,4 @@
-"""A host keeps its certificate good whichever replica leads, and whatever its clock says."""
+"""A host renews its certificate regardless of which replica leads and of whether its clock is correct."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ __all__ = ["anyio_backend"]
 
 
 @pytest.mark.parametrize("expired", [False, True], ids=["by its certificate", "by a token"])
-async def test_a_host_renews_with_the_replica_that_leads(tmp_path: Path, expired: bool) -> None:
+async def test_host_renews_with_current_leader(tmp_path: Path, expired: bool) -> None:
     names = ("127.0.0.1", "127.0.0.2")
     async with hub(tmp_path / "1", advertise=names, certificate_lifetime=Duration(1 if expired else 6)) as first:
         ports = {
@@ -69,9 +69,7 @@ async def test_a_clock_that_is_ahead_renews_once(tmp_path: Path, days: int) -> N
 
 
 @pytest.mark.parametrize("expired", [False, True], ids=["by its certificate", "by a token"])
-async def test_a_clock_that_stays_in_1970_renews_all_the_same(
-    tmp_path: Path, expired: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_clock_stuck_in_1970_still_renews(tmp_path: Path, expired: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(renewal, "TO_BE_SET", 0.2)
     monkeypatch.setattr(cert_renewer, "_LOOK", 0.1)
     async with hub(tmp_path, certificate_lifetime=Duration(4)) as cloud:

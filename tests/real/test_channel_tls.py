@@ -1,4 +1,4 @@
-"""What TLS once said of a certificate does not outlast it: sessions that are resumed, connections that are kept."""
+"""Resumed TLS sessions and kept-alive connections do not outlast the validity of their certificate."""
 
 import asyncio
 import contextlib
@@ -37,7 +37,7 @@ REQUESTS = {
 
 
 def status(link: ssl.SSLSocket, what: str) -> int:
-    """Of the answer; 0 when there is none."""
+    """Return the status of the response, or 0 if there is none."""
     asking = http.client.HTTPConnection("cloud")
     asking.sock = link
     with link, contextlib.suppress(OSError):
@@ -48,7 +48,7 @@ def status(link: ssl.SSLSocket, what: str) -> int:
 
 
 class Holder:
-    """Shakes hands while its certificate counts, to ask later."""
+    """A client that completes a handshake while its certificate is valid, and sends requests later."""
 
     def __init__(self, cloud: Hub, directory: Path, what: str) -> None:
         self.what = what
@@ -59,7 +59,7 @@ class Holder:
         self.kept = shaken(self.port, self.context)
 
     def later(self) -> tuple[int, int]:
-        """The status in a resumed session, and on the connection that it kept."""
+        """Return the response status in a resumed session and on the kept-alive connection."""
         resumed = 0
         with contextlib.suppress(OSError):
             resumed = status(shaken(self.port, self.context, self.kept.session), self.what)
@@ -67,7 +67,7 @@ class Holder:
 
 
 @pytest.mark.parametrize("end", ["expired", "retired"])
-async def test_a_handshake_of_before_is_no_use_once_the_certificate_counts_no_more(tmp_path: Path, end: str) -> None:
+async def test_earlier_handshake_is_rejected_once_certificate_is_invalid(tmp_path: Path, end: str) -> None:
     async with hub(tmp_path, certificate_lifetime=Duration(4 if end == "expired" else 3600)) as cloud:
         await cloud.lead()
         directory = await cloud.join("edge-a", tmp_path / "a")

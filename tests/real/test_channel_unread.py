@@ -1,6 +1,6 @@
-"""A node that stops reading: how much it may hold here, how long, and that it costs the others nothing.
+"""The hub limits how much it buffers for a node that stops reading, and for how long. Other nodes are unaffected.
 
-Times are set in the configuration; by default it is 30 s.
+The tests configure the timeout, which is 30 s by default.
 """
 
 import asyncio
@@ -28,12 +28,12 @@ __all__ = ["anyio_backend"]
 
 KIB = 1024
 IN_THE_KERNELS = (64 * 2 + 4 * 2 + 64) * KIB
-"""What the two kernels may take in for a socket with these buffers (each doubles what it is asked for), and slack."""
+"""The bytes that both ends' socket buffers can hold, plus a margin. The kernel doubles each requested size."""
 BIG = msgspec.structs.replace(TASK, spec=msgspec.structs.replace(TASK.spec, image="x" * 4000))
 
 
 class Deaf:
-    """A node that reads only when it is told to, down to its kernel. Each method may block."""
+    """A node that reads from its socket only on request. Every method may block."""
 
     def __init__(self, server: str, directory: Path, receives: int) -> None:
         node, context = identity.load(directory)
@@ -52,12 +52,12 @@ class Deaf:
         assert self._socket.recv(4096).startswith(b"HTTP/1.1 101 ")
 
     def beat(self) -> None:
-        """A sign of life, in a frame whose mask is zero."""
+        """Send a keepalive in a frame with a zero mask."""
         data = wire.keepalive("m", 1.0)
         self._socket.sendall(bytes((0x81, 0x80 | 126)) + len(data).to_bytes(2, "big") + bytes(4) + data)
 
     def read(self, seconds: float) -> int:
-        """Everything that comes until nothing came for so long; gives the number of bytes."""
+        """Read until nothing has arrived for `seconds`, and return the number of bytes."""
         self._socket.settimeout(seconds)
         found = 0
         with contextlib.suppress(TimeoutError):
@@ -74,7 +74,7 @@ class Deaf:
 async def two(
     directory: Path, receives: int = 4 * KIB, **settings: Any
 ) -> AsyncIterator[tuple[Hub, Deaf, NodeConnection, ClientConnection]]:
-    """A hub, a node `slow` that does not read, its peer in the hub, and a node `quick`."""
+    """Yield a hub, the node `slow` that does not read, its connection in the hub, and the node `quick`."""
     async with hub(directory, **settings) as cloud:
         await cloud.lead()
         for node in ("slow", "quick"):
@@ -96,9 +96,10 @@ async def two(
 
 
 async def beat(slow: Deaf) -> None:
-    """It lives: it only does not read.
+    """Send keepalives for the node that does not read.
 
-    Once a second: each word from it puts off the hub's kernel's first look at a shut window, which is due after 0.2 s.
+    They are sent only once a second, because each one postpones the kernel's first zero-window probe, which is due
+    after 0.2 s.
     """
     with contextlib.suppress(OSError):
         while True:
@@ -107,13 +108,13 @@ async def beat(slow: Deaf) -> None:
 
 
 def lying(peer: NodeConnection) -> int:
-    """Bytes for this node that the event loop holds."""
+    """Return the number of bytes that the event loop has buffered for this node."""
     size: int = peer._transport.underlying_transport.get_write_buffer_size() if peer._transport else 0
     return size
 
 
 async def tell(cloud: Hub, while_true: Callable[[], bool]) -> int:
-    """Tell `slow` something of 8 KB again and again; gives the number of bytes."""
+    """Send 8 KB messages to `slow` repeatedly, and return the number of bytes."""
     frame = len(wire.to_edge(BIG, "slow", "m" * 36, 1.0))
     told = 0
     while while_true():
@@ -125,7 +126,7 @@ async def tell(cloud: Hub, while_true: Callable[[], bool]) -> int:
 
 
 @on_both_loops
-async def test_it_holds_a_quarter_of_a_megabyte_and_no_more(tmp_path: Path) -> None:
+async def test_send_buffer_is_limited_to_256_kib(tmp_path: Path) -> None:
     async with two(tmp_path) as (cloud, _, peer, quick):
         held = [0]
 
@@ -134,8 +135,8 @@ async def test_it_holds_a_quarter_of_a_megabyte_and_no_more(tmp_path: Path) -> N
             return cloud.counted("cut_slow") == 0
 
         told = await tell(cloud, goes_on)
-        assert MOST_UNSENT - 16 * KIB < max(held) <= MOST_UNSENT + 9 * KIB  # as the loop counts, with one message
-        assert told <= 256 * KIB + IN_THE_KERNELS  # with what it does not count
+        assert MOST_UNSENT - 16 * KIB < max(held) <= MOST_UNSENT + 9 * KIB  # as the loop counts, plus one message
+        assert told <= 256 * KIB + IN_THE_KERNELS  # including the kernel's buffers
         assert (await cloud.peers.heard(NodeOffline)).node == "slow"
         await cloud.peers.send(Tell(node="quick", body=TASK))
         assert wire.from_cloud(str(await quick.recv()).encode()).body == TASK
@@ -143,7 +144,7 @@ async def test_it_holds_a_quarter_of_a_megabyte_and_no_more(tmp_path: Path) -> N
 
 
 @on_both_loops
-async def test_with_less_than_that_it_is_cut_off_after_its_time(tmp_path: Path) -> None:
+async def test_node_below_buffer_limit_is_disconnected_after_timeout(tmp_path: Path) -> None:
     async with two(tmp_path, unread=Duration(1.5)) as (cloud, _, peer, quick):
         await tell(cloud, lambda: lying(peer) < 20 * KIB)
         began = asyncio.get_running_loop().time()
@@ -160,8 +161,9 @@ async def test_with_less_than_that_it_is_cut_off_after_its_time(tmp_path: Path) 
         assert cloud.counted("cut_mute") == 0
 
 
-async def test_by_itself_the_hub_cuts_off_who_does_not_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The same without the kernel's help."""
+async def test_hub_disconnects_stalled_node_without_kernel_timeout(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(socket, "TCP_USER_TIMEOUT", socket.TCP_KEEPINTVL)
     async with two(tmp_path, unread=Duration(1.5)) as (cloud, _, peer, _):
         await tell(cloud, lambda: lying(peer) < 20 * KIB)
@@ -169,8 +171,8 @@ async def test_by_itself_the_hub_cuts_off_who_does_not_read(tmp_path: Path, monk
         assert (cloud.counted("cut_slow"), cloud.counted("cut_mute")) == (1, 0)
 
 
-async def test_the_kernel_tells_when_it_is_too_little_to_lie_here(tmp_path: Path) -> None:
-    """Its window is shut: `TCP_USER_TIMEOUT` ends it, though it says that it lives."""
+async def test_kernel_timeout_disconnects_node_when_hub_buffers_nothing(tmp_path: Path) -> None:
+    """The node's receive window is closed, so `TCP_USER_TIMEOUT` ends the connection despite the keepalives."""
     async with two(tmp_path, unread=Duration(1.5)) as (cloud, _, peer, _):
         for _ in range(12):
             await cloud.peers.send(Tell(node="slow", body=BIG))
@@ -180,9 +182,9 @@ async def test_the_kernel_tells_when_it_is_too_little_to_lie_here(tmp_path: Path
         assert (cloud.counted("cut_slow"), cloud.counted("cut_mute")) == (0, 0)
 
 
-async def test_who_reads_slowly_but_reads_is_not_cut_off(tmp_path: Path) -> None:
+async def test_slow_reader_stays_connected(tmp_path: Path) -> None:
     async with two(tmp_path, receives=64 * KIB, unread=Duration(3.0)) as (cloud, slow, peer, _):
-        for _ in range(3):  # longer than its time in all
+        for _ in range(3):  # longer than the timeout in total
             await tell(cloud, lambda: lying(peer) < 20 * KIB)
             await asyncio.sleep(1.2)
             assert await asyncio.to_thread(slow.read, 1.0) > 20 * KIB
@@ -191,5 +193,5 @@ async def test_who_reads_slowly_but_reads_is_not_cut_off(tmp_path: Path) -> None
         assert cloud.peers.all_of(NodeOffline) == []
 
 
-def test_by_default_it_has_thirty_seconds() -> None:
+def test_default_timeout_is_thirty_seconds() -> None:
     assert Config().unread == 30.0

@@ -1,4 +1,4 @@
-"""The ways to the hub: an HTTP proxy, a change of routes, several addresses when the leader changes."""
+"""How an agent reaches the hub: through an HTTP proxy, after a route change, and after a leader change."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ __all__ = ["anyio_backend"]
 
 
 class Proxy:
-    """An HTTP proxy that knows CONNECT and nothing else."""
+    """An HTTP proxy that supports only CONNECT."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
@@ -62,7 +62,7 @@ async def proxy() -> AsyncIterator[Proxy]:
 
 
 @pytest.mark.parametrize("where", ["environment", "configuration"])
-async def test_join_and_link_go_through_a_proxy(tmp_path: Path, where: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_join_and_session_use_proxy(tmp_path: Path, where: str, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy", "ALL_PROXY", "all_proxy"):
         monkeypatch.delenv(name, raising=False)
     async with hub(tmp_path) as cloud, proxy() as through:
@@ -77,8 +77,8 @@ async def test_join_and_link_go_through_a_proxy(tmp_path: Path, where: str, monk
             assert through.asked[-1] == f"CONNECT {cloud.server}"
 
 
-async def test_the_command_joins_by_the_ways_of_the_agents_configuration(tmp_path: Path) -> None:
-    """On a host whose only way out is a proxy."""
+async def test_join_command_uses_proxy_from_agent_configuration(tmp_path: Path) -> None:
+    """The host can reach the cloud only through a proxy."""
     file, token = tmp_path / "edge.yaml", tmp_path / "token"
     async with hub(tmp_path) as cloud, proxy() as through:
         await cloud.lead()
@@ -93,8 +93,8 @@ async def test_the_command_joins_by_the_ways_of_the_agents_configuration(tmp_pat
         assert through.asked, "it went through the proxy"
 
 
-async def test_a_socks_proxy_is_refused_in_a_sentence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Neither joining nor a renewal months later may fall over it."""
+async def test_socks_proxy_is_rejected_with_clear_message(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A SOCKS proxy must not crash the join, or a renewal months later."""
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         monkeypatch.setenv("ALL_PROXY", "socks5://127.0.0.1:9")
@@ -102,7 +102,7 @@ async def test_a_socks_proxy_is_refused_in_a_sentence(tmp_path: Path, monkeypatc
             await cloud.join("edge-a", tmp_path / "a")
 
 
-async def test_a_missing_ca_file_is_named_and_not_the_identity(tmp_path: Path) -> None:
+async def test_error_names_missing_ca_file_instead_of_identity(tmp_path: Path) -> None:
     missing = tmp_path / "company.pem"
     async with hub(tmp_path) as cloud:
         await cloud.lead()
@@ -114,9 +114,9 @@ async def test_a_missing_ca_file_is_named_and_not_the_identity(tmp_path: Path) -
             load(tmp_path / "a", ca_file=str(missing))
 
 
-async def test_a_proxy_that_is_away_is_named(tmp_path: Path) -> None:
+async def test_error_names_unreachable_proxy(tmp_path: Path) -> None:
     with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))  # nobody listens
+        taken.bind(("127.0.0.1", 0))  # bound, but not listening
         away = f"http://127.0.0.1:{taken.getsockname()[1]}"
         async with hub(tmp_path) as cloud:
             await cloud.lead()
@@ -126,7 +126,7 @@ async def test_a_proxy_that_is_away_is_named(tmp_path: Path) -> None:
                 assert "refused" in (await host.ask(LinkState())).trouble.lower()
 
 
-async def test_a_cloud_whose_ca_stands_in_a_file_of_the_operator_is_trusted(tmp_path: Path) -> None:
+async def test_configured_ca_file_is_trusted(tmp_path: Path) -> None:
     async with hub(tmp_path / "1") as cloud, hub(tmp_path / "2") as other:
         for one in (cloud, other):
             await one.lead()
@@ -134,7 +134,7 @@ async def test_a_cloud_whose_ca_stands_in_a_file_of_the_operator_is_trusted(tmp_
         await other.join("edge-a", tmp_path / "other")
         more = tmp_path / "more.crt"
         (tmp_path / "a" / CA).rename(more)
-        (tmp_path / "other" / CA).rename(tmp_path / "a" / CA)  # what it got when it joined is another's
+        (tmp_path / "other" / CA).rename(tmp_path / "a" / CA)  # replace the CA from the join with another
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
             await until(lambda: uplink.counters["dial_failures"] > 0, "the dial fails")
             assert "is not trusted" in (await host.ask(LinkState())).trouble
@@ -142,8 +142,8 @@ async def test_a_cloud_whose_ca_stands_in_a_file_of_the_operator_is_trusted(tmp_
             await host.heard(CloudReached)
 
 
-async def test_a_new_address_on_this_host_dials_at_once(tmp_path: Path) -> None:
-    """A real change, told by the kernel: an address is added to the loopback interface."""
+async def test_new_local_address_triggers_immediate_reconnect(tmp_path: Path) -> None:
+    """The test adds an address to the loopback interface, so the notification comes from the kernel."""
     address = "127.86.0.1/32"
     changed = asyncio.Event()
     with contextlib.closing(Routes(changed.set)):
@@ -156,8 +156,8 @@ async def test_a_new_address_on_this_host_dials_at_once(tmp_path: Path) -> None:
             subprocess.run(("ip", "address", "del", address, "dev", "lo"), check=True)
 
 
-async def test_a_fleet_goes_over_to_the_new_leader(tmp_path: Path) -> None:
-    """Two replicas, 40 nodes: the leader hangs (its grant runs out), dies, and comes back in place."""
+async def test_fleet_moves_to_new_leader(tmp_path: Path) -> None:
+    """With two replicas and 40 nodes, the leader hangs until its lease expires, dies, and restarts in place."""
     secrets, names = Secrets(), [f"edge-{number}" for number in range(40)]
     async with hub(tmp_path / "1", secrets) as one, hub(tmp_path / "2", secrets) as two:
         await one.lead()
@@ -176,7 +176,7 @@ async def test_a_fleet_goes_over_to_the_new_leader(tmp_path: Path) -> None:
                         await host.heard(CloudReached)
                 assert len((await leader.online()).sessions) == len(names)
                 assert (await follower.online()).sessions == ()
-                leader.grant(0.2)  # nobody renews it: it must let go by itself
+                leader.grant(0.2)  # not renewed, so the hub must step down by itself
                 async with asyncio.timeout(5):
                     for host in hosts:
                         await host.heard(CloudLost)

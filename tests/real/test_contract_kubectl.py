@@ -1,4 +1,4 @@
-"""kubectl finds in the embedded API server what it finds in kube-apiserver."""
+"""kubectl gets the same results from the embedded API server as from kube-apiserver."""
 
 import json
 import ssl
@@ -22,7 +22,7 @@ from tests.real.test_contract_kubernetes import installed
 
 @dataclass(frozen=True)
 class Served:
-    """A running server, whichever it is."""
+    """A running API server of either kind."""
 
     url: str
     token: str
@@ -43,7 +43,7 @@ def _kube_apiserver(folder: Path) -> Iterator[Served]:
 
 @contextmanager
 def _embedded(folder: Path) -> Iterator[Served]:
-    """Over TLS, for kubectl sends no token over plain HTTP."""
+    """Run the embedded server with TLS, because kubectl sends no token over plain HTTP."""
     authority = trustme.CA()
     leaf = authority.issue_cert("127.0.0.1")
     authority.cert_pem.write_to_path(str(folder / "ca.crt"))
@@ -73,14 +73,14 @@ def _kubeconfig(folder: Path, address: str) -> Path:
 def served(
     request: pytest.FixtureRequest, _programs: None, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Served]:
-    """Either server."""
+    """Yield each of the two servers in turn."""
     with request.param(tmp_path_factory.mktemp("kubectl")) as running:
         yield running
 
 
 @pytest.fixture
 def api(served: Served) -> Iterator[Api]:
-    """A client of the server, beside kubectl."""
+    """A direct client of the server that kubectl uses."""
     headers = {"Authorization": f"Bearer {served.token}"}
     with httpx.Client(base_url=served.url, headers=headers, timeout=10, verify=served.tls) as client:
         made = Api(client, served.tls)
@@ -90,9 +90,9 @@ def api(served: Served) -> Iterator[Api]:
 
 @pytest.fixture
 def kubectl(served: Served, tmp_path: Path) -> Kubectl:
-    """The kubectl of the servers' version."""
+    """A kubectl of the same version as the servers."""
     return Kubectl(KUBECTL.path(), served.kubeconfig, tmp_path)
 
 
 class TestKubectl(KubectlContract):
-    """On both."""
+    """The kubectl contract, run against both servers."""

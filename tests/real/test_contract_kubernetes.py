@@ -1,4 +1,4 @@
-"""kube-apiserver keeps the contract that the embedded API server is held to."""
+"""kube-apiserver passes the same contract tests as the embedded API server."""
 
 from collections.abc import Iterator, Mapping
 from functools import partial
@@ -18,7 +18,7 @@ from tests.real.running.processes import wait_until
 
 @pytest.fixture(scope="module")
 def real(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    """A kube-apiserver of this module alone, for it is made to forget; with the contract's CRD."""
+    """A kube-apiserver with the contract's CRD. It is private to this module, because tests compact its history."""
     folder = tmp_path_factory.mktemp("contract-apiserver")
     server = ApiServer.started(folder)
     installed(server, CRD)
@@ -37,14 +37,14 @@ def _client(real: ApiServer) -> Iterator[Api]:
 
 @pytest.fixture
 def api(_client: Api) -> Iterator[Api]:
-    """A client of it that tidies up."""
+    """A client that deletes the objects that it created."""
     yield _client
     _client.tidy()
 
 
 @pytest.fixture
 def forget(real: ApiServer) -> Forget:
-    """Compact the store, restart, and wait until every kind is served again."""
+    """Return a function that compacts etcd, restarts the server, and waits until every kind is served again."""
 
     def forgotten() -> None:
         real.forget_history()
@@ -68,4 +68,4 @@ def _served(server: ApiServer, path: str) -> bool:
 
 
 class TestKubeApiserver(KubernetesContract):
-    """The real one."""
+    """The Kubernetes contract, run against kube-apiserver."""

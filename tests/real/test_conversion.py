@@ -1,4 +1,4 @@
-"""Clients of v1alpha1 and of v1alpha2 on one real kube-apiserver, our webhook between them; and without it."""
+"""v1alpha1 and v1alpha2 clients on a real kube-apiserver, with and without the conversion webhook."""
 
 import asyncio
 import json
@@ -23,14 +23,14 @@ ENTRY = {"nodeName": "edge-a", "phase": "InProgress", "attempt": 1, "revision": 
 
 @pytest.fixture(scope="module")
 def account(apiserver: ApiServer) -> Iterator[str]:
-    """A token of the ServiceAccount in the shared API server, everything else as it is shipped."""
+    """Install the shipped objects in the shared API server, and yield a ServiceAccount token."""
     yield installed(apiserver)
     removed(apiserver)
 
 
 @pytest.fixture
 def token(apiserver: ApiServer, account: str) -> Iterator[str]:
-    """The same, for a test that may leave jobs."""
+    """Yield the ServiceAccount token, and delete the test's jobs afterwards."""
     yield account
     emptied(apiserver)
 
@@ -65,7 +65,7 @@ async def test_both_clients_see_and_change_the_same_job(apiserver: ApiServer, to
 
 @asynccontextmanager
 async def _watch(server: ApiServer) -> AsyncIterator[asyncio.StreamReader]:
-    """kubectl's own watch of v1alpha1, an event a line."""
+    """Watch v1alpha1 with kubectl, and yield a stream with one event per line."""
     process = await asyncio.create_subprocess_exec(
         KUBECTL.path(), "get", OLD_KIND, "--watch", "--output-watch-events", "-o", "json",
         stdout=asyncio.subprocess.PIPE, env={"KUBECONFIG": str(server.kubeconfig), "HOME": "/nonexistent"},
@@ -79,7 +79,7 @@ async def _watch(server: ApiServer) -> AsyncIterator[asyncio.StreamReader]:
 
 
 async def _until(seen: asyncio.StreamReader, wanted: Callable[[dict[str, Any]], bool]) -> dict[str, Any]:
-    """The first event that is wanted."""
+    """Return the first event that matches `wanted`."""
     async with asyncio.timeout(20):
         while line := await seen.readline():
             event: dict[str, Any] = json.loads(line)
@@ -88,7 +88,7 @@ async def _until(seen: asyncio.StreamReader, wanted: Callable[[dict[str, Any]], 
     raise AssertionError("the watch ended")
 
 
-async def test_kubeedges_manifests_apply_unchanged_in_both_versions_and_again(apiserver: ApiServer, token: str) -> None:
+async def test_kubeedge_manifests_apply_repeatedly_in_both_versions(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
         for name in (
             "v1alpha1_nodeupgradejob",
@@ -111,7 +111,7 @@ async def test_kubeedges_manifests_apply_unchanged_in_both_versions_and_again(ap
 
 
 def _holds(whole: Any, part: Any) -> bool:
-    """Everything of `part` is in `whole`, which may have more fields."""
+    """Return whether `whole` contains all of `part`. It may have additional fields."""
     if isinstance(part, dict):
         return isinstance(whole, dict) and all(_holds(whole.get(key), value) for key, value in part.items())
     if isinstance(part, list):
@@ -119,7 +119,7 @@ def _holds(whole: Any, part: Any) -> bool:
     return bool(whole == part)
 
 
-async def test_an_abort_cannot_be_taken_back_through_v1alpha1(apiserver: ApiServer, token: str) -> None:
+async def test_abort_cannot_be_undone_through_v1alpha1(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
         assert (await call(apiserver, "POST", JOBS, job("stop", abort=True))).status == 201
         told = (await call(apiserver, "GET", f"{JOBS1}/stop")).json()
@@ -146,7 +146,7 @@ BAD: tuple[tuple[dict[str, Any], str], ...] = (
 )
 
 
-async def test_v1alpha1_is_judged_by_its_own_schema_with_the_same_sentences(apiserver: ApiServer, token: str) -> None:
+async def test_v1alpha1_schema_gives_same_validation_messages(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
         for fields, said in BAD:
             body = job("bad", "v1alpha1", **fields)
@@ -155,9 +155,7 @@ async def test_v1alpha1_is_judged_by_its_own_schema_with_the_same_sentences(apis
             assert said in refusal.json()["message"]
 
 
-async def test_with_the_webhook_down_our_controllers_version_works_and_v1alpha1_comes_back_with_it(
-    apiserver: ApiServer, token: str
-) -> None:
+async def test_only_v1alpha1_is_unavailable_while_webhook_is_down(apiserver: ApiServer, token: str) -> None:
     secrets = Secrets()
     async with webhook(apiserver, token, secrets):
         old = json.dumps(job("old", "v1alpha1"))
@@ -208,8 +206,8 @@ async def test_columns_of_v1alpha1(apiserver: ApiServer, token: str) -> None:
         assert table[1].split()[:3] == ["one", "v1.23.1", "completed"]
 
 
-def test_kubectl_explain_knows_every_field_of_both_versions(apiserver: ApiServer, token: str) -> None:
-    """What kubectl explain prints is in the server's OpenAPI documents."""
+def test_kubectl_explain_describes_every_field_of_both_versions(apiserver: ApiServer, token: str) -> None:
+    """The test reads the server's OpenAPI documents, which are what kubectl explain prints."""
     for version, ours in (("v1alpha2", schema()), ("v1alpha1", schema_v1alpha1())):
         path = f"/openapi/v3/apis/operations.kubeedge.io/{version}"
         wait_until(lambda: apiserver.request("GET", path).status == 200, 20, f"the document at {path}")  # noqa: B023
@@ -219,7 +217,7 @@ def test_kubectl_explain_knows_every_field_of_both_versions(apiserver: ApiServer
         assert len(fields) > 40
         told = {where: one.get("description") for where, one in every(served)}
         for where, description in fields:
-            if not where.startswith((".apiVersion", ".kind")):  # the server has its own words for these two
+            if not where.startswith((".apiVersion", ".kind")):  # the server supplies these two descriptions
                 assert told[where] == description
     text = " ".join(
         apiserver.kubectl(

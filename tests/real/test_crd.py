@@ -1,4 +1,4 @@
-"""The CRD on a real kube-apiserver, with no webhook: what it takes, and in which words it refuses."""
+"""What the CRD accepts and rejects on a real kube-apiserver without the webhook, and with which messages."""
 
 import json
 import re
@@ -44,7 +44,7 @@ def server(apiserver: ApiServer) -> ApiServer:
 
 @pytest.fixture
 def jobs(server: ApiServer) -> Iterator[ApiServer]:
-    """The same, without any job before and after."""
+    """The API server with the CRD. All jobs are deleted before and after the test."""
     yield server
     server.request("DELETE", JOBS)
     for item in server.request("GET", JOBS).json()["items"]:
@@ -55,7 +55,7 @@ def jobs(server: ApiServer) -> Iterator[ApiServer]:
 
 
 def job(**fields: Any) -> dict[str, Any]:
-    """A good job, but for `fields` (None takes one away; NULL stays null)."""
+    """Return a valid job with `fields` overridden. None removes a field, and NULL sets it to null."""
     spec = {"version": "v1.23.1", "nodeNames": ["edge-a"], **fields}
     spec = {key: (None if value is NULL else value) for key, value in spec.items() if value is not None}
     return {
@@ -69,7 +69,7 @@ def job(**fields: Any) -> dict[str, Any]:
 NULL = object()
 
 
-def test_no_violation_of_structure_and_no_cost_is_reported(server: ApiServer) -> None:
+def test_crd_has_no_structural_or_cost_violations(server: ApiServer) -> None:
     found = json.loads(server.kubectl("get", "crd", "nodeupgradejobs.operations.kubeedge.io", "-o", "json"))
     conditions = {one["type"]: one["status"] for one in found["status"]["conditions"]}
     assert conditions["Established"] == conditions["NamesAccepted"] == "True"
@@ -85,7 +85,7 @@ def test_the_examples_apply_under_strict_validation(jobs: ApiServer, path: Path)
 
 
 @pytest.mark.parametrize("name", ["cr_v1alpha2_nodeupgradejob_failure", "cr_v1alpha2_nodeupgradejob_in_progress"])
-def test_what_kubeedge_wrote_applies_unchanged_its_status_too(jobs: ApiServer, name: str) -> None:
+def test_kubeedge_jobs_and_statuses_apply_unchanged(jobs: ApiServer, name: str) -> None:
     written = vector(name)
     jobs.kubectl("apply", "--validate=strict", "-f", "-", stdin=json.dumps(written))
     status = jobs.request(
@@ -99,7 +99,7 @@ def test_what_kubeedge_wrote_applies_unchanged_its_status_too(jobs: ApiServer, n
         assert (now["attempt"], now["revision"]) == (0, 0)
 
 
-def test_every_state_of_a_job_that_kubeedge_went_through_can_be_stored(jobs: ApiServer) -> None:
+def test_every_recorded_kubeedge_job_state_can_be_stored(jobs: ApiServer) -> None:
     for _, _, _, part, state in vector("captured_nodeupgradejob_status_history"):
         meta = {"name": "j1", "finalizers": state["metadata"].get("finalizers", [])}
         if part is None and jobs.request("GET", f"{JOBS}/j1").status == 404:
@@ -137,7 +137,7 @@ GOOD: list[dict[str, Any]] = [
 
 
 @pytest.mark.parametrize("fields", GOOD, ids=[f"{'-'.join(fields)}-{n}" for n, fields in enumerate(GOOD)])
-def test_a_good_job_is_taken(jobs: ApiServer, fields: dict[str, Any]) -> None:
+def test_valid_job_is_accepted(jobs: ApiServer, fields: dict[str, Any]) -> None:
     answer = jobs.request("POST", JOBS, job(**fields))
     assert answer.status == 201, answer.body
 
@@ -181,7 +181,7 @@ BAD: list[tuple[dict[str, Any], str, str]] = [
 
 
 @pytest.mark.parametrize(("fields", "where", "said"), BAD, ids=[f"{where}-{n}" for n, (_, where, _) in enumerate(BAD)])
-def test_a_bad_job_is_refused_with_its_sentence_by_the_server_alone(
+def test_invalid_job_is_rejected_with_its_message(
     jobs: ApiServer, fields: dict[str, Any], where: str, said: str
 ) -> None:
     refusal = jobs.request("POST", JOBS, job(**fields))
@@ -190,7 +190,7 @@ def test_a_bad_job_is_refused_with_its_sentence_by_the_server_alone(
     assert said in causes[where], causes
 
 
-def test_a_name_must_leave_room_for_the_names_of_its_events(jobs: ApiServer) -> None:
+def test_name_length_leaves_room_for_event_names(jobs: ApiServer) -> None:
     assert jobs.request("POST", f"{JOBS}?dryRun=All", job() | {"metadata": {"name": "x" * 200}}).status == 201
     refusal = jobs.request("POST", f"{JOBS}?dryRun=All", job() | {"metadata": {"name": "x" * 201}})
     assert refusal.status == 422
@@ -207,7 +207,7 @@ def test_an_unknown_field_is_refused_by_strict_validation(jobs: ApiServer) -> No
     assert 'unknown field "spec.timeoutSecondsOnEachNode"' in done.stderr
 
 
-def test_the_refusal_that_a_person_sees_reads_like_sentences(jobs: ApiServer) -> None:
+def test_rejection_message_is_readable(jobs: ApiServer) -> None:
     bad = job(version="latest", labelSelector={"matchLabels": {"a": "b"}})
     done = jobs.kubectl_result("apply", "-f", "-", stdin=json.dumps(bad))
     assert done.returncode == 1
@@ -248,7 +248,7 @@ CHANGES: list[tuple[dict[str, Any], dict[str, Any], str, str]] = [
 
 
 def merge(jobs: ApiServer, fields: dict[str, Any]) -> Any:
-    """A merge patch of the spec; NULL stays null where PUT would keep it."""
+    """Send a merge patch of the spec. NULL is sent as null wherever a PUT would keep it."""
     if any(value is NULL for value in fields.values()):
         current = jobs.request("GET", f"{JOBS}/one").json()
         current["spec"] |= {key: None if value is NULL else value for key, value in fields.items()}
@@ -259,7 +259,7 @@ def merge(jobs: ApiServer, fields: dict[str, Any]) -> Any:
 @pytest.mark.parametrize(
     ("born", "change", "where", "said"), CHANGES, ids=[f"{c[2]}-{n}" for n, c in enumerate(CHANGES)]
 )
-def test_what_may_not_change_is_refused_at_its_field(
+def test_change_to_immutable_field_is_rejected_at_that_field(
     jobs: ApiServer, born: dict[str, Any], change: dict[str, Any], where: str, said: str
 ) -> None:
     assert jobs.request("POST", JOBS, job(**born)).status == 201
@@ -269,7 +269,7 @@ def test_what_may_not_change_is_refused_at_its_field(
     assert [(cause["field"], without_value(cause["message"])) for cause in causes] == [(where, said)]
 
 
-def test_what_may_change_changes_and_retry_only_grows(jobs: ApiServer) -> None:
+def test_mutable_fields_can_change_and_retry_only_increases(jobs: ApiServer) -> None:
     assert jobs.request("POST", JOBS, job()).status == 201
     for change in ({"suspend": True}, {"retry": 1}, {"suspend": False, "retry": 4}):
         assert merge(jobs, change).status == 200
@@ -281,8 +281,8 @@ def test_what_may_change_changes_and_retry_only_grows(jobs: ApiServer) -> None:
 @pytest.mark.parametrize(
     "was", [{}, {"imageDigestGatter": NULL}, {"nodeNames": [], "labelSelector": {}, "checkItems": []}]
 )
-def test_a_go_client_that_writes_the_object_back_changes_nothing(jobs: ApiServer, was: dict[str, Any]) -> None:
-    """Go sends a null for imageDigestGatter where there is none, and no empty lists at all (spec/kubeedge.md 1.2)."""
+def test_go_client_round_trip_changes_nothing(jobs: ApiServer, was: dict[str, Any]) -> None:
+    """A Go client sends null for an unset imageDigestGatter, and omits empty lists."""
     stored = jobs.request("POST", JOBS, job(**was)).json()
     stored["spec"] = {key: value for key, value in stored["spec"].items() if value != []} | {"imageDigestGatter": None}
     stored["metadata"]["finalizers"] = ["kubeedge.io/nodeupgradejob-controller"]
@@ -290,8 +290,8 @@ def test_a_go_client_that_writes_the_object_back_changes_nothing(jobs: ApiServer
     assert answer.status == 200, answer.body
 
 
-def test_metadata_of_a_job_that_was_stored_before_our_rules_can_still_change(jobs: ApiServer) -> None:
-    """KubeEdge's CRD had no rules: such an object must be able to lose its finalizer."""
+def test_metadata_of_job_stored_before_the_rules_can_change(jobs: ApiServer) -> None:
+    """KubeEdge's CRD has no validation rules. It must remain possible to remove the finalizer of such a job."""
     crd = json.loads(jobs.kubectl("get", "crd", "nodeupgradejobs.operations.kubeedge.io", "-o", "json"))
     loose = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     path = "/spec/versions/0/schema/openAPIV3Schema"
@@ -340,7 +340,7 @@ def test_columns_short_name_and_category(jobs: ApiServer) -> None:
     assert "for edge-a" in wide[1]
 
 
-def test_kubectl_explain_tells_meaning_unit_and_default(server: ApiServer) -> None:
+def test_kubectl_explain_shows_meaning_unit_and_default(server: ApiServer) -> None:
     told = " ".join(server.kubectl("explain", "nuj.spec.failureTolerate").split())
     assert "FIELD: failureTolerate <string>" in told
     assert "a ratio from 0 to 1 such as 0.1, or a percentage such as 10%" in told

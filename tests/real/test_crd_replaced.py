@@ -1,4 +1,4 @@
-"""Our CRD is applied over an installed one with the documented commands, and the cloud converts jobs afterwards."""
+"""The documented commands apply Beehive's CRD over an installed one, and the cloud converts jobs afterwards."""
 
 import os
 import re
@@ -55,7 +55,7 @@ def cloud(own_apiserver, tmp_path):
 
 
 def install_older_crd(server):
-    """Creates the CRD with another schema than today's, owned by another field manager, as Helm leaves it."""
+    """Create the CRD with an older schema and another field manager, as Helm leaves it."""
     older = yaml.safe_load((TOP / "configs/crd/nodeupgradejobs.yaml").read_text())
     older["spec"]["versions"][0]["additionalPrinterColumns"].pop()
     assert server.request("POST", DEFINITION.rpartition("/")[0] + "?fieldManager=helm", older).status == 201

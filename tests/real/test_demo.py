@@ -1,4 +1,4 @@
-"""`beehive demo` as a newcomer runs it: what it prints is true, and nothing is left behind."""
+"""`beehive demo`, run as a new user would: its output is accurate, and it leaves nothing behind."""
 
 import json
 import signal
@@ -14,7 +14,7 @@ PROGRAM = Path(sys.executable).with_name("beehive")
 
 
 def demo(*arguments: str, directory: Path) -> subprocess.CompletedProcess[str]:
-    """Run it with its own temporary folder."""
+    """Run the demo with its own temporary directory."""
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(directory), "TMPDIR": str(directory), "LANG": "C.UTF-8"}
     return subprocess.run(
         (PROGRAM, "demo", *arguments), capture_output=True, text=True, timeout=110, check=False, env=environment
@@ -22,7 +22,7 @@ def demo(*arguments: str, directory: Path) -> subprocess.CompletedProcess[str]:
 
 
 def left_behind(directory: Path) -> list[str]:
-    """Processes whose command line names the demo's folder."""
+    """Return the processes whose command line contains the demo's directory."""
     marked = str(directory).encode()
     return [entry.name for entry in Path("/proc").iterdir() if entry.name.isdigit() and marked in _command_line(entry)]
 
@@ -34,7 +34,7 @@ def _command_line(entry: Path) -> bytes:
         return b""
 
 
-def test_rollout_has_three_kinds_of_outcome_and_the_versions_agree(tmp_path: Path) -> None:
+def test_rollout_has_three_outcomes_and_matching_versions(tmp_path: Path) -> None:
     done = demo("--json", directory=tmp_path)
     assert done.returncode == 0, done.stderr
     told = json.loads(done.stdout)
@@ -65,7 +65,7 @@ NOTES = {"powercut": "its power was cut", "offline": "it was away, and came back
 
 
 @pytest.mark.parametrize("scene", list(TOLD))
-def test_a_scene_ends_as_told(tmp_path: Path, scene: str) -> None:
+def test_scenario_ends_as_described(tmp_path: Path, scene: str) -> None:
     done = demo("--json", "--scene", scene, directory=tmp_path)
     assert done.returncode == 0, done.stderr
     told = json.loads(done.stdout)
@@ -89,7 +89,7 @@ def test_a_bad_rollout_stops_itself(tmp_path: Path) -> None:
     assert left_behind(tmp_path) == []
 
 
-def test_an_aborted_job_leaves_the_hosts_alone_that_had_not_begun(tmp_path: Path) -> None:
+def test_abort_leaves_unstarted_hosts_unchanged(tmp_path: Path) -> None:
     done = demo("--scene", "abort", directory=tmp_path)
     assert done.returncode == 0, done.stderr
     assert "Job demo is Failure (Aborted)." in done.stdout
@@ -99,7 +99,7 @@ def test_an_aborted_job_leaves_the_hosts_alone_that_had_not_begun(tmp_path: Path
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_a_person_who_stops_it_leaves_nothing_behind(tmp_path: Path, number: signal.Signals) -> None:
+def test_interrupted_demo_leaves_nothing_behind(tmp_path: Path, number: signal.Signals) -> None:
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path), "TMPDIR": str(tmp_path), "LANG": "C.UTF-8"}
     with subprocess.Popen(
         (PROGRAM, "demo"), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=environment
@@ -116,9 +116,9 @@ def test_a_person_who_stops_it_leaves_nothing_behind(tmp_path: Path, number: sig
     assert left_behind(tmp_path) == []
 
 
-def test_kept_running_it_answers_kubectl(tmp_path: Path) -> None:
+def test_demo_that_keeps_running_serves_kubectl(tmp_path: Path) -> None:
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path), "TMPDIR": str(tmp_path), "LANG": "C.UTF-8"}
-    as_in_a_script = ("env", "--ignore-signal=INT")  # for what it starts in the background
+    as_in_a_script = ("env", "--ignore-signal=INT")  # as a script does for background commands
     with subprocess.Popen(
         (*as_in_a_script, PROGRAM, "demo", "--keep"), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True,
         env=environment,

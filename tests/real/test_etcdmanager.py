@@ -1,4 +1,4 @@
-"""etcdmanager on the bus beside a real cluster with mutual TLS: what it writes, and how often."""
+"""What etcdmanager writes, and how often, when it runs on the bus against a real cluster with mutual TLS."""
 
 from beehive.config import Duration
 from beehive.environment import Environment
@@ -21,7 +21,7 @@ async def begin(peers: Peers) -> ApiSide:
 
 
 async def judged(peers: Peers, node: str, reason: str) -> str:
-    """Wait until this reason was written for the Node; the message."""
+    """Wait until the Node's condition is written with this reason, and return its message."""
     while True:
         said = await peers.heard(PatchNodeCondition)
         if (said.name, said.condition.reason) == (f"node-of-{node}", reason):
@@ -29,13 +29,13 @@ async def judged(peers: Peers, node: str, reason: str) -> str:
 
 
 async def stale(peers: Peers) -> str:
-    """The next verdict that says that nobody sees the cluster."""
+    """Wait for the next evaluation which says that the cluster is unreachable."""
     while "nobody" not in (reason := (await peers.heard(MembershipJudged)).reason):
         pass
     return reason
 
 
-async def test_every_state_is_told_apart_and_written_once(etcd_cluster: EtcdCluster) -> None:
+async def test_each_state_is_distinguished_and_written_once(etcd_cluster: EtcdCluster) -> None:
     learner = etcd_cluster.add_learner("server-4")
     etcd_cluster.wait_healthy(learner)
     learner.process.pause()
@@ -59,7 +59,7 @@ async def test_every_state_is_told_apart_and_written_once(etcd_cluster: EtcdClus
         assert module.counters["promote_done"] == 1
 
 
-async def test_a_hung_member_spoils_only_its_own_verdict_and_is_healthy_again_afterwards(
+async def test_hung_member_affects_only_its_own_condition_and_recovers(
     etcd_cluster: EtcdCluster,
 ) -> None:
     async with alone(EtcdManager(config(etcd_cluster), Environment())) as peers:
@@ -77,7 +77,7 @@ async def test_a_hung_member_spoils_only_its_own_verdict_and_is_healthy_again_af
         await judged(peers, "server-3", "MemberNotLearner")
 
 
-async def test_without_a_quorum_nobody_is_called_a_voter_and_without_any_member_nobody_is_believed(
+async def test_conditions_become_unknown_without_quorum_or_reachable_member(
     etcd_cluster: EtcdCluster,
 ) -> None:
     async with alone(EtcdManager(config(etcd_cluster, period=Duration(0.5)), Environment())) as peers:

@@ -1,4 +1,4 @@
-"""Real members, mutual TLS, and everything that can happen to them: what is said, and what is ordered, pass by pass."""
+"""The evaluation and membership changes of each cycle, when real members with mutual TLS join, hang or fail."""
 
 import time
 
@@ -18,7 +18,7 @@ THREE = ("server-1", "server-2", "server-3")
 
 
 async def alarm(cluster: EtcdCluster, kind: int, member_id: int) -> None:
-    """Raise it, as a member whose disk is full would."""
+    """Raise an alarm, as a member with a full disk would."""
     channels = Channels(config(cluster))
     request = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=member_id, alarm=kind)
     leader = cluster.leader()
@@ -27,7 +27,7 @@ async def alarm(cluster: EtcdCluster, kind: int, member_id: int) -> None:
     await channels.close()
 
 
-async def test_a_learner_that_caught_up_votes_in_the_same_pass(etcd_cluster: EtcdCluster) -> None:
+async def test_caught_up_learner_becomes_voter_in_same_cycle(etcd_cluster: EtcdCluster) -> None:
     async with watching(etcd_cluster) as watch:
         first = await watch.one_pass()
         assert reasons(first, *THREE) == [VOTES] * 3
@@ -44,7 +44,7 @@ async def test_a_learner_that_caught_up_votes_in_the_same_pass(etcd_cluster: Etc
         assert '"name":"server-4"' in etcd_cluster.ctl("get", "k3s/etcd/learnerProgress")
 
 
-async def test_a_learner_that_hangs_is_evicted_after_five_minutes_but_never_without_a_live_majority(
+async def test_hung_learner_is_evicted_after_five_minutes_only_with_quorum(
     etcd_cluster: EtcdCluster,
 ) -> None:
     learner = etcd_cluster.add_learner("server-4")
@@ -74,14 +74,14 @@ async def test_a_learner_that_hangs_is_evicted_after_five_minutes_but_never_with
         assert "panic" not in learner.process.tail(20_000)
 
 
-async def test_the_leader_dies_and_another_one_is_found(etcd_cluster: EtcdCluster) -> None:
+async def test_new_leader_is_found_after_leader_dies(etcd_cluster: EtcdCluster) -> None:
     async with watching(etcd_cluster) as watch:
         first = await watch.one_pass()
         leader = etcd_cluster.leader()
         assert leader is not None
         leader.process.kill()
         now = await watch.one_pass()
-        # The others name the dead one until their election: that is no quorum to act by either.
+        # Until the election, the others still name the dead leader. That does not count as a quorum.
         assert not now.verdict.facts.has_quorum or now.verdict.facts.leader != first.verdict.facts.leader
         later = await watch.until(lambda result: result.verdict.facts.has_quorum)
         assert later.verdict.facts.term > first.verdict.facts.term
@@ -93,7 +93,7 @@ async def test_the_leader_dies_and_another_one_is_found(etcd_cluster: EtcdCluste
         assert reasons(await watch.until(lambda result: not result.verdict.memory.silent), *THREE) == [VOTES] * 3
 
 
-async def test_a_hung_member_costs_the_time_of_one_probe_and_only_its_own_standing(etcd_cluster: EtcdCluster) -> None:
+async def test_hung_member_costs_one_probe_timeout_and_affects_only_itself(etcd_cluster: EtcdCluster) -> None:
     hung = follower(etcd_cluster)
     async with watching(etcd_cluster) as watch:
         await watch.one_pass()
@@ -127,7 +127,7 @@ async def test_the_quorum_is_lost_and_regained(etcd_cluster: EtcdCluster) -> Non
         assert watch.orders == []
 
 
-async def test_alarms_belong_to_the_member_that_they_name(etcd_cluster: EtcdCluster) -> None:
+async def test_alarm_is_attributed_to_the_member_it_names(etcd_cluster: EtcdCluster) -> None:
     await alarm(etcd_cluster, rpc.NOSPACE, id_of(etcd_cluster, "server-2"))
     await alarm(etcd_cluster, rpc.CORRUPT, id_of(etcd_cluster, "server-3"))
     await alarm(etcd_cluster, rpc.NOSPACE, 77)
@@ -138,10 +138,10 @@ async def test_alarms_belong_to_the_member_that_they_name(etcd_cluster: EtcdClus
         assert standing(result, "server-3").message == "etcd member has status errors: alarm CORRUPT"
         assert result.verdict.quorum.why_not_add.startswith("alarm ")
         index = result.verdict.facts.index
-        assert (await watch.one_pass()).verdict.facts.index == index  # no Alarm GET: that would be a raft write
+        assert (await watch.one_pass()).verdict.facts.index == index  # an Alarm GET would be a Raft write
 
 
-async def test_a_wrong_place_to_ask_the_leader_is_named_while_somebody_would_be_told(etcd_cluster: EtcdCluster) -> None:
+async def test_wrong_http_url_is_reported_only_when_needed(etcd_cluster: EtcdCluster) -> None:
     hung = follower(etcd_cluster)
     closed = f"https://127.0.0.1:{free_ports(1)[0]}"
     async with watching(etcd_cluster, http_url=closed) as watch:
@@ -153,7 +153,7 @@ async def test_a_wrong_place_to_ask_the_leader_is_named_while_somebody_would_be_
         hung.process.resume()
 
 
-async def test_ghosts_strangers_and_namesakes(etcd_cluster: EtcdCluster) -> None:
+async def test_orphans_non_members_and_duplicate_names(etcd_cluster: EtcdCluster) -> None:
     async with watching(etcd_cluster) as watch:
         watch.named = ["server-1", "nobody"]
         result = await watch.one_pass()
@@ -169,7 +169,7 @@ async def test_ghosts_strangers_and_namesakes(etcd_cluster: EtcdCluster) -> None
 
 
 @pytest.mark.usefixtures("_programs")
-async def test_a_pass_over_five_members_is_cheap(tmp_path_factory: pytest.TempPathFactory) -> None:
+async def test_cycle_over_five_members_is_cheap(tmp_path_factory: pytest.TempPathFactory) -> None:
     cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "five", 5)
     try:
         async with watching(cluster) as watch:

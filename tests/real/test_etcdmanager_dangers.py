@@ -1,4 +1,4 @@
-"""What crashes members or clusters (spec/k3s-etcd.md 12b.3), tried on real etcd: none of it happens through us."""
+"""etcdmanager avoids the operations that can crash a real etcd member or break a cluster."""
 
 import shutil
 from collections.abc import Iterator
@@ -20,20 +20,20 @@ from tests.real.throttle import Throttle
 from tests.real.watching import Watch, config, follower, id_of, reasons, standing, watching
 
 SNAPSHOTS = ("--snapshot-count=20", "--snapshot-catchup-entries=5")
-"""So that a new learner gets a snapshot instead of the log."""
+"""These flags make a new learner receive a snapshot instead of the log."""
 VOTES = "MemberNotLearner"
 
 
 @pytest.fixture
 def one_voter(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
-    """A cluster of one, that sends snapshots early."""
+    """A single-member cluster that sends snapshots early."""
     cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "one", 1, flags=SNAPSHOTS)
     yield cluster
     cluster.remove()
 
 
 async def put(cluster: EtcdCluster, times: int, size: int) -> None:
-    """So many entries of so many bytes."""
+    """Write `times` entries of `size` bytes each."""
     channels = Channels(config(cluster))
     for number in range(times):
         request = rpc.PutRequest(key=b"filler-%d" % number, value=b"x" * size)
@@ -42,11 +42,11 @@ async def put(cluster: EtcdCluster, times: int, size: int) -> None:
 
 
 def removed(result: Result) -> bool:
-    """etcd itself refuses (`unhealthy cluster`) until its peers were connected for 5 s."""
+    """Return whether a removal succeeded. etcd says `unhealthy cluster` until its peers have been connected for 5 s."""
     return isinstance(result.order, Remove) and result.outcome == Outcome("done")
 
 
-async def test_nobody_asks_a_removed_member_for_its_status_also_not_the_leader(etcd_cluster: EtcdCluster) -> None:
+async def test_removed_follower_or_leader_is_not_probed(etcd_cluster: EtcdCluster) -> None:
     leader = etcd_cluster.leader()
     assert leader is not None
     async with watching(etcd_cluster) as watch:
@@ -67,8 +67,8 @@ async def test_nobody_asks_a_removed_member_for_its_status_also_not_the_leader(e
         assert "failed to find local ID" not in leader.process.tail(50_000)
 
 
-async def test_a_healthy_voter_is_not_removed_beside_a_hung_one(etcd_cluster: EtcdCluster) -> None:
-    """etcd 3.6 itself would do it: it takes a hung peer for an active one."""
+async def test_healthy_voter_is_not_removed_while_another_hangs(etcd_cluster: EtcdCluster) -> None:
+    """etcd 3.6 would allow the removal, because it counts a hung peer as active."""
     hung = follower(etcd_cluster)
     healthy = next(one for one in etcd_cluster.members if one not in (hung, etcd_cluster.leader()))
     hung.process.pause()
@@ -83,8 +83,8 @@ async def test_a_healthy_voter_is_not_removed_beside_a_hung_one(etcd_cluster: Et
 
 
 @pytest.mark.usefixtures("_programs")
-async def test_two_voters_with_one_dead_get_no_order(tmp_path_factory: pytest.TempPathFactory) -> None:
-    """The order would hang, and be carried out when the dead one comes back, which would be thrown out."""
+async def test_no_removal_with_one_of_two_voters_dead(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """The request would hang, and would remove the dead member as soon as it came back."""
     cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "two", 2)
     try:
         dead = follower(cluster)
@@ -103,7 +103,7 @@ async def test_two_voters_with_one_dead_get_no_order(tmp_path_factory: pytest.Te
         cluster.remove()
 
 
-async def test_an_order_whose_leader_falls_silent_is_listed_again_not_sent_again(
+async def test_unanswered_change_is_checked_instead_of_resent(
     etcd_cluster: EtcdCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(changes_under_test, "DEADLINE", 1.5)
@@ -125,7 +125,7 @@ async def test_an_order_whose_leader_falls_silent_is_listed_again_not_sent_again
         assert isinstance(result.order, Remove)
         assert result.outcome is not None
         assert result.outcome.kind == "unknown"
-        # With the leader hung, nothing may be removed any more: of two voters that answer both are needed.
+        # While the leader hangs, both responding voters are needed, so no member may be removed.
         later = await watch.until(lambda result: result.seen.fenced and result.verdict.facts.has_quorum)
         assert later.verdict.memory.leaving == frozenset()
         assert list(later.verdict.wishes.refused) == [f"node-of-{victim.name}"]
@@ -137,7 +137,7 @@ async def test_an_order_whose_leader_falls_silent_is_listed_again_not_sent_again
         assert "panic" not in victim.process.tail(50_000)
 
 
-async def test_a_learner_that_is_removed_while_it_is_promoted_is_gone_and_nothing_more(
+async def test_learner_removed_during_promotion_is_treated_as_gone(
     one_voter: EtcdCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     send = Changes.carry_out
@@ -158,8 +158,8 @@ async def test_a_learner_that_is_removed_while_it_is_promoted_is_gone_and_nothin
         assert len(watch.orders) == 1
 
 
-async def test_a_learner_that_joins_an_idle_cluster_by_a_snapshot_is_freed(one_voter: EtcdCluster) -> None:
-    """It would hang until something is committed; the record of its progress is what is committed."""
+async def test_learner_joining_idle_cluster_by_snapshot_is_unblocked(one_voter: EtcdCluster) -> None:
+    """The learner hangs until something is committed. Writing the progress record provides that commit."""
     await put(one_voter, 100, 10)
     learner = one_voter.add_learner("server-2")
     async with watching(one_voter) as watch:
@@ -169,7 +169,7 @@ async def test_a_learner_that_joins_an_idle_cluster_by_a_snapshot_is_freed(one_v
         one_voter.wait_healthy(learner)
 
 
-async def test_a_long_snapshot_is_not_evicted(one_voter: EtcdCluster) -> None:
+async def test_learner_receiving_long_snapshot_is_not_evicted(one_voter: EtcdCluster) -> None:
     await put(one_voter, 60, 200_000)
     throttle = Throttle(rate=3_000_000)
     try:
@@ -192,7 +192,7 @@ async def test_a_long_snapshot_is_not_evicted(one_voter: EtcdCluster) -> None:
         throttle.close()
 
 
-async def test_two_observers_at_once_promote_once(one_voter: EtcdCluster) -> None:
+async def test_concurrent_observers_promote_once(one_voter: EtcdCluster) -> None:
     learner = one_voter.add_learner("server-2")
     one_voter.wait_healthy(learner)
     async with watching(one_voter) as first, watching(one_voter) as second:
@@ -210,8 +210,8 @@ async def _evicted(watch: Watch) -> Evict:
 
 
 @pytest.mark.usefixtures("_programs")
-async def test_an_old_etcd_is_handled_alike(tmp_path_factory: pytest.TempPathFactory) -> None:
-    """etcd 3.4.23 answers a linearizable list locally, and does not say whose a CORRUPT is."""
+async def test_etcd_3_4_is_supported(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """etcd 3.4.23 serves a linearizable member list locally, and does not say which member a CORRUPT alarm is for."""
     program = shutil.which("etcd")
     assert program is not None, "apt-get install etcd-server"
     cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "old", 1, program)
@@ -238,8 +238,8 @@ async def test_an_old_etcd_is_handled_alike(tmp_path_factory: pytest.TempPathFac
         cluster.remove()
 
 
-async def test_a_dead_learner_of_one_voter_is_evicted_and_never_promoted(one_voter: EtcdCluster) -> None:
-    """etcd would promote it, for it had caught up, and lose its leader at once."""
+async def test_dead_learner_of_single_voter_is_evicted_and_never_promoted(one_voter: EtcdCluster) -> None:
+    """etcd would promote the learner because it had caught up, and would immediately lose its leader."""
     learner = one_voter.add_learner("server-2")
     one_voter.wait_healthy(learner)
     learner.process.kill()
@@ -250,7 +250,7 @@ async def test_a_dead_learner_of_one_voter_is_evicted_and_never_promoted(one_vot
         assert (await watch.one_pass()).verdict.quorum.why_not_add == ""
 
 
-async def test_one_that_never_starts_has_no_name_and_is_evicted_too(one_voter: EtcdCluster) -> None:
+async def test_unstarted_learner_has_no_name_and_is_evicted(one_voter: EtcdCluster) -> None:
     learner = one_voter.add_learner("server-2")
     learner.process.kill()
     async with watching(one_voter) as watch:

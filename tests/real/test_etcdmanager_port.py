@@ -1,4 +1,4 @@
-"""The port to etcd: endpoints, certificates, addresses; every fault named in a sentence, none fatal."""
+"""The etcd client's endpoints, certificates and addresses. Each fault gets a clear message, and none is fatal."""
 
 import asyncio
 import datetime
@@ -22,7 +22,7 @@ from tests.real.watching import config, follower
 
 @pytest.fixture(scope="module")
 def cluster(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
-    """Three members that these tests only look at."""
+    """Three members that these tests do not modify."""
     made = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "port")
     yield made
     made.remove()
@@ -52,7 +52,7 @@ async def test_every_member_is_probed_at_its_own_address(cluster: EtcdCluster) -
     assert seen.cluster_id
 
 
-async def test_one_good_endpoint_is_enough_and_the_others_are_named(
+async def test_one_working_endpoint_suffices_and_failing_ones_are_reported(
     cluster: EtcdCluster, tmp_path: Path
 ) -> None:  # fmt: skip
     good = cluster.members[0].client_url
@@ -74,15 +74,15 @@ async def test_one_good_endpoint_is_enough_and_the_others_are_named(
     assert len(seen.members) == 3
 
 
-async def test_a_learners_endpoint_is_not_asked_for_the_list_in_vain(cluster: EtcdCluster) -> None:
-    """One that is no etcd at all, here: the peer port, which speaks TLS and HTTP."""
+async def test_endpoint_that_is_not_a_client_url_gets_short_error(cluster: EtcdCluster) -> None:
+    """The endpoint is a peer port, which speaks TLS and HTTP but not the client API."""
     peer = cluster.members[0].peer_url
     seen = await look(config(cluster, endpoints=(peer, cluster.members[1].client_url)))
     assert list(seen.endpoint_troubles) == [peer]
     assert len(seen.endpoint_troubles[peer]) < 300
 
 
-async def test_when_all_configured_endpoints_die_the_known_members_are_asked(etcd_cluster: EtcdCluster) -> None:
+async def test_known_members_are_used_when_all_endpoints_fail(etcd_cluster: EtcdCluster) -> None:
     only = follower(etcd_cluster)
     etcd = Etcd(config(etcd_cluster, endpoints=(only.client_url,)))
     try:
@@ -100,7 +100,7 @@ async def test_when_all_configured_endpoints_die_the_known_members_are_asked(etc
 
 
 async def test_over_ipv6(cluster: EtcdCluster) -> None:
-    """A relay on ::1: the members listen on IPv4."""
+    """The members listen on IPv4, so the test puts a relay on ::1."""
     port = int(cluster.members[0].client_url.rpartition(":")[2])
     relay = Throttle(1e9, "::1")
     try:
@@ -112,14 +112,14 @@ async def test_over_ipv6(cluster: EtcdCluster) -> None:
 
 
 def other_ca(cluster: EtcdCluster, folder: Path) -> Identity:
-    """Members are judged by a CA that did not issue their certificates."""
+    """Return an identity that trusts a CA which did not issue the members' certificates."""
     file = folder / "other-ca.pem"
     trustme.CA().cert_pem.write_to_path(str(file))
     return replace(cluster.client, ca=file)
 
 
 def expired(cluster: EtcdCluster, folder: Path) -> Identity:
-    """Of the right CA, and of yesterday."""
+    """Return an identity from the correct CA that has expired."""
     yesterday = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=1)
     leaf = cluster.authority.issue_cert("127.0.0.1", not_after=yesterday)
     leaf.cert_chain_pems[0].write_to_path(str(folder / "old.pem"))
@@ -127,7 +127,7 @@ def expired(cluster: EtcdCluster, folder: Path) -> Identity:
     return Identity(cluster.client.ca, folder / "old.pem", folder / "old-key.pem")
 
 
-async def test_faults_of_certificates_have_their_own_names(cluster: EtcdCluster, tmp_path: Path) -> None:
+async def test_certificate_faults_have_distinct_messages(cluster: EtcdCluster, tmp_path: Path) -> None:
     only = {"endpoints": (cluster.members[0].client_url,)}
     cases = {
         "it does not know the CA of our client certificate": config(cluster, cluster.stranger, **only),
@@ -143,7 +143,7 @@ async def test_faults_of_certificates_have_their_own_names(cluster: EtcdCluster,
         assert await trouble(made) == f"{only['endpoints'][0]}: {sentence}"
 
 
-async def test_a_file_that_is_missing_or_no_certificate_is_named(cluster: EtcdCluster, tmp_path: Path) -> None:
+async def test_missing_or_invalid_certificate_file_is_reported(cluster: EtcdCluster, tmp_path: Path) -> None:
     only = {"endpoints": (cluster.members[0].client_url,)}
     missing = await trouble(config(cluster, replace(cluster.client, key=tmp_path / "none.pem"), **only))
     assert f"{tmp_path}/none.pem: No such file or directory; etcdmanager cannot talk TLS without it" in missing
@@ -153,9 +153,7 @@ async def test_a_file_that_is_missing_or_no_certificate_is_named(cluster: EtcdCl
     assert "are not certificates and key that belong together" in garbage
 
 
-async def test_certificates_that_are_replaced_in_place_count_from_the_next_pass(
-    cluster: EtcdCluster, tmp_path: Path
-) -> None:
+async def test_replaced_certificates_are_used_in_next_cycle(cluster: EtcdCluster, tmp_path: Path) -> None:
     files = [tmp_path / name for name in ("ca.pem", "cert.pem", "key.pem")]
 
     def put(identity: Identity) -> None:

@@ -1,5 +1,7 @@
-"""The cloud as a process, between a real kube-apiserver and a real etcd cluster with mutual TLS, under the shipped
-rights: conditions on Nodes, the verdict in its ConfigMap, `beehive etcd status`."""
+"""A cloud process with the shipped RBAC rules, a real kube-apiserver and a real etcd cluster with mutual TLS.
+
+The test checks the Node conditions, the report in the ConfigMap and `beehive etcd status`.
+"""
 
 import json
 from typing import Any
@@ -8,7 +10,7 @@ from modules.demo.children import wait_until
 from tests.real.etcd_place import EtcdPlace, memory
 
 
-def test_a_learner_joins_a_member_dies_and_everybody_can_see_it(etcd_place: EtcdPlace) -> None:
+def test_learner_join_and_member_failure_are_published(etcd_place: EtcdPlace) -> None:
     cloud = etcd_place.cloud()
     nobody = etcd_place.status()
     assert nobody.returncode == 1

@@ -1,5 +1,4 @@
-"""What happens to members, one thing after the other: the conditions that kube-apiserver then holds, how many writes
-of conditions that cost (as kube-apiserver counts them), and how many orders to etcd."""
+"""Run a sequence of membership events, and check the conditions, condition writes and etcd changes of each."""
 
 import asyncio
 from collections.abc import Callable, Iterable
@@ -16,7 +15,7 @@ THREE = ("server-1", "server-2", "server-3")
 
 
 class Walk:
-    """Rows: what is done, what is then seen, and what it cost."""
+    """A table of events, with the conditions and the cost that each one led to."""
 
     def __init__(self, place: EtcdPlace) -> None:
         self.place = place
@@ -25,7 +24,9 @@ class Walk:
     def row(
         self, what: str, act: Callable[[], object], wanted: dict[str, str], writes: range, orders: int = 0
     ) -> None:  # fmt: skip
-        """Do it; `wanted` must come about and last, within so many writes and exactly so many orders."""
+        """Run `act`. Check that `wanted` is reached and remains, with a write count in `writes` and `orders`
+        changes.
+        """
         before, ordered = self.place.writes(), self.place.orders()
         act()
         self.place.wait({f"node-of-{name}": reason for name, reason in wanted.items()}, 60)
@@ -45,7 +46,7 @@ def all_vote(*others: str) -> dict[str, str]:
     return dict.fromkeys((*THREE, *others), VOTES)
 
 
-def test_what_happens_to_members_is_seen_through_kube_apiserver_at_its_price(etcd_place: EtcdPlace) -> None:
+def test_conditions_and_write_counts_for_membership_events(etcd_place: EtcdPlace) -> None:
     cluster, walk = etcd_place.cluster, Walk(etcd_place)
     for name in (*THREE, "nobody"):
         etcd_place.add_node(f"node-of-{name}", name)
@@ -72,7 +73,7 @@ def test_what_happens_to_members_is_seen_through_kube_apiserver_at_its_price(etc
     leader = cluster.leader()
     assert leader is not None
     late = {**all_vote(), "server-4": NOBODY}
-    # At most: all Unknown until the election, all True again, the dead one Unhealthy.
+    # In the worst case, all become Unknown until the election, then True, and then the dead one becomes Unhealthy.
     walk.row("the leader dies", leader.process.kill, {**all_vote("server-4"), leader.name: SICK}, range(1, 10))
     walk.row("it starts again", lambda: cluster.start(leader), all_vote("server-4"), range(1, 4))
     walk.row(
@@ -100,7 +101,7 @@ def _ask_removal(place: EtcdPlace, name: str) -> None:
 
 
 def _alarm(cluster: EtcdCluster, action: str, member_id: int) -> None:
-    """As a member whose disk is full would."""
+    """Raise or disarm an alarm, as for a member with a full disk."""
 
     async def ask() -> None:
         channels = Channels(config(cluster))
@@ -114,7 +115,7 @@ def _alarm(cluster: EtcdCluster, action: str, member_id: int) -> None:
 
 
 class _Keys:
-    """The files of the cloud's own certificate, replaced in place."""
+    """The cloud's client certificate files, which the test replaces in place."""
 
     def __init__(self, own: Identity, stranger: Identity) -> None:
         self._files = (own.certificate, own.key)
@@ -142,7 +143,7 @@ def _follower(cluster: EtcdCluster) -> Member:
     return next(one for one in cluster.members if one is not leader)
 
 
-def test_one_process_per_server_acts_where_its_own_member_leads(etcd_place: EtcdPlace) -> None:
+def test_only_process_next_to_etcd_leader_acts(etcd_place: EtcdPlace) -> None:
     cluster = etcd_place.cluster
     for name in THREE:
         etcd_place.add_node(f"node-of-{name}", name)

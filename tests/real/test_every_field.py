@@ -36,7 +36,7 @@ WRONG_DIGEST = "sha256:" + "0" * 64
 
 
 def covers(*fields, example=None, api="v1alpha2"):
-    """Declares what a test covers. The fixture `fleet` fails it unless it really used all of that."""
+    """Declare what a test covers. The fixture `fleet` fails the test unless it really uses all of that."""
 
     def declare(test):
         test.covers = {f"{api} {field}" for field in fields} | ({example} if example else set())
@@ -50,7 +50,7 @@ def flags(settings):
 
 
 def fields_of(value, path=""):
-    """The paths of all keys in a spec."""
+    """Find the paths of all keys in a spec."""
     if isinstance(value, list):
         return {found for item in value for found in fields_of(item, path)}
     if isinstance(value, dict):
@@ -141,7 +141,7 @@ class Fleet:
         return self.server.request("GET", f"/apis/{GROUP}/{api}/nodeupgradejobs/{self.job}").json().get("status", {})
 
     def wait_for(self, *outcomes, ended=True):
-        """Waits until the nodes have these phases and reason codes, and returns their entries."""
+        """Wait until the nodes have these phases and reason codes, and return their entries."""
 
         def seen():
             status = self.status()
@@ -157,7 +157,7 @@ class Fleet:
         )
 
     def versions(self):
-        """What each host's program was when it last started."""
+        """Return the version with which each host's program last started."""
         return [host.starts()[-1] for host in self.hosts.values()]
 
 
@@ -191,7 +191,7 @@ class Host(DemoHost):
         self.agent = Child(self.name, arguments, self.directory / "agent.log")
 
     def reset(self):
-        """Runs the old version again."""
+        """Return to the old version."""
         if self.starts()[-1:] == [OLD]:
             return
         host, program = self._as_upgrader_sees_it(), self.directory / EXECUTABLE
@@ -262,28 +262,28 @@ WAITING = "InProgress WaitingConfirmation"
 
 
 @covers("version", "nodeNames", example="minimal.yaml")
-def test_minimal(fleet):
+def test_minimal_example(fleet):
     fleet.apply_example("minimal.yaml")
     fleet.wait_for(SUCCESSFUL, SUCCESSFUL)
     assert fleet.versions() == [NEW, NEW]
 
 
 @covers("checkItems", example="as-kubeedge.yaml")
-def test_as_kubeedge(fleet):
+def test_kubeedge_style_example(fleet):
     fleet.apply_example("as-kubeedge.yaml")
     fleet.wait_for(SUCCESSFUL)
     assert fleet.versions() == ["v1.23.1", OLD]
 
 
 @covers("image", example="k3s-agents.yaml")
-def test_k3s_agents(fleet):
+def test_k3s_agents_example(fleet):
     fleet.apply_example("k3s-agents.yaml")
     fleet.wait_for(SUCCESSFUL)
     assert fleet.versions() == [K3S, OLD]
 
 
 @covers(*SELECTOR, "requireConfirmation", "imageDigestGatter.amd64", "imageDigestGatter.arm64", example="careful.yaml")
-def test_careful(fleet):
+def test_careful_example(fleet):
     fleet.apply_example("careful.yaml")  # no image has its digests
     (entry,) = fleet.wait_for(CHECK_FAILED)
     assert "digest" in entry["reason"]
@@ -298,7 +298,7 @@ def test_careful(fleet):
 
 
 @covers("concurrency", "abort")
-def test_two_nodes_wait_at_once_one_is_rejected_and_the_job_is_aborted(fleet):
+def test_confirmation_rejection_and_abort(fleet):
     fleet.create("two", nodeNames=["edge-1", "edge-2"], concurrency=2, requireConfirmation=True)
     fleet.wait_for(WAITING, WAITING, ended=False)
     fleet.hosts["edge-1"].beehive("reject", "--reason", "not today")
@@ -382,7 +382,7 @@ def test_v1alpha1(fleet):
 
 
 def check_etcd_example(fleet, cluster, file, settings):
-    """A cloud with these settings marks the Node of a real etcd member as a voter."""
+    """Check that a cloud with these settings marks the Node of a real etcd member as a voter."""
     name, client = Path(file).stem, cluster.client
     labels, annotations = {"node-role.kubernetes.io/etcd": "true"}, {"etcd.k3s.cattle.io/node-name": "server-1"}
     metadata = {"name": name, "labels": labels, "annotations": annotations}

@@ -1,4 +1,4 @@
-"""The image client against Debian's docker-registry, its images pushed by skopeo."""
+"""The image client against Debian's docker-registry, with images that skopeo pushed."""
 
 import base64
 import contextlib
@@ -46,7 +46,7 @@ BIG = b"\x7fELF\x02\x01\x01" + bytes(9) + b"\x02\x00\x3e\x00" + random.Random(7)
 
 @pytest.fixture(scope="module")
 def layout(tmp_path_factory: pytest.TempPathFactory) -> OciLayout:
-    """An index with amd64 (the real program of the tests) and arm64."""
+    """An index with images for amd64 (the real test program) and arm64."""
     made = OciLayout(tmp_path_factory.mktemp("images") / "layout")
     images = {"amd64": installation_package(standin(VERSION)), "arm64": installation_package(ARM)}
     made.add_index(VERSION, images)
@@ -89,7 +89,7 @@ async def test_each_architecture_gets_its_own_program(
     assert done.image.reference == f"{registry.address}/{REPOSITORY}:{VERSION}"
 
 
-async def test_skopeo_and_we_mean_the_same_by_index_and_manifest(registry: Registry, layout: OciLayout) -> None:
+async def test_index_and_manifest_digests_match_skopeo(registry: Registry, layout: OciLayout) -> None:
     registry.push_layout(layout, REPOSITORY, VERSION)
     place = f"docker://{registry.address}/{REPOSITORY}:{VERSION}"
     raw = json.loads(registry.skopeo("inspect", "--tls-verify=false", "--raw", place))
@@ -105,7 +105,7 @@ async def test_skopeo_and_we_mean_the_same_by_index_and_manifest(registry: Regis
             assert (again.manifest_digest, again.size) == (found.manifest_digest, found.size)
 
 
-async def test_what_is_not_there_is_refused(registry: Registry, layout: OciLayout, tmp_path: Path) -> None:
+async def test_missing_content_is_rejected(registry: Registry, layout: OciLayout, tmp_path: Path) -> None:
     registry.push_layout(layout, REPOSITORY, VERSION)
     source = RegistrySource(host=registry.address)
     wrong = [
@@ -120,7 +120,7 @@ async def test_what_is_not_there_is_refused(registry: Registry, layout: OciLayou
     assert list(tmp_path.iterdir()) == []
 
 
-async def test_tls_own_authority_and_basic_authentication(
+async def test_private_ca_and_basic_authentication(
     secure_registry: Registry, layout: OciLayout, tmp_path: Path
 ) -> None:
     secure_registry.push_layout(layout, REPOSITORY, VERSION)
@@ -175,7 +175,7 @@ async def test_local_sources_that_skopeo_wrote(
 
 
 class CuttingProxy:
-    """A TCP proxy that tears connections down after a number of bytes from the server."""
+    """A TCP proxy that closes each connection after a given number of bytes from the server."""
 
     def __init__(self, target: str, cuts: list[int]) -> None:
         host, _, port = target.partition(":")
@@ -223,7 +223,7 @@ class CuttingProxy:
                 end.shutdown(socket.SHUT_RDWR)
 
 
-async def test_a_download_that_is_cut_again_and_again_is_resumed(
+async def test_repeatedly_interrupted_download_is_resumed(
     registry: Registry, layout: OciLayout, tmp_path: Path
 ) -> None:
     registry.push_layout(layout, REPOSITORY, "v1.30.4-k3s1")
@@ -236,7 +236,7 @@ async def test_a_download_that_is_cut_again_and_again_is_resumed(
     assert done.image.size <= done.received <= 1.3 * done.image.size
 
 
-async def test_a_registry_that_stops_in_the_middle_is_waited_for_by_the_next_call(
+async def test_next_call_succeeds_after_registry_stops_mid_download(
     layout: OciLayout, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     registry = Registry.started(tmp_path_factory.mktemp("own-registry"))
@@ -262,7 +262,7 @@ async def test_a_registry_that_stops_in_the_middle_is_waited_for_by_the_next_cal
     assert not (tmp_path / "work").exists()
 
 
-async def test_a_mirror_that_is_down_is_passed_over(registry: Registry, layout: OciLayout, tmp_path: Path) -> None:
+async def test_unreachable_mirror_is_skipped(registry: Registry, layout: OciLayout, tmp_path: Path) -> None:
     registry.push_layout(layout, f"mirror/{REPOSITORY}", VERSION)
     sources = [RegistrySource(host="127.0.0.1:9"), RegistrySource(host=registry.address, prefix="mirror/")]
     done = await take(tmp_path, asked(pin=digest_of(layout)), plain(registry), *sources)
@@ -288,7 +288,7 @@ async def test_a_blob_damaged_in_the_registry_is_refused(
 
 
 class TokenServer:
-    """Signs tokens as docker-registry wants them (JWT with the certificate in its header)."""
+    """A token server for docker-registry, which expects a JWT with the certificate in its header."""
 
     def __init__(self, folder: Path) -> None:
         self._key = ec.generate_private_key(ec.SECP256R1())
@@ -324,7 +324,8 @@ class TokenServer:
                 self.end_headers()
                 self.wfile.write(body)
 
-            def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class' name
+            # the name comes from the base class
+            def log_message(self, format: str, *args: object) -> None:  # noqa: A002
                 pass
 
         with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:

@@ -1,4 +1,4 @@
-"""The informer on a real kube-apiserver, as the ServiceAccount with the rights that are shipped and no others."""
+"""The informer on a real kube-apiserver, as a ServiceAccount with only the shipped RBAC rules."""
 
 import asyncio
 import json
@@ -37,7 +37,7 @@ RBAC = Path(__file__).resolve().parents[2] / "configs" / "rbac.yaml"
 
 
 def reached(server: ApiServer, folder: Path, definition: bool = True) -> tuple[Config, Config]:
-    """How the admin and the ServiceAccount reach it; the definition is installed and the rights are bound."""
+    """Install the CRD and RBAC rules, and return the connection settings of the admin and the ServiceAccount."""
     token = server.service_account_token(ACCOUNT, NAMESPACE, RBAC)
     if definition:
         install(server)
@@ -89,14 +89,14 @@ class TestOnKubeApiserver(InformerContract, InformerOthersContract):
     """The same tests as on the embedded server, under RBAC."""
 
 
-async def test_a_kubeconfig_will_do(place: Place, apiserver: ApiServer) -> None:
+async def test_connects_with_kubeconfig(place: Place, apiserver: ApiServer) -> None:
     job = await place.job()
     kubeconfig = Config(kubeconfig=str(apiserver.kubeconfig), namespace=NAMESPACE)
     async with alone(Place(kubeconfig).informer()) as peers:
         assert job["metadata"]["uid"] in {one.metadata.uid for one in (await peers.ask(ListJobs())).items}
 
 
-async def test_without_rights_it_waits_and_says_which_and_what_to_do(
+async def test_reports_missing_permissions_and_waits(
     own_apiserver: ApiServer, own_place: Place, own_reach: tuple[Config, Config]
 ) -> None:
     own_apiserver.kubectl("delete", "clusterrolebinding", ACCOUNT)
@@ -108,7 +108,7 @@ async def test_without_rights_it_waits_and_says_which_and_what_to_do(
         await until(peers.module.is_ready.is_set, "ready after the rights were given", 30)
 
 
-async def test_without_the_definition_it_waits_until_it_is_installed(own_apiserver: ApiServer, tmp_path: Path) -> None:
+async def test_waits_until_crd_is_installed(own_apiserver: ApiServer, tmp_path: Path) -> None:
     admin, account = reached(own_apiserver, tmp_path, definition=False)
     async with Place(admin, account) as place, alone(place.informer(), ready=False) as peers:
         await until(lambda: "kubectl apply -f configs/crd" in peers.module.waits_for, "it says what to install")
@@ -119,7 +119,7 @@ async def test_without_the_definition_it_waits_until_it_is_installed(own_apiserv
         await hear(peers, JobChanged, lambda said: said.job.metadata.uid == job["metadata"]["uid"])
 
 
-async def test_a_restart_of_the_server_in_mid_watch_loses_nothing(own_apiserver: ApiServer, own_place: Place) -> None:
+async def test_server_restart_during_watch_loses_nothing(own_apiserver: ApiServer, own_place: Place) -> None:
     node, job = await own_place.node(), await own_place.job()
     async with leading(own_place) as peers:
         await asyncio.to_thread(own_apiserver.process.stop, 2)
@@ -136,10 +136,12 @@ async def test_a_restart_of_the_server_in_mid_watch_loses_nothing(own_apiserver:
         assert job_of(answer).status.phase == "Init"
 
 
-async def test_after_a_compaction_it_lists_anew(
+async def test_relists_after_compaction(
     own_apiserver: ApiServer, own_place: Place, own_reach: tuple[Config, Config]
 ) -> None:
-    """It is cut off, things happen, and the server forgets them: its 410 is answered by a list, and all is told."""
+    """Changes made while the informer is disconnected are compacted. After the 410 it relists and publishes them
+    all.
+    """
     kept, doomed = await own_place.node(), await own_place.node()
     async with Proxy(own_apiserver.url, own_apiserver.tls()) as proxy:
         config = msgspec.structs.replace(own_reach[1], server=proxy.address, ca_file="")
@@ -166,10 +168,10 @@ async def test_after_a_compaction_it_lists_anew(
             assert nodes[1].startswith("GET /api/v1/nodes?limit=")
 
 
-async def test_who_is_cut_off_has_stopped_before_another_leads(
+async def test_disconnected_leader_stops_before_another_leads(
     place: Place, reach: tuple[Config, Config], apiserver: ApiServer
 ) -> None:
-    """Both tell their grants on the same clock: the first one's ends before the second one's begins."""
+    """Both informers report their leases on the same clock. The first lease ends before the second begins."""
     lease = place.config().lease
     first, second = (msgspec.structs.replace(lease, identity=name) for name in ("first", "second"))
     clock = asyncio.get_running_loop().time
@@ -224,10 +226,8 @@ async def test_a_thousand_nodes_in_pages(own_place: Place, record_property: Any)
     record_property("max_rss_kb", resource.getrusage(resource.RUSAGE_SELF).ru_maxrss)
 
 
-async def test_a_leader_that_cannot_reach_the_server_stops_before_another_may_lead(
-    own_apiserver: ApiServer, own_place: Place
-) -> None:
-    """The server hangs (it is paused): the grant ends by itself, on time, and the loss is told."""
+async def test_leader_steps_down_in_time_when_server_hangs(own_apiserver: ApiServer, own_place: Place) -> None:
+    """While the server is paused, the lease expires on time and the informer publishes the loss."""
     clock = asyncio.get_running_loop().time
     async with leading(own_place) as peers:
         own_apiserver.process.pause()
@@ -240,10 +240,8 @@ async def test_a_leader_that_cannot_reach_the_server_stops_before_another_may_le
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until > clock(), "it leads again")
 
 
-async def test_nothing_is_written_that_would_not_be_asked_for_by_name(
-    own_apiserver: ApiServer, own_place: Place
-) -> None:
-    """The least rights are enough for all that it did, and it asked for no others: no answer was 403."""
+async def test_shipped_permissions_cause_no_403(own_apiserver: ApiServer, own_place: Place) -> None:
+    """The informer needs only the shipped permissions, and attempts nothing beyond them."""
     async with leading(own_place) as peers:
         node = await own_place.node()
         answer = await peers.ask(PatchNode(**guards(node), operations=(op("add", "/spec/unschedulable", True),)))

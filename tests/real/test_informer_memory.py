@@ -1,6 +1,6 @@
-"""5,000 nodes as large as real ones: how long the first lists take, and what is kept of them.
+"""The informer's initial sync time and memory use with 5,000 Nodes of realistic size.
 
-`pytest -s` prints the figures.
+`pytest -s` prints the measurements.
 """
 
 import base64
@@ -24,15 +24,15 @@ from tests.real.test_informer import NAMESPACE, reached
 
 COUNT = 5000
 _PUTS = 100
-"""In one transaction of etcd: half a megabyte."""
+"""Nodes per etcd transaction, which comes to half a megabyte."""
 _MOST = 25_000_000
-"""Bytes that the informer may keep of so many nodes (performance.md: 20 MB held, and its own start)."""
+"""Bytes that the informer may use for these Nodes: 20 MB of cache plus its own start-up overhead."""
 _PLAIN = 4
-"""A first sync takes at most so many times as long as the bare reading of the same pages, read beside."""
+"""The maximum ratio of the initial sync time to a plain read of the same pages in the same run."""
 
 
 def node(name: str) -> dict[str, Any]:
-    """With all that a kubelet writes: images, addresses, capacity; 5 KB."""
+    """Return a 5 KB Node with everything that a kubelet writes: images, addresses and capacity."""
     body: dict[str, Any] = edge_node(name)
     body["metadata"]["annotations"] = {f"example.org/note-{n}": f"{name} {n} " + "x" * 40 for n in range(8)}
     body["status"] |= {
@@ -50,7 +50,7 @@ def node(name: str) -> dict[str, Any]:
 
 @pytest.fixture
 def full(own_apiserver: ApiServer, tmp_path: Path) -> Config:
-    """How the ServiceAccount reaches a server that has them all."""
+    """Fill a server with the Nodes, and return the ServiceAccount's connection settings."""
     account = reached(own_apiserver, tmp_path)[1]
     made = own_apiserver.request("POST", "/api/v1/nodes", node("edge-first")).json()
     metadata = {key: made["metadata"][key] for key in ("labels", "annotations", "creationTimestamp", "managedFields")}
@@ -67,7 +67,7 @@ def encoded(text: str) -> str:
 
 
 def store(server: ApiServer, objects: Sequence[dict[str, Any]]) -> None:
-    """Straight into etcd: to create each through the API server takes a minute, and is nobody's work here."""
+    """Write the objects directly to etcd. Creating them through the API server would take a minute."""
     puts = [
         {
             "requestPut": {
@@ -83,7 +83,7 @@ def store(server: ApiServer, objects: Sequence[dict[str, Any]]) -> None:
 
 
 def measured(config: Config, folder: Path) -> Found:
-    """In a process of its own."""
+    """Measure the informer in a separate process."""
     path = folder / "reach.json"
     reach = {"server": config.server, "tokenFile": config.token_file, "caFile": config.ca_file}
     path.write_text(json.dumps({**reach, "namespace": NAMESPACE}))
@@ -95,7 +95,7 @@ def measured(config: Config, folder: Path) -> Found:
     return msgspec.json.decode(done.stdout, type=Found)
 
 
-def test_five_thousand_nodes(full: Config, tmp_path: Path, record_property: Any) -> None:
+def test_sync_time_and_memory_with_5000_nodes(full: Config, tmp_path: Path, record_property: Any) -> None:
     found = measured(full, tmp_path)
     kept = found.after - found.before
     told = (

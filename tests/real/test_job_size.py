@@ -1,4 +1,4 @@
-"""The size of the largest job, weighed by kube-apiserver: it adds defaults, and spells some letters in six bytes."""
+"""The size of the largest job on kube-apiserver, which adds defaults and escapes some characters as six bytes."""
 
 import msgspec
 import pytest
@@ -17,7 +17,7 @@ from tests.real.running.apiserver import ApiServer
 from tests.rules.planning import planned
 
 ALWAYS = {"nodeName", "phase", "attempt", "revision", "since"}
-"""In each entry (product.md 3.2)."""
+"""The fields that every status entry has."""
 WORDS: dict[str, tuple[TaskReport, str]] = {
     "in-flight": (a_report(3, action="Upgrade", reason="x" * 999), "InProgress"),
     "waiting": (a_report(3, code="WaitingConfirmation", wait_seconds=604800.0, reason="x" * 999), "InProgress"),
@@ -27,7 +27,7 @@ WORDS: dict[str, tuple[TaskReport, str]] = {
 
 
 @pytest.mark.timeout(300)
-def test_5000_nodes_stay_under_a_mebibyte_whatever_their_sentences(own_apiserver: ApiServer) -> None:
+def test_5000_nodes_stay_under_one_mebibyte_with_any_messages(own_apiserver: ApiServer) -> None:
     own_apiserver.apply(crd())
     own_apiserver.kubectl("wait", "--for=condition=Established", f"crd/{NAME}", "--timeout=30s")
     sizes = {name: _largest(own_apiserver, name, *said) for name, said in WORDS.items()}
@@ -35,7 +35,10 @@ def test_5000_nodes_stay_under_a_mebibyte_whatever_their_sentences(own_apiserver
 
 
 def _largest(server: ApiServer, name: str, word: TaskReport, phase: str) -> int:
-    """Bytes of the largest version: Init, some marked, all marked, all have said `word`, which leads to `phase`."""
+    """Return the job's largest size in bytes: at Init, partly and fully assigned, and after all nodes report `word`.
+
+    That report leads to `phase`.
+    """
     nodes = {one: a_node(one) for one in names(MOST_NODES)}
     spec = {"version": NEW, "nodeNames": list(nodes), "concurrency": MOST_NODES, "failureTolerate": "1"}
     body = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec}

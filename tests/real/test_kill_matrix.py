@@ -1,8 +1,8 @@
-"""The cloud is killed at every API write and every word of a job of twenty nodes, before it and after it.
+"""Kill the cloud before and after every API write and every message of a job with twenty nodes.
 
-What the hosts saw and what stands in the API server must be what an undisturbed run comes to. All points in memory and
-in virtual time (the real informer and planner on the embedded API); a sample on a real kube-apiserver follows in
-`test_kill_sample.py`.
+The hosts' records and the stored objects must match those of an undisturbed run. These tests run the real informer and
+planner on the embedded API server, in memory and in virtual time. `test_kill_sample.py` repeats a sample of the kill
+points on a real kube-apiserver.
 """
 
 import asyncio
@@ -26,20 +26,20 @@ HISTORY = "nodeupgradejob.operations.kubeedge.io/history"
 
 
 async def played(world: Environment, kind: str, kill_at: int, after: bool) -> tuple[Theatre, Deeds]:
-    """A job whose first cloud is killed around its `kill_at`th deed of this kind; the next carries on to the end."""
+    """Run a job, kill its first cloud around operation number `kill_at` of this kind, and let a second cloud finish."""
     theatre = Theatre(world, TWENTY, FAILING)
     await theatre.furnish(concurrency=7)
     deeds = Deeds(kill_at, after, lambda deed: kind_of(deed) == kind)
     successor = Deeds(0, False)
     assert await theatre.life(deeds) or await theatre.life(successor)
-    for life in (deeds, successor):  # a host would not show it: it drops a start that it knows
+    for life in (deeds, successor):  # a host drops a duplicate start, so it would not show one
         starts = [deed for deed in life.done if kind_of(deed) == "StartTask"]
         assert len(starts) == len(set(starts)), "only a new leader tells a node again"
     return theatre, deeds
 
 
 async def must_be_right(theatre: Theatre, where: str) -> None:
-    """One run on each host, no slot too many, every word heard, every flag and history as it should be."""
+    """Check that each host ran once, concurrency was respected, and all reports, cordons and histories are correct."""
     job = await theatre.get(f"{JOBS}/north")
     uid = job["metadata"]["uid"]
     assert {tuple(host.runs) for host in theatre.hosts.values()} == {(f"{uid}#1",)}, f"{where}: each ran once"
@@ -55,7 +55,7 @@ async def must_be_right(theatre: Theatre, where: str) -> None:
 
 
 def play(kind: str, kill_at: int, after: bool) -> Deeds:
-    """One play on a loop of its own, checked; what its first cloud did."""
+    """Run and check one scenario on a new event loop. Return the first cloud's operations."""
 
     async def whole() -> Deeds:
         theatre, deeds = await played(virtual_world(), kind, kill_at, after)
@@ -68,14 +68,14 @@ def play(kind: str, kill_at: int, after: bool) -> Deeds:
 
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
-def test_killed_around_every_write_and_word(after: bool) -> None:
+def test_kill_around_every_write_and_message(after: bool) -> None:
     deeds = play("", 0, False).done
     kinds = Counter(one.split()[0] for one in deeds)
     assert kinds["StartTask"] == kinds["ReportSeen"] == 20
     assert sum("/nodes/" in one for one in deeds) == 40, "a cordon and its undoing for each"
     cut: Counter[str] = Counter()
     for kind in sorted({kind_of(deed) for deed in deeds}):
-        for kill_at in itertools.count(1):  # plays differ in length: one that ends unkilled has no deed left to cut
+        for kill_at in itertools.count(1):  # runs differ in length, so stop at the first that ends before the kill
             if not play(kind, kill_at, after).killed.is_set():
                 break
             cut[kind] += 1
@@ -89,7 +89,7 @@ LATE = Pace(late=30.0, offline_after=10.0)
 
 
 def play_late(kill_at: int, after: bool) -> Deeds:
-    """Two nodes, the second of which speaks long after its time was over; from then on the cloud may be killed."""
+    """Run two nodes, of which the second reports long after its timeout. The kill points start at that report."""
 
     async def whole() -> Deeds:
         theatre = Theatre(virtual_world(), names(2), pace=LATE)
@@ -114,7 +114,7 @@ def play_late(kill_at: int, after: bool) -> Deeds:
 
 
 @pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
-def test_killed_around_everything_that_a_late_success_leads_to(after: bool) -> None:
+def test_kill_around_every_effect_of_late_success(after: bool) -> None:
     for kill_at in itertools.count(1):
         if not play_late(kill_at, after).killed.is_set():
             assert kill_at > 3, "its status, its acknowledgement, its line of history"
@@ -122,7 +122,7 @@ def test_killed_around_everything_that_a_late_success_leads_to(after: bool) -> N
 
 
 def kind_of(deed: str) -> str:
-    """`PATCH nodes` for a write, `StartTask` for a word."""
+    """Return the kind of an operation, such as `PATCH nodes` for a write or `StartTask` for a message."""
     verb, _, rest = deed.partition(" ")
     if not rest.startswith("/"):
         return verb
@@ -130,6 +130,6 @@ def kind_of(deed: str) -> str:
 
 
 def table(when: str, cut: Counter[str]) -> str:
-    """`pytest -s` shows it: where it was cut; each play came to the undisturbed end, or the test had failed."""
+    """Format the kill points that were tested, for `pytest -s` to show."""
     rows = [f"  {number:>4}  {kind:<32} each host ran once, every word stands" for kind, number in sorted(cut.items())]
     return "\n".join([f"\nkilled {when}, {cut.total()} plays:", *rows, ""])

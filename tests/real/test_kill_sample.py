@@ -1,5 +1,7 @@
-"""Twenty of the points of `test_kill_matrix.py` again, on a real kube-apiserver, as the shipped ServiceAccount, through
-a proxy that counts what the cloud says and cuts it off."""
+"""Repeat twenty kill points of `test_kill_matrix.py` on a real kube-apiserver, as the shipped ServiceAccount.
+
+A proxy counts the cloud's requests and cuts the cloud off.
+"""
 
 import asyncio
 import ssl
@@ -26,7 +28,7 @@ _PACE = Pace(work=0.3, repeat=0.5, look=0.2, flush=0.2)
 
 @pytest.fixture(scope="module")
 def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """The folder that says how to reach a server with the definition and the shipped rights."""
+    """Start a server with the CRD and the shipped RBAC rules, and yield the directory with its connection settings."""
     folder = tmp_path_factory.mktemp("kill-sample")
     server = ApiServer.started(tmp_path_factory.mktemp("kill-apiserver"))
     try:
@@ -39,7 +41,7 @@ def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
 
 class RealTheatre(Theatre):
-    """The same play on the real server."""
+    """The kill scenario on a real API server."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -57,14 +59,14 @@ class RealTheatre(Theatre):
         return Client
 
     async def clear(self) -> None:
-        """No job, no node, no leader."""
+        """Delete the jobs, the Nodes and the Lease."""
         await self.admin.patch(f"{JOBS}/north", b'{"metadata":{"finalizers":null}}', MERGE_PATCH)
         for path in (JOBS, NODES, LEASE):
             await self.admin.delete(path)
 
 
 def through(proxy: Proxy, deeds: Deeds) -> None:
-    """Count what it says; around the one that is named it dies: nothing of it passes any more."""
+    """Count the cloud's requests, and block all of them from the kill point on."""
 
     async def act(request: web.Request) -> web.StreamResponse:
         if deeds.killed.is_set():
@@ -79,7 +81,7 @@ def through(proxy: Proxy, deeds: Deeds) -> None:
 
 
 async def played(folder: Path, kill_at: int, after: bool) -> list[str]:
-    """One play, checked; what its first cloud said."""
+    """Run and check one scenario. Return the first cloud's requests."""
     theatre = RealTheatre(folder)
     trust = ssl.create_default_context(cafile=str(folder / "ca"))
     async with theatre.connection, Proxy((folder / "url").read_text(), trust) as proxy:
@@ -89,7 +91,7 @@ async def played(folder: Path, kill_at: int, after: bool) -> list[str]:
         try:
             through(proxy, deeds)
             if not await theatre.life(deeds, 60):
-                await theatre.admin.delete(LEASE)  # its time is over
+                await theatre.admin.delete(LEASE)  # as if the Lease had expired
                 through(proxy, rest)
                 assert await theatre.life(rest, 60)
             await must_be_right(theatre, f"killed {'after' if after else 'before'} {deeds.done[-1]} ({kill_at})")

@@ -1,5 +1,7 @@
-"""The main job on real parts: a kube-apiserver with its etcd, a registry, the cloud and the agents as processes of the
-one executable, programs that are real executables. Cloud and an agent are killed in the middle."""
+"""Complete upgrade jobs with a real kube-apiserver, registry, cloud, agents and executables.
+
+One test kills the cloud and an agent during the job.
+"""
 
 import json
 import sys
@@ -11,7 +13,7 @@ from tests.real.fleet import HISTORY, NEW, OLD, Fleet, assert_runs, beehive
 from tests.real.running.standins import Variant
 
 
-def test_one_job_has_three_kinds_of_outcome(fleet: Fleet) -> None:
+def test_job_has_three_kinds_of_outcome(fleet: Fleet) -> None:
     fleet.push(NEW, schema=8)
     good = fleet.add_host("edge-1", schema=8)
     unsuited = fleet.add_host("edge-2", schema=9)
@@ -37,7 +39,7 @@ def test_one_job_has_three_kinds_of_outcome(fleet: Fleet) -> None:
     assert table[1].split()[:5] == ["north", NEW, "Completed", "3/3", "1"]
 
 
-def test_cloud_and_agent_are_killed_in_the_middle_and_nothing_is_doubled(fleet: Fleet) -> None:
+def test_nothing_runs_twice_when_cloud_and_agent_are_killed(fleet: Fleet) -> None:
     fleet.push(NEW, schema=8)
     first = fleet.add_host("edge-1", schema=8)
     second = fleet.add_host("edge-2", schema=8)
@@ -76,7 +78,7 @@ def test_a_bad_release_stops_itself(fleet: Fleet) -> None:
     assert_runs(hosts[1], OLD, [OLD])
 
 
-def test_the_etcd_member_is_seen_on_its_node(fleet: Fleet) -> None:
+def test_etcd_member_state_appears_on_its_node(fleet: Fleet) -> None:
     labels = {"node-role.kubernetes.io/etcd": "true"}
     fleet.add_node("server-1", labels, {"etcd.k3s.cattle.io/node-name": "store"})
     fleet.add_node("server-2", labels, {"etcd.k3s.cattle.io/node-name": "gone"})
@@ -89,9 +91,7 @@ def test_the_etcd_member_is_seen_on_its_node(fleet: Fleet) -> None:
     wait_until(lambda: condition("server-2") == ("False", "NotAMember"), 40, "server-2 is no member")
 
 
-def test_a_missing_api_server_is_waited_for_and_a_second_cloud_on_the_same_ports_is_refused(
-    fleet: Fleet, tmp_path: Path
-) -> None:
+def test_cloud_waits_for_api_server_and_second_cloud_fails_on_used_ports(fleet: Fleet, tmp_path: Path) -> None:
     fleet.server.process.stop()
     wait_until(lambda: "[-] informer waits for" in fleet.cloud.readyz(), 60, "readyz says what is missing")
     assert fleet.server.url in fleet.cloud.readyz()

@@ -1,4 +1,4 @@
-"""Processes of the released commit together with today's, on a real API server."""
+"""Processes of the released commit together with those of the current source, on a real API server."""
 
 import json
 import os
@@ -64,7 +64,7 @@ def test_both_agents_work_with_both_clouds_and_read_each_others_files(fleet, rel
 
 
 def agent_program(version, beehive):
-    """An upgrade target that is the agent itself. It ends when the agent does."""
+    """Return an upgrade target that wraps the agent itself, and exits when the agent does."""
     return f"""#!/bin/sh
 if [ "$1" = --version ]; then echo "KubeEdge {version}"; exit 0; fi
 {shlex.join(beehive)} --mode edge --config "$1/edge.yaml" &
@@ -89,7 +89,7 @@ def test_the_released_agent_takes_over_after_a_rolled_back_self_upgrade(fleet, r
     wait_until(lambda: host.starts() == [OLD, NEW], 90, "The start of today's agent")
     journal = host.directory / "var/lib/beehive/journal/taskmanager/attempt.json"
     by_released = journal.read_bytes()
-    # keadm is paused so that today's agent has time to write the journal, however busy this machine is.
+    # keadm is paused so that the current agent has time to write the journal, even on a busy machine.
     (keadm,) = (pid for pid in host.processes() if b"--request" in Path(f"/proc/{pid}/cmdline").read_bytes())
     os.kill(keadm, signal.SIGSTOP)
     wait_until(lambda: journal.read_bytes() != by_released, 60, "A write of today's agent to the journal")

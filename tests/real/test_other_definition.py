@@ -1,4 +1,4 @@
-"""KubeEdge's CustomResourceDefinition in the place of ours, on a real kube-apiserver."""
+"""KubeEdge's CRD is installed instead of Beehive's, on a real kube-apiserver."""
 
 import time
 from pathlib import Path
@@ -19,10 +19,8 @@ def is_told(field: Field) -> bool:
     return b"beehive crd | kubectl apply" in field.server.request("GET", EVENTS).body
 
 
-def test_job_under_kubeedges_definition_says_so_and_goes_on_under_ours(
-    own_apiserver: ApiServer, tmp_path: Path
-) -> None:
-    """The API server would drop what that definition does not have, and answer 200."""
+def test_job_reports_kubeedge_crd_and_continues_with_beehive_crd(own_apiserver: ApiServer, tmp_path: Path) -> None:
+    """The API server would silently drop the fields that KubeEdge's CRD lacks, and respond with 200."""
     field = Field(own_apiserver, tmp_path, NODES)
     own_apiserver.apply(kubeedges_crd())
     cloud = field.add_cloud()
@@ -32,7 +30,7 @@ def test_job_under_kubeedges_definition_says_so_and_goes_on_under_ours(
         with field.edges(work=0.2) as edges:
             field.apply_job("north", NODES, concurrency=2)
             field.wait(lambda: is_told(field), "it is said")
-            time.sleep(5)  # some tries more
+            time.sleep(5)  # allow several more attempts
             assert cloud.log.read_text().count("the API server refuses to store what job north came to") == 1
             assert not field.held_nodes()
             own_apiserver.apply(crd())
@@ -43,8 +41,8 @@ def test_job_under_kubeedges_definition_says_so_and_goes_on_under_ours(
         field.end()
 
 
-def test_suspended_job_is_still_suspended_when_our_definition_is_back(own_apiserver: ApiServer, tmp_path: Path) -> None:
-    """Whoever writes an object under a definition that lacks fields deletes them in the store, too."""
+def test_job_stays_suspended_after_beehive_crd_is_restored(own_apiserver: ApiServer, tmp_path: Path) -> None:
+    """Writing an object under a CRD that lacks some of its fields also deletes those fields from storage."""
     field = Field(own_apiserver, tmp_path, NODES)
     cloud = field.add_cloud()
 
@@ -67,7 +65,7 @@ def test_suspended_job_is_still_suspended_when_our_definition_is_back(own_apiser
             field.wait(lambda: is_told(field), "the node's word could not be written")
             own_apiserver.apply(crd())
             field.wait(lambda: field.status("north").get("successful") == 1, "its word stands")
-            time.sleep(3)  # the next would be started
+            time.sleep(3)  # long enough for the next node to be started
             assert (spec()["suspend"], spec()["onOffline"], field.status("north")["pending"]) == (True, "Wait", 1)
             suspend(False)
             assert field.wait_for_end("north")["successful"] == 2

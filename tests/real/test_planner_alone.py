@@ -1,4 +1,4 @@
-"""One job alone, on a real kube-apiserver: a plan that trips, jobs that KubeEdge left, digests of a real registry."""
+"""The planner on a real kube-apiserver: a job that raises, jobs left by KubeEdge, and digests from a real registry."""
 
 import base64
 import json
@@ -30,7 +30,7 @@ TRIPPING = (sys.executable, "-m", "tests.fakes.tripping_cloud")
 
 @pytest.fixture(scope="module")
 def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Field]:
-    """A server whose jobs were defined, and written, by KubeEdge; then our definition was applied over its."""
+    """A server with jobs that KubeEdge wrote under its CRD, which Beehive's CRD then replaced."""
     server = ApiServer.started(tmp_path_factory.mktemp("alone-apiserver"))
     try:
         leave_jobs_of_kubeedge(server)
@@ -53,10 +53,10 @@ def condition(field: Field, job: str, kind: str) -> dict[str, str]:
     return found[0] if found else {}
 
 
-# ---- promise 11 --------------------------------------------------------------------------------------------------
+# ---- error isolation ------------------------------------------------------------------------------------------------
 
 
-def test_a_job_on_which_the_plan_trips_is_set_aside_and_the_others_go_on(field: Field) -> None:
+def test_job_that_raises_is_quarantined_and_others_continue(field: Field) -> None:
     cloud = field.add_cloud()
     cloud.process = Child("the cloud", (*TRIPPING, "--mode", "cloud", "--config", str(cloud.config)), cloud.log)
     cloud.wait_until_ready()
@@ -116,8 +116,8 @@ EVERY = {
 }  # fmt: skip
 
 
-def test_every_outcome_of_a_node_is_told_by_kubectl(field: Field) -> None:
-    """One phase, code, sentence and time for each node, and a job that says why it ended as it did."""
+def test_kubectl_shows_every_node_outcome(field: Field) -> None:
+    """Each node has a phase, a reason code, a message and a time, and the job explains its result."""
     versions = {"server": OLD, "there": NEW, "newer": "v9.0.0", "offline": OLD}
     for name, version in versions.items():
         body = edge_node(name)
@@ -145,18 +145,18 @@ def test_every_outcome_of_a_node_is_told_by_kubectl(field: Field) -> None:
         assert not sentence or sentence in told, node
     counted = {key: status.get(key, 0) for key in ("successful", "failed", "skipped", "unknown")}
     assert counted == {"successful": 1, "failed": 9, "skipped": 5, "unknown": 1}
-    print(told)  # noqa: T201 - `pytest -s` shows it to whoever writes about it
+    print(told)  # noqa: T201 - `pytest -s` shows it
     for path in (f"{JOBS}/north", f"{JOBS}/first", *(f"/api/v1/nodes/{name}" for name in versions)):
         assert field.server.request("DELETE", path).status == 200
     field.wait(lambda: field.server.request("GET", f"{JOBS}/north").status == 404, "the job is deleted")
     field.wait(lambda: field.server.request("GET", f"{JOBS}/first").status == 404, "the first too")
 
 
-# ---- jobs of KubeEdge ---------------------------------------------------------------------------------------------
+# ---- jobs left by KubeEdge ------------------------------------------------------------------------------------------
 
 
-def test_a_job_that_kubeedge_ended_is_not_started_again(field: Field) -> None:
-    """Also where its status has no phase, as v1alpha1's has none: in doubt nothing is started (product.md 3.4)."""
+def test_job_finished_by_kubeedge_is_not_restarted(field: Field) -> None:
+    """This includes a status without a phase, as in v1alpha1. When in doubt, the planner starts nothing."""
     cloud = field.add_cloud()
     cloud.start()
     cloud.wait_until_ready()
@@ -164,7 +164,7 @@ def test_a_job_that_kubeedge_ended_is_not_started_again(field: Field) -> None:
         before = {name: field.job(name) for name in LEFT}
         field.apply_job("north", NODES[:2], concurrency=2)
         assert field.wait_for_end("north")["phase"] == "Completed", "the cloud is at work"
-        time.sleep(3)  # some looks more
+        time.sleep(3)  # allow several more reconciles
         saw = edges.saw()
     assert saw.ran() == dict.fromkeys(NODES[:2], 1)
     assert {one.node for one in saw.orders} == set(NODES[:2]), "nobody else was told anything"
@@ -173,8 +173,8 @@ def test_a_job_that_kubeedge_ended_is_not_started_again(field: Field) -> None:
     field.server.kubectl("delete", "nuj", "north", "--timeout=30s")
 
 
-def test_a_job_that_kubeedge_left_in_the_middle_goes_on_once(own_apiserver: ApiServer, tmp_path: Path) -> None:
-    """Stored by its definition; our cloud takes it over, is killed in the middle, and goes on. edge-b had failed."""
+def test_unfinished_kubeedge_job_is_continued_once(own_apiserver: ApiServer, tmp_path: Path) -> None:
+    """The cloud takes over a job in which edge-b has failed. It is killed during the job, and then continues."""
     leave_jobs_of_kubeedge(own_apiserver)
     left = vector("cr_v1alpha2_nodeupgradejob_in_progress")
     spec = {**left["spec"], "failureTolerate": "0.5", "timeoutSeconds": 60}
@@ -214,7 +214,7 @@ def entry(field: Field, job: str, node: str) -> Any:
 
 
 class TokenRegistry:
-    """A real registry over TLS that takes only tokens of an authority that the test is."""
+    """A real registry with TLS that accepts only tokens which the test has signed."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = trustme.CA()
@@ -237,7 +237,7 @@ class TokenRegistry:
         self.registry.start()
 
     def token(self, repository: str = "kubeedge/pack") -> str:
-        """For whoever may pull from there."""
+        """Return a token that allows pulling from this repository."""
         chain = [base64.b64encode(self._leaf.public_bytes(Encoding.DER)).decode()]
         now = int(time.time())
         access = [{"type": "repository", "name": repository, "actions": ["pull"]}]
@@ -258,9 +258,7 @@ def wait_until_refused(field: Field, job: str) -> None:
     field.wait(lambda: field.status(job).get("phase") == "Failure", f"{job} is refused")
 
 
-def test_digests_come_from_a_real_registry_and_neither_host_nor_token_goes_on(
-    field: Field, tokens: TokenRegistry
-) -> None:
+def test_digests_are_resolved_without_forwarding_registry_host_or_token(field: Field, tokens: TokenRegistry) -> None:
     host = tokens.registry.address
     cloud = field.add_cloud(digests={"hosts": [host], "caFile": str(tokens.registry.ca_file)})
     cloud.start()

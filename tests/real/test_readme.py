@@ -1,4 +1,4 @@
-"""The README's "By hand" section, typed word for word, in a network namespace because it uses the fixed ports."""
+"""Run the README's "By hand" section as written, in a network namespace because it uses the fixed ports."""
 
 import contextlib
 import ctypes
@@ -23,7 +23,7 @@ kubectl get nodeupgradejobs.v1alpha1.operations.kubeedge.io first || echo v1alph
 
 @pytest.fixture
 def own_network():
-    """This thread, and every process that it starts, has a loopback interface of its own and no route out."""
+    """Give this thread and the processes that it starts a private loopback interface with no route out."""
     libc = ctypes.CDLL(None, use_errno=True)
     with open("/proc/thread-self/ns/net") as before:
         assert libc.unshare(_CLONE_NEWNET) == 0, f"this test needs root: {os.strerror(ctypes.get_errno())}"
@@ -46,7 +46,7 @@ def server(own_network, _programs, tmp_path_factory):
 
 
 def end_program(folder):
-    """Ends the practice program that the typed commands started, with its `sleep`."""
+    """Stop the sample program that the README's commands started, and its `sleep`."""
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             words = (process / "cmdline").read_text().split("\0")

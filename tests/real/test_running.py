@@ -1,4 +1,4 @@
-"""What keeps the real servers: lost races for ports, servers that fail, killed sessions, the check at the end."""
+"""The helpers that run real servers: port races, failing servers, killed sessions and the leftover check."""
 
 import os
 import signal
@@ -16,20 +16,20 @@ from tests.real.running.store import Etcd
 SLEEP = ("sleep", "600")
 
 
-def test_a_server_that_ends_at_once_is_told_with_its_last_words(tmp_path: Path) -> None:
+def test_early_exit_is_reported_with_log_tail(tmp_path: Path) -> None:
     broken = Daemon("broken", ["sh", "-c", "echo no such disk >&2; exit 3"], tmp_path)
     with pytest.raises(StartError, match="broken ended before it was ready:\nno such disk"):
         broken.start(lambda: False)
 
 
-def test_a_silent_server_is_ended_at_its_deadline(tmp_path: Path) -> None:
+def test_server_that_is_never_ready_is_killed_at_deadline(tmp_path: Path) -> None:
     silent = Daemon("silent", SLEEP, tmp_path)
     with pytest.raises(StartError, match=r"silent was not ready after 0\.2 s"):
         silent.start(lambda: False, 0.2)
     assert not silent.running
 
 
-def test_a_lost_race_for_a_port_is_run_again(tmp_path: Path) -> None:
+def test_start_is_retried_after_port_race(tmp_path: Path) -> None:
     asked: list[list[int]] = []
 
     with socket.socket() as thief:
@@ -49,7 +49,7 @@ def test_a_lost_race_for_a_port_is_run_again(tmp_path: Path) -> None:
     assert not set(asked[0]) & set(asked[1])
 
 
-def test_a_port_that_is_always_taken_is_told(tmp_path: Path) -> None:
+def test_port_that_is_always_taken_is_reported(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as thief:
         port = thief.getsockname()[1]
         etcd = Etcd(tmp_path, [port, *free_ports(1)])
@@ -87,9 +87,7 @@ def test_servers_die_with_a_session_that_is_killed(tmp_path: Path) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
-def test_a_server_whose_session_died_while_it_started_does_not_start(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_server_does_not_start_if_session_died_meanwhile(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     parent = os.getpid()
     late = Daemon("late", ["sh", "-c", "echo it runs; exec sleep 600"], tmp_path)
     with monkeypatch.context() as patch:
@@ -105,7 +103,7 @@ def _lives(pid: int) -> bool:
         return False
 
 
-def test_the_check_at_the_end_finds_an_orphan_a_port_and_a_file(tmp_path: Path) -> None:
+def test_leftover_check_finds_process_port_and_file(tmp_path: Path) -> None:
     orphan = ["sh", "-c", "setsid sleep 600 >/dev/null 2>&1 & echo $!"]
     environment = {**os.environ, leftovers.MARK: "of-this-test"}
     pid = int(subprocess.run(orphan, env=environment, capture_output=True, text=True, check=True).stdout)

@@ -1,4 +1,4 @@
-"""The real servers of the test set-up are what the other tests take them for."""
+"""The real servers behave as the other tests assume."""
 
 import json
 import ssl
@@ -79,7 +79,7 @@ def things(apiserver: ApiServer) -> ApiServer:
 
 
 class TestKubeApiserver:
-    def test_client_and_server_have_the_version_that_the_lock_names(self, apiserver: ApiServer) -> None:
+    def test_client_and_server_have_pinned_version(self, apiserver: ApiServer) -> None:
         versions = json.loads(apiserver.kubectl("version", "-o", "json"))
         assert versions["clientVersion"]["gitVersion"] == versions["serverVersion"]["gitVersion"] == "v1.34.3"
 
@@ -89,7 +89,7 @@ class TestKubeApiserver:
         with pytest.raises(KubectlError, match=r"spec\.size"):
             things.apply(thing("too-large", 10))
 
-    def test_the_status_has_its_own_door(self, things: ApiServer) -> None:
+    def test_status_changes_only_through_subresource(self, things: ApiServer) -> None:
         things.apply(thing("status", 1))
         path, kind = f"{THINGS}/status", "application/merge-patch+json"
         assert things.request("PATCH", path, {"status": {"phase": "Init"}}, kind=kind).json().get("status") is None
@@ -98,7 +98,7 @@ class TestKubeApiserver:
         ).json()
         assert (changed["spec"]["size"], changed["status"]["phase"]) == (1, "Init")
 
-    def test_a_watch_tells_what_changes_after_the_list(self, things: ApiServer) -> None:
+    def test_watch_reports_changes_after_list(self, things: ApiServer) -> None:
         version = things.request("GET", THINGS).json()["metadata"]["resourceVersion"]
         request = urllib.request.Request(
             f"{things.url}{THINGS}?watch=true&resourceVersion={version}&timeoutSeconds=20",
@@ -120,9 +120,7 @@ class TestKubeApiserver:
         answer = own_apiserver.request("GET", watch)
         assert 410 in {answer.status, answer.json()["object"]["code"]}, answer
 
-    def test_a_service_account_may_do_what_its_role_says_and_no_more(
-        self, apiserver: ApiServer, tmp_path: Path
-    ) -> None:
+    def test_service_account_has_only_its_role_permissions(self, apiserver: ApiServer, tmp_path: Path) -> None:
         role = tmp_path / "role.json"
         role.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [ROLE, BINDING]}))
         token = apiserver.service_account_token("reader", "servers-test", role)
@@ -138,17 +136,17 @@ class TestKubeApiserver:
         )
         assert who == "system:serviceaccount:servers-test:reader"
 
-    def test_a_stranger_is_refused(self, apiserver: ApiServer) -> None:
+    def test_unknown_client_is_rejected(self, apiserver: ApiServer) -> None:
         assert apiserver.request("GET", "/api/v1/nodes", token="guessed").status == 401
 
-    def test_it_counts_the_calls(self, things: ApiServer) -> None:
+    def test_requests_are_counted(self, things: ApiServer) -> None:
         labels = {"verb": "POST", "resource": "things"}
         before = things.requests_total(**labels)
         for number in range(3):
             assert things.request("POST", THINGS, thing(f"counted-{number}")).status in {201, 409}
         assert things.requests_total(**labels) == before + 3
 
-    def test_it_comes_back_at_its_address_with_its_objects(self, own_apiserver: ApiServer) -> None:
+    def test_restart_keeps_address_and_objects(self, own_apiserver: ApiServer) -> None:
         own_apiserver.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "edge-1"}})
         own_apiserver.process.stop(1)
         with pytest.raises(urllib.error.URLError):
@@ -158,7 +156,7 @@ class TestKubeApiserver:
 
 
 class TestEtcd:
-    def test_three_members_name_each_other_and_one_leads(self, etcd_cluster: EtcdCluster) -> None:
+    def test_three_members_form_cluster_with_one_leader(self, etcd_cluster: EtcdCluster) -> None:
         listed = json.loads(etcd_cluster.ctl("member", "list", "-w", "json"))["members"]
         assert sorted(member["name"] for member in listed) == ["server-1", "server-2", "server-3"]
         assert {url for member in listed for url in member["clientURLs"]} == {
@@ -170,7 +168,7 @@ class TestEtcd:
         }
         assert len(leaders) == 1
 
-    def test_only_a_certificate_of_the_cluster_gets_in(self, etcd_cluster: EtcdCluster) -> None:
+    def test_only_cluster_certificates_are_accepted(self, etcd_cluster: EtcdCluster) -> None:
         nobody = ssl.create_default_context(cafile=str(etcd_cluster.client.ca))
         for context in (nobody, etcd_cluster.stranger.context()):
             with pytest.raises((ssl.SSLError, OSError)):
@@ -182,7 +180,7 @@ class TestEtcd:
         wait_until(lambda: _started_learner(etcd_cluster, learner.name), 20, "server-4 is a started learner")
         assert len(json.loads(etcd_cluster.ctl("member", "list", "-w", "json"))["members"]) == 4
 
-    def test_two_of_three_go_on_and_the_third_comes_back(self, etcd_cluster: EtcdCluster) -> None:
+    def test_cluster_survives_loss_and_return_of_one_member(self, etcd_cluster: EtcdCluster) -> None:
         leader = etcd_cluster.leader()
         assert leader is not None
         leader.process.kill()
@@ -192,7 +190,7 @@ class TestEtcd:
         etcd_cluster.start(leader)
         assert etcd_cluster.ctl("get", "key", "--print-value-only", through=leader).strip() == "written by two"
 
-    def test_a_paused_member_is_silent_but_connected(self, etcd_cluster: EtcdCluster) -> None:
+    def test_paused_member_accepts_connections_but_does_not_respond(self, etcd_cluster: EtcdCluster) -> None:
         third = etcd_cluster.members[2]
         third.process.pause()
         with pytest.raises(EtcdctlError, match="deadline exceeded"):
@@ -216,7 +214,7 @@ def _started_learner(cluster: EtcdCluster, name: str) -> bool:
 
 
 class TestRegistry:
-    def test_an_image_comes_back_as_it_was_pushed(self, registry: Registry, tmp_path: Path) -> None:
+    def test_pulled_image_matches_pushed_image(self, registry: Registry, tmp_path: Path) -> None:
         digest = registry.push("servers/installation-package", "v1.23.0", installation_package(b"edgecore", b"keadm"))
         assert (
             registry.skopeo("inspect", "--tls-verify=false", "--format={{.Digest}}", _place(registry)).strip() == digest
@@ -228,7 +226,7 @@ class TestRegistry:
         one, two = (OciLayout(tmp_path / name).add("v1", installation_package(b"edgecore")) for name in ("one", "two"))
         assert one == two
 
-    def test_an_index_of_two_architectures_is_kept_whole(self, registry: Registry, tmp_path: Path) -> None:
+    def test_multi_architecture_index_is_preserved(self, registry: Registry, tmp_path: Path) -> None:
         layout = OciLayout(tmp_path)
         digest = layout.add_index("v2", {name: installation_package(name.encode()) for name in ("amd64", "arm64")})
         registry.push_layout(layout, "servers/index", "v2")
@@ -238,7 +236,7 @@ class TestRegistry:
         assert [entry["platform"]["architecture"] for entry in raw["manifests"]] == ["amd64", "arm64"]
         assert json.loads(layout.blob_path(digest).read_bytes()) == raw
 
-    def test_the_secure_one_wants_name_password_and_its_ca(self, secure_registry: Registry) -> None:
+    def test_secure_registry_requires_credentials_and_ca(self, secure_registry: Registry) -> None:
         secure_registry.push("servers/secret", "v1", installation_package(b"edgecore"))
         url = f"https://{secure_registry.address}/v2/servers/secret/manifests/v1"
         with pytest.raises(urllib.error.HTTPError, match="401") as refused:

@@ -1,4 +1,4 @@
-"""The chart in a cluster: installed, changed and removed by Helm; its Deployment's own command does the main job."""
+"""Helm installs, upgrades and removes the chart, and the Deployment's command runs a complete job."""
 
 import json
 import re
@@ -23,7 +23,7 @@ from tests.real.running.registry import Registry
 from tests.real.running.shipped import Root, bare_root, unpacked
 from tests.real.running.standins import standin
 
-pytestmark = pytest.mark.timeout(900)  # the first test of a new state of the source builds it
+pytestmark = pytest.mark.timeout(900)  # the first test after a source change builds the tarball
 OLD, NEW = "v1.22.0", "v1.23.0"
 REPOSITORY = "kubeedge/installation-package"
 MOUNTS = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -32,7 +32,7 @@ Object = dict[str, Any]
 
 
 class Release:
-    """The chart in one API server, by Helm itself."""
+    """A Helm release of the chart in one API server."""
 
     def __init__(self, server: ApiServer, folder: Path) -> None:
         self.server, self._folder = server, folder
@@ -59,8 +59,8 @@ def release(own_apiserver: ApiServer, tmp_path: Path) -> Release:
     return Release(own_apiserver, tmp_path)
 
 
-def test_helm_installs_changes_and_removes_it_with_what_the_operator_reads(release: Release) -> None:
-    """The kinds of the Prometheus operator are judged by its own published definitions."""
+def test_helm_installs_upgrades_and_removes_chart_with_monitoring(release: Release) -> None:
+    """The Prometheus operator's objects are validated against its published CRDs."""
     server = release.server
     for plural in ("servicemonitors", "prometheusrules"):
         server.kubectl("apply", "--server-side", "-f", str(definition(plural)))
@@ -101,9 +101,9 @@ def test_helm_installs_changes_and_removes_it_with_what_the_operator_reads(relea
 
 
 class Pod:
-    """A Pod of the Deployment, as a kubelet would run it: its command, environment, mounts, user, read-only root.
+    """A Pod of the Deployment, run as a kubelet would: with its command, environment, mounts, user and read-only root.
 
-    There is no Pod network here: the ports come by environment, and the API server asks the webhook by URL.
+    There is no Pod network, so the ports are set in the environment and the API server calls the webhook by URL.
     """
 
     def __init__(self, release: Release, name: str, folder: Path) -> None:
@@ -144,7 +144,7 @@ class Pod:
         self.process.start(lambda: self.probe("livenessProbe"), 60)
 
     def probe(self, name: str) -> bool:
-        """What the kubelet would see."""
+        """Run this probe as the kubelet would, and return whether it succeeds."""
         path = self._probes[name]
         try:
             return httpx.get(f"http://127.0.0.1:{self._admin}{path}", timeout=10, trust_env=False).status_code == 200
@@ -152,7 +152,7 @@ class Pod:
             return False
 
     def join_token(self) -> str:
-        """`kubectl exec … beehive token create`, as the chart's notes say."""
+        """Create a token as the chart's notes describe, with `kubectl exec … beehive token create`."""
         words = self._in_environment("beehive", "token", "create", "--config", "/etc/beehive/cloud.yaml")
         done = self.root.run(*words, read_only=True, writable="/var/lib/beehive", user=USER)
         assert done.returncode == 0, done.stderr
@@ -208,10 +208,10 @@ def connected(host: Host) -> bool:
         return False
 
 
-def test_the_deployment_does_the_main_job_as_its_service_account(
+def test_deployment_runs_job_as_its_service_account(
     release: Release, pods: Callable[[str], Pod], edge: Callable[[Pod, Pod], Host], registry: Registry
 ) -> None:
-    """Two replicas: the Service of the hub selects one of them; that one is killed in the middle of a job."""
+    """The hub's Service selects one of two replicas, which is then killed during a job."""
     server, image = release.server, f"{registry.address}/{REPOSITORY}"
     registry.push(REPOSITORY, NEW, installation_package(standin(NEW)))
     first, second = pods("beehive-1"), pods("beehive-2")

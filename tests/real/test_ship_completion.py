@@ -1,4 +1,4 @@
-"""The completion scripts in the shells that they are for: parsed by them, and asked as at TAB."""
+"""The completion scripts parse and complete in their real shells."""
 
 import subprocess
 import sys
@@ -17,7 +17,7 @@ zpty -r shell said '*describe*'
 print -r -- "${said[-8,-1]}"
 zpty -d shell
 """
-"""A terminal inside a zsh: what follows TAB is what the shell has put there."""
+"""A script that presses TAB in a zsh pseudo-terminal and prints the completed line."""
 
 
 def types(folder: Path, *words: str) -> str:
@@ -32,7 +32,7 @@ def types(folder: Path, *words: str) -> str:
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """With both scripts, where the papers put them."""
+    """A directory with both completion scripts, at the documented paths."""
     (tmp_path / "_beehive").write_text(types(tmp_path, "beehive", "completion", "zsh"))
     place = tmp_path / ".config/fish/completions/beehive.fish"
     place.parent.mkdir(parents=True)
@@ -41,11 +41,11 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize(("shell", "script"), [("zsh", "_beehive"), ("fish", ".config/fish/completions/beehive.fish")])
-def test_its_shell_parses_the_script(folder: Path, shell: str, script: str) -> None:
+def test_shell_parses_its_script(folder: Path, shell: str, script: str) -> None:
     types(folder, shell, "--no-exec", script) if shell == "fish" else types(folder, shell, "-n", script)
 
 
-def test_fish_completes_words_and_says_what_they_do(folder: Path) -> None:
+def test_fish_completes_with_descriptions(folder: Path) -> None:
     offered = dict(line.split("\t") for line in types(folder, "fish", "-c", "complete -C 'beehive job '").splitlines())
     assert {"create", "describe", "watch", "abort"} <= offered.keys()
     assert offered["create"].startswith("Make a job")
@@ -53,5 +53,5 @@ def test_fish_completes_words_and_says_what_they_do(folder: Path) -> None:
     assert types(folder, "fish", "-c", "complete -C 'beehive job list -o js'").strip() == "json"
 
 
-def test_zsh_completes_what_a_person_has_begun(folder: Path) -> None:
+def test_zsh_completes_partial_input(folder: Path) -> None:
     assert types(folder, "zsh", "-f", "-c", _AS_A_PERSON).strip() == "describe"

@@ -1,4 +1,4 @@
-"""The tarball for edge hosts, on a Debian without Python: installed, installed again, joined, upgraded, removed."""
+"""Install, reinstall, join, upgrade and remove the edge tarball on a Debian without Python."""
 
 import json
 import os
@@ -20,9 +20,9 @@ from shipping.packing import TOOL
 from tests.real.running.shipped import TOP, Root, bare_root, copy_source, tarball
 
 START_LIMIT = 0.6
-"""Seconds, on a host that has nothing else to do."""
+"""The start-up time limit in seconds, on an idle host."""
 SIZE_LIMIT = 40e6
-pytestmark = pytest.mark.timeout(600)  # the first test of a new state of the source builds it
+pytestmark = pytest.mark.timeout(600)  # the first test after a source change builds the tarball
 
 
 @pytest.fixture(scope="module")
@@ -50,7 +50,7 @@ def unpacked(packed: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
 @pytest.fixture
 def host(unpacked: Path, bare: Path, tmp_path: Path) -> Iterator[Root]:
-    """A host without Python, with the unpacked tarball and no more."""
+    """A host without Python that has only the unpacked tarball."""
     root = Root(tmp_path / "host", unpacked, bare)
     yield root
     shutil.rmtree(tmp_path / "host")
@@ -63,13 +63,13 @@ def installed(host: Root, *words: str) -> str:
 
 
 def listing(host: Root) -> dict[str, tuple[int, int]]:
-    """Everything that was installed, with its mode and time."""
+    """Return the mode and modification time of every installed file."""
     places = [host.written / place for place in ("usr/local", "etc/beehive", "etc/systemd", "var/lib/beehive")]
     files = [path for place in places for path in [place, *place.rglob("*")]]
     return {str(path): (path.lstat().st_mode, path.lstat().st_ino if path.is_file() else 0) for path in files}
 
 
-def test_the_tarball_is_small_and_says_what_is_in_it(packed: Path, unpacked: Path) -> None:
+def test_tarball_is_small_and_lists_its_contents(packed: Path, unpacked: Path) -> None:
     assert packed.stat().st_size <= SIZE_LIMIT
     with tarfile.open(packed) as tar:
         members = tar.getmembers()
@@ -80,8 +80,8 @@ def test_the_tarball_is_small_and_says_what_is_in_it(packed: Path, unpacked: Pat
     assert re.fullmatch(r"2\.[0-9]+\n", (tree / "GLIBC").read_text())
 
 
-def test_the_inventory_is_cyclonedx_and_names_all_that_is_shipped(unpacked: Path) -> None:
-    """By the fields that CycloneDX 1.6 requires, and their forms."""
+def test_sbom_is_cyclonedx_and_complete(unpacked: Path) -> None:
+    """The test checks the presence and format of the fields that CycloneDX 1.6 requires."""
     tree = unpacked / "root" / "beehive"
     inventory = json.loads((tree / "sbom.cdx.json").read_text())
     assert (inventory["bomFormat"], inventory["specVersion"], inventory["version"]) == ("CycloneDX", "1.6", 1)
@@ -108,8 +108,8 @@ def version_of(tree: Path) -> str:
     return (tree / "VERSION").read_text().strip()
 
 
-def test_the_same_source_gives_the_same_bytes_elsewhere_and_later(packed: Path, tmp_path: Path) -> None:
-    """Built again in another folder, by another umask, in another time zone and language: no file may differ."""
+def test_build_is_reproducible(packed: Path, tmp_path: Path) -> None:
+    """A rebuild with another directory, umask, time zone and locale must produce identical files."""
     copy_source(tmp_path / "elsewhere")
     command = [sys.executable, "shipping/build.py", "--out", "made", "--work", "work", "--tools", str(TOP / "build")]
     surroundings = {**os.environ, "TZ": "Pacific/Auckland", "LANG": "C", "PYTHONHASHSEED": "7", "USER": "somebody"}
@@ -127,7 +127,7 @@ def test_the_same_source_gives_the_same_bytes_elsewhere_and_later(packed: Path, 
 
 
 def digests(packed: Path) -> dict[str, str]:
-    """Name → digest of everything in it, by its own list."""
+    """Return the digest of each file by name, from the tarball's own list."""
     with tarfile.open(packed) as tar:
         stream = tar.extractfile(f"{tar.getnames()[0]}/SHA256SUMS")
         assert stream is not None
@@ -136,7 +136,7 @@ def digests(packed: Path) -> dict[str, str]:
     return {name: digest for digest, name in (line.split("  ", 1) for line in lines)}
 
 
-def test_it_starts_quickly_where_there_is_no_python(host: Root) -> None:
+def test_starts_quickly_without_python(host: Root) -> None:
     assert host.run("/usr/bin/python3", "--version").returncode != 0
     installed(host)
     version = host.sh("cat /root/beehive/VERSION").stdout
@@ -150,14 +150,14 @@ def test_it_starts_quickly_where_there_is_no_python(host: Root) -> None:
 
 
 def slowness(work: float = 0.2) -> float:
-    """How many times longer than alone a process takes on this machine just now, found by so many seconds of work."""
+    """Measure by what factor the machine's current load slows a process down, using `work` seconds of CPU time."""
     began, used = time.perf_counter(), time.process_time()
     while time.process_time() - used < work:
         pass
     return (time.perf_counter() - began) / work
 
 
-def test_installing_again_changes_nothing_and_settings_stay(host: Root) -> None:
+def test_reinstall_changes_nothing_and_keeps_settings(host: Root) -> None:
     assert "is installed" in installed(host)
     settings = host.written / "etc/beehive/edge.yaml"
     settings.write_text(settings.read_text() + "\n# mine\n")
@@ -184,7 +184,7 @@ def test_installing_again_changes_nothing_and_settings_stay(host: Root) -> None:
     }
 
 
-def test_another_version_takes_its_place_and_the_one_before_stays(host: Root) -> None:
+def test_new_version_replaces_old_and_keeps_it(host: Root) -> None:
     installed(host)
     for version in ("9.9.8", "9.9.9"):
         other = f"cd /root/beehive; echo {version} > VERSION; sed -i '/  VERSION$/d' SHA256SUMS"
@@ -199,7 +199,7 @@ def test_another_version_takes_its_place_and_the_one_before_stays(host: Root) ->
     assert host.run("beehive", "routes", "--mode", "edge").returncode == 0
 
 
-def test_it_removes_itself_and_leaves_backups_and_settings(host: Root) -> None:
+def test_uninstall_keeps_backups_and_settings(host: Root) -> None:
     installed(host)
     (host.written / "var/lib/beehive/backup").write_text("precious")
     (host.written / "usr/local/bin/keadm").write_text("KubeEdge's own")
@@ -216,7 +216,7 @@ def test_it_removes_itself_and_leaves_backups_and_settings(host: Root) -> None:
 
 
 def command(name: str, does: str) -> str:
-    """How to put a command of this name before the host's own."""
+    """Return shell code that shadows the host's command of this name."""
     return f"printf '#!/bin/sh\\n{does}\\n' > /usr/local/sbin/{name}; chmod 755 /usr/local/sbin/{name}"
 
 
@@ -234,7 +234,7 @@ def command(name: str, does: str) -> str:
         ("mkdir -p /usr/local/bin; echo mine > /usr/local/bin/beehive", "bin/beehive is not of Beehive's making"),
     ],
 )  # fmt: skip
-def test_what_cannot_work_is_refused_before_anything_is_changed(host: Root, spoil: str, said: str) -> None:
+def test_failed_precondition_changes_nothing(host: Root, spoil: str, said: str) -> None:
     assert host.sh(f"cd /root/beehive; {spoil}").returncode == 0
     done = host.run("/root/beehive/install.sh")
     assert done.returncode == 1
@@ -243,7 +243,7 @@ def test_what_cannot_work_is_refused_before_anything_is_changed(host: Root, spoi
 
 
 def wheels_for(platform: str) -> "subprocess.CompletedProcess[str]":
-    """Asks for each locked package whether its index has a wheel for that platform, by one of the locked digests."""
+    """Check that each locked package has a wheel for this platform with one of the locked digests."""
     uv, locks = Path(sys.executable).with_name("uv"), ("requirements.lock", "shipping/requirements.lock")
     command: list[str | Path] = [uv, "pip", "install", "--dry-run", "--target", "/nowhere", "--python-version", "3.11",
                "--python-platform", platform, "--only-binary", ":all:", "--require-hashes"]  # fmt: skip
@@ -253,7 +253,7 @@ def wheels_for(platform: str) -> "subprocess.CompletedProcess[str]":
 
 
 def test_every_locked_package_has_a_wheel_for_arm64() -> None:
-    """As far as that goes without such a machine: nothing was built or run on one."""
+    """This checks only that the wheels exist. Nothing is built or run on arm64."""
     done = wheels_for("aarch64-manylinux_2_36")
     assert done.returncode == 0, done.stderr
     locked = sum((TOP / lock).read_text().count("==") for lock in ("requirements.lock", "shipping/requirements.lock"))
@@ -277,7 +277,7 @@ def test_every_locked_package_has_a_wheel_for_arm64() -> None:
         (("--node", "edge-7"), "go with --cloud URL"),
     ],
 )
-def test_wrong_words_are_usage(host: Root, words: tuple[str, ...], said: str) -> None:
+def test_invalid_arguments_are_usage_errors(host: Root, words: tuple[str, ...], said: str) -> None:
     done = host.run("/root/beehive/install.sh", *words)
     assert (done.returncode, said in done.stderr) == (2, True), done.stderr
     assert "Traceback" not in done.stderr
@@ -310,14 +310,14 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_a_token_may_be_typed_by_who_does_not_mind_that_it_shows(host: Root, cluster: Cluster) -> None:
+def test_token_can_be_passed_on_command_line(host: Root, cluster: Cluster) -> None:
     token, url = cluster.cloud.join_token(), f"https://127.0.0.1:{cluster.cloud.https_port}"
     done = host.run("/root/beehive/install.sh", "--cloud", url, "--token", token, "--node", "edge-8")
     assert (done.returncode, "edge-8 has joined" in done.stdout) == (0, True), done.stderr
     assert "--token shows in the list of processes; prefer --token-file." in done.stderr
 
 
-def test_one_command_joins_and_the_next_does_not_join_again(host: Root, cluster: Cluster) -> None:
+def test_install_joins_only_once(host: Root, cluster: Cluster) -> None:
     token = cluster.cloud.join_token()
     (host.written / "root").mkdir(mode=0o700)
     (host.written / "root/join.token").write_text(token)
@@ -335,9 +335,7 @@ def test_one_command_joins_and_the_next_does_not_join_again(host: Root, cluster:
     assert token not in "".join(settings)
 
 
-def test_a_cloud_that_let_nobody_in_is_not_kept_and_another_hub_is_not_passed_over(
-    host: Root, cluster: Cluster
-) -> None:
+def test_failed_cloud_address_is_not_saved_and_hub_mismatch_is_reported(host: Root, cluster: Cluster) -> None:
     settings, port = host.written / "etc/beehive/edge.yaml", cluster.cloud.https_port
     words = ("--token", cluster.cloud.join_token(), "--node", "edge-7")
     failed = host.run("/root/beehive/install.sh", "--cloud", "https://localhost:1", *words)
@@ -354,8 +352,8 @@ def test_a_cloud_that_let_nobody_in_is_not_kept_and_another_hub_is_not_passed_ov
     assert settings.read_text() == before
 
 
-def test_the_whole_demo_runs_frozen_where_there_is_no_python(host: Root) -> None:
-    """API server, cloud, five agents, keepers and tools, all of them the one executable; with a power cut."""
+def test_frozen_demo_runs_without_python(host: Root) -> None:
+    """One executable runs the API server, the cloud, five agents, their supervisors and keadm, through a power cut."""
     installed(host)
     done = host.run("beehive", "demo", "--json", timeout=110)
     assert done.returncode == 0, done.stderr

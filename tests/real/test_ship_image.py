@@ -20,7 +20,7 @@ from tests.real.test_ship_typed import blocks
 
 SIZE_LIMIT = PACKAGE_LIMIT = 90e6
 USER = "65532:65532"
-pytestmark = pytest.mark.timeout(900)  # the first test of a new state of the source builds it
+pytestmark = pytest.mark.timeout(900)  # the first test after a source change builds the tarball
 NOT_WANTED = ("python3", "pip", "pip3", "gcc", "cc", "make", "objdump", "curl", "wget")
 
 
@@ -33,7 +33,7 @@ def buildah(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Buildah]:
     made.remove()
 
 
-def test_the_image_is_small_runs_as_nobody_and_says_what_it_is(buildah: Buildah) -> None:
+def test_image_is_small_labelled_and_runs_as_nobody(buildah: Buildah) -> None:
     assert buildah.packed("beehive") <= SIZE_LIMIT
     config = buildah.inspect("beehive")
     assert config["User"] == USER
@@ -53,7 +53,7 @@ def config_version() -> str:
         return text.read().decode().strip()
 
 
-def test_nothing_in_it_builds_or_downloads(buildah: Buildah) -> None:
+def test_image_has_no_build_or_download_tools(buildah: Buildah) -> None:
     root = buildah.mount("beehive")
     places = [root / place for place in ("usr/bin", "usr/local/bin", "usr/sbin", "usr/local/lib/beehive")]
     found = [str(place / name) for place in places for name in NOT_WANTED if (place / name).exists()]
@@ -65,15 +65,15 @@ def test_nothing_in_it_builds_or_downloads(buildah: Buildah) -> None:
 
 @pytest.fixture
 def cluster(apiserver: ApiServer) -> ApiServer:
-    """The shared server with our CRD, which stays: others use it too."""
+    """The shared API server with Beehive's CRD, which stays installed because other tests use it."""
     apiserver.apply(crd())
     return apiserver
 
 
-def test_it_serves_on_a_read_only_root_with_the_shipped_rights(
+def test_image_serves_with_read_only_root_and_shipped_rbac(
     buildah: Buildah, cluster: ApiServer, tmp_path: Path
 ) -> None:
-    """The image's own command line and configuration; where the API server is comes by environment, as in a Pod."""
+    """The image's own command and configuration run with the API server's address in the environment, as in a Pod."""
     image = buildah.mount("beehive")
     root = Root(tmp_path / "pod", image)
     mounts = root.written / "run/secrets"
@@ -101,7 +101,7 @@ def test_it_serves_on_a_read_only_root_with_the_shipped_rights(
         return settings
 
     def ready(settings: dict[str, str]) -> subprocess.CompletedProcess[str]:
-        """The image's health check, in the image."""
+        """Run the image's health check inside the image."""
         probe = Root(tmp_path / f"probe-{len(os.listdir(tmp_path))}", image)
         test = config["Healthcheck"]["Test"][1:]
         return probe.run("env", *pairs(settings), *test, read_only=True, writable="/var/lib/beehive", user=USER)
@@ -126,7 +126,7 @@ def pairs(environment: dict[str, str]) -> list[str]:
     return [f"{name}={value}" for name, value in environment.items()]
 
 
-def test_the_upgrade_source_holds_the_tree_and_the_tool_as_one_file(buildah: Buildah, tmp_path: Path) -> None:
+def test_installation_package_has_tree_and_single_file_keadm(buildah: Buildah, tmp_path: Path) -> None:
     root = buildah.mount("package")
     ours = [path for path in root.glob("usr/local/*/*") if path.is_file() or path.name == "beehive"]
     assert {str(path.relative_to(root)) for path in ours} == {"usr/local/bin/keadm", "usr/local/lib/beehive"}
@@ -152,7 +152,7 @@ def test_the_upgrade_source_holds_the_tree_and_the_tool_as_one_file(buildah: Bui
     shutil.rmtree(tmp_path / "host")
 
 
-def test_an_image_with_an_edgecore_is_made_as_the_paper_says(buildah: Buildah, tmp_path: Path) -> None:
+def test_edgecore_image_builds_as_documented(buildah: Buildah, tmp_path: Path) -> None:
     paper, *_ = blocks("install.md", "Upgrading with a real EdgeCore")
     (tmp_path / "Dockerfile").write_text(paper)
     shutil.copy(standin("v1.23.0"), tmp_path / "edgecore")

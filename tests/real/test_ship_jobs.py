@@ -1,4 +1,4 @@
-"""`beehive job`, and `kubectl nuj`, as a person types them, against kube-apiserver and under real rights."""
+"""`beehive job` and `kubectl nuj`, run as a user would, against kube-apiserver with RBAC."""
 
 import json
 import subprocess
@@ -21,7 +21,7 @@ EDGE = {"node-role.kubernetes.io/edge": "", "region": "west"}
 
 
 class Person:
-    """Somebody at a shell, with a kubeconfig."""
+    """A user with a shell and a kubeconfig."""
 
     def __init__(self, server: ApiServer, folder: Path) -> None:
         self.server, self._folder = server, folder
@@ -56,7 +56,7 @@ def node(server: ApiServer, name: str, version: str) -> None:
     server.kubectl("patch", "node", name, "--subresource=status", "--type=merge", "-p", json.dumps({"status": status}))
 
 
-def test_from_plan_to_the_end_of_a_job_on_a_real_api_server(person: Person) -> None:
+def test_job_commands_from_plan_to_completion(person: Person) -> None:
     server = person.server
     node(server, "west-1", "v1.22.0")
     node(server, "west-2", "v1.23.0")
@@ -101,7 +101,7 @@ def test_kubectl_finds_the_plugins(person: Person) -> None:
     assert {"kubectl-nuj", "kubectl-beehive"} <= {Path(line).name for line in known.splitlines()}
 
 
-def test_kubectl_completes_the_plugins_words_and_the_names_of_jobs(person: Person) -> None:
+def test_kubectl_completes_plugin_commands_and_job_names(person: Person) -> None:
     def completed(*words: str) -> list[str]:
         done = person.types(KUBECTL.path(), "__complete", *words)
         assert done.returncode == 0, done.stderr
@@ -115,7 +115,7 @@ def test_kubectl_completes_the_plugins_words_and_the_names_of_jobs(person: Perso
     assert completed("beehive", "job", "ab") == ["abort", ":4"]
 
 
-def test_what_the_server_refuses_is_one_sentence(person: Person) -> None:
+def test_server_rejection_is_printed_as_one_sentence(person: Person) -> None:
     server = person.server
     stranger = server.kubeconfig_for(server.service_account_token("stranger", "default"), "stranger")
     forbidden = person.job("list", kubeconfig=stranger)
@@ -142,7 +142,7 @@ def test_what_the_server_refuses_is_one_sentence(person: Person) -> None:
     assert "connect" in away.stderr
 
 
-def test_another_controller_that_writes_the_same_jobs_is_named(person: Person, tmp_path: Path) -> None:
+def test_second_controller_is_reported(person: Person, tmp_path: Path) -> None:
     server = person.server
     node(server, "west-1", "v1.22.0")
     (tmp_path / "token").write_text(server.service_account_token("beehive", "kubeedge", RBAC))

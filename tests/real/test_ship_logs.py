@@ -1,4 +1,4 @@
-"""No token and no key gets into a log, a status, an Event or an answer, also at level debug."""
+"""No token or key appears in a log, a status, an Event or a response, even at debug level."""
 
 import base64
 import json
@@ -35,7 +35,7 @@ def test_a_secret_in_a_log_would_be_found(tmp_path: Path) -> None:
 
 @pytest.fixture(scope="module")
 def played(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, Cluster]]:
-    """Three hosts were upgraded, all processes at level debug; the cluster still runs."""
+    """A running cluster in which three hosts have been upgraded, with all processes at debug level."""
     folder = tmp_path_factory.mktemp("logs")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("BEEHIVE_RUNTIME_LOGLEVEL", "debug")
@@ -62,7 +62,7 @@ def api(cluster: Cluster, path: str) -> Any:
     return answer.json()
 
 
-def test_no_log_of_cloud_or_host_holds_a_token_or_a_key(played: tuple[Path, Cluster]) -> None:
+def test_logs_contain_no_token_or_key(played: tuple[Path, Cluster]) -> None:
     folder, cluster = played
     kept = api(cluster, f"/api/v1/namespaces/{NAMESPACE}/secrets")["items"]
     held = {key: base64.b64decode(value) for item in kept for key, value in item["data"].items()}
@@ -77,7 +77,7 @@ def test_no_log_of_cloud_or_host_holds_a_token_or_a_key(played: tuple[Path, Clus
             assert [str(path) for path, text in logs.items() if len(form) > 20 and form in text] == [], name
 
 
-def test_no_status_event_or_answer_holds_one(played: tuple[Path, Cluster]) -> None:
+def test_statuses_events_and_responses_contain_no_secret(played: tuple[Path, Cluster]) -> None:
     folder, cluster = played
     config = str(cluster.cloud.config)
     told = [
@@ -93,7 +93,7 @@ def test_no_status_event_or_answer_holds_one(played: tuple[Path, Cluster]) -> No
         assert [text[:80] for text in told if word.decode() in text] == [], path
 
 
-def test_a_wrong_token_is_refused_without_being_repeated(played: tuple[Path, Cluster], tmp_path: Path) -> None:
+def test_wrong_token_is_rejected_without_being_echoed(played: tuple[Path, Cluster], tmp_path: Path) -> None:
     folder, cluster = played
     wrong = (folder / "join.token").read_text().strip()[:-6] + "AAAAAA"
     (tmp_path / "wrong.token").write_text(wrong)
@@ -112,8 +112,10 @@ def test_a_wrong_token_is_refused_without_being_repeated(played: tuple[Path, Clu
         assert wrong.rpartition(".")[2] not in said
 
 
-def test_the_whole_cloud_writes_at_most_three_lines_for_each_node_of_a_job(played: tuple[Path, Cluster]) -> None:
-    """All modules of a process, at level info and above; a thousand nodes: tests/modules/taskmanager/test_log.py."""
+def test_cloud_logs_at_most_three_lines_per_node(played: tuple[Path, Cluster]) -> None:
+    """This counts all modules at info level and above. tests/modules/taskmanager/test_log.py covers a thousand
+    nodes.
+    """
     folder, _ = played
     text = (folder / "cloud" / "cloud.log").read_text()
     story = text[text.index("job began") : text.index("job ended")].splitlines()[1:]

@@ -1,4 +1,4 @@
-"""What is applied to a cluster: the chart in several value sets and the plain manifest, judged by kube-apiserver."""
+"""kube-apiserver validates the plain manifest, and the chart with several sets of values."""
 
 import json
 import subprocess
@@ -68,7 +68,7 @@ def rendered(helm: Path, tmp_path: Path) -> Callable[..., list[Object]]:
 
 @pytest.fixture(scope="module")
 def cluster(apiserver: ApiServer) -> ApiServer:
-    """With the namespace, for a dry run makes none."""
+    """The API server with the namespace already created, because a dry run does not create it."""
     apiserver.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kubeedge"}})
     return apiserver
 
@@ -78,7 +78,7 @@ def of(documents: list[Object], kind: str, name: str = "beehive") -> Object:
     return found
 
 
-def test_helm_finds_nothing_wrong_with_the_chart(helm: Path) -> None:
+def test_chart_passes_helm_lint(helm: Path) -> None:
     done = subprocess.run([helm, "lint", "--strict", CHART], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout
     assert "0 chart(s) failed" in done.stdout
@@ -101,7 +101,7 @@ def test_kube_apiserver_accepts_the_plain_manifest(cluster: ApiServer) -> None:
     assert len(said.splitlines()) == len([one for one in yaml.safe_load_all(INSTALL.read_text()) if one])
 
 
-def test_the_plain_manifest_is_the_charts(helm: Path) -> None:
+def test_plain_manifest_matches_chart(helm: Path) -> None:
     assert INSTALL.read_text(encoding="utf-8") == install(helm), "run make manifests"
 
 
@@ -122,7 +122,7 @@ def test_the_plain_manifest_is_the_charts(helm: Path) -> None:
         {"tolerations": [{"key": "a", "efect": "NoSchedule"}]},
     ],
 )  # fmt: skip
-def test_values_that_make_no_sense_are_refused(helm: Path, tmp_path: Path, wrong: Object) -> None:
+def test_invalid_values_are_rejected(helm: Path, tmp_path: Path, wrong: Object) -> None:
     (tmp_path / "values.yaml").write_text(yaml.safe_dump(wrong))
     options = ("--kube-version", "1.34.3", "--values", tmp_path / "values.yaml")
     command: list[str | Path] = [helm, "template", "beehive", CHART, *options]
@@ -138,7 +138,7 @@ def test_an_older_kubernetes_is_refused(helm: Path) -> None:
 
 
 @pytest.mark.parametrize("name", VALUES)
-def test_the_configuration_is_one_that_the_process_takes(rendered: Callable[..., list[Object]], name: str) -> None:
+def test_rendered_configuration_is_valid(rendered: Callable[..., list[Object]], name: str) -> None:
     text = of(rendered(VALUES[name]), "ConfigMap", "beehive-config")["data"]["cloud.yaml"]
     pod = {"BEEHIVE_INFORMER_POD": "beehive-1"}
     settings = load(sections(MODULES), Source("cloud.yaml", text, pod, {}))
@@ -148,7 +148,7 @@ def test_the_configuration_is_one_that_the_process_takes(rendered: Callable[...,
         assert settings["etcdmanager"].endpoints == ("https://10.0.0.1:2379",)
 
 
-def test_rights_and_webhooks_are_the_shipped_ones_in_the_releases_namespace(
+def test_rbac_and_webhooks_match_shipped_files_in_release_namespace(
     rendered: Callable[..., list[Object]],
 ) -> None:
     documents = rendered({}, "--namespace", "upgrades")
@@ -162,7 +162,7 @@ def test_rights_and_webhooks_are_the_shipped_ones_in_the_releases_namespace(
     assert {one["metadata"]["namespace"] for one in named} == {"upgrades"}
 
 
-def test_who_may_view_reads_jobs_and_only_who_is_bound_by_name_changes_the_fleet(
+def test_viewers_can_read_jobs_and_only_operators_can_change_them(
     cluster: ApiServer, rendered: Callable[..., list[Object]]
 ) -> None:
     documents = rendered({})
@@ -246,12 +246,12 @@ def test_the_notes_name_the_ports_that_hosts_reach(
     assert ("get service beehive-hub" in notes) is ("HTTPS_PORT" in flags)
 
 
-def test_no_service_sets_our_settings_by_its_name(rendered: Callable[..., list[Object]]) -> None:
+def test_service_variables_cannot_override_settings(rendered: Callable[..., list[Object]]) -> None:
     """A Service named `beehive` would set BEEHIVE_PORT and others in every Pod of its namespace."""
     assert of(rendered({}), "Deployment")["spec"]["template"]["spec"]["enableServiceLinks"] is False
 
 
-def test_the_hubs_service_selects_the_leader_and_the_others_select_all(rendered: Callable[..., list[Object]]) -> None:
+def test_only_hub_service_selects_leader(rendered: Callable[..., list[Object]]) -> None:
     documents = rendered({})
     pod = of(documents, "Deployment")["spec"]["template"]["metadata"]["labels"]
     hub = of(documents, "Service", "beehive-hub")["spec"]["selector"]
@@ -270,16 +270,16 @@ def test_the_hubs_service_selects_the_leader_and_the_others_select_all(rendered:
         ({"type": "NodePort", "externalTrafficPolicy": "Local"}, "Local"),
     ],
 )  # fmt: skip
-def test_the_hub_sees_the_hosts_own_addresses(
+def test_hub_service_preserves_source_addresses(
     rendered: Callable[..., list[Object]], service: Object, policy: str | None
 ) -> None:
-    """It limits connections by them; behind a few addresses of the cluster one stranger would keep the fleet out."""
+    """The hub limits connections per address. If hosts shared a few addresses, one client could lock out the fleet."""
     hub = of(rendered({"hub": {"service": service}}), "Service", "beehive-hub")
     assert hub["spec"].get("externalTrafficPolicy") == policy
 
 
-def test_the_pod_has_no_power_over_its_host(cluster: ApiServer, rendered: Callable[..., list[Object]]) -> None:
-    """The strictest of Kubernetes' own pod security standards, judged by its own admission."""
+def test_pod_meets_restricted_security_standard(cluster: ApiServer, rendered: Callable[..., list[Object]]) -> None:
+    """Kubernetes' own Pod Security admission checks the Pod against its strictest standard."""
     spec = of(rendered(VALUES["everything"]), "Deployment")["spec"]["template"]["spec"]
     strict = {"pod-security.kubernetes.io/enforce": "restricted"}
     cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "strict", "labels": strict}})
@@ -296,7 +296,7 @@ def test_the_pod_has_no_power_over_its_host(cluster: ApiServer, rendered: Callab
 
 @pytest.fixture
 def clouds(cluster: ApiServer, tmp_path: Path) -> Iterator[Callable[[str], Cloud]]:
-    """Processes with the shipped rights and nothing more, each told the name of its Pod."""
+    """Yield a factory for cloud processes that have only the shipped RBAC rules and know their Pod's name."""
     cluster.apply(crd())
     token = tmp_path / "token"
     token.write_text(cluster.service_account_token("beehive", "kubeedge", TOP / "configs" / "rbac.yaml"))
@@ -320,9 +320,7 @@ def clouds(cluster: ApiServer, tmp_path: Path) -> Iterator[Callable[[str], Cloud
     cluster.kubectl("delete", "pods", "-n", "kubeedge", "--all", "--grace-period=0", "--force")
 
 
-def test_of_two_processes_with_the_shipped_rights_the_one_that_leads_has_the_label(
-    cluster: ApiServer, clouds: Callable[[str], Cloud]
-) -> None:
+def test_only_leader_pod_is_labelled(cluster: ApiServer, clouds: Callable[[str], Cloud]) -> None:
     selector = "app.kubernetes.io/name=beehive,beehive/role=leader"
 
     def leaders() -> str:

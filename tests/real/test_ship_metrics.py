@@ -1,5 +1,7 @@
-"""What an operator watches: scraped by a real Prometheus while hosts are upgraded, documented, drawn, and each alert
-played by promtool."""
+"""The metrics, their documentation, the dashboard and the alerts.
+
+A real Prometheus scrapes the processes while hosts are upgraded, and promtool tests each alert.
+"""
 
 import contextlib
 import json
@@ -33,7 +35,7 @@ SCENE = Scene("one goes well, one is rolled back", (Plan("edge-1"), Plan("edge-2
 
 
 class Prometheus:
-    """A real one that scrapes a cloud and an edge, with the shipped rules."""
+    """A real Prometheus with the shipped rules, which scrapes a cloud and an edge."""
 
     def __init__(self, folder: Path, port: int, targets: dict[str, str]) -> None:
         self.url = f"http://127.0.0.1:{port}"
@@ -68,7 +70,7 @@ def admin(data: Path) -> str:
 
 @pytest.fixture(scope="module")
 def stage(tmp_path_factory: pytest.TempPathFactory, _programs: None) -> Iterator[Stage]:
-    """The embedded API server, a cloud with a real etcd beside it, and two hosts that are connected."""
+    """The embedded API server, a cloud with a real etcd, and two connected hosts."""
     folder = tmp_path_factory.mktemp("metrics")
     etcd = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "cluster", size=1)
     who = etcd.client
@@ -90,7 +92,7 @@ def stage(tmp_path_factory: pytest.TempPathFactory, _programs: None) -> Iterator
 
 @pytest.fixture(scope="module")
 def prometheus(stage: Stage, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
-    """It looks on while the scene is played, and has seen its end."""
+    """A Prometheus that has scraped the scenario from start to end."""
     folder = tmp_path_factory.mktemp("prometheus")
     edge = stage.hosts["edge-1"].directory / "var/lib/beehive"
     targets = {"beehive": admin(stage.cluster.cloud.directory / "data"), "beehive-edge": admin(edge)}
@@ -112,11 +114,11 @@ def metrics(mode: str) -> list[Metric]:
 
 
 OF_CLOUD_ONLY = {"taskmanager"}
-"""In both modes, but its figures are the planner's."""
+"""Modules that run in both modes but have metrics only in the cloud."""
 
 
 @pytest.mark.parametrize(("scraped", "mode"), [("beehive", "cloud"), ("beehive-edge", "edge")])
-def test_the_metrics_of_a_real_process_are_the_documented_ones(prometheus: Prometheus, scraped: str, mode: str) -> None:
+def test_exported_metrics_match_documentation(prometheus: Prometheus, scraped: str, mode: str) -> None:
     found = {one["metric"]["__name__"] for one in prometheus.query(f'{{job="{scraped}",__name__=~"beehive_.*"}}')}
     known = {name for metric in metrics(mode) for name in names(metric)}
     assert found - known == set()
@@ -124,7 +126,7 @@ def test_the_metrics_of_a_real_process_are_the_documented_ones(prometheus: Prome
     assert known - found - (planner if mode == "edge" else set()) == set()
 
 
-def test_labels_are_the_documented_ones_and_few(prometheus: Prometheus) -> None:
+def test_labels_match_documentation_and_have_low_cardinality(prometheus: Prometheus) -> None:
     by_name = {name: metric for metric in (*metrics("cloud"), *metrics("edge")) for name in names(metric)}
     for series in prometheus.query('{__name__=~"beehive_.*"}'):
         labels = set(series["metric"]) - {"__name__", "job", "instance", "le"}
@@ -132,7 +134,7 @@ def test_labels_are_the_documented_ones_and_few(prometheus: Prometheus) -> None:
     assert all(int(one["value"][1]) < 300 for one in prometheus.query('count by (__name__) ({__name__=~"beehive_.*"})'))
 
 
-def test_the_numbers_are_what_happened(prometheus: Prometheus) -> None:
+def test_metric_values_match_scenario(prometheus: Prometheus) -> None:
     value = prometheus.value
     assert value('beehive_nodes{phase="Successful",reason="none",job="beehive"}') == 1
     assert value('beehive_nodes{phase="Failure",reason="RolledBack",job="beehive"}') == 1
@@ -154,7 +156,7 @@ def test_the_numbers_are_what_happened(prometheus: Prometheus) -> None:
     assert value('count(beehive_build_info{job="beehive",version!="unknown"})') == 1
 
 
-def test_who_is_turned_away_is_counted_by_reason(prometheus: Prometheus, stage: Stage) -> None:
+def test_rejected_connections_are_counted_by_reason(prometheus: Prometheus, stage: Stage) -> None:
     trusting = ssl.create_default_context()
     trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
     address = ("127.0.0.1", stage.cluster.cloud.websocket_port)
@@ -175,7 +177,7 @@ def test_who_is_turned_away_is_counted_by_reason(prometheus: Prometheus, stage: 
     assert prometheus.value('beehive_connected_nodes{peer="beehive"}') == 2
 
 
-def test_prometheus_takes_the_rules_and_finds_no_fault_in_them(prometheus: Prometheus) -> None:
+def test_prometheus_loads_rules_without_errors(prometheus: Prometheus) -> None:
     def rules() -> list[Any]:
         return [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
 
@@ -212,16 +214,16 @@ NEEDED: dict[str, Any] = {
         "tooltip": dict.fromkeys(("mode", "sort"), ()),
     },
 }  # fmt: skip
-"""Options that Grafana's published schema requires of a panel (its foundation SDK 0.0.22, read strictly)."""
+"""The panel options that Grafana's schema requires, on a strict reading of its foundation SDK 0.0.22."""
 
 
 def missing(found: Any, needed: Any) -> list[str]:
-    """Names that are not there, at any depth."""
+    """Return the required keys that are missing, at any depth."""
     absent = [name for name in needed if name not in found]
     return absent + [one for name in needed if name in found for one in missing(found[name], needed[name])]
 
 
-def test_the_dashboard_is_one_that_grafana_can_lay_out() -> None:
+def test_dashboard_has_valid_grafana_layout() -> None:
     cells: set[tuple[int, int]] = set()
     for panel in DASHBOARD["panels"]:
         place = panel["gridPos"]
@@ -246,7 +248,7 @@ def test_the_dashboard_is_one_that_grafana_can_lay_out() -> None:
             assert one["datasource"] == {"type": "prometheus", "uid": "${datasource}"}, panel["title"]
 
 
-def test_every_alert_is_played(tmp_path: Path) -> None:
+def test_every_alert_is_tested_by_promtool(tmp_path: Path) -> None:
     checked = subprocess.run(["promtool", "check", "rules", ALERTS], capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stderr
     played = subprocess.run(

@@ -1,6 +1,6 @@
-"""What docs/ tell to type where operators sit, typed word by word beside kube-apiserver.
+"""Run the operator commands in docs/ as written, against kube-apiserver.
 
-What only a whole cluster answers (kind, k3s, the Deployment's rollout, a word inside a Pod) is left out by name.
+Commands that need a complete cluster (kind, k3s, the Deployment's rollout, exec in a Pod) are excluded by name.
 """
 
 import json
@@ -21,7 +21,7 @@ NEEDS_A_CLUSTER = ("rollout status", " exec ")
 
 
 def blocks(paper: str, title: str) -> list[str]:
-    """What is to be typed below a heading, but for the lines that need a whole cluster."""
+    """Return the code blocks below a heading, without the lines that need a complete cluster."""
     return [
         "".join(line for line in block.splitlines(keepends=True) if not any(word in line for word in NEEDS_A_CLUSTER))
         for block in docs.blocks(paper, title)
@@ -29,7 +29,7 @@ def blocks(paper: str, title: str) -> list[str]:
 
 
 class Shell:
-    """At the top of a clone, with helm and kubectl on the path and this API server in the kubeconfig."""
+    """A shell at the top of a clone, with helm and kubectl on the PATH and a kubeconfig for this API server."""
 
     def __init__(self, server: ApiServer, folder: Path) -> None:
         self._server, self._folder = server, folder
@@ -57,14 +57,14 @@ def shell(own_apiserver: ApiServer, tmp_path: Path) -> Shell:
     return Shell(own_apiserver, tmp_path)
 
 
-def test_the_plain_manifest_is_applied_as_the_paper_says(shell: Shell) -> None:
+def test_plain_manifest_applies_as_documented(shell: Shell) -> None:
     _, plain = blocks("install.md", "The cloud side")
     assert "serverside-applied" in shell.types(plain)
     assert shell.has("deployment", "beehive")
     assert shell.has("crd", "nodeupgradejobs.operations.kubeedge.io")
 
 
-def test_helm_installs_and_removes_as_the_paper_says(shell: Shell, own_apiserver: ApiServer) -> None:
+def test_helm_installs_and_removes_as_documented(shell: Shell, own_apiserver: ApiServer) -> None:
     by_helm, _ = blocks("install.md", "The cloud side")
     assert "STATUS: deployed" in shell.types(by_helm)
     image = own_apiserver.kubectl("-n", "kubeedge", "get", "deploy", "beehive", "-o", "jsonpath={..image}")
@@ -74,12 +74,10 @@ def test_helm_installs_and_removes_as_the_paper_says(shell: Shell, own_apiserver
     assert not shell.has("crd", CRD)
 
 
-def test_what_the_paper_on_the_command_line_shows_works_on_a_job_that_has_ended(
-    shell: Shell, own_apiserver: ApiServer
-) -> None:
+def test_documented_job_commands_work_on_finished_job(shell: Shell, own_apiserver: ApiServer) -> None:
     (jobs,) = blocks("cli.md", "Jobs")
     shell.types(blocks("beside-kubeedge.md", "Beehive instead of KubeEdge's upgrades")[0])
-    with_webhook = {"spec": {"conversion": {"strategy": "None", "webhook": None}}}  # nobody answers conversions here
+    with_webhook = {"spec": {"conversion": {"strategy": "None", "webhook": None}}}  # no conversion webhook runs here
     own_apiserver.kubectl("patch", "crd", CRD, "--type=merge", "-p", json.dumps(with_webhook))
     own_apiserver.kubectl("wait", "--for=condition=Established", f"crd/{CRD}", "--timeout=30s")
     labels = {"node-role.kubernetes.io/edge": "", "region": "north"}
@@ -98,8 +96,8 @@ def test_what_the_paper_on_the_command_line_shows_works_on_a_job_that_has_ended(
     assert [one["metadata"]["name"] for one in names] == ["north"], "a dry run makes none"
 
 
-def test_the_plugin_and_its_completion_are_there_when_the_paper_was_typed(shell: Shell) -> None:
-    """As an ordinary person on a new machine, but for the folder of the links."""
+def test_plugin_and_completion_install_as_documented(shell: Shell) -> None:
+    """The commands run as for an ordinary user on a new machine, except that the links go to another directory."""
     links = [*blocks("cli.md", "kubectl"), *blocks("cli.md", "Completion")]
     said = shell.types("".join(links).replace("/usr/local/bin/", "~/bin/"))
     assert said == ""
@@ -108,7 +106,7 @@ def test_the_plugin_and_its_completion_are_there_when_the_paper_was_typed(shell:
         assert told in said, said
 
 
-def test_beehive_itself_is_upgraded_as_the_paper_says(shell: Shell, own_apiserver: ApiServer) -> None:
+def test_beehive_upgrades_as_documented(shell: Shell, own_apiserver: ApiServer) -> None:
     by_helm, _ = blocks("install.md", "The cloud side")
     shell.types(by_helm)
     (cloud,), (look,) = (
@@ -125,7 +123,7 @@ def test_beehive_itself_is_upgraded_as_the_paper_says(shell: Shell, own_apiserve
 
 
 def asked() -> dict[str, str]:
-    """Every kubectl command in a sentence of a paper -> that paper, but for those with a placeholder."""
+    """Map each inline kubectl command in the docs to its page, except for commands with a placeholder."""
     found = {}
     for path in sorted((TOP / "docs").glob("*.md")):
         for span in re.findall(r"(?<!`)`(kubectl [^`]+)`(?!`)", path.read_text(encoding="utf-8")):
@@ -135,8 +133,8 @@ def asked() -> dict[str, str]:
     return found
 
 
-def test_what_papers_ask_of_kubectl_in_passing_is_answered(shell: Shell, own_apiserver: ApiServer) -> None:
-    """Of an installation with its Lease and its verdict on etcd; a log needs a kubelet."""
+def test_inline_kubectl_commands_in_docs_work(shell: Shell, own_apiserver: ApiServer) -> None:
+    """The installation has a Lease and an etcd report. Commands that read logs are skipped, as they need a kubelet."""
     by_helm, _ = blocks("install.md", "The cloud side")
     shell.types(by_helm)
     lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease"}

@@ -1,4 +1,4 @@
-"""The programs that upgrade tests install do what their names say."""
+"""The stand-in programs that upgrade tests install behave as their variants describe."""
 
 import json
 import shutil
@@ -17,7 +17,7 @@ Standin = Callable[..., Path]
 
 
 class Host:
-    """A root folder with a stand-in at its place."""
+    """A root directory with a stand-in installed."""
 
     def __init__(self, root: Path) -> None:
         self.state = root / "var/lib/kubeedge"
@@ -50,7 +50,7 @@ def host(tmp_path: Path) -> Iterator[Host]:
     host.service.kill()
 
 
-def test_a_good_one_says_and_records_its_version_and_ends_when_asked(host: Host, standin: Standin) -> None:
+def test_good_variant_reports_and_records_version_and_stops(host: Host, standin: Standin) -> None:
     host.install(standin("v1.22.0"))
     assert host.version() == "KubeEdge v1.22.0\n"
     running = host.start()
@@ -61,7 +61,7 @@ def test_a_good_one_says_and_records_its_version_and_ends_when_asked(host: Host,
     assert not (host.state / "running").exists(), "it was killed instead of ending by itself"
 
 
-def test_a_new_executable_in_its_place_is_not_yet_what_runs(host: Host, standin: Standin) -> None:
+def test_replacing_executable_does_not_change_running_version(host: Host, standin: Standin) -> None:
     host.install(standin("v1.22.0"))
     host.start()
     host.install(standin("v1.23.0"))
@@ -72,7 +72,7 @@ def test_a_new_executable_in_its_place_is_not_yet_what_runs(host: Host, standin:
     assert host.starts() == ["v1.22.0 good", "v1.23.0 good"]
 
 
-def test_it_is_a_static_executable_of_this_machine(standin: Standin) -> None:
+def test_standin_is_static_native_executable(standin: Standin) -> None:
     head = standin("v1.22.0").read_bytes()[:20]
     assert (head[:4], head[4]) == (b"\x7fELF", 2)
 
@@ -81,7 +81,7 @@ def test_it_is_a_static_executable_of_this_machine(standin: Standin) -> None:
     ("variant", "word"),
     [(Variant.CRASHING, "nil pointer"), (Variant.DYING, "out of memory")],
 )
-def test_a_bad_one_ends_with_code_1_and_a_reason(host: Host, standin: Standin, variant: Variant, word: str) -> None:
+def test_faulty_variant_exits_with_code_1_and_reason(host: Host, standin: Standin, variant: Variant, word: str) -> None:
     host.install(standin("v1.23.0", variant, lives="100ms"))
     done = subprocess.run([host.executable], capture_output=True, text=True, timeout=10, check=False)
     assert done.returncode == 1
@@ -90,7 +90,7 @@ def test_a_bad_one_ends_with_code_1_and_a_reason(host: Host, standin: Standin, v
     assert host.version() == "KubeEdge v1.23.0\n"
 
 
-def test_a_hanging_one_ignores_sigterm(host: Host, standin: Standin) -> None:
+def test_hanging_variant_ignores_sigterm(host: Host, standin: Standin) -> None:
     host.install(standin("v1.23.0", Variant.HANGING))
     with subprocess.Popen([host.executable], stderr=subprocess.DEVNULL) as service:
         wait_until((host.state / "running").exists, 10, "it runs")
@@ -100,7 +100,7 @@ def test_a_hanging_one_ignores_sigterm(host: Host, standin: Standin) -> None:
         service.kill()
 
 
-def test_readiness_is_told_to_a_service_manager_by_all_but_the_hanging_one(host: Host, standin: Standin) -> None:
+def test_all_but_hanging_variant_notify_readiness(host: Host, standin: Standin) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind("\0beehive-standin-test")
         for variant in (Variant.HANGING, Variant.GOOD):
@@ -117,7 +117,7 @@ def test_readiness_is_told_to_a_service_manager_by_all_but_the_hanging_one(host:
                 manager.recv(100)
 
 
-def test_a_lying_one_changes_its_version_once_it_runs(host: Host, standin: Standin) -> None:
+def test_lying_variant_changes_version_while_running(host: Host, standin: Standin) -> None:
     host.install(standin("v1.23.0", Variant.LYING))
     assert host.version() == "KubeEdge v1.23.0\n"
     running = host.start()
@@ -128,7 +128,7 @@ def test_a_lying_one_changes_its_version_once_it_runs(host: Host, standin: Stand
 
 
 @pytest.mark.parametrize("found", [8, 10])
-def test_data_of_another_schema_end_it(host: Host, standin: Standin, found: int) -> None:
+def test_exits_on_data_with_another_schema(host: Host, standin: Standin, found: int) -> None:
     host.install(standin("v1.23.0", schema=9))
     (host.state / "schema").write_text(f"{found}\n")
     with pytest.raises(StartError, match=f"cannot open database: schema {found}"):
@@ -137,7 +137,7 @@ def test_data_of_another_schema_end_it(host: Host, standin: Standin, found: int)
     assert host.start()["version"] == "v1.23.0"
 
 
-def test_a_migrating_one_leaves_data_that_the_old_one_cannot_read(host: Host, standin: Standin) -> None:
+def test_migrating_variant_makes_data_unreadable_for_old_version(host: Host, standin: Standin) -> None:
     with sqlite3.connect(host.state / "edgecore.db") as database:
         database.execute("CREATE TABLE meta_v2 (key TEXT)")
         database.execute("PRAGMA user_version = 8")
@@ -154,7 +154,7 @@ def test_a_migrating_one_leaves_data_that_the_old_one_cannot_read(host: Host, st
         host.start()
 
 
-def test_the_state_directory_can_be_given(tmp_path: Path, standin: Standin) -> None:
+def test_state_directory_is_configurable(tmp_path: Path, standin: Standin) -> None:
     state = tmp_path / "elsewhere"
     service = Daemon("edgecore", [standin("v1.22.0"), "--state", state], tmp_path)
     service.start((state / "running").exists)

@@ -1,4 +1,4 @@
-"""etcd is restored from a backup under a running controller: resource versions begin again lower."""
+"""etcd is restored from a backup while the controller runs, so resource versions go backwards."""
 
 import asyncio
 import os
@@ -21,14 +21,14 @@ _FILLERS = [
     ("POST", "/api/v1/namespaces/default/configmaps", {"metadata": {"name": f"filler-{number}"}})
     for number in range(500)
 ]
-"""So that the restored store does not catch up during the test."""
+"""These objects raise the revision, so that the restored store does not catch up during the test."""
 _LONG_LEASE = {"duration": "120s", "renewDeadline": "100s", "retryPeriod": "1s"}
-"""The grant outlasts the restore, so no change of the leader mends anything."""
+"""The Lease outlasts the restore, so that a leader change cannot hide a failure to detect it."""
 
 
 @contextmanager
 def stopped(server: ApiServer, writes: int = 0) -> Iterator[None]:
-    """Both are down meanwhile; the store takes so many writes before the API server is back."""
+    """Stop the API server and etcd. Afterwards, make `writes` writes to etcd before the API server restarts."""
     server.process.stop(2)
     server.etcd.process.stop()
     yield
@@ -40,10 +40,10 @@ def stopped(server: ApiServer, writes: int = 0) -> Iterator[None]:
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("how", ["plain", "bumped", "unseen"])
-def test_what_the_restored_store_says_rules(own_apiserver: ApiServer, tmp_path: Path, how: str) -> None:
-    """`bumped`: the store's revision is raised above the old one, as by `--bump-revision`; objects keep theirs.
+def test_controller_continues_from_restored_state(own_apiserver: ApiServer, tmp_path: Path, how: str) -> None:
+    """With `bumped`, etcd's revision is raised above the old one as by `--bump-revision`, but objects keep theirs.
 
-    `unseen`: the controller stands still meanwhile, so none of its watches fails to open; its grant ends.
+    With `unseen`, the controller is paused during the restore, so no watch fails to open and its lease expires.
     """
     server, field = own_apiserver, Field(own_apiserver, tmp_path, names(3))
     try:
@@ -59,12 +59,12 @@ def test_what_the_restored_store_says_rules(own_apiserver: ApiServer, tmp_path: 
             field.wait_for_end("lost")
             assert cloud.process
             if how == "unseen":
-                time.sleep(Delays().quiet)  # its watches count as good ones: they would go on without a list
+                time.sleep(Delays().quiet)  # the watches now count as healthy, and would resume without a relist
                 os.kill(cloud.process.pid, signal.SIGSTOP)
             with stopped(server, writes=2 * len(_FILLERS) * (how == "bumped")):
                 shutil.rmtree(server.etcd.data)
                 shutil.move(tmp_path / "backup", server.etcd.data)
-                time.sleep(Delays().first)  # a restore outlasts the pause before a broken watch is opened again
+                time.sleep(Delays().first)  # a restore takes longer than the backoff of a broken watch
             os.kill(cloud.process.pid, signal.SIGCONT)
             field.apply_job("after", concurrency=3)
             assert field.wait_for_end("after")["successful"] == 3

@@ -1,4 +1,4 @@
-"""The tool with machine code: real executables with good and bad manners, known by inode and by their own word."""
+"""keadm with real executables, both working and faulty, which it identifies by inode and reported version."""
 
 import json
 from collections.abc import Iterator
@@ -42,7 +42,7 @@ def upgrade(edge: EdgeHost) -> int:
     return main(["upgrade", "edge", "--toVersion", NEW, "--force", "--settings", str(settings)])
 
 
-def test_a_good_program_runs_from_the_very_file_that_was_placed(edge: EdgeHost) -> None:
+def test_upgraded_program_runs_from_installed_file(edge: EdgeHost) -> None:
     program = standin(NEW)
     edge.offer(program.read_bytes())
     assert upgrade(edge) == 0
@@ -60,7 +60,7 @@ def test_a_good_program_runs_from_the_very_file_that_was_placed(edge: EdgeHost) 
         (Variant.LYING, f"edgecore runs v0.0.0-lie, not {NEW}"),
     ],
 )
-def test_a_bad_program_is_taken_back(edge: EdgeHost, variant: Variant, reason: str) -> None:
+def test_faulty_program_is_rolled_back(edge: EdgeHost, variant: Variant, reason: str) -> None:
     lives = {"lives": "300ms"} if variant is Variant.DYING else {}
     edge.offer(standin(NEW, variant, **lives).read_bytes())  # type: ignore[arg-type]
     assert upgrade(edge) == 1
@@ -69,8 +69,8 @@ def test_a_bad_program_is_taken_back(edge: EdgeHost, variant: Variant, reason: s
     assert edge.starts() == [OLD, NEW, OLD]
 
 
-def test_a_running_program_that_was_replaced_on_disk_is_not_taken_for_the_new_one(edge: EdgeHost) -> None:
-    """Somebody swapped the file under the running process: `--version` of the path would lie."""
+def test_running_program_replaced_on_disk_is_not_mistaken_for_new_version(edge: EdgeHost) -> None:
+    """The file was replaced while the process ran, so `--version` on its path would give the wrong version."""
     edge.host.files.install(standin(NEW), edge.layout.executable)
     status = edge.host.services.status(edge.host.service)
     assert status.active

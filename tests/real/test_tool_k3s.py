@@ -1,4 +1,4 @@
-"""The tool with a K3s agent's layout: a program that runs from an unpacked copy of itself."""
+"""keadm with the layout of a K3s agent, which runs from an unpacked copy of itself."""
 
 import json
 import os
@@ -73,19 +73,19 @@ def upgrade(edge: EdgeHost, new: bytes) -> int:
 
 
 def wait_for_copy(edge: EdgeHost) -> Path:
-    """The service is up before it has unpacked itself; where it runs from once it has."""
+    """Wait until the program has unpacked itself, which is after its service is up, and return the copy's path."""
     link = Path(f"/proc/{edge.host.services.status(edge.host.service).pid}/exe")
     wait_until(lambda: STATE in os.path.realpath(link), 10, "it runs from its copy")
     return link.readlink()
 
 
 def running(edge: EdgeHost) -> tuple[str, str]:
-    """Where the running process runs from, below the root, and what it says."""
+    """Return the running executable's path below the root, and the version that it reports."""
     place = str(wait_for_copy(edge)).removeprefix(str(edge.root))
     return place, edge.host.running(edge.host.services.status(edge.host.service))
 
 
-def test_it_is_upgraded_and_known_by_its_own_word(edge: EdgeHost) -> None:
+def test_upgrade_is_verified_by_reported_version(edge: EdgeHost) -> None:
     assert running(edge) == (f"{STATE}/data/{OLD}/bin/k3s", OLD)
     assert upgrade(edge, k3s(NEW)) == 0
     assert running(edge) == (f"{STATE}/data/{NEW}/bin/k3s", NEW)
@@ -93,21 +93,21 @@ def test_it_is_upgraded_and_known_by_its_own_word(edge: EdgeHost) -> None:
 
 
 def test_a_copy_of_the_old_version_does_not_count_as_the_new_one(edge: EdgeHost) -> None:
-    """The program was swapped under a process that nobody started again."""
+    """The program was replaced, but its process was not restarted."""
     edge.host.files.install(standin(NEW, Variant.UNPACKING), edge.layout.executable)
     status = edge.host.services.status(edge.host.service)
     assert edge.host.running(status) == OLD
     assert not edge.host.runs_installed(status)
 
 
-def test_one_that_crashes_is_taken_back(edge: EdgeHost) -> None:
+def test_crashing_version_is_rolled_back(edge: EdgeHost) -> None:
     assert upgrade(edge, k3s(NEW, Variant.CRASHING)) == 1
     assert running(edge) == (f"{STATE}/data/{OLD}/bin/k3s", OLD)
     assert edge.layout.executable.read_bytes() == k3s(OLD)
     assert str(edge.report()["errorMessage"]).startswith(f"{NEW} exited with code 1")
 
 
-def test_a_process_from_elsewhere_is_refused(edge: EdgeHost) -> None:
+def test_process_from_unexpected_path_is_rejected(edge: EdgeHost) -> None:
     elsewhere = msgspec.structs.replace(TARGET, runs_from=("/opt/*/bin/k3s",))
     host = Host(msgspec.structs.replace(edge.config, target=elsewhere))
     assert not host.runs_installed(host.services.status(host.service))

@@ -12,7 +12,7 @@ OTHER = b"#!/bin/sh\necho another keadm\n"
 
 
 class Killed(BaseException):
-    """Stands for the end of the tool's process."""
+    """An exception that simulates the death of the upgrade process."""
 
 
 @pytest.fixture
@@ -44,7 +44,7 @@ def installed(edge):
 
 
 @pytest.mark.parametrize("trimpath", [False, True])
-def test_it_is_updated_with_edgecore_and_restored_by_a_rollback(edge, trimpath):
+def test_keadm_is_updated_with_edgecore_and_restored_by_rollback(edge, trimpath):
     new = keadm(NEW, trimpath=trimpath)
     assert upgrade(edge, new) == 0
     assert installed(edge) == (NEW, digest_of(new))
@@ -53,13 +53,13 @@ def test_it_is_updated_with_edgecore_and_restored_by_a_rollback(edge, trimpath):
     assert installed(edge) == (OLD, digest_of(keadm(OLD)))
 
 
-def test_a_failed_upgrade_leaves_it(edge):
+def test_failed_upgrade_keeps_old_keadm(edge):
     assert upgrade(edge, keadm(NEW), program(NEW, manner="exit 1")) == 1
     assert installed(edge) == (OLD, digest_of(keadm(OLD)))
 
 
 @pytest.mark.parametrize("kind", ["another program", "another version", "another machine"])
-def test_only_kubeedges_keadm_of_the_new_version_replaces_it(edge, kind):
+def test_keadm_is_replaced_only_by_kubeedge_keadm_of_new_version(edge, kind):
     new = keadm(NEW).read_bytes()
     offered = {"another program": OTHER, "another machine": new[:18] + b"\x16\0" + new[20:]}
     assert upgrade(edge, offered.get(kind) or keadm("v1.21.0")) == 0

@@ -1,4 +1,4 @@
-"""The tool's own word by POST, on real parts: it closes an entry whose agent is dead, and counts once."""
+"""keadm's result, sent by POST to a real cloud, finishes an entry whose agent is dead and is counted once."""
 
 from modules.demo.children import wait_until
 from tests.real.fleet import HISTORY, NEW, OLD, Fleet, assert_runs
@@ -10,7 +10,7 @@ def outcome(fleet: Fleet) -> dict[str, tuple[str, str]]:
     return {name: (one["phase"], one.get("reasonCode", "")) for name, one in fleet.entries("north").items()}
 
 
-def test_with_both_agents_dead_the_job_ends_and_their_later_words_change_no_count(fleet: Fleet) -> None:
+def test_job_finishes_with_dead_agents_and_late_reports_change_no_count(fleet: Fleet) -> None:
     fleet.push(NEW, schema=8)
     good, unsuited = fleet.add_host("edge-1", schema=8), fleet.add_host("edge-2", schema=9)
     fleet.apply_job("north", nodeNames=["edge-1", "edge-2"], concurrency=2, failureTolerate="50%", timeoutSeconds=600)

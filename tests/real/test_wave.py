@@ -1,7 +1,7 @@
-"""A wave through two replicas, whatever happens to the one that leads. What counts is what the hosts saw.
+"""A rollout with two replicas while the leader is killed, hangs or stops, checked against the hosts' records.
 
-The Lease lasts 3 s here, and a leader hangs for 6 s. With `BEEHIVE_STOPPED=60` in the environment it hangs for a minute
-and the Lease has the times that are shipped; `-s` prints how long each change took.
+The Lease lasts 3 s here, and a leader hangs for 6 s. With `BEEHIVE_STOPPED=60`, it hangs for a minute and the Lease has
+its default timings. `pytest -s` prints how long each leader change took.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ _STOPPED = float(os.environ.get("BEEHIVE_STOPPED", "6"))
 _LEASE = {} if _SHIPPED else QUICK
 pytestmark = pytest.mark.timeout(120 + 5 * _STOPPED)
 _AFTER_DEATH = 20.0 if _SHIPPED else 8.0
-"""Seconds: the Lease of 15 s or 3 s, one look at it, and a machine that others use too."""
+"""Seconds allowed for a takeover: the Lease duration (15 s or 3 s), one poll, and a margin for machine load."""
 
 
 @pytest.fixture(scope="module")
@@ -43,7 +43,7 @@ def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
 @pytest.fixture
 def field(place: tuple[ApiServer, Field], tmp_path: Path) -> Iterator[Field]:
-    """With two new replicas, and no job afterwards."""
+    """Add two new replicas, and delete all jobs afterwards."""
     made = place[1]
     made.begin(tmp_path)
     try:
@@ -58,7 +58,7 @@ def field(place: tuple[ApiServer, Field], tmp_path: Path) -> Iterator[Field]:
 
 
 def must_be_right(status: Any, saw: Records) -> None:
-    """Each host ran once, every word stands, every slot was kept."""
+    """Check that each host ran once, every report was stored, and the concurrency limit was respected."""
     assert status["phase"] == "Completed", status
     assert Counter(one["phase"] for one in status["nodeStatus"]) == {"Successful": 19, "Failure": 1}
     assert saw.ran() == dict.fromkeys(NODES, 1), "each ran once"
@@ -66,16 +66,16 @@ def must_be_right(status: Any, saw: Records) -> None:
 
 
 def tell(what: str) -> None:
-    """`pytest -s` shows it to whoever writes about it."""
+    """Print a measurement, which `pytest -s` shows."""
     sys.stdout.write(f"\n{what}\n")
 
 
 def wait_for_middle(field: Field) -> None:
-    """Some are done, some are not."""
+    """Wait until some nodes have finished and others have not."""
     field.wait(lambda: 3 <= field.status("north").get("successful", 0) <= 15, "the job is in the middle")
 
 
-def test_a_killed_leader_is_followed_within_its_lease_and_nothing_is_doubled(field: Field) -> None:
+def test_killed_leader_is_replaced_within_lease_and_nothing_runs_twice(field: Field) -> None:
     with field.edges(work=0.4, failing=BAD) as edges:
         field.apply_job("north", concurrency=4)
         wait_for_middle(field)
@@ -91,10 +91,10 @@ def test_a_killed_leader_is_followed_within_its_lease_and_nothing_is_doubled(fie
     assert took <= _AFTER_DEATH
 
 
-async def test_a_leader_that_hangs_says_and_writes_nothing_when_it_wakes_up(
+async def test_hung_leader_sends_and_writes_nothing_after_resuming(
     place: tuple[ApiServer, Field], tmp_path: Path
 ) -> None:
-    """It speaks with the API server through a proxy, which tells what it still wrote."""
+    """The leader reaches the API server through a proxy, which records its writes."""
     server, field = place
     field.begin(tmp_path)
     try:
@@ -139,7 +139,7 @@ def _hangs_and_wakes_up(field: Field, proxy: Proxy) -> None:
     tell(f"awake after {_STOPPED:.0f} s it asked {len(asked)} times and wrote nothing")
 
 
-def test_a_leader_that_is_asked_to_end_hands_over_at_once(field: Field) -> None:
+def test_terminated_leader_hands_over_immediately(field: Field) -> None:
     with field.edges(work=0.4, failing=BAD) as edges:
         field.apply_job("north", concurrency=4)
         wait_for_middle(field)

@@ -1,5 +1,8 @@
-"""What a wave costs the API server, as exact counts: they hold on a busy machine as well, and fail before a user would
-notice. `make bench NAME=wave` measures the times."""
+"""Count the API requests of a rollout.
+
+Unlike timings, counts are stable on a busy machine, and reveal a regression before a user would notice it. `make bench
+NAME=wave` measures the timings.
+"""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -27,7 +30,7 @@ def field(own_apiserver: ApiServer, tmp_path: Path) -> Iterator[Field]:
 
 
 @pytest.mark.timeout(300)
-def test_two_patches_of_each_node_and_few_of_the_job(field: Field) -> None:
+def test_rollout_patches_each_node_twice_and_job_rarely(field: Field) -> None:
     figures, made, _ = wave(field, field.clouds[0])
     assert made["PATCH nodes"] == 2 * len(NODES)
     assert made["PATCH nodeupgradejobs/status"] <= 0.1 * len(NODES)

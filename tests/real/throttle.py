@@ -1,4 +1,4 @@
-"""A TCP relay in threads that lets only so many bytes a second through, towards the port that it stands for."""
+"""A threaded TCP relay that limits the number of bytes per second sent to its target port."""
 
 import contextlib
 import socket
@@ -7,7 +7,7 @@ import time
 
 
 class Throttle:
-    """Listens on a port of its own. `rate` can be changed at any time; 0: nothing passes."""
+    """A relay on its own port. `rate` can be changed at any time, and 0 blocks the traffic."""
 
     def __init__(self, rate: float, address: str = "127.0.0.1") -> None:
         self.rate = rate
@@ -20,13 +20,13 @@ class Throttle:
         self._threads: list[threading.Thread] = []
 
     def through(self, port: int) -> int:
-        """The port by which `port` is reached from now on."""
+        """Start relaying to `port`, and return the port to connect to."""
         self._target = port
         self._begin(self._accept)
         return int(self._listener.getsockname()[1])
 
     def close(self) -> None:
-        """End all connections and wait for the threads."""
+        """Close all connections and wait for the threads."""
         for one in self._open:
             with contextlib.suppress(OSError):
                 one.shutdown(socket.SHUT_RDWR)

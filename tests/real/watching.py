@@ -1,4 +1,4 @@
-"""etcdmanager's passes on a real cluster, one by one, with a clock that the test owns."""
+"""Run etcdmanager's cycles one at a time against a real cluster, with a clock that the test controls."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -16,7 +16,7 @@ from tests.real.running.etcd import EtcdCluster, Identity, Member
 
 
 def config(cluster: EtcdCluster, identity: Identity | None = None, **settings: Any) -> Config:
-    """The cluster's own, with one second for a probe."""
+    """Return the settings for this cluster, with a probe timeout of one second."""
     who = identity or cluster.client
     given: dict[str, Any] = {
         "endpoints": tuple(member.client_url for member in cluster.members), "ca_file": str(who.ca),
@@ -27,7 +27,7 @@ def config(cluster: EtcdCluster, identity: Identity | None = None, **settings: A
 
 
 class Watch:
-    """One observer beside the leader. A Node `node-of-X` for each name of `named`."""
+    """An observer of the cluster. It assumes a Node `node-of-X` for each member name X in `named`."""
 
     def __init__(self, cluster: EtcdCluster, made: Config) -> None:
         self.cluster = cluster
@@ -37,10 +37,10 @@ class Watch:
         self.named = [f"server-{number}" for number in range(1, 6)]
         self.wishes: frozenset[str] = frozenset()
         self.orders: list[tuple[Order, str]] = []
-        """With what became of each."""
+        """The membership changes so far, each with its outcome."""
 
     async def one_pass(self, seconds: float = 15) -> Result:
-        """After so many seconds by the clock."""
+        """Advance the clock by `seconds` and run one cycle."""
         self.now += seconds
         look, verdict, troubles = await self.actor.look({f"node-of-{name}": name for name in self.named}, self.wishes)
         result = await self.actor.act(look, verdict, troubles, lambda: True)
@@ -49,7 +49,7 @@ class Watch:
         return result
 
     async def until(self, holds: Callable[[Result], object], seconds: float = 20) -> Result:
-        """Passes until it holds; the clock stands still meanwhile, so that no patience runs out."""
+        """Run cycles until `holds` is true. The clock does not advance, so no timeout expires."""
         result: Result | None = None
         try:
             async with asyncio.timeout(seconds):
@@ -63,30 +63,30 @@ class Watch:
 
 
 def standing(result: Result, member: str) -> MemberState:
-    """Of the Node of this member."""
+    """Return the state of this member's Node."""
     return result.verdict.standings[f"node-of-{member}"]
 
 
 def reasons(result: Result, *members: str) -> list[str]:
-    """Of the Nodes of these members."""
+    """Return the condition reasons of these members' Nodes."""
     return [standing(result, member).reason for member in members]
 
 
 def id_of(cluster: EtcdCluster, name: str) -> int:
-    """A member's id, as etcdctl says."""
+    """Return a member's ID according to etcdctl."""
     lines = cluster.ctl("member", "list", through=cluster.leader()).splitlines()
     return int(next(line for line in lines if f", {name}," in line).split(",")[0], 16)
 
 
 def follower(cluster: EtcdCluster) -> Member:
-    """A voter that does not lead."""
+    """Return a voter that is not the leader."""
     leader = cluster.leader()
     return next(one for one in cluster.members if one is not leader)
 
 
 @asynccontextmanager
 async def watching(cluster: EtcdCluster, identity: Identity | None = None, **settings: Any) -> AsyncIterator[Watch]:
-    """An observer of the members that the cluster has now."""
+    """Yield an observer of the cluster's current members."""
     watch = Watch(cluster, config(cluster, identity, **settings))
     try:
         yield watch

@@ -1,4 +1,4 @@
-"""A wave on real parts: a kube-apiserver, cloud processes as its ServiceAccount, and a process of scripted edges."""
+"""Set-up for rollouts: a real kube-apiserver, clouds that use its ServiceAccount, and a process of scripted edges."""
 
 import asyncio
 import base64
@@ -37,7 +37,7 @@ _AT_ONCE = 32
 
 
 def job_for(name: str, nodes: Sequence[str], **spec: Any) -> dict[str, Any]:
-    """A job to the new version, as the API server takes it."""
+    """Return the manifest of a job that upgrades these nodes to the new version."""
     return {
         "apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob", "metadata": {"name": name},
         "spec": {"version": NEW, "nodeNames": list(nodes), **spec},
@@ -45,7 +45,7 @@ def job_for(name: str, nodes: Sequence[str], **spec: Any) -> dict[str, Any]:
 
 
 class Field:
-    """An API server with the definition, the shipped rights, a CA of ours, and as many edge nodes as asked for."""
+    """An API server with the CRD, the shipped RBAC rules, a hub CA and the requested number of edge Nodes."""
 
     def __init__(self, server: ApiServer, directory: Path, nodes: Sequence[str]) -> None:
         self.server, self.directory, self.nodes = server, directory, tuple(nodes)
@@ -67,7 +67,7 @@ class Field:
         self.clouds: list[Cloud] = []
 
     def begin(self, directory: Path) -> None:
-        """New processes in a new directory; nobody leads any more."""
+        """Reset for new processes in a new directory, with no leader."""
         self.end()
         self.clouds = []
         for name in ("token", "admin-token", "identities"):
@@ -76,12 +76,12 @@ class Field:
         self.server.request("DELETE", LEASE)
 
     def delete_jobs(self) -> None:
-        """As `kubectl delete nuj --all`: it must not hang."""
+        """Delete all jobs as `kubectl delete nuj --all` does. This must not hang."""
         self.server.request("DELETE", JOBS)
         self.wait(lambda: not self.server.request("GET", JOBS).json()["items"], "the jobs are deleted")
 
     async def each(self, calls: Sequence[tuple[str, str, Any]]) -> None:
-        """Calls of the admin, some at once."""
+        """Send these requests as the admin, several at a time."""
         config = Config(
             server=self.server.url, ca_file=str(self.server.ca_file), token_file=str(self.directory / "admin-token")
         )
@@ -101,7 +101,7 @@ class Field:
     # ---- processes ---------------------------------------------------------------------------------------------
 
     def add_cloud(self, url: str = "", lease: Mapping[str, str] = QUICK, **sections: Any) -> Cloud:
-        """A replica, not started yet; `url` when it goes through a proxy."""
+        """Add a replica without starting it. Pass `url` to route it through a proxy."""
         reach = {"server": url or self.server.url, "tokenFile": str(self.directory / "token")}
         if not url:
             reach["caFile"] = str(self.server.ca_file)
@@ -111,7 +111,7 @@ class Field:
         return cloud
 
     def settings(self, **more: Any) -> Settings:
-        """For the edges of all nodes, with all clouds that were added."""
+        """Return the settings for the edges of all nodes, listing every cloud that has been added."""
         return Settings(
             servers=tuple(f"127.0.0.1:{one.websocket_port}" for one in self.clouds),
             identities=str(self.directory / "identities"),
@@ -122,7 +122,7 @@ class Field:
 
     @contextmanager
     def edges(self, seconds: float = 60, **more: Any) -> Iterator["EdgeProcess"]:
-        """All nodes' edges, connected."""
+        """Start the edges of all nodes and wait until they are connected."""
         process = EdgeProcess(self.directory, self.settings(**more))
         try:
             process.wait_until_ready(seconds)
@@ -137,10 +137,10 @@ class Field:
                     os.kill(cloud.process.pid, signal.SIGCONT)
             cloud.end()
 
-    # ---- looking -----------------------------------------------------------------------------------------------
+    # ---- inspection -------------------------------------------------------------------------------------------------
 
     def apply_job(self, name: str, nodes: Sequence[str] = (), **spec: Any) -> None:
-        """Create it, as `kubectl create`."""
+        """Create a job, as `kubectl create` does."""
         answer = self.server.request("POST", JOBS, job_for(name, nodes or self.nodes, **spec))
         assert answer.status == 201, answer
 
@@ -154,7 +154,7 @@ class Field:
         wait_until(holds, seconds, what)
 
     def wait_for_end(self, name: str, seconds: float = 40) -> Any:
-        """Until it is Completed or Failure, and no node is held any more; its status."""
+        """Wait until the job is Completed or Failure and has released all nodes. Return its status."""
         try:
             self.wait(lambda: self.status(name).get("phase") in ("Completed", "Failure"), f"job {name} ends", seconds)
             self.wait(lambda: not self.held_nodes(), f"no node is held by job {name}", seconds)
@@ -163,7 +163,7 @@ class Field:
         return self.status(name)
 
     def held_nodes(self) -> list[str]:
-        """Nodes that are cordoned or carry our annotation."""
+        """Return the Nodes that are cordoned or have Beehive's annotation."""
         items = self.server.request("GET", "/api/v1/nodes").json()["items"]
         return [
             one["metadata"]["name"]
@@ -172,16 +172,16 @@ class Field:
         ]
 
     def leader(self) -> str:
-        """Who holds the Lease."""
+        """Return the holder of the Lease."""
         return str(self.server.request("GET", LEASE).json().get("spec", {}).get("holderIdentity", ""))
 
     def leading(self) -> Cloud | None:
-        """The replica that holds it, or nobody for now."""
+        """Return the replica that holds the Lease, if any."""
         holder = self.leader()
         return self.clouds[int(holder.rpartition("-")[2])] if holder else None
 
     def wait_for_leader(self, former: Cloud | None = None) -> Cloud:
-        """Until a replica leads, another than the former one."""
+        """Wait until a replica other than `former` is the leader."""
         self.wait(lambda: self.leading() not in (None, former), "a replica leads")
         found = self.leading()
         assert found
@@ -208,7 +208,7 @@ class EdgeProcess:
         assert self._process.stdout.readline() == b"ready\n"
 
     def saw(self) -> Records:
-        """End it; what its hosts saw."""
+        """Stop the process and return what its hosts recorded."""
         self.end()
         return msgspec.json.decode(self._records.read_bytes(), type=Records)
 

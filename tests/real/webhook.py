@@ -1,4 +1,4 @@
-"""Our webhook beside a real kube-apiserver: registered as it is shipped, kept right under the shipped RBAC."""
+"""Run the webhook against a real kube-apiserver, with the shipped registration and RBAC rules."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -27,17 +27,17 @@ MERGE = "application/merge-patch+json"
 
 
 async def call(server: ApiServer, method: str, path: str, body: object = None, **more: Any) -> Answer:
-    """A request, in a thread: the webhook must answer meanwhile."""
+    """Send a request from a thread, so that the webhook can respond in the meantime."""
     return await asyncio.to_thread(server.request, method, path, body, **more)
 
 
 async def kubectl(server: ApiServer, *arguments: str, stdin: str | None = None) -> Any:
-    """kubectl, in a thread."""
+    """Run kubectl in a thread."""
     return await asyncio.to_thread(server.kubectl_result, *arguments, stdin=stdin)
 
 
 def installed(server: ApiServer) -> str:
-    """CRD, RBAC and webhook configurations as they are shipped; a token of the ServiceAccount."""
+    """Install the shipped CRD, RBAC rules and webhook configurations, and return a ServiceAccount token."""
     server.kubectl("apply", "-f", str(CRD))
     token = server.service_account_token("beehive", "kubeedge", CONFIGS / "rbac.yaml", CONFIGS / "webhooks.yaml")
     wait_until(lambda: server.request("GET", JOBS).status == 200, 20, "the API server to serve the jobs")
@@ -46,14 +46,14 @@ def installed(server: ApiServer) -> str:
 
 
 def emptied(server: ApiServer) -> None:
-    """No job, whatever its finalizers."""
+    """Delete all jobs, regardless of their finalizers."""
     server.request("DELETE", JOBS)
     for name in (one["metadata"]["name"] for one in server.request("GET", JOBS).json()["items"]):
         server.request("PATCH", f"{JOBS}/{name}", {"metadata": {"finalizers": None}}, kind=MERGE)
 
 
 def removed(server: ApiServer) -> None:
-    """No webhook, and the CRD as it is shipped."""
+    """Remove the webhook configurations and restore the shipped CRD."""
     for kind in ("validating", "mutating"):
         server.request("DELETE", f"{HOOKS}/{kind}webhookconfigurations/beehive")
     shipped = {"url": None, "caBundle": None, "service": {**SERVICE, "path": "/convert"}}
@@ -65,7 +65,7 @@ def removed(server: ApiServer) -> None:
 async def webhook(
     server: ApiServer, token: str, secrets: Secrets | None = None, port: int = 0, nodes: Nodes | None = None
 ) -> AsyncIterator[Admission]:
-    """The module at work and asked by the API server; it writes registrations with `token`. They stay when it ends."""
+    """Run the admission module until the API server calls it. It registers with `token`, and stays registered."""
     port = port or free_ports(1)[0]
     config = Config(
         address="127.0.0.1", port=port, retry_first=Duration(0.05), look=Duration(0.5),
@@ -90,7 +90,7 @@ async def webhook(
 
 
 async def asked(server: ApiServer, module: Admission) -> None:
-    """Wait until the API server asks for verdicts and for conversions."""
+    """Wait until the API server calls the webhook for both validation and conversion."""
     async with asyncio.timeout(30):
         while True:
             before = module.counters.get(200, 0)
@@ -103,14 +103,14 @@ async def asked(server: ApiServer, module: Admission) -> None:
 
 
 def verdicts(server: ApiServer) -> int:
-    """How often the server asked for verdicts, by its own count."""
+    """Return the API server's count of its validation calls to the webhook."""
     lines = server.request("GET", "/metrics").body.decode().splitlines()
     wanted = ("apiserver_admission_webhook_request_total{", 'name="nodeupgradejobs.admission.beehive"')
     return int(sum(float(line.rpartition(" ")[2]) for line in lines if all(part in line for part in wanted)))
 
 
 def job(name: str, api: str = "v1alpha2", **fields: Any) -> dict[str, Any]:
-    """A good job, but for `fields` (None takes one away)."""
+    """Return a valid job with `fields` overridden. A value of None removes the field."""
     spec = {"version": "v1.23.1", "nodeNames": ["edge-a"], **fields}
     return {
         "apiVersion": f"operations.kubeedge.io/{api}",

@@ -1,6 +1,6 @@
-"""Real servers for the tests: built once per machine, started on loopback, ended by their own process handles.
+"""Real servers for the tests. They are built once per machine, listen on loopback, and are stopped by process handle.
 
-``build`` makes the programs, ``processes`` keeps one of them running, ``etcd``, ``apiserver`` and ``registry`` know
-their servers, ``images`` makes what the registry serves, ``standins`` what an image holds, ``leftovers`` looks at the
-end whether anything stayed. Tests use them through the fixtures of ``tests/real/conftest.py``.
+``build`` provides the programs and ``processes`` runs them. ``etcd``, ``apiserver`` and ``registry`` wrap the servers.
+``images`` builds images, ``standins`` builds the programs in them, and ``leftovers`` finds what a session left behind.
+Tests use these modules through the fixtures in ``tests/real/conftest.py``.
 """

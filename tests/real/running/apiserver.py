@@ -1,4 +1,4 @@
-"""Real kube-apiserver on a real etcd, with RBAC, and kubectl for it."""
+"""A real kube-apiserver with RBAC on a real etcd, and kubectl to access it."""
 
 import json
 import re
@@ -31,27 +31,27 @@ _FLAGS = (
 
 
 class KubectlError(AssertionError):
-    """kubectl ended with an error; the text is its own."""
+    """kubectl failed. The message is its error output."""
 
 
 @dataclass(frozen=True)
 class Answer:
-    """One HTTP answer."""
+    """An HTTP response."""
 
     status: int
     body: bytes
 
     def json(self) -> Any:
-        """The body, read as JSON."""
+        """Decode the body as JSON."""
         return json.loads(self.body)
 
 
 class ApiServer:
-    """A kube-apiserver and its store.
+    """A kube-apiserver and its etcd.
 
-    ``url``, ``ca_file`` and ``admin_token`` (group system:masters) reach it; ``kubeconfig`` is a file for the admin.
-    No controller runs: namespaces and owned objects are not cleaned up, no ServiceAccount appears by itself.
-    ``process`` pauses, resumes, stops and kills it; ``start`` starts it again.
+    Connect with ``url``, ``ca_file`` and ``admin_token`` (group system:masters), or with the admin's ``kubeconfig``
+    file. No controllers run, so namespaces and owned objects are not cleaned up and no ServiceAccount is created
+    automatically. Use ``process`` to pause, resume, stop or kill the server, and ``start`` to restart it.
     """
 
     def __init__(self, folder: Path, etcd: Etcd, port: int, program: Packaged = KUBE_APISERVER) -> None:
@@ -81,7 +81,7 @@ class ApiServer:
 
     @classmethod
     def started(cls, folder: Path, program: Packaged = KUBE_APISERVER) -> "ApiServer":
-        """A new API server on a new empty etcd, ready and with its default namespace."""
+        """Start an API server on an empty etcd, and wait until it is ready and has its default namespace."""
         etcd = Etcd.started(folder)
 
         def start(ports: list[int]) -> ApiServer:
@@ -96,11 +96,11 @@ class ApiServer:
             raise
 
     def start(self) -> None:
-        """Starts it, also again after ``process.stop()``, on the same port with the same objects."""
+        """Start the server. After ``process.stop()``, it has the same port and the same objects."""
         self.process.start(self._ready)
 
     def forget_history(self) -> None:
-        """Compacts the store and restarts the server: every resource version from before is answered with 410."""
+        """Compact etcd and restart the server, so that every earlier resource version gets status 410."""
         version = self.request("GET", "/api/v1/namespaces").json()["metadata"]["resourceVersion"]
         self.etcd.ctl("compact", version)
         self.process.stop(2)
@@ -110,14 +110,14 @@ class ApiServer:
         return all(self.request("GET", path).status == 200 for path in ("/readyz", "/api/v1/namespaces/default"))
 
     def remove(self) -> None:
-        """Ends it and its store and deletes their data."""
+        """Stop the server and its etcd, and delete their data."""
         self.process.stop(2)
         self.etcd.remove()
 
     def request(
         self, method: str, path: str, body: object = None, *, token: str | None = None, kind: str = "application/json"
     ) -> Answer:
-        """One HTTP request, the admin's unless ``token`` is given; ``kind`` is the content type. No status raises."""
+        """Send a request with content type ``kind``, as the admin or with ``token``. No status raises an error."""
         headers = {
             "Authorization": f"Bearer {token or self.admin_token}",
             "Content-Type": kind,
@@ -133,11 +133,11 @@ class ApiServer:
                 return Answer(refusal.code, refusal.read())
 
     def tls(self) -> ssl.SSLContext:
-        """A context that trusts this server alone."""
+        """Return a TLS context that trusts only this server."""
         return ssl.create_default_context(cafile=str(self.ca_file))
 
     def kubectl(self, *arguments: str, stdin: str | None = None, kubeconfig: Path | None = None) -> str:
-        """What kubectl prints on stdout, run by the admin or by ``kubeconfig``; ``KubectlError`` with its stderr."""
+        """Run kubectl as the admin or with ``kubeconfig``, and return its stdout. Raise ``KubectlError`` on failure."""
         done = self.kubectl_result(*arguments, stdin=stdin, kubeconfig=kubeconfig)
         if done.returncode:
             raise KubectlError(f"kubectl {' '.join(arguments)}: {done.stderr.strip()}")
@@ -146,10 +146,10 @@ class ApiServer:
     def kubectl_result(
         self, *arguments: str, stdin: str | None = None, kubeconfig: Path | None = None
     ) -> subprocess.CompletedProcess[str]:
-        """As ``kubectl``, with exit code, stdout and stderr for tests of refusals.
+        """Run kubectl and return its exit code, stdout and stderr, for tests that expect a failure.
 
-        ``kubectl wait`` fails at once on an object whose status has no conditions yet, as a CRD's in its first moment;
-        it is asked again then.
+        ``kubectl wait`` fails immediately on an object that has no conditions yet, such as a new CRD. In that case the
+        command is retried.
         """
         end = time.monotonic() + 15
         while True:
@@ -175,11 +175,11 @@ class ApiServer:
         )
 
     def apply(self, *objects: Mapping[str, Any]) -> None:
-        """Applies objects by ``kubectl apply``, as the admin."""
+        """Apply objects with ``kubectl apply``, as the admin."""
         self.kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
     def kubeconfig_for(self, token: str, name: str) -> Path:
-        """A kubeconfig file (JSON, which is YAML) for the holder of ``token``."""
+        """Write a kubeconfig file that uses ``token``, and return its path. The file is JSON, which is valid YAML."""
         path = self._folder / f"{name}.kubeconfig"
         context = {"name": "test", "context": {"cluster": "test", "user": name}}
         cluster = {"name": "test", "cluster": {"server": self.url, "certificate-authority": str(self.ca_file)}}
@@ -190,10 +190,10 @@ class ApiServer:
         return path
 
     def service_account_token(self, name: str, namespace: str, *manifests: Path, seconds: int = 3600) -> str:
-        """A token of a ServiceAccount, by the TokenRequest API.
+        """Return a ServiceAccount token from the TokenRequest API.
 
-        ``manifests`` (the shipped RBAC objects) are applied first; the namespace and the ServiceAccount are made if
-        they don't contain them. The account may do what the manifests bind to it, and nothing else.
+        ``manifests``, the shipped RBAC objects, are applied first. The namespace and the ServiceAccount are created if
+        the manifests lack them. The account has only the permissions that the manifests grant.
         """
         self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}})
         for manifest in manifests:
@@ -202,9 +202,9 @@ class ApiServer:
         return self.kubectl("create", "token", name, "-n", namespace, f"--duration={seconds}s").strip()
 
     def requests_total(self, **labels: str) -> int:
-        """How many requests the server has answered, by its own count.
+        """Return the number of requests that the server has handled, according to its metrics.
 
-        ``labels`` are those of the metric: ``verb="PATCH", resource="nodes", subresource="status"``.
+        ``labels`` filters the metric, as in ``verb="PATCH", resource="nodes", subresource="status"``.
         """
         total = 0.0
         for line in self.request("GET", "/metrics").body.decode().splitlines():
@@ -215,7 +215,7 @@ class ApiServer:
 
 
 def remove_folder(folder: Path) -> None:
-    """Deletes what a server left in its folder but its logs."""
+    """Delete everything in a server's directory except its logs."""
     for path in folder.iterdir():
         if path.is_dir():
             shutil.rmtree(path, ignore_errors=True)

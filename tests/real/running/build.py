@@ -27,7 +27,7 @@ SERVERS = Path(__file__).resolve().parent.parent / "servers"
 
 @dataclass(frozen=True)
 class Program:
-    """One executable of a Go module: ``module`` is a folder in ``tests/real/servers``, ``package`` what to build."""
+    """An executable of a Go module. ``module`` is a directory in ``tests/real/servers``, and ``package`` is built."""
 
     name: str
     version: str
@@ -39,7 +39,7 @@ class Program:
     """Build with ``-trimpath``, which also omits ``values`` from the build information."""
 
     def key(self) -> str:
-        """Names this exact build."""
+        """Return a key that identifies this exact build."""
         digest = hashlib.sha256()
         folder = SERVERS / self.module
         for path in sorted(p for p in folder.rglob("*") if p.suffix in {".go", ".mod", ".sum"}):
@@ -49,7 +49,7 @@ class Program:
         return f"{self.name}-{self.version}-{digest.hexdigest()[:12]}"
 
     def path(self) -> Path:
-        """Where the executable lies once it is built."""
+        """Return the path that the executable has once it is built."""
         return cache_folder() / self.key() / self.name
 
 
@@ -62,12 +62,12 @@ class Packaged:
     version: str
 
     def path(self) -> Path:
-        """Where the executable is once it is installed."""
+        """Return the path that the executable has once it is installed."""
         return cache_folder() / f"{self.package}-{self.version}" / "bin" / self.name
 
 
 def kubernetes(name: str, version: str = "1.34.3") -> Packaged:
-    """A Kubernetes program, such as ``kubelet`` or ``kube-apiserver``, of a version that conda-forge has."""
+    """Describe a Kubernetes program from conda-forge, such as ``kubelet`` or ``kube-apiserver``."""
     part = {"kubectl": "client", "kubelet": "node", "kube-proxy": "node"}.get(name, "server")
     return Packaged(name, f"kubernetes-{part}", version)
 
@@ -84,7 +84,7 @@ PROGRAMS = (ETCD, ETCDCTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, TO
 
 
 def cache_folder() -> Path:
-    """The folder under the user's cache that holds every built program."""
+    """Return the directory in the user's cache that holds the built programs."""
     base = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     return Path(base) / "beehive" / "servers"
 
@@ -106,7 +106,7 @@ def build(program: Program | Packaged) -> Path:
 
 
 def _install(program: Packaged, prefix: Path) -> None:
-    """These Go programs do not depend on their prefix, so it can be renamed into place when it is complete."""
+    """Install the package and rename it into place. These Go programs do not depend on their prefix."""
     partial = prefix.with_name(f".{prefix.name}.partial")
     shutil.rmtree(partial, ignore_errors=True)
     try:
@@ -145,7 +145,7 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def main(arguments: list[str]) -> int:
-    """Builds all of ``PROGRAMS``; 0 if they are there in the end."""
+    """Build all of ``PROGRAMS``. Return 0 on success."""
     if arguments == ["--list"]:
         sys.stdout.writelines(f"{program.path()}\n" for program in PROGRAMS)
         return 0

@@ -1,4 +1,4 @@
-"""Images built by buildah from the Dockerfile as it is shipped, on a bare Debian, in a store of their own."""
+"""Build images from the shipped Dockerfile with buildah, on a minimal Debian base."""
 
 import json
 import shutil
@@ -10,7 +10,7 @@ from tests.real.running.shipped import TOP, bare_root, tarball, tool
 
 
 class Buildah:
-    """Images in a store of their own."""
+    """A private buildah image store."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -27,13 +27,13 @@ class Buildah:
         return done.stdout.strip()
 
     def _base(self, root: Path) -> None:
-        """The image `localhost/base` of this root."""
+        """Create the image `localhost/base` from this root file system."""
         container = self("from", "scratch")
         self("add", "--quiet", container, root, "/")
         self("commit", "--quiet", "--signature-policy", self._policy, "--rm", container, "localhost/base")
 
     def context(self) -> Path:
-        """What `buildah build` is given: the Dockerfile, and what was made for it; also of a version before."""
+        """Prepare the build context: the Dockerfile and the built artifacts, including those of an earlier version."""
         context = self._folder / "context"
         if not context.exists():
             (context / "dist").mkdir(parents=True)
@@ -52,18 +52,18 @@ class Buildah:
              *given, *options, "--tag", name, context)  # fmt: skip
 
     def with_file(self, name: str, file: Path, place: str, made: str) -> None:
-        """The image `made`: that of `name`, and one file more."""
+        """Create the image `made` by adding one file to the image `name`."""
         container = self("from", "--signature-policy", self._policy, name)
         self("copy", "--quiet", "--chmod", "755", container, file, place)
         self("commit", "--quiet", "--signature-policy", self._policy, "--rm", container, made)
 
     def mount(self, name: str) -> Path:
-        """Its root, to be looked at and to be run."""
+        """Mount the image's root file system and return its path."""
         self.mounted.append(self("from", "--signature-policy", self._policy, name))
         return Path(self("mount", self.mounted[-1]))
 
     def packed(self, name: str) -> int:
-        """Bytes that a registry would hold."""
+        """Return the image's size in a registry, in bytes."""
         out = self._folder / f"packed-{name}"
         self("push", "--quiet", "--signature-policy", self._policy, name, f"oci:{out}")
         return sum(path.stat().st_size for path in (out / "blobs" / "sha256").iterdir())
@@ -72,11 +72,11 @@ class Buildah:
         return json.loads(self("inspect", "--type", "image", name))["Docker"]["config"]
 
     def push(self, name: str, place: str) -> None:
-        """To a registry that is spoken to without TLS, as `HOST:PORT/repository:tag`."""
+        """Push the image without TLS to `place`, which has the form `HOST:PORT/repository:tag`."""
         self("push", "--quiet", "--tls-verify=false", "--signature-policy", self._policy, name, f"docker://{place}")
 
     def remove(self) -> None:
-        """Forget all of it."""
+        """Delete the store's contents."""
         for container in self.mounted:
             self("rm", container)
         shutil.rmtree(self._folder)

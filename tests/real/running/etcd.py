@@ -1,4 +1,4 @@
-"""Real etcd as K3s runs it: several members with mutual TLS."""
+"""A real etcd cluster with mutual TLS, configured as in K3s."""
 
 import json
 import shutil
@@ -16,14 +16,14 @@ from tests.real.running.store import EtcdctlError, etcdctl, healthy
 
 @dataclass(frozen=True)
 class Identity:
-    """Files of a certificate, its key and the CA that both sides trust."""
+    """The files of a certificate, its key, and the CA that both sides trust."""
 
     ca: Path
     certificate: Path
     key: Path
 
     def context(self) -> ssl.SSLContext:
-        """A client's TLS context."""
+        """Return a client TLS context for this identity."""
         context = ssl.create_default_context(cafile=str(self.ca))
         context.load_cert_chain(self.certificate, self.key)
         return context
@@ -42,9 +42,9 @@ class Member:
 
 
 class EtcdCluster:
-    """Members ``server-1``, ``server-2`` … with mutual TLS on both ports.
+    """A cluster of members named ``server-1``, ``server-2`` and so on, with mutual TLS on both ports.
 
-    ``client`` is an identity that they accept, ``stranger`` one that they refuse; ``authority`` is their CA.
+    The members accept the identity ``client`` and reject ``stranger``. ``authority`` is their CA.
     """
 
     def __init__(self, folder: Path, program: str | Path | None = None, flags: tuple[str, ...] = ()) -> None:
@@ -60,7 +60,7 @@ class EtcdCluster:
     def started(
         cls, folder: Path, size: int = 3, program: str | Path | None = None, flags: tuple[str, ...] = ()
     ) -> "EtcdCluster":
-        """A new cluster of ``size`` voters with a leader; ``flags`` go to every member, also to later ones."""
+        """Start ``size`` voters and wait for a leader. Every member gets ``flags``, including those added later."""
 
         def start(ports: list[int]) -> EtcdCluster:
             shutil.rmtree(folder, ignore_errors=True)
@@ -81,13 +81,13 @@ class EtcdCluster:
         return with_free_ports(start, 2 * size)
 
     def issue(self, name: str) -> Identity:
-        """A certificate of the cluster's CA for 127.0.0.1 and localhost, good for a member and for a client."""
+        """Issue a certificate from the cluster's CA for 127.0.0.1 and localhost, valid for a member or a client."""
         return self._write(name, self.authority)
 
     def _write(self, name: str, authority: trustme.CA) -> Identity:
         identity = Identity(*(self._folder / f"{name}{ending}" for ending in ("-ca.pem", ".pem", "-key.pem")))
         leaf = authority.issue_cert("127.0.0.1", "::1", "localhost", common_name=name)
-        # What all must trust is the cluster's CA, also the stranger.
+        # Every identity trusts the cluster's CA, even the stranger.
         self.authority.cert_pem.write_to_path(str(identity.ca))
         leaf.cert_chain_pems[0].write_to_path(str(identity.certificate))
         leaf.private_key_pem.write_to_path(str(identity.key))
@@ -122,17 +122,17 @@ class EtcdCluster:
         return member
 
     def wait_healthy(self, member: Member, seconds: float = 30) -> None:
-        """Waits until the member says that it has a leader."""
+        """Wait until the member reports that it has a leader."""
         context = self.client.context()
         member.process.wait_ready(lambda: healthy(member.client_url, context), seconds)
 
     def start(self, member: Member) -> None:
-        """Starts a stopped or killed member again, with its data, and waits until it is healthy."""
+        """Restart a stopped or killed member with its data, and wait until it is healthy."""
         member.process.start()
         self.wait_healthy(member)
 
     def rename(self, member: Member, name: str) -> Member:
-        """Restarts it under another member name, with its data."""
+        """Restart the member under another name, with its data."""
         member.process.kill()
         words = tuple(f"--name={name}" if word.startswith("--name=") else word for word in member.argv)
         daemon = Daemon(f"{member.name}-renamed", words, self._folder)
@@ -142,9 +142,10 @@ class EtcdCluster:
         return renamed
 
     def add_learner(self, name: str, through: Callable[[int], int] = lambda port: port) -> Member:
-        """Adds a learner and starts it, not waiting for it. Lasts up to 5 s: a young cluster refuses to add any.
+        """Add a learner and start it without waiting for it. This can take 5 s, because a new cluster rejects
+        additions.
 
-        ``through`` gives the port by which its peers reach it, from the port where it listens.
+        ``through`` maps the port on which the learner listens to the port that its peers connect to.
         """
         client, port = free_ports(2)
         peer = f"https://127.0.0.1:{through(port)}"
@@ -163,7 +164,7 @@ class EtcdCluster:
         return True
 
     def leader(self) -> Member | None:
-        """The member that says of itself that it leads, if there is one."""
+        """Return the member that reports itself as the leader, if any."""
         for member in (member for member in self.members if member.process.running):
             try:
                 status = json.loads(self.ctl("endpoint", "status", "-w", "json", through=member))[0]["Status"]
@@ -174,7 +175,7 @@ class EtcdCluster:
         return None
 
     def ctl(self, *arguments: str, through: Member | None = None) -> str:
-        """What etcdctl prints, asked with the client's identity at the first member or at ``through``."""
+        """Run etcdctl with the client identity against ``through`` or the first member, and return its output."""
         url = (through or self.members[0]).client_url
         who = self.client
         return etcdctl(
@@ -182,7 +183,7 @@ class EtcdCluster:
         )
 
     def remove(self) -> None:
-        """Ends every member and deletes its data."""
+        """Stop every member and delete its data."""
         for member in self.members:
             member.process.kill()
             shutil.rmtree(member.data, ignore_errors=True)

@@ -1,4 +1,4 @@
-"""Go: the machine's own if it is new enough, else one installed beside this Python."""
+"""Find a Go toolchain: the system's if it is new enough, otherwise one installed in the virtual environment."""
 
 import os
 import re
@@ -13,11 +13,11 @@ AT_LEAST = (1, 26)
 
 
 class BuildError(Exception):
-    """A program can't be built on this machine; the text says why and what to do."""
+    """A program cannot be built on this machine. The message says why and what to do."""
 
 
 def find_go() -> Path:
-    """A Go that is new enough: the machine's, or the one beside this Python; ``BuildError`` if there is none."""
+    """Return a new enough Go from the system or the virtual environment. Raise ``BuildError`` if there is none."""
     seen = []
     for place in (shutil.which("go"), shutil.which("go", path=str(Path(sys.executable).parent))):
         if place is None:
@@ -42,7 +42,7 @@ def _version(go: str) -> tuple[int, ...]:
 
 
 def install_go() -> None:
-    """Installs the locked Go beside this Python (a virtual environment) unless one is new enough already."""
+    """Install the locked Go version in the virtual environment, unless a new enough Go is available."""
     try:
         find_go()
     except BuildError as missing:
@@ -58,5 +58,5 @@ def install_go() -> None:
 
 
 def go_environment() -> dict[str, str]:
-    """The environment for Go: no C compiler needed, and the programs run on any Linux root."""
+    """Return an environment in which Go needs no C compiler and builds programs that run on any Linux."""
     return {**os.environ, "CGO_ENABLED": "0", "GOTOOLCHAIN": "local", "GOWORK": "off"}

@@ -1,4 +1,4 @@
-"""OCI images as folders, made in plain Python: what a registry serves to the hosts under test."""
+"""Build OCI image layouts in pure Python, for a registry to serve to the hosts under test."""
 
 import gzip
 import hashlib
@@ -10,18 +10,18 @@ from pathlib import Path
 from typing import Any
 
 Files = Mapping[str, bytes | Path]
-"""One layer: absolute path in the image → content. A file named ``.wh.NAME`` hides ``NAME`` of the layers below."""
+"""A layer, as file contents by absolute path. A file named ``.wh.NAME`` hides ``NAME`` in lower layers."""
 
 _IMAGE = "application/vnd.oci.image"
 
 
 def installation_package(edgecore: Path | bytes, keadm: Path | bytes = b"#!/bin/sh\nexit 0\n") -> list[Files]:
-    """The layers of an image laid out as KubeEdge's installation-package."""
+    """Return the layers of an image with the layout of KubeEdge's installation-package."""
     return [{"/etc/os-release": b"ID=test\n"}, {"/usr/local/bin/edgecore": edgecore, "/usr/local/bin/keadm": keadm}]
 
 
 class OciLayout:
-    """A folder in the OCI image layout; the same layers give the same digests."""
+    """A directory in the OCI image layout. The same layers always give the same digests."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -30,11 +30,13 @@ class OciLayout:
         (folder / "oci-layout").write_text('{"imageLayoutVersion": "1.0.0"}')
 
     def add(self, tag: str, layers: Sequence[Files], architecture: str = "amd64", command: Sequence[str] = ()) -> str:
-        """Adds an image under ``tag``; its manifest's digest."""
+        """Add an image under ``tag``, and return the digest of its manifest."""
         return self._name(tag, self._manifest(layers, architecture, command))
 
     def add_index(self, tag: str, images: Mapping[str, Sequence[Files]]) -> str:
-        """Adds an index of several architectures (architecture → layers) under ``tag``; the index's digest."""
+        """Add a multi-architecture index under ``tag``, and return its digest. ``images`` has layers by
+        architecture.
+        """
         manifests = [
             {**self._manifest(layers, name), "platform": {"architecture": name, "os": "linux"}}
             for name, layers in images.items()
@@ -44,13 +46,13 @@ class OciLayout:
         return self._name(tag, self.blob(content, kind))
 
     def blob(self, content: bytes, kind: str) -> dict[str, Any]:
-        """Stores a blob of any content; its descriptor."""
+        """Store a blob and return its descriptor."""
         digest = hashlib.sha256(content).hexdigest()
         self.blob_path(f"sha256:{digest}").write_bytes(content)
         return {"mediaType": kind, "digest": f"sha256:{digest}", "size": len(content)}
 
     def blob_path(self, digest: str) -> Path:
-        """The file that holds the blob of this digest (``sha256:…``)."""
+        """Return the path of the blob with this digest (``sha256:…``)."""
         return self.folder / "blobs" / "sha256" / digest.removeprefix("sha256:")
 
     def _name(self, tag: str, descriptor: dict[str, Any]) -> str:

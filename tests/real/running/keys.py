@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 
 def serving_certificate(folder: Path) -> list[str]:
-    """A certificate for loopback of a new CA (``ca.crt``), and the flags that name it to kube-apiserver."""
+    """Create a CA (``ca.crt``) and a loopback certificate, and return the kube-apiserver flags that use them."""
     authority = trustme.CA()
     leaf = authority.issue_cert("127.0.0.1", "localhost", "kubernetes.default.svc")
     authority.cert_pem.write_to_path(str(folder / "ca.crt"))
@@ -18,7 +18,7 @@ def serving_certificate(folder: Path) -> list[str]:
 
 
 def signing_key(folder: Path) -> Path:
-    """A new key that signs and checks ServiceAccount tokens."""
+    """Create a key for signing and verifying ServiceAccount tokens."""
     path = folder / "service-accounts.key"
     key = ec.generate_private_key(ec.SECP256R1())
     form = serialization.PrivateFormat.TraditionalOpenSSL

@@ -1,4 +1,4 @@
-"""What a test session must not leave behind: processes, listening ports, temporary files."""
+"""Find the processes, listening ports and temporary files that a test session left behind."""
 
 import os
 import time
@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 MARK = "BEEHIVE_TEST_SESSION"
-"""The environment variable by which every descendant of a session is known, whoever its parent is now."""
+"""The environment variable that identifies a session's descendants, even after they have been reparented."""
 
 
 def processes(mark: str) -> list[str]:
-    """``PID COMMAND`` of every process but this one that carries the session's mark in its environment."""
+    """Return ``PID COMMAND`` for every other process that has the session's marker in its environment."""
     return [f"{pid} {command}" for pid, command in _marked(mark) if pid != os.getpid()]
 
 
@@ -29,7 +29,7 @@ def _marked(mark: str) -> Iterator[tuple[int, str]]:
 
 
 def listening(ports: set[int]) -> list[int]:
-    """Those of ``ports`` on which somebody still listens."""
+    """Return those of ``ports`` that still have a listener."""
     found = set()
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
         for line in Path(table).read_text().splitlines()[1:]:
@@ -40,12 +40,12 @@ def listening(ports: set[int]) -> list[int]:
 
 
 def files(folder: Path) -> list[str]:
-    """What lies in a folder that should be empty."""
+    """List the contents of a directory that should be empty."""
     return sorted(path.name for path in folder.iterdir())
 
 
 def found(mark: str, ports: set[int], temporary: Path, patience: float = 0) -> list[str]:
-    """A sentence for each thing left, empty if all is clean; what is just ending gets ``patience`` seconds to do so."""
+    """Return a message for each leftover, after waiting up to ``patience`` seconds for them to disappear."""
     end = time.monotonic() + patience
     while (left := _found(mark, ports, temporary)) and time.monotonic() < end:
         time.sleep(0.05)

@@ -12,7 +12,7 @@ _FOLDER = "example/prometheus-operator-crd"
 
 
 def definition(plural: str) -> Path:
-    """The file of one kind, such as `servicemonitors`; fetched now (4 MB) unless it is here."""
+    """Return the CRD file for a resource such as `servicemonitors`. Download the module (4 MB) if it is not cached."""
     install_go()
     command: list[str | Path] = [find_go(), "mod", "download", "-json", _MODULE]
     where = SERVERS / "prometheus-operator"

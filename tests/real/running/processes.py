@@ -1,4 +1,4 @@
-"""One server process: started, watched, and ended by its own handle."""
+"""Start, monitor and stop server processes through their process handles."""
 
 import contextlib
 import os
@@ -13,21 +13,21 @@ from typing import TypeVar
 T = TypeVar("T")
 
 STARTED: list["Daemon"] = []
-"""Every server of this session, for the check at its end."""
+"""Every server that this session started, for the leftover check."""
 PORTS: set[int] = set()
-"""Every port that this session asked for."""
+"""Every port that this session allocated."""
 
 
-# setpriv makes the process die with its parent; a parent that died before that is noticed by the shell.
+# setpriv makes the process die with its parent. The shell detects a parent that died before setpriv ran.
 _UNLESS_ORPHANED = '[ "$PPID" -eq "$0" ] && exec "$@"'
 
 
 class StartError(Exception):
-    """A server ended or stayed silent; the text holds the end of its log."""
+    """A server exited or did not become ready. The message includes the end of its log."""
 
 
 class PortTakenError(StartError):
-    """Another process took the port between asking and binding."""
+    """Another process took the port between its allocation and the server's bind."""
 
 
 class Daemon:
@@ -46,18 +46,18 @@ class Daemon:
 
     @property
     def pid(self) -> int:
-        """The process id; ``StartError`` if it does not run."""
+        """The process ID. Raise ``StartError`` if the process is not running."""
         if self._process is None:
             raise StartError(f"{self.name} does not run")
         return self._process.pid
 
     @property
     def running(self) -> bool:
-        """Whether the process lives."""
+        """Whether the process is running."""
         return self._process is not None and self._process.poll() is None
 
     def start(self, ready: Callable[[], object] | None = None, seconds: float = 30) -> None:
-        """Starts the process and waits as ``wait_ready`` does, if there is something to wait for."""
+        """Start the process. If ``ready`` is given, wait as ``wait_ready`` does."""
         with self.log.open("ab") as log:
             command = [
                 "setpriv",
@@ -77,15 +77,15 @@ class Daemon:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                start_new_session=True,  # Ctrl-C is for pytest alone
+                start_new_session=True,  # only pytest receives Ctrl-C
             )
         if ready is not None:
             self.wait_ready(ready, seconds)
 
     def wait_ready(self, ready: Callable[[], object], seconds: float = 30) -> None:
-        """Waits until ``ready`` answers something true; an OSError (no connection) counts as not yet.
+        """Wait until ``ready`` returns a true value. An OSError, such as a refused connection, counts as not ready.
 
-        A process that ends or is not ready in time is killed: ``StartError`` says so, with the end of its log.
+        If the process exits or is not ready in time, kill it and raise ``StartError`` with the end of its log.
         """
         try:
             self._wait(ready, seconds)
@@ -104,23 +104,24 @@ class Daemon:
             time.sleep(0.02)
 
     def tail(self, characters: int = 3000) -> str:
-        """The end of its log."""
+        """Return the end of the log."""
         return self.log.read_text(errors="replace")[-characters:] if self.log.exists() else ""
 
     def pause(self) -> None:
-        """Stops it in its tracks: its sockets stay open and silent.
+        """Suspend the process, so that its sockets stay open but do not respond.
 
-        Waits until every thread stands: on a busy machine the others run on until the one that got the signal is woken.
+        This waits until every thread has stopped. On a busy machine, the other threads keep running until the one that
+        received the signal is scheduled.
         """
         os.kill(self.pid, signal.SIGSTOP)
         wait_until(lambda: _stands(self.pid), 10, f"{self.name} stands")
 
     def resume(self) -> None:
-        """Lets a paused one go on."""
+        """Resume a paused process."""
         os.kill(self.pid, signal.SIGCONT)
 
     def stop(self, seconds: float = 10) -> None:
-        """Asks it to end, waits, and kills it after ``seconds``."""
+        """Terminate the process, and kill it if it has not exited after ``seconds``."""
         if self._process is None:
             return
         if self.running:
@@ -131,7 +132,7 @@ class Daemon:
         self.kill()
 
     def kill(self) -> None:
-        """Ends it without asking."""
+        """Kill the process immediately."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
@@ -154,7 +155,7 @@ def _quietly(ready: Callable[[], object]) -> object:
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports of the loopback interface that are free now and that this session has not asked for before."""
+    """Return free loopback ports that this session has not allocated before."""
     found: list[int] = []
     while len(found) < count:
         with socket.socket() as probe:
@@ -167,7 +168,7 @@ def free_ports(count: int) -> list[int]:
 
 
 def with_free_ports(start: Callable[[list[int]], T], count: int) -> T:
-    """What ``start`` makes with ``count`` free ports; it is asked again, with others, when one was taken meanwhile."""
+    """Call ``start`` with ``count`` free ports and return its result. Retry with other ports if one was taken."""
     for _ in range(5):
         try:
             return start(free_ports(count))
@@ -177,7 +178,7 @@ def with_free_ports(start: Callable[[list[int]], T], count: int) -> T:
 
 
 def wait_until(check: Callable[[], T], seconds: float, what: str, pause: float = 0.02) -> T:
-    """The first true answer of ``check``, asked again and again; ``AssertionError`` with the last after ``seconds``."""
+    """Poll ``check`` and return its first true result. After ``seconds``, fail with its last result."""
     end = time.monotonic() + seconds
     while True:
         answer = check()

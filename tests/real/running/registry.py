@@ -1,4 +1,4 @@
-"""Real image registry: Debian's docker-registry on loopback, filled by skopeo."""
+"""A real image registry: Debian's docker-registry on loopback, populated with skopeo."""
 
 import shutil
 import ssl
@@ -14,7 +14,7 @@ from tests.real.running.images import Files, OciLayout
 from tests.real.running.processes import Daemon, StartError, with_free_ports
 
 USER, PASSWORD = "bee", "hive"
-# bcrypt of the password above, the one form that docker-registry reads.
+# The bcrypt hash of the password above. docker-registry accepts no other format.
 _HTPASSWD = "bee:$2b$04$mbe35xTsFIUPZc1ndiRv2e.vg5TEYH/nd1GrcXeHotnGNeZVTDGRK\n"
 _CONFIG = """\
 version: 0.1
@@ -27,10 +27,10 @@ http:
 
 
 class Registry:
-    """A registry at ``address`` (``127.0.0.1:PORT``), over plain HTTP.
+    """A registry at ``address`` (``127.0.0.1:PORT``), by default over plain HTTP.
 
-    A ``secure`` one has TLS by the CA in ``ca_file`` and basic authentication by ``USER`` and ``PASSWORD``.
-    ``process.log`` names every request that it got.
+    A ``secure`` registry uses TLS with the CA in ``ca_file``, and basic authentication with ``USER`` and ``PASSWORD``.
+    ``process.log`` lists every request.
     """
 
     def __init__(self, folder: Path, port: int, *, secure: bool) -> None:
@@ -44,7 +44,7 @@ class Registry:
 
     @classmethod
     def started(cls, folder: Path, *, secure: bool = False) -> "Registry":
-        """A new empty registry, ready."""
+        """Start an empty registry and wait until it is ready."""
 
         def start(ports: list[int]) -> Registry:
             registry = cls(folder, ports[0], secure=secure)
@@ -54,7 +54,7 @@ class Registry:
         return with_free_ports(start, 1)
 
     def start(self) -> None:
-        """Starts it, also again after ``process.stop()``, at the same address with the same images."""
+        """Start the registry. After ``process.stop()``, it has the same address and the same images."""
         self.process.start(self._ready)
 
     def _ready(self) -> bool:
@@ -67,18 +67,18 @@ class Registry:
             return refusal.code == 401
 
     def push(self, repository: str, tag: str, layers: Sequence[Files]) -> str:
-        """Pushes an image made of ``layers`` as ``ADDRESS/repository:tag``; its manifest's digest."""
+        """Push an image of ``layers`` as ``ADDRESS/repository:tag``, and return the digest of its manifest."""
         layout = OciLayout(self._folder / "layout" / repository)
         digest = layout.add(tag, layers)
         self.copy(f"oci:{layout.folder}:{tag}", repository, tag)
         return digest
 
     def push_layout(self, layout: OciLayout, repository: str, tag: str) -> None:
-        """Pushes what a layout holds under ``tag``, an index with all its images."""
+        """Push the layout's ``tag``. An index is pushed with all of its images."""
         self.copy(f"oci:{layout.folder}:{tag}", repository, tag)
 
     def copy(self, source: str, repository: str, tag: str) -> None:
-        """Copies from any place that skopeo knows into this registry."""
+        """Copy an image into this registry from any source that skopeo supports."""
         self.skopeo(
             "copy",
             "--all",
@@ -89,7 +89,7 @@ class Registry:
         )
 
     def pull(self, repository: str, tag: str, folder: Path) -> None:
-        """Copies an image out of this registry into an OCI layout in ``folder``."""
+        """Copy an image from this registry into an OCI layout in ``folder``."""
         place = f"docker://{self.address}/{repository}:{tag}"
         self.skopeo("copy", "--all", "--preserve-digests", *self._login("src"), place, f"oci:{folder}:{tag}")
 
@@ -98,7 +98,7 @@ class Registry:
         return [f"--{side}-tls-verify=false", *who]
 
     def skopeo(self, *arguments: str) -> str:
-        """What skopeo prints; ``AssertionError`` with its own words if it fails."""
+        """Run skopeo and return its output. Raise ``AssertionError`` with its error message on failure."""
         command = [_program("skopeo"), "--insecure-policy", f"--tmpdir={self._folder}", *arguments]
         environment = {"HOME": str(self._folder), "PATH": "/usr/bin:/bin", "XDG_RUNTIME_DIR": str(self._folder)}
         done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False, timeout=90)
@@ -106,7 +106,7 @@ class Registry:
         return done.stdout
 
     def remove(self) -> None:
-        """Ends it and deletes its images."""
+        """Stop the registry and delete its images."""
         self.process.stop()
         shutil.rmtree(self._folder / "images", ignore_errors=True)
         shutil.rmtree(self._folder / "layout", ignore_errors=True)

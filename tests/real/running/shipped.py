@@ -1,8 +1,8 @@
-"""What is shipped, built once for each state of the source, and bare Debian roots to run it in.
+"""Build the release artifacts once per source state, and provide minimal Debian root file systems to run them in.
 
-``tarball()`` and ``tool()`` lie in the user's cache under a digest of all that goes into them; ``bare_root(…)`` is
-made by debootstrap. ``Root`` is such a root that can be written to: its layers are mounted for each command, in a
-mount namespace of its own, so that nothing stays mounted whatever happens.
+``tarball()`` and ``tool()`` are cached in the user's cache under a digest of their inputs. ``bare_root(…)`` is created
+with debootstrap. ``Root`` is a writable overlay on such a root. Its layers are mounted for each command in a private
+mount namespace, so no mount can be left behind.
 """
 
 import fcntl
@@ -24,14 +24,14 @@ PARTS = (
     *("requirements.lock", "pyproject.toml", "LICENSE", "README.md"),
 )
 KEPT = 8
-"""Builds of one kind that stay cached: tests in another checkout may still be using theirs."""
+"""The number of cached builds of each kind. Tests in another checkout may still be using an older one."""
 SUITE = "bookworm"
 BUILDER = ("python3", "python3-venv", "libpython3.11", "binutils", "ca-certificates")
-"""What a root needs beside Debian's minimum to build what is shipped."""
+"""The packages that a minimal Debian needs in order to build the release artifacts."""
 
 
 class ShippingError(Exception):
-    """It could not be built here; the text says why."""
+    """An artifact could not be built on this machine. The message says why."""
 
 
 def cache_folder() -> Path:
@@ -40,7 +40,7 @@ def cache_folder() -> Path:
 
 
 def source_key() -> str:
-    """Names the state of everything that is built from."""
+    """Return a key that identifies the current state of all build inputs."""
     digest = hashlib.sha256()
     for name in _sources():
         path = TOP / name
@@ -49,7 +49,7 @@ def source_key() -> str:
 
 
 def copy_source(folder: Path) -> None:
-    """Everything that is built from, as a checkout of its own."""
+    """Copy all build inputs into a separate checkout."""
     for name in _sources():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(TOP / name, folder / name, follow_symlinks=False)
@@ -62,7 +62,7 @@ def _sources() -> list[str]:
 
 
 def tarball() -> Path:
-    """What `make dist` makes of the source as it is now; or the one that $BEEHIVE_TARBALL names."""
+    """Return the tarball that `make dist` builds from the current source, or the one in $BEEHIVE_TARBALL."""
     if given := os.environ.get("BEEHIVE_TARBALL"):
         return Path(given)
     folder = _made(f"dist-{source_key()}", _build)
@@ -71,8 +71,7 @@ def tarball() -> Path:
 
 
 def tarball_of(version: str) -> Path:
-    """What `make dist` would make of the same source under another version, with the same packages; or the one that
-    $BEEHIVE_TARBALL_NEXT names."""
+    """Return a tarball of the same source and packages with another version, or the one in $BEEHIVE_TARBALL_NEXT."""
     if given := os.environ.get("BEEHIVE_TARBALL_NEXT"):
         return Path(given)
 
@@ -91,7 +90,7 @@ def tarball_of(version: str) -> Path:
 
 
 def tool() -> Path:
-    """The host's tool as one file; or the one that $BEEHIVE_TOOL names."""
+    """Return the single-file keadm executable, or the one in $BEEHIVE_TOOL."""
     if given := os.environ.get("BEEHIVE_TOOL"):
         return Path(given)
     (found,) = _made(f"tool-{source_key()}", lambda out: _build(out, "--one-file")).glob("keadm-*-linux-*")
@@ -99,7 +98,7 @@ def tool() -> Path:
 
 
 def unpacked() -> Path:
-    """A layer of a root with the tarball's program where the image has it, and on the path."""
+    """Return a layer that has the tarball's program at the same location as the image does, and on the PATH."""
 
     def make(out: Path) -> None:
         with tarfile.open(tarball()) as tar:
@@ -116,7 +115,7 @@ def unpacked() -> Path:
 
 
 def bare_root(packages: Sequence[str] = ()) -> Path:
-    """A Debian of the oldest kind that we support, with these packages and no others."""
+    """Return a minimal root of the oldest supported Debian, with only these additional packages."""
     key = hashlib.sha256(repr((SUITE, tuple(packages))).encode()).hexdigest()[:8]
     return _made(f"root-{SUITE}-{key}", lambda out: _debootstrap(out / "root", packages)) / "root"
 
@@ -141,7 +140,7 @@ def _do(command: Sequence[str]) -> None:
 
 
 def _made(name: str, make: Callable[[Path], None]) -> Path:
-    """The folder of this name, made now unless it is there; the oldest ones of its kind are removed."""
+    """Return the cache directory with this name, building it if necessary. Remove the oldest ones of its kind."""
     folder = cache_folder() / name
     with _locked(cache_folder() / f".{name.partition('-')[0]}.lock"):
         if not folder.exists():
@@ -177,23 +176,23 @@ exec chroot $AS "$UPPER/root" "$@"
 
 
 class Root:
-    """A root of its own over a bare one; what is written stays in `folder` from one command to the next."""
+    """A writable overlay on a minimal root. Changes are kept in `folder` between commands."""
 
     def __init__(self, folder: Path, *layers: Path) -> None:
-        """`layers` lie over each other, the first on top."""
+        """Stack `layers`, with the first one on top."""
         self.layers, self.folder = layers, folder
         for name in ("upper", "work", "root"):
             (folder / name).mkdir(parents=True)
 
     @property
     def written(self) -> Path:
-        """What differs from the layers."""
+        """The directory that holds the changes to the layers."""
         return self.folder / "upper"
 
     def command(
         self, *argv: str, read_only: bool = False, writable: str = "", user: str = ""
     ) -> tuple[list[str], dict[str, str]]:
-        """How to start `argv` inside, and with which environment; the network is this machine's."""
+        """Return the command line and environment that run `argv` inside the root, on the machine's network."""
         environment = {
             "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8",
             "LOWER": ":".join(map(str, self.layers)), "UPPER": str(self.folder),
@@ -206,7 +205,7 @@ class Root:
     def run(
         self, *argv: str, environment: Mapping[str, str] | None = None, timeout: float = 90, **how: object
     ) -> subprocess.CompletedProcess[str]:
-        """One command to its end."""
+        """Run a command inside the root and wait for it to exit."""
         command, clean = self.command(*argv, **how)  # type: ignore[arg-type]
         return subprocess.run(
             command, env={**clean, **(environment or {})}, stdin=subprocess.DEVNULL, capture_output=True, text=True,
@@ -214,5 +213,5 @@ class Root:
         )  # fmt: skip
 
     def sh(self, script: str, **how: object) -> subprocess.CompletedProcess[str]:
-        """A script of the shell inside."""
+        """Run a shell script inside the root."""
         return self.run("/bin/sh", "-euc", script, **how)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""Did a secret get into a log? Both are looked for below a folder: what is secret, and what was written down."""
+"""Detect secrets in logs, by collecting both the secrets and the logs below a directory."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -19,7 +19,7 @@ def _files(folder: Path) -> Iterator[Path]:
 
 
 def secrets(folder: Path) -> dict[bytes, Path]:
-    """Tokens, and a line from the middle of each private key -> the file that holds it."""
+    """Map each token, and a line from the middle of each private key, to the file that contains it."""
     found: dict[bytes, Path] = {}
     for path in _files(folder):
         if not _HOLDERS.search(path.name) or path.stat().st_size > _LARGEST:
@@ -36,15 +36,15 @@ def secrets(folder: Path) -> dict[bytes, Path]:
 
 
 def spilled(folder: Path) -> list[str]:
-    """A sentence for each secret that stands in a log below the folder; it does not show the secret."""
+    """Return a message for each secret found in a log below the directory. The messages omit the secrets."""
     return told(secrets(folder), logs(folder))
 
 
 def logs(folder: Path) -> Iterator[tuple[str, bytes]]:
-    """The name and the text of each."""
+    """Yield the name and contents of each log."""
     return ((str(path), path.read_bytes()) for path in _files(folder) if _LOGS.search(path.name))
 
 
 def told(known: Mapping[bytes, Path], texts: Iterable[tuple[str, bytes]]) -> list[str]:
-    """A sentence for each of these secrets that stands in one of these texts."""
+    """Return a message for each of these secrets that occurs in one of these texts."""
     return [f"{log} holds the secret of {path}" for log, text in texts for word, path in known.items() if word in text]

@@ -1,4 +1,4 @@
-"""Programs to be upgraded in the tests: real executables with a version, a data schema, and good or bad manners."""
+"""Programs for the tests to upgrade: real executables with a version, a data schema and optional faults."""
 
 from enum import StrEnum
 from pathlib import Path
@@ -7,29 +7,30 @@ from tests.real.running.build import Program, build
 
 
 class Variant(StrEnum):
-    """How a stand-in behaves once it is started; what it writes is said in ``tests/real/servers/standin/main.go``."""
+    """The behaviour of a started stand-in. ``tests/real/servers/standin/main.go`` describes what it writes."""
 
     GOOD = "good"
     CRASHING = "crashing"
-    """Ends at once with code 1."""
+    """Exits immediately with code 1."""
     HANGING = "hanging"
-    """Ignores SIGTERM and never tells its service manager that it is up."""
+    """Ignores SIGTERM and never reports readiness to its service manager."""
     LYING = "lying"
-    """Answers its version as long as it does not run, and another one while it does."""
+    """Reports its version while it is not running, and a different version while it is."""
     DYING = "dying"
-    """Runs for a while, then ends with code 1."""
+    """Runs for a while, then exits with code 1."""
     LISTENING = "listening"
-    """Listens on the address in the file ``listen`` of its state directory, or ends with code 1 when it can't."""
+    """Listens on the address in the file ``listen`` in its state directory, or exits with code 1 if it cannot."""
     MIGRATING = "migrating"
-    """Raises data of a lower schema to its own, so that an older program can't read them any more."""
+    """Migrates data with an older schema to its own, so that an older program can no longer read the data."""
     UNPACKING = "unpacking"
-    """Copies itself below its state directory and runs from there, as K3s does."""
+    """Copies itself into its state directory and runs from there, as K3s does."""
 
 
 def standin(version: str, variant: Variant = Variant.GOOD, *, schema: int = 0, lives: str = "1s") -> Path:
-    """The stand-in for EdgeCore of this version, built once (about 1 s) and kept.
+    """Return a stand-in for this version of EdgeCore. It is built once, in about 1 s, and cached.
 
-    ``schema`` is what its data must have, 0 for any; ``lives`` (Go's notation, ``500ms``) is how long a dying one runs.
+    ``schema`` is the schema that its data must have, or 0 for any. ``lives`` is how long the dying variant runs, as a
+    Go duration such as ``500ms``.
     """
     values = {"main.version": version, "main.variant": variant.value, "main.wantSchema": str(schema)}
     if variant is Variant.DYING:
@@ -38,17 +39,17 @@ def standin(version: str, variant: Variant = Variant.GOOD, *, schema: int = 0, l
 
 
 def edgecore(version: str, *, trimpath: bool = False) -> Path:
-    """The stand-in that behaves as KubeEdge's EdgeCore does; ``tests/contracts/edgecore.py`` holds it to that."""
+    """Return a stand-in that behaves like KubeEdge's EdgeCore, as ``tests/contracts/edgecore.py`` verifies."""
     return _kubeedge("edgecore", "./edge/cmd/edgecore", version, trimpath)
 
 
 def keadm(version: str, *, trimpath: bool = False) -> Path:
-    """The stand-in for KubeEdge's keadm, with its commands ``version`` and ``backup edge``."""
+    """Return a stand-in for KubeEdge's keadm, with the commands ``version`` and ``backup edge``."""
     return _kubeedge("keadm", "./keadm/cmd/keadm", version, trimpath)
 
 
 def _kubeedge(name: str, package: str, version: str, trimpath: bool) -> Path:
-    """A release also sets the versions of Kubernetes' libraries, which must not be taken for the program's."""
+    """Build a KubeEdge stand-in. Like a release, it also has Kubernetes library versions, which are not its own."""
     values = {
         "github.com/kubeedge/kubeedge/pkg/version.gitVersion": version,
         "k8s.io/component-base/version.gitVersion": f"v1.32.10-kubeedge-{version}",

@@ -1,4 +1,4 @@
-"""Real etcd, one member without TLS: the store under a kube-apiserver; and etcdctl."""
+"""A single real etcd member without TLS as storage for kube-apiserver, and a wrapper for etcdctl."""
 
 import shutil
 import ssl
@@ -11,11 +11,11 @@ from tests.real.running.processes import Daemon, with_free_ports
 
 
 class EtcdctlError(AssertionError):
-    """etcdctl ended with an error; the text is its own."""
+    """etcdctl failed. The message is its error output."""
 
 
 def etcdctl(arguments: tuple[str, ...]) -> str:
-    """What etcdctl prints."""
+    """Run etcdctl and return its output."""
     done = subprocess.run([ETCDCTL.path(), *arguments], capture_output=True, text=True, check=False, timeout=60)
     if done.returncode:
         raise EtcdctlError(f"etcdctl {' '.join(arguments)}: {done.stderr.strip()}")
@@ -23,13 +23,13 @@ def etcdctl(arguments: tuple[str, ...]) -> str:
 
 
 def healthy(url: str, context: ssl.SSLContext | None = None) -> bool:
-    """Whether the member at ``url`` knows a leader; an OSError if it does not answer."""
+    """Return whether the member at ``url`` has a leader. Raise OSError if it does not respond."""
     with urllib.request.urlopen(f"{url}/health", timeout=2, context=context) as answer:
         return b'"true"' in answer.read()
 
 
 class Etcd:
-    """One member, no TLS, no fsync: the store under a kube-apiserver. ``url`` is where it answers."""
+    """A single member at ``url``, without TLS or fsync, that stores a kube-apiserver's data."""
 
     def __init__(self, folder: Path, ports: list[int]) -> None:
         client, peer = (f"http://127.0.0.1:{port}" for port in ports)
@@ -52,7 +52,7 @@ class Etcd:
 
     @classmethod
     def started(cls, folder: Path) -> "Etcd":
-        """A new empty store in ``folder``, ready."""
+        """Start an empty member in ``folder`` and wait until it is ready."""
 
         def start(ports: list[int]) -> Etcd:
             etcd = cls(folder, ports)
@@ -62,14 +62,14 @@ class Etcd:
         return with_free_ports(start, 2)
 
     def start(self) -> None:
-        """Starts it, also again after ``stop``, on the same ports with the same data."""
+        """Start the member. After ``stop``, it has the same ports and the same data."""
         self.process.start(lambda: healthy(self.url))
 
     def ctl(self, *arguments: str) -> str:
-        """What etcdctl prints."""
+        """Run etcdctl against this member and return its output."""
         return etcdctl((f"--endpoints={self.url}", *arguments))
 
     def remove(self) -> None:
-        """Ends it and deletes its data."""
+        """Stop the member and delete its data."""
         self.process.stop()
         shutil.rmtree(self.data, ignore_errors=True)

@@ -1,4 +1,4 @@
-"""Toxiproxy: a TCP proxy that can be told to delay, slow down, cut, reset or swallow what goes through it."""
+"""A wrapper for Toxiproxy, a TCP proxy that can delay, throttle, cut, reset or drop traffic."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,7 +12,7 @@ from tests.real.running.processes import Daemon, with_free_ports
 
 
 class Proxy:
-    """One way through it, from `address` to where it was made for."""
+    """A proxy route from `address` to one upstream server."""
 
     def __init__(self, api: httpx.Client, name: str, upstream: str) -> None:
         self._api, self._path = api, f"/proxies/{name}"
@@ -21,24 +21,24 @@ class Proxy:
         self.address: str = answer.json()["listen"]
 
     def add(self, kind: str, stream: str, **attributes: Any) -> None:
-        """A toxic; `stream` is `upstream` (edge to cloud), `downstream`, or `both`."""
+        """Add a toxic. `stream` is `upstream` (edge to cloud), `downstream` or `both`."""
         for one in ("upstream", "downstream") if stream == "both" else (stream,):
             toxic = {"name": f"{kind}-{one}", "type": kind, "stream": one, "attributes": attributes}
             self._api.post(f"{self._path}/toxics", json=toxic).raise_for_status()
 
     def clear(self) -> None:
-        """Remove all toxics; what they held back or swallowed ends its connection."""
+        """Remove all toxics. A connection whose data they held back or dropped is closed."""
         for one in self._api.get(f"{self._path}/toxics").json():
             self._api.delete(f"{self._path}/toxics/{one['name']}").raise_for_status()
 
     def enable(self, on: bool) -> None:
-        """Off: every connection is closed and new ones are refused."""
+        """Enable or disable the proxy. Disabling it closes all connections and refuses new ones."""
         self._api.post(self._path, json={"enabled": on}).raise_for_status()
 
 
 @contextmanager
 def toxiproxy(folder: Path) -> Iterator[httpx.Client]:
-    """Its API, while it runs."""
+    """Run Toxiproxy and yield a client for its API."""
 
     def start(ports: list[int]) -> tuple[Daemon, int]:
         daemon = Daemon("toxiproxy", [TOXIPROXY.path(), "-host", "127.0.0.1", "-port", str(ports[0])], folder)
