@@ -248,7 +248,7 @@ CHANGES: list[tuple[dict[str, Any], dict[str, Any], str, str]] = [
 
 
 def merge(jobs: ApiServer, fields: dict[str, Any]) -> Any:
-    """Send a merge patch of the spec. NULL is sent as null wherever a PUT would keep it."""
+    """Update the spec with a merge patch, or with a PUT if a field is NULL, because a merge patch would delete it."""
     if any(value is NULL for value in fields.values()):
         current = jobs.request("GET", f"{JOBS}/one").json()
         current["spec"] |= {key: None if value is NULL else value for key, value in fields.items()}

@@ -37,7 +37,7 @@ RBAC = Path(__file__).resolve().parents[2] / "configs" / "rbac.yaml"
 
 
 def reached(server: ApiServer, folder: Path, definition: bool = True) -> tuple[Config, Config]:
-    """Install the CRD and RBAC rules, and return the connection settings of the admin and the ServiceAccount."""
+    """Install the RBAC rules and optionally the CRD. Return the settings of the admin and of the ServiceAccount."""
     token = server.service_account_token(ACCOUNT, NAMESPACE, RBAC)
     if definition:
         install(server)

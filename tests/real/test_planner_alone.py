@@ -258,7 +258,7 @@ def wait_until_refused(field: Field, job: str) -> None:
     field.wait(lambda: field.status(job).get("phase") == "Failure", f"{job} is refused")
 
 
-def test_digests_are_resolved_without_forwarding_registry_host_or_token(field: Field, tokens: TokenRegistry) -> None:
+def test_digests_are_resolved_from_real_registry_without_leaking_token(field: Field, tokens: TokenRegistry) -> None:
     host = tokens.registry.address
     cloud = field.add_cloud(digests={"hosts": [host], "caFile": str(tokens.registry.ca_file)})
     cloud.start()

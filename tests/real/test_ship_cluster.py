@@ -182,7 +182,7 @@ def edge(registry: Registry, tmp_path: Path) -> Iterator[Callable[[Pod, Pod], Ho
 
     def joined(leader: Pod, standby: Pod) -> Host:
         source = {"images": {"insecureHosts": [registry.address], "allow": [f"{registry.address}/{REPOSITORY}"]}}
-        host = Host("edge-1", tmp_path / "edge-1", leader, source)  # type: ignore[arg-type] # the ports and the token
+        host = Host("edge-1", tmp_path / "edge-1", leader, source)  # type: ignore[arg-type] # needs only ports and token
         made.append(host)
         both = [f"127.0.0.1:{pod.websocket_port}" for pod in (leader, standby)]
         settings = host.settings()

@@ -43,7 +43,7 @@ class Person:
 @pytest.fixture
 def person(own_apiserver: ApiServer, tmp_path: Path) -> Person:
     without_webhooks = crd()
-    without_webhooks["spec"].pop("conversion")  # type: ignore[attr-defined] # nobody answers conversions here
+    without_webhooks["spec"].pop("conversion")  # type: ignore[attr-defined] # no conversion webhook runs here
     own_apiserver.apply(without_webhooks)
     own_apiserver.kubectl("wait", "--for=condition=Established", f"crd/{CRD}", "--timeout=30s")
     return Person(own_apiserver, tmp_path / "person")
