@@ -1,8 +1,10 @@
-"""Carries jobs out: in the cloud it plans which node is upgraded when, on the edge it runs one node's action flow.
+"""Run NodeUpgradeJobs: schedule the nodes in the cloud, and run one node's upgrade attempt on the edge.
 
-What belongs here: the plan of a job, what a report changes, cordons, deadlines, budgets (cloud: `cloud.py` with the
-rules in `job/` and `fold.py`); the order of a node's actions and how they resume (edge: `edge.py` with `flow.py`).
-What does not: any socket, file, process or API call. It has no port; it asks the informer, the hubs and the upgrader.
+`cloud/` is the controller, and its pure planning logic is in `cloud/plan/`. `edge/` runs a node's actions in order and
+resumes them after a restart. Both sides use the reason codes in `codes` and the settings in `config`.
+
+The task manager opens no socket, starts no process and calls no API itself. It sends bus messages to the informer, the
+digests module, the hubs and the upgrader.
 """
 
 from beehive.environment import Environment
@@ -15,22 +17,22 @@ __all__ = ["Config", "make_cloud", "make_edge", "remembered_in"]
 
 
 def make_cloud(config: Config, world: Environment, journal: Journal) -> Module:
-    """The planner; its memory is the status of the jobs, so the journal stays empty."""
-    from modules.taskmanager.cloud import CloudTaskManager  # noqa: PLC0415 - not in the edge process
+    """Create the controller. All its state is stored in job statuses and on Nodes, so the journal is unused."""
+    from modules.taskmanager.cloud import CloudTaskManager  # noqa: PLC0415 - the edge process must not import this
 
     return CloudTaskManager(config.cloud, world)
 
 
 def make_edge(config: Config, world: Environment, journal: Journal) -> Module:
-    """The runner of one node's attempt; its memory is the journal."""
-    from modules.taskmanager.edge.module import EdgeTaskManager  # noqa: PLC0415 - not in the cloud process
+    """Create the module that runs one node's upgrade attempt and stores its state in the journal."""
+    from modules.taskmanager.edge.module import EdgeTaskManager  # noqa: PLC0415 - the cloud must not import this
 
     return EdgeTaskManager(config.edge, world, journal)
 
 
 def remembered_in(journal: Journal, world: Environment) -> Attempts:
-    """What the edge's journal says while no agent runs; changes nothing."""
-    from modules.taskmanager.edge.clock import host_moment  # noqa: PLC0415 - not in the cloud process
+    """Read the attempts from the edge's journal without changing it, for use while no agent is running."""
+    from modules.taskmanager.edge.clock import host_moment  # noqa: PLC0415 - the cloud must not import this
     from modules.taskmanager.edge.module import RECORD  # noqa: PLC0415
     from modules.taskmanager.edge.reports import remembered  # noqa: PLC0415
     from modules.taskmanager.edge.state import Record  # noqa: PLC0415

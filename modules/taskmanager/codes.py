@@ -1,7 +1,7 @@
-"""Which word has which phase, and who may say it (product.md 3.2).
+"""Reason codes, the phase that each implies, and which of them a node may report.
 
-A node's words are input like any other: it may not claim a code by which the controller speaks, and what it says is cut
-to what the schema stores, so that no report can make a job's status impossible to write.
+A node's report is untrusted input. It may not use the controller's codes, and its text is cut to the schema's limits,
+so that no report can make a job's status impossible to write.
 """
 
 import re
@@ -15,15 +15,15 @@ NOT_CONNECTED, NOT_READY = "NotConnected", "NotReady"
 BUDGET_EXCEEDED, CORDON_FAILED, TIMED_OUT = "BudgetExceeded", "CordonFailed", "TimedOut"
 WAITING, QUORUM_AT_RISK = "WaitingConfirmation", "QuorumAtRisk"
 BUSY = "Busy"
-"""Of a Pending entry: the node said that it is busy with another attempt; `reason` names it."""
+"""The code of a Pending entry whose node is busy with another attempt. The entry's `reason` names that attempt."""
 CANCELLING = "Cancelling"
-"""Of a Pending entry: the node works on it although it was set back; it was told to stop."""
+"""The code of a Pending entry whose node is still working on it after a requeue, and has been told to stop."""
 UNEXPLAINED = "Unexplained"
-"""The node's last word is none that a node may say, or speaks of another version than the job's."""
+"""The code for a final report with an invalid reason code or a version other than the job's."""
 INVALID, NOTHING_SELECTED = "Invalid", "NothingSelected"
 
 RETRIED = frozenset({BUDGET_EXCEEDED, NOT_CONNECTED, NOT_READY})
-"""A Skipped entry with one of these is tried again by `retry`; Failure and Unknown always are."""
+"""The codes of the Skipped entries that `spec.retry` runs again. Failure and Unknown entries are always retried."""
 
 _SKIPS = frozenset({ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED})
 _FAILURES = frozenset(
@@ -36,36 +36,36 @@ _CONTROLLERS = frozenset(
     {NOT_FOUND, NOT_AN_EDGE_NODE, NOT_CONNECTED, NOT_READY, BUDGET_EXCEEDED, CORDON_FAILED, TIMED_OUT}
 )
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]+")
-"""What moves a terminal's cursor, breaks a line, turns the direction of writing, or cannot be encoded."""
+"""Characters that move a terminal's cursor, break a line, change the text direction or cannot be encoded."""
 LONGEST_REASON = 256
 _LONGEST_VERSION = 63
 _LONGEST_WORD = 40
 
 
 def is_final(said: str) -> bool:
-    """May a node close its entry with this code? The list is closed; empty is success."""
+    """Return whether a node may use this code in a final report. The empty code means success."""
     return not said or said in _SKIPS or said in _FAILURES
 
 
 def quoted(word: str) -> str:
-    """A word from outside inside a sentence of ours: its beginning, in quotes, whatever it holds escaped."""
+    """Shorten, escape and quote an untrusted string for use in a message."""
     return repr(word if len(word) <= _LONGEST_WORD else f"{word[:_LONGEST_WORD]}…")
 
 
 def phase_of(code: str) -> str:
-    """Phase of an entry that the node closed with this code."""
+    """Return the phase of an entry whose node sent a final report with this code."""
     if not code:
         return SUCCESSFUL
     return SKIPPED if code in _SKIPS else FAILURE
 
 
 def is_own_word(phase: str, code: str) -> bool:
-    """Was an entry in this state closed by the node itself? Only `retry` opens it again then."""
+    """Return whether this phase and code come from the node's final report. Only a retry reopens such an entry."""
     return phase == SUCCESSFUL or (phase in (FAILURE, SKIPPED) and code not in _CONTROLLERS)
 
 
 def sentence(text: str, longest: int = LONGEST_REASON) -> str:
-    """A text from outside in one line of at most `longest` characters."""
+    """Reduce untrusted text to one line of at most `longest` characters."""
     if not text:
         return ""
     line = (text if text.isprintable() else _CONTROL.sub(" ", text)).strip()
@@ -73,17 +73,17 @@ def sentence(text: str, longest: int = LONGEST_REASON) -> str:
 
 
 def nodes(count: int) -> str:
-    """`1 node`, `2 nodes`."""
+    """Format a count as `1 node` or `2 nodes`."""
     return "1 node" if count == 1 else f"{count:,} nodes"
 
 
 def version_word(text: str) -> str:
-    """A version from outside; it is shown, never used."""
+    """Sanitise an untrusted version string for display."""
     return sentence(text, _LONGEST_VERSION)
 
 
 def explain(phase: str, code: str, version: str) -> str:
-    """The sentence of an entry that has none of its own."""
+    """Return the default message for an entry that has no reason of its own."""
     if phase == SUCCESSFUL:
         return f"upgraded to {version}"
     if phase == IN_PROGRESS and code == WAITING:

@@ -1,4 +1,4 @@
-"""Settings of the section `taskmanager`: `cloud` counts in mode cloud, `edge` in mode edge."""
+"""The settings of the `taskmanager` section. `cloud` applies in cloud mode, and `edge` in edge mode."""
 
 from typing import Annotated
 

@@ -1,8 +1,13 @@
-"""The shell of the planner: what it knows, what it writes, whom it tells. It decides nothing; the rules are outside.
+"""The NodeUpgradeJob controller. This package does the I/O, and the pure functions in `plan/` make the decisions.
 
-`module` is the loop. `books` holds what was read; `writing`, `finalizing` and `cordons` begin writes, `background`
-waits for their answers and `notes` are those answers; `telling` is the only place that speaks to nodes, `listening`
-hears them; `narrator` tells the log and the Events what was written; in `aside` ends a bug that one job trips.
+* `module` is the message loop. It creates a new `reconciler` for each leader term.
+* `cache` holds the jobs, nodes and sessions. `job_state` holds one job's unwritten reports and write state.
+* `report_handler` classifies the messages from nodes. `dispatcher` sends all messages to nodes.
+* `job_writer`, `finalizer` and `cordons` patch jobs and Nodes. `digest_resolver` looks up image digests.
+* `requests` runs those calls in the background, and `results` defines the messages that carry their responses.
+* `event_recorder` emits Events and log lines for each status write. `metrics` defines the metrics.
+* `requeue` schedules the next reconcile. `yielder` keeps long loops from blocking the event loop.
+* `quarantine` keeps an exception in one job from affecting the others.
 """
 
 from modules.taskmanager.cloud.module import CloudTaskManager

@@ -1,5 +1,8 @@
-"""What the planner knows: the jobs with what is pending for each, the nodes, the sessions. No memory of its own:
-everything here is read from the API server and the hub, or is about to be written there."""
+"""The controller's cache of jobs, nodes and sessions.
+
+The cache needs no persistence. Its content was read from the API server and CloudHub, or is about to be written to the
+API server.
+"""
 
 from collections.abc import Container, Iterable, Iterator, Mapping
 
@@ -14,18 +17,20 @@ from modules.taskmanager.config import CloudConfig
 
 
 class ClusterCache:
-    """All of it."""
+    """An in-memory view of the jobs, nodes and sessions, rebuilt at the start of each leader term."""
 
     def __init__(self, config: CloudConfig) -> None:
         self.desks: dict[str, JobState] = {}
         self.nodes: dict[str, Node] = {}
         self.ours: dict[str, None] = {}
-        """Nodes that carry our annotation, in the order in which that was seen."""
+        """The nodes that carry Beehive's cordon annotation, in the order in which the annotation was first observed."""
         self.sessions: dict[str, Session] = {}
         self._online: dict[str, bool] = {}
-        """Of the sessions, who is legacy: kept as the plan wants it, which looks at thousands again and again."""
+        """Whether each connected node is an upstream KubeEdge peer, kept in the planner's format to avoid converting
+        thousands of sessions in every reconcile.
+        """
         self.critical: frozenset[str] | None = None
-        """Nodes that etcd cannot spare, as etcdmanager judged in this term; None: not yet."""
+        """The nodes that etcd needs for its quorum, or None until etcdmanager has reported them in this term."""
         self.open_since = 0.0
         self._watching_since = 0.0
         self._lost: dict[str, float] = {}
@@ -34,7 +39,7 @@ class ClusterCache:
     # ---- jobs --------------------------------------------------------------------------------------------------
 
     def adopt_job(self, job: NodeUpgradeJob, now: float) -> JobState:
-        """The desk of this job with the newer of both objects; `now` on the loop's clock."""
+        """Cache the job unless a newer version is cached, and return its state. `now` is on the event loop's clock."""
         desk = self.desks.get(job.metadata.uid)
         if desk is None:
             desk = self.desks[job.metadata.uid] = JobState(job, self._config, now)
@@ -43,7 +48,7 @@ class ClusterCache:
         return desk
 
     def named(self, name: str) -> JobState | None:
-        """The newest job of this name."""
+        """Return the most recently created job with this name."""
         found = [desk for desk in self.desks.values() if desk.job.metadata.name == name]
         return max(found, key=lambda desk: desk.job.metadata.creation_timestamp or "") if found else None
 
@@ -64,14 +69,14 @@ class ClusterCache:
             self.ours.pop(name, None)
 
     def drop_node(self, name: str, uid: str = "") -> None:
-        """It is gone; with `uid`, only if it is still that one."""
+        """Remove a deleted node. If `uid` is given, remove the node only if it still has that UID."""
         known = self.nodes.get(name)
         if known is not None and uid in ("", known.metadata.uid):
             del self.nodes[name]
             self.ours.pop(name, None)
 
     def replace_nodes(self, nodes: Iterable[Node]) -> None:
-        """The sum, after a start or after Lagged."""
+        """Replace all nodes with a full list, at startup or after missed events. Keep any cached node that is newer."""
         old, self.nodes, self.ours = self.nodes, {}, {}
         for node in nodes:
             former = old.get(node.metadata.name)
@@ -81,7 +86,7 @@ class ClusterCache:
     # ---- sessions ----------------------------------------------------------------------------------------------
 
     def went_online(self, event: NodeOnline, now: float) -> None:
-        """A new session. Events come in order, so the last one is right, whatever a list said meanwhile."""
+        """Record a new session. Events arrive in order, so the latest one overrides any list received in between."""
         known = self.sessions.get(event.node)
         if known is None or known.epoch != event.epoch:
             self.sessions[event.node] = Session(event.node, event.epoch, now, event.legacy)
@@ -89,14 +94,14 @@ class ClusterCache:
         self._lost.pop(event.node, None)
 
     def went_offline(self, event: NodeOffline, now: float) -> None:
-        """The end of an older session means nothing."""
+        """Record the end of a session, unless a newer session has already replaced it."""
         known = self.sessions.get(event.node)
         if known is not None and known.epoch <= event.epoch:
             del self.sessions[event.node], self._online[event.node]
             self._lost[event.node] = now
 
     def replace_sessions(self, online: Online, now: float) -> None:
-        """The sum, after a start or after Lagged; who is not in it was lost at the latest now."""
+        """Replace all sessions with a full list, at startup or after missed events. Missing nodes count as lost now."""
         found = {one.node: one for one in online.sessions}
         for node in self.sessions:
             if node not in found:
@@ -108,25 +113,27 @@ class ClusterCache:
         self.open_since = online.open_since
 
     def fleet(self) -> Fleet:
-        """For the plan. Nobody is called offline before we ourselves have looked on for a while."""
+        """Return the sessions for the planner. No node counts as offline until this leader has watched for a while."""
         since = max(self.open_since, self._watching_since) if self.open_since else 0.0
         return Fleet(self._online, self._lost, since, self._config.offline_after)
 
     def judge(self, critical: Iterable[str]) -> bool:
-        """Take in a verdict on the etcd members; False when it says what was known."""
+        """Record the nodes that etcd needs for its quorum. Return whether the set changed."""
         before, self.critical = self.critical, frozenset(critical)
         return before != self.critical
 
     def in_flight(self) -> Iterator[tuple[JobState, NodeEntry]]:
-        """Every entry in flight, as it stands."""
+        """Yield every stored InProgress entry with its job."""
         for desk in self.desks.values():
             for entry in desk.in_flight():
                 yield desk, entry
 
     def unwritten(self) -> float:
-        """Words of nodes that stand in no status yet; asked by a scrape, in a thread of its own."""
+        """Count the reports that no status holds yet. A metrics scrape calls this from another thread."""
         return sum(len(words) for desk in tuple(self.desks.values()) for words in tuple(desk.said.values()))
 
     def reports(self, held: Container[str]) -> Mapping[str, Mapping[str, tuple[TaskReport, ...]]]:
-        """What no status holds, by job; nothing for those that are `held`, whose words may be thousands."""
+        """Return the unwritten reports by job UID. Skip the `held` jobs, which may have thousands and are not
+        planned.
+        """
         return {uid: desk.reports() for uid, desk in self.desks.items() if desk.said and uid not in held}

@@ -1,4 +1,4 @@
-"""Brings the nodes in line with the rule of `cordon.py`: many patches at once, one at a time for each node."""
+"""Patch Nodes to the cordon state that `plan/cordon.py` computes: concurrently, but one patch at a time per node."""
 
 import logging
 import math
@@ -28,40 +28,43 @@ from modules.taskmanager.config import CloudConfig
 
 log = logging.getLogger(__name__)
 _FIRST_WINDOW = 2
-"""Patches under way after a rest; each answer allows one more (slow start). Each needs a connection of its own, and the
-first node is not to wait for dozens of TLS handshakes."""
+"""The number of concurrent patches after an idle period. Each response allows one more (slow start), because each patch
+needs its own connection and the first node should not wait for dozens of TLS handshakes.
+"""
 _HANGS = 1.0
-"""Seconds after which a patch keeps its place among `cordons_at_once`, and holds up no other."""
+"""Seconds after which an unanswered patch no longer occupies the window. It still counts against `cordons_at_once`."""
 _LASTING = 2
-"""Failed tries of a cordon from which on its job says so."""
+"""The number of failed tries after which the job's status reports a cordon failure."""
 
 
 class Trouble(msgspec.Struct, frozen=True):
-    """A patch that does not stand, and when it is tried again (on the loop's clock)."""
+    """A failed Node patch and the time of its retry, on the event loop's clock."""
 
     why: str
     told: str
-    """What its job says: `why` of the second try, the fourth, the eighth… A text may change with each try."""
+    """The error shown in the job's status. It is updated only on tries 1, 2, 4, 8 and so on, because the text may
+    differ on every try.
+    """
     tries: int
     at: float
     refused: bool
-    """The API server said no when the node's time was over, and that still counts."""
+    """Whether the patch was rejected after the node's deadline, and the planner has yet to act on that."""
 
 
 class UnderWay(msgspec.Struct, frozen=True):
-    """A patch that was not answered yet."""
+    """A Node patch that awaits its response."""
 
     uid: str
     version: str
-    """resourceVersion that it was decided on."""
+    """The resourceVersion from which the patch was computed."""
     late: Change | None
-    """The late success that it tells, if any."""
+    """The late success that the patch adds to the history annotation, if any."""
     hangs_at: float
-    """On the loop's clock."""
+    """When the patch starts to count as hanging, on the event loop's clock."""
 
 
 class CordonReconciler:
-    """The node patches of one term."""
+    """The reconciler of Node cordons and history annotations for one leader term."""
 
     def __init__(
         self,
@@ -72,11 +75,11 @@ class CordonReconciler:
         world: Environment,
     ) -> None:
         self.owners: dict[str, Owner] = {}
-        """Node -> the entry in flight that stands in a written status."""
+        """The stored InProgress entry of each node that has one."""
         self.late: dict[str, Change] = {}
-        """Node -> a success heard after its cordon was undone."""
+        """By node, a success that was reported after the node had been uncordoned."""
         self.stood_at: dict[str, float] = {}
-        """Node of `owners` that was ours to cordon -> when that stood, by the wall clock; infinite: not yet."""
+        """The wall-clock time at which each cordon made by this leader was applied, or infinity while it is pending."""
         self._world = world
         self._seam = ErrorBoundary("the cordon of a node", world, log)
         self._books = books
@@ -84,17 +87,18 @@ class CordonReconciler:
         self._alarm = alarm
         self._config = config
         self._queue: OrderedDict[str, None] = OrderedDict()
-        """Nodes to be looked at, in order."""
+        """The nodes that are waiting to be reconciled, in order."""
         self._under_way: dict[str, UnderWay] = {}
         self._trouble: dict[str, Trouble] = {}
         self._window = _FIRST_WINDOW
         self._assigned = False
-        """`owners` was read from the jobs; until then every cordon would look like nobody's."""
+        """Whether `owners` has been read from the jobs. Until then, every cordon would appear to be orphaned."""
 
     def take_refusals(self) -> dict[str, str]:
-        """Node -> why its cordon is refused, for the plan.
+        """Return, by node, why its cordon was rejected.
 
-        While its job cannot be written either, each refusal is told once: when the job can, the node may well too.
+        While the node's job cannot be written either, each rejection is returned only once, because the Node may well
+        become writable together with the job.
         """
         found = {node: one for node, one in self._trouble.items() if one.refused and node in self.owners}
         for node, one in found.items():
@@ -104,21 +108,21 @@ class CordonReconciler:
         return {node: one.why for node, one in found.items()}
 
     def held_up(self) -> dict[str, str]:
-        """Marked node -> why its cordon does not stand, after more than a hiccup."""
+        """Return, by assigned node, why its cordon is still pending. Ignore a single failure."""
         lasting = ((node, one.told) for node, one in self._trouble.items() if one.tries >= _LASTING)
         return {node: why for node, why in lasting if self.stood_at.get(node) == math.inf}
 
     def troubles(self) -> list[tuple[str, str]]:
-        """The nodes whose last patch does not stand, each with why; asked by a probe, in a thread of its own."""
+        """Return each node whose last patch failed, with the error. A health probe calls this from another thread."""
         return [(node, one.why) for node, one in self._trouble.copy().items()]
 
     def stands(self, node: str) -> bool:
-        """The cordon for the entry in flight on this node was made."""
+        """Return whether the cordon for this node's InProgress entry has been applied."""
         owner = self.owners.get(node)
         return owner is not None and stands(self._books.nodes.get(node), owner)
 
     def assign(self) -> None:
-        """Read from the written statuses again whose the nodes are."""
+        """Recompute from the stored statuses which job and attempt owns each node."""
         former, self._assigned = self.owners, True
         now = self._world.now()
         held = {uid for uid, desk in self._books.desks.items() if is_on_hold(desk.job) or needs_hold(desk.job, now)}
@@ -136,24 +140,28 @@ class CordonReconciler:
                 self.stood_at[name] = math.inf
 
     def _is_cordoned_for(self, name: str, uid: str) -> bool:
-        """A running job of ours looks unseen while KubeEdge's CRD is installed, and must keep its cordons."""
+        """Return whether the node is cordoned for this job.
+
+        While KubeEdge's CRD is installed, a running Beehive job looks as if it needed a hold, but must keep its
+        cordons.
+        """
         node = self._books.nodes.get(name)
         cordon = cordon_of(node) if node else None
         return cordon is not None and cordon.uid == uid
 
     def mend(self) -> None:
-        """Look at every node that the rule concerns."""
+        """Reconcile every node that has or needs a cordon, a history line or a retry."""
         self._queue.update(dict.fromkeys(self._concerned()))
         self._pump()
 
     def touch(self, name: str) -> None:
-        """Look at this node: it changed."""
+        """Reconcile one node after it has changed."""
         if self._assigned:
             self._queue[name] = None
             self._pump()
 
     def _pump(self) -> None:
-        """Begin as many patches as may be under way; the others follow as those are answered, or hang."""
+        """Start as many patches as the window allows. The rest follow as earlier ones finish or start to hang."""
         now = self._alarm.now
         most = self._most(now)
         while self._queue and len(self._under_way) < most:
@@ -171,7 +179,7 @@ class CordonReconciler:
             self._alarm.soon(next(reversed(self._under_way.values())).hangs_at)
 
     def _most(self, now: float) -> int:
-        """How many may be under way; no more until half of the window is free: together they cost less CPU."""
+        """Return the limit on concurrent patches, or 0 until half the window is free, because batches cost less CPU."""
         hanging = len(list(takewhile(lambda one: one.hangs_at <= now, self._under_way.values())))
         window = min(self._window, self._config.cordons_at_once - hanging)
         return hanging + window if len(self._under_way) - hanging <= window // 2 else 0
@@ -180,10 +188,10 @@ class CordonReconciler:
         yield from list(self.owners)
         yield from [name for name in self._books.ours if name not in self.owners]
         yield from [name for name in self.late if name not in self.owners and name not in self._books.ours]
-        yield from list(self._trouble)  # also where nothing is to be patched any more: that ends it
+        yield from list(self._trouble)  # even if no patch is needed any more, so that the error is cleared
 
     def _try(self, name: str) -> None:
-        """A bug that one node trips is that node's refusal (promise 11)."""
+        """Patch one node. Treat an exception as a rejection for that node alone, so that other nodes continue."""
         with self._seam.guarding(node=name) as guard:
             self._patch(name)
         if guard.incident:
@@ -213,11 +221,14 @@ class CordonReconciler:
         self._background.ask(request, lambda answer, _: NodeWritten(term=term, node=name, answer=answer))
 
     def succeeded_late(self, desk: JobState, entry: NodeEntry) -> None:
-        """A late success gets its line of history in a patch of its own, unless the uncordon still takes it along."""
+        """Queue a history line for a late success. It gets its own patch unless a pending uncordon includes it."""
         self.late[entry.node_name] = Change(entry.historic_version, entry.current_version or desk.job.spec.version)
 
     def is_told(self, entry: NodeEntry, desk: JobState) -> bool:
-        """Does the node's history tell this success, or can it not: not ours, or of a node that is no more?"""
+        """Return whether the node's history annotation needs no line for this success.
+
+        That is so if the line exists, if another controller ran the upgrade, or if the Node was deleted or recreated.
+        """
         node = self._books.nodes.get(entry.node_name)
         if node is None or not entry.attempt or (node.metadata.creation_timestamp or "") > entry.since:
             return True
@@ -225,7 +236,7 @@ class CordonReconciler:
         return any(one.endswith(f"->{entry.current_version or desk.job.spec.version}") for one in told)
 
     def _success(self, node: Node) -> Change | None:
-        """How the attempt ended that the node's annotation names, if it went well."""
+        """Return the version change of the attempt in the node's cordon annotation, if that attempt succeeded."""
         held = cordon_of(node)
         desk = self._books.desks.get(held.uid) if held else None
         entry = desk.entry(node.metadata.name) if desk else None
@@ -237,7 +248,7 @@ class CordonReconciler:
         return Change(old, entry.current_version or desk.job.spec.version)
 
     def answered(self, name: str, answer: WriteAnswer) -> None:
-        """Take in what came of a patch."""
+        """Handle the response to a Node patch."""
         sent = self._under_way.pop(name, None)
         if sent is None:
             return
@@ -268,7 +279,7 @@ class CordonReconciler:
         return desk is not None and entry is not None and deadline(entry, desk.job.spec) <= self._world.now()
 
     def _relieve(self, name: str) -> None:
-        """Its trouble is over, which its job may have to say."""
+        """Clear the node's error and request a reconcile, since the job's status may show that error."""
         if self._trouble.pop(name, None):
             self._alarm.soon()
 

@@ -1,4 +1,4 @@
-"""Digests that registries tell, for jobs that are about to start. Nothing is kept: Init writes them into the status."""
+"""Look up image digests for jobs that are about to start. The results are stored only in the job's Init status."""
 
 from collections.abc import Mapping
 
@@ -16,23 +16,23 @@ from modules.taskmanager.cloud.results import DigestsFound
 from modules.taskmanager.config import CloudConfig
 
 _TRIES = 5
-"""So often a registry is asked that cannot answer now; then the job says so and ends."""
+"""How often a lookup is tried while it fails with transient errors. After that, the job fails with the last error."""
 
 
 class _Question:
-    """What one job wants to know."""
+    """The state of one job's digest lookup."""
 
     def __init__(self, config: CloudConfig) -> None:
         self.found: Mapping[str, str] | str | None = None
         self.tries = 0
         self.at = 0.0
-        """Not asked (again) before, on the loop's clock."""
+        """The earliest time of the next try, on the event loop's clock."""
         self.asked = False
         self.delays = doubling(config.retry_first, config.retry_cap)
 
 
 class DigestResolver:
-    """The questions of one term."""
+    """The digest lookups of one leader term."""
 
     def __init__(
         self,
@@ -50,7 +50,7 @@ class DigestResolver:
         self._questions: dict[str, _Question] = {}
 
     def look(self) -> dict[str, Mapping[str, str] | str]:
-        """Ask for whom it is to be asked; what is known, by job uid."""
+        """Start the lookups that are due. Return the finished ones by job UID, each as digests or an error message."""
         found = ((desk, self._registry_of(desk)) for desk in self._books.desks.values() if not desk.is_aside)
         wanting = {desk.uid: (desk, registry) for desk, registry in found if registry}
         self._questions = {uid: self._questions.get(uid) or _Question(self._config) for uid in wanting}
@@ -67,7 +67,7 @@ class DigestResolver:
         registry = None
         with self._aside.job(desk):
             registry = registry_to_ask(desk.job)
-        return registry  # noqa: RET504 - the block may trip
+        return registry  # noqa: RET504 - the error boundary may swallow an exception
 
     def _ask(self, desk: JobState, registry: RegistryAPI, question: _Question) -> None:
         spec, uid, term = desk.job.spec, desk.uid, self._background.term
@@ -81,7 +81,7 @@ class DigestResolver:
         self._background.ask(request, then)
 
     def answered(self, note: DigestsFound) -> None:
-        """Take in what came of it."""
+        """Handle the response to a lookup."""
         question = self._questions.get(note.uid)
         if question is None:
             return
@@ -98,7 +98,7 @@ class DigestResolver:
                 question.found = why
 
     def _tell(self, uid: str, why: str) -> None:
-        """A start that is held up is no silence."""
+        """Emit an Event that explains why the job's start is delayed."""
         if desk := self._books.desks.get(uid):
             name = desk.job.metadata.name
             note = f"the start waits for the image's digests: {why}"

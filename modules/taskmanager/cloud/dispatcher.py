@@ -1,4 +1,4 @@
-"""What nodes are told, and what was told already: once per attempt and session, never before the cordon stands."""
+"""Send commands and acknowledgements to nodes. A start or a cancel is sent once per attempt and session."""
 
 import logging
 from collections.abc import Collection, Iterable
@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 
 
 class Dispatcher:
-    """The only place from which nodes are told anything."""
+    """The only sender of messages to nodes. The caller ensures that a node is cordoned before it is started."""
 
     def __init__(
         self, endpoint: Endpoint, books: ClusterCache, world: Environment, figures: ModuleMetrics, breath: Yielder
@@ -32,17 +32,17 @@ class Dispatcher:
         self._books = books
         self._world = world
         self._told: dict[str, tuple[str, int, int, str]] = {}
-        """Node -> uid, attempt, epoch and word of the last order."""
+        """By node, the job UID, attempt, session epoch and kind (start or cancel) of the last command."""
         self.legacy_told: set[tuple[str, str, int]] = set()
-        """Uid, node and attempt of which a real EdgeCore may have heard."""
+        """The job UID, node and attempt of each start that an upstream EdgeCore may have received."""
         self._figures = figures
         self._begun: dict[str, tuple[tuple[str, int], float]] = {}
-        """Node -> uid and attempt that it was told to start, and when, by the wall clock."""
+        """By node, the job UID and attempt that it was last told to start, and the wall-clock time of that command."""
         self._counted: dict[str, tuple[tuple[str, int], set[str]]] = {}
-        """Node -> uid and attempt, and which of its steps were counted: agent and tool both say the last word."""
+        """By node, the job UID, attempt and steps already measured. The agent and keadm both send a final report."""
 
     async def count(self, words: Iterable[PendingReport]) -> None:
-        """How long the steps took, of each attempt that ended."""
+        """Record the step durations of each attempt that has ended."""
         async for said in self._breath.between(words):
             node, attempt = said.heard.node, (said.report.uid, said.report.attempt)
             if not said.report.final:
@@ -58,19 +58,21 @@ class Dispatcher:
                     self._figures.observe(shown.STEP, seconds, step, result)
 
     def inherit(self) -> None:
-        """Marks that another leader made: a real EdgeCore may have begun, and a second `Check` starts a second
-        upgrade there, so it is not told again (product.md 4)."""
+        """Assume that the previous leader sent a start for every InProgress entry.
+
+        An upstream EdgeCore must not get the command again, because a second `Check` starts a second upgrade there.
+        """
         self.forget_gone_jobs()
         self.legacy_told |= {
             (desk.uid, entry.node_name, attempt_of(entry, desk.job.status)) for desk, entry in self._books.in_flight()
         }
 
     def forget_gone_jobs(self) -> None:
-        """What real EdgeCores were told outlasts a term, but not its job."""
+        """Forget the starts sent to upstream EdgeCores for deleted jobs. The other records outlive the leader term."""
         self.legacy_told = {key for key in self.legacy_told if key[0] in self._books.desks}
 
     def told_elsewhere(self, desk: JobState) -> None:
-        """Marks of another controller, whenever they come: its EdgeCore may have begun, and is not told again."""
+        """Assume that another controller sent a start for each entry it assigned, so no upstream EdgeCore gets two."""
         self.legacy_told |= {
             (desk.uid, entry.node_name, attempt_of(entry, desk.job.status))
             for entry in entries_of(desk.job.status)
@@ -78,21 +80,21 @@ class Dispatcher:
         }
 
     def keep(self, marked: Collection[str]) -> None:
-        """Whose mark was taken back is told again when it is marked again, even in the same attempt and session."""
+        """Forget the starts of nodes no longer assigned, so that a new assignment in the same attempt is sent too."""
         for node in [node for node, told in self._told.items() if told[3] == "start" and node not in marked]:
             del self._told[node]
 
     def forget(self, node: str) -> None:
-        """It asks: what it was told last is to be said again."""
+        """Forget the node's last command, so that it is sent again."""
         self._told.pop(node, None)
 
     def has_started(self, node: str, uid: str, attempt: int) -> bool:
-        """The last that it was told in its present session is to begin this attempt."""
+        """Return whether the last command in the node's current session was to start this attempt."""
         session = self._books.sessions.get(node)
         return session is not None and self._told.get(node) == (uid, attempt, session.epoch, "start")
 
     async def start(self, desk: JobState, entry: NodeEntry, order: StartTask) -> None:
-        """Begin, once per session."""
+        """Send a start command, at most once per session."""
         key = (desk.uid, entry.node_name, entry.attempt)
         session = self._books.sessions.get(entry.node_name)
         if session is None or (session.legacy and key in self.legacy_told):
@@ -105,7 +107,7 @@ class Dispatcher:
                 self.legacy_told.add(key)
 
     async def cancel(self, desk: JobState, entry: NodeEntry, why: str) -> None:
-        """Stop, once per session. Where the entry was read without its attempt, the node's cordon tells it."""
+        """Send a cancel, at most once per session. If the entry lacks its attempt, use the one in the node's cordon."""
         node = None if entry.attempt else self._books.nodes.get(entry.node_name)
         held = cordon_of(node) if node else None
         attempt = held.attempt if held and held.uid == desk.uid else entry.attempt
@@ -113,11 +115,11 @@ class Dispatcher:
         await self._once(entry.node_name, order, "cancel")
 
     async def answer(self, heard: Heard, order: Downstream) -> bool:
-        """The answer to what a node said."""
+        """Send a response to a node's message. Return whether CloudHub was given the response."""
         return await self._say(Tell(node=heard.node, body=order, answers=heard.message_id))
 
     async def seen(self, heard: Heard, report: TaskReport, desk: JobState | None, outcome: str = "seen") -> None:
-        """It stands in the API server, or concerns nobody (any more). Renews the lease of a node in flight."""
+        """Acknowledge a report that is stored or irrelevant, and renew the node's lease if its entry is InProgress."""
         if heard.ticket:
             await self._say(Answer(ticket=heard.ticket, outcome=outcome))
             return
@@ -130,7 +132,7 @@ class Dispatcher:
         await self.answer(heard, order)
 
     async def not_yet(self, heard: Heard) -> None:
-        """Nobody knows yet what this is about: no acknowledgement, so that the node repeats it."""
+        """Leave a message unacknowledged so that the node repeats it. A waiting HTTP POST is told to retry."""
         if heard.ticket:
             await self._say(Answer(ticket=heard.ticket, outcome="not-yet"))
 

@@ -1,4 +1,4 @@
-"""Tells the story of what was written, in the log and as Events, beside the work: no node waits for a line."""
+"""Emit Events and log lines for status writes in the background, so that they never delay a node."""
 
 import asyncio
 import logging
@@ -15,13 +15,13 @@ from modules.taskmanager.cloud.requests import AsyncRequests
 
 log = logging.getLogger(__name__)
 _WAVE = 8
-"""The Events of so many marks would take the open connections from the first cordons."""
+"""The number of newly assigned nodes whose Events would take the open connections away from the first cordons."""
 _TURN, _PAUSE = 128, 0.04
-"""So many lines are written at once, each time after so many seconds in which cordons and nodes have the CPU."""
+"""The log lines per batch, and the seconds before a large batch in which cordons and nodes get the CPU."""
 
 
 class EventRecorder:
-    """Of one term. A bug here costs the rest of one write's story, and the job goes on (promise 11)."""
+    """The recorder of one leader term. An exception loses only one write's remaining output; the job continues."""
 
     def __init__(self, books: ClusterCache, background: AsyncRequests, world: Environment) -> None:
         self._books, self._background = books, background
@@ -30,14 +30,16 @@ class EventRecorder:
         self._in_order = asyncio.Lock()
 
     def tell(self, before: JobStatus, job: NodeUpgradeJob) -> None:
-        """This job stands where that status stood. Writes are told in their order."""
+        """Record the change from the status `before` to the job's stored status. Writes are recorded in order."""
         self._background.start(self._tell_events(before, job))
         self._untold.append(self._lines(before, job))
         if len(self._untold) == 1:
             self._background.start(self._log_all())
 
     async def _tell_events(self, before: JobStatus, job: NodeUpgradeJob) -> None:
-        """At once, for no successor tells them; only the first cordons of a wave go ahead."""
+        """Emit the Events promptly, since the next leader will not. Only the first cordons of a large batch go
+        first.
+        """
         async with self._in_order:
             if job.status.in_progress - before.in_progress >= _WAVE:
                 await asyncio.sleep(_PAUSE)
@@ -52,7 +54,7 @@ class EventRecorder:
                     await asyncio.sleep(_PAUSE if len(some) > _TURN // 4 else 0)
                     _log(some)
                 self._untold.popleft()
-        finally:  # the term is over: the log is still ours to write
+        finally:  # if the term has ended, the remaining lines can still be logged
             _log(chain(some, *self._untold))
 
     def _lines(self, before: JobStatus, job: NodeUpgradeJob) -> Iterator[Line]:

@@ -11,19 +11,19 @@ from modules.taskmanager.cloud.plan.cordon import cordon_of
 from modules.taskmanager.cloud.requeue import RequeueTimer
 
 _PATIENCE = 30.0
-"""A deletion waits this long for cordons to be undone, in seconds; the rule undoes them afterwards too."""
+"""Seconds that a deletion waits for the job's nodes to be uncordoned. Remaining nodes are uncordoned afterwards."""
 _MAX_RELEASES = 4
 """Concurrent writes to finished jobs. An earlier version may have left hundreds of them, each of up to 1 MiB."""
 
 
 class FinalizerWriter:
-    """The finalizers of one term."""
+    """The writer of job finalizers for one leader term."""
 
     def __init__(self, books: ClusterCache, writing: JobWriter, alarm: RequeueTimer, world: Environment) -> None:
         self._deletion_waits = False
-        """A deletion waits for cordons to be undone."""
+        """Whether a deletion is waiting for nodes to be uncordoned."""
         self._awaited: dict[str, str] = {}
-        """Uid of a finished job -> the last of the nodes that are still cordoned for it."""
+        """By UID of a finished job, the last of the nodes that are still cordoned for it."""
         self._books = books
         self._writing = writing
         self._alarm = alarm
@@ -85,7 +85,7 @@ class FinalizerWriter:
         return cordon is not None and cordon.uid == uid
 
     def _is_cleared(self, desk: JobState) -> bool:
-        """No node is cordoned for it any more, or it was waited for long enough: a deletion never hangs."""
+        """Return whether the job's nodes are all uncordoned or the wait has timed out, so that no deletion hangs."""
         if self._last_cordoned(desk) is None:
             return True
         try:

@@ -1,5 +1,4 @@
-"""One job, and what is pending for it: words that no status holds yet, and writes of which it is not known whether they
-stand."""
+"""The controller's state for one job: its unwritten reports, and the writes whose outcome is unknown."""
 
 from collections import deque
 from collections.abc import Callable
@@ -27,44 +26,44 @@ from modules.taskmanager.cloud.plan.rate_limit import Bucket
 from modules.taskmanager.config import CloudConfig
 
 MOST_SAID = 64
-"""Unwritten words kept for one node of one job; what is more is not acknowledged, so the node repeats it."""
+"""The most unwritten reports kept per node and job. Further reports are not acknowledged, so the node repeats them."""
 SET_BACK = "it is older in the API server than it was, as when etcd was restored; everything is read anew"
 
 
 class PendingReport(Struct, frozen=True):
-    """A report that stands in no status yet, and what it came in."""
+    """A report that no status holds yet, and the message that carried it."""
 
     report: TaskReport
     heard: Heard
 
 
 class JobState:
-    """One job, and what is pending for it."""
+    """A cached job with its unwritten reports and the state of its writes."""
 
     def __init__(self, job: NodeUpgradeJob, config: CloudConfig, now: float) -> None:
         self.job = job
         self.bucket = Bucket(config.burst, config.flush, now)
         self.not_before = 0.0
-        """On the loop's clock: no write before that, because the last one was not answered."""
+        """The earliest time of the next write, on the event loop's clock. It is used mainly for backoff."""
         self.base = job.status
-        """What stood when the last write began; the watch may show it before its answer comes."""
+        """The stored status when the last write began. The watch may deliver that write before its response arrives."""
         self.decided_on = ""
-        """resourceVersion that the last write was decided on; the watch may show a newer one before the answer."""
+        """The resourceVersion from which the last write was computed. The watch may deliver a newer one first."""
         self.writing = False
-        """A write is under way; the job is not planned until its answer is in."""
+        """Whether a write awaits its response. The job is not planned until the response arrives."""
         self.unanswered: list[JobStatus] = []
-        """Statuses that may stand in the API server, or not; of tries that differ only in their times, the last."""
+        """Statuses that may or may not have been stored. Of tries that differ only in timestamps, the last is kept."""
         self.said: dict[str, deque[PendingReport]] = {}
         self.in_write: dict[str, int] = {}
-        """Node -> how many of its words the write under way holds."""
+        """By node, how many of its reports the current write includes."""
         self.denied: JobStatus | None = None
-        """What the API server refused for good: it is not asked to take the same again."""
+        """A status that the API server rejected permanently. The same status is not submitted again."""
         self.trouble = ""
-        """Why the last write did not stand, as far as somebody should look; empty when it did."""
+        """Why the last write failed, if an operator should know. It is empty after a successful write."""
         self.aside = -1
-        """Generation for which the plan failed; -1: none."""
+        """The generation for which the job is quarantined because planning raised an exception, or -1."""
         self.incident = ""
-        """Where the log tells how."""
+        """The incident ID under which that exception was logged."""
         self.releasing = False
         """This leader has tried to remove the finalizer since the job finished."""
         self.released = False
@@ -85,22 +84,22 @@ class JobState:
 
     @property
     def stopped(self) -> bool:
-        """It was aborted or deleted: nobody is started any more, marked or not."""
+        """Whether the job was aborted or deleted. No node is started then, even if it is already assigned."""
         return self.deleting or self.job.spec.abort
 
     @property
     def is_ours(self) -> bool:
-        """It carries our finalizer."""
+        """Whether the job carries Beehive's finalizer."""
         return FINALIZER in (self.job.metadata.finalizers or ())
 
     @property
     def is_aside(self) -> bool:
-        """Its plan failed, and its spec is still the same."""
+        """Whether the job is quarantined: planning raised an exception, and the spec has not changed since."""
         return self.aside == self.job.metadata.generation
 
     @property
     def is_stuck(self) -> bool:
-        """Nobody is to wait for it: it is set aside, refused for good, or cannot even be begun."""
+        """Whether other jobs should not wait for this one: it is quarantined, rejected permanently or cannot start."""
         return self.is_aside or self.denied is not None or (bool(self.trouble) and begins(self.job))
 
     @property
@@ -109,17 +108,20 @@ class JobState:
 
     @property
     def active(self) -> bool:
-        """The job is open, or a retry is about to reopen it. It needs the finalizer before it is planned."""
+        """Whether the job is open or a retry is about to reopen it. Such a job needs the finalizer to be planned."""
         return self.open or is_retried(self.job)
 
     @property
     def is_foreign(self) -> bool:
-        """It is under way by a status that is not as we write it: by KubeEdge's controller, or read under a definition
-        that lacks fields. No attempt in it tells anything until we have written it."""
+        """Whether the job is running with a status that lacks Beehive's fields.
+
+        Either KubeEdge's controller wrote the status, or it was read under a CRD without those fields. Its attempt
+        numbers are meaningless until Beehive has written it.
+        """
         return self.open and self.job.status.phase != NEW and not self.job.status.observed_generation
 
     def entry(self, node: str) -> NodeEntry | None:
-        """The node's entry as it stands."""
+        """Return the node's entry in the stored status."""
         entries = self.job.status.node_status or ()
         if self._places is None:
             self._places = {entry.node_name: index for index, entry in enumerate(entries)}
@@ -127,12 +129,12 @@ class JobState:
         return None if place is None else entries[place]
 
     def in_flight(self) -> list[NodeEntry]:
-        """Its entries in flight, as they stand."""
+        """Return the stored InProgress entries, or none if the job has ended."""
         entries = self.job.status.node_status or () if self.open else ()
         return [entry for entry in entries if entry.phase == IN_PROGRESS]
 
     def adopt(self, job: NodeUpgradeJob) -> bool:
-        """Take the object if it is not older than what we have."""
+        """Replace the cached job unless the given one is older. Return whether it was replaced."""
         if is_older(job, self.job):
             return False
         if job.status.node_status is not self.job.status.node_status:
@@ -141,8 +143,11 @@ class JobState:
         return True
 
     def hear(self, said: PendingReport) -> bool:
-        """Keep it until it is written; False when there is no room. A repetition takes the place of the first: one
-        acknowledgement is enough for both, and an outage of hours costs no memory."""
+        """Keep a report until it is written. Return False if too many of this node's reports are pending.
+
+        A duplicate replaces the original, so that a long outage costs no memory; one acknowledgement covers both.
+        Reports that came by HTTP POST are all kept, because each needs its own response.
+        """
         words = self.said.setdefault(said.heard.node, deque())
         for index, one in enumerate(words):
             if one.report == said.report and not (one.heard.ticket or said.heard.ticket):
@@ -154,11 +159,11 @@ class JobState:
         return True
 
     def reports(self) -> dict[str, tuple[TaskReport, ...]]:
-        """What the nodes said and no status holds."""
+        """Return the unwritten reports by node."""
         return {node: tuple(one.report for one in words) for node, words in self.said.items()}
 
     def begin_write(self, status: JobStatus, planned: bool = True) -> None:
-        """The write of this status is under way; a `planned` one holds everything that was heard so far."""
+        """Record the start of a status write. A `planned` status includes all reports received so far."""
         self.begin()
         self.base = self.job.status
         self.in_write = {node: len(words) for node, words in self.said.items()} if planned else {}
@@ -167,16 +172,18 @@ class JobState:
         self.unanswered.append(status)
 
     def begin(self) -> None:
-        """A write is under way, of the status or of something else."""
+        """Record the start of any write to the job."""
         self.writing, self.decided_on = True, self.job.metadata.resource_version
 
     def is_news(self, job: NodeUpgradeJob) -> bool:
-        """Is it another one than the last write was decided on? The same version reads otherwise once Beehive's
-        definition is in the place of one that lacks fields."""
+        """Return whether the job differs from the one that the last write was computed from.
+
+        The same resourceVersion can read differently once Beehive's CRD replaces one that lacks fields.
+        """
         return job.metadata.resource_version != self.decided_on or job.status != self.job.status
 
     def written(self) -> list[PendingReport]:
-        """The write was answered: it stands. What it held, to be acknowledged."""
+        """Record a successful write, and return the reports that it stored so that they can be acknowledged."""
         seen = []
         for node, count in self.in_write.items():
             words = self.said[node]
@@ -187,14 +194,14 @@ class JobState:
         return seen
 
     def found(self) -> bool:
-        """Does a write stand that was never answered? Its words are still here: `take_standing` finds them."""
+        """Return whether an unanswered write proves to be stored. Its reports remain here for `take_standing`."""
         if self.writing or not self._is_unanswered():
             return False
         self._stands()
         return True
 
     def _is_unanswered(self) -> bool:
-        """What stands is what one of the unanswered tries wrote."""
+        """Return whether the stored status is the result of one of the unanswered writes."""
         status = self.job.status
         return status in self.unanswered or (
             status is not self.base and any(is_alike(one, status) for one in self.unanswered)
@@ -206,26 +213,26 @@ class JobState:
         self._delays = doubling(self._config.retry_first, self._config.retry_cap)
 
     def settled(self) -> None:
-        """What the last writes came to is known."""
+        """Record that the outcome of all earlier writes is known."""
         self.writing = False
         self.in_write = {}
         self.unanswered = []
 
     def overtaken(self) -> None:
-        """The last write came too late: what stands is somebody else's, or one of ours that was never answered."""
+        """Record a conflict. The stored status is another writer's, or comes from an earlier unanswered write."""
         stands = self._is_unanswered()
         self.settled()
         if stands:
             self.unanswered = [self.job.status]
 
     def unknown(self, now: float) -> None:
-        """It is not known whether the last write stands: try again later."""
+        """Record that the outcome of the last write is unknown, and back off."""
         self.writing = False
         self.in_write = {}
         self.not_before = now + next(self._delays)
 
     def refused(self, now: float, why: str, for_good: bool) -> bool:
-        """The last write was refused. True when it is the first time that this is said."""
+        """Record that the last write was rejected, and back off. Return whether the reason is new."""
         self.denied = self.unanswered[-1] if self.unanswered and for_good else None
         self.settled()
         self.not_before = now + next(self._delays)
@@ -233,7 +240,7 @@ class JobState:
         return news
 
     def take_standing(self, stands: Callable[[PendingReport], bool]) -> tuple[PendingReport, ...]:
-        """Take out the words that the status holds; of each node in order, up to the first that it does not."""
+        """Remove and return the reports that are already stored, stopping at each node's first that is not."""
         seen: list[PendingReport] = []
         for node, words in list(self.said.items()):
             while words and stands(words[0]):
@@ -243,7 +250,7 @@ class JobState:
         return tuple(seen)
 
     def drop_said(self) -> list[PendingReport]:
-        """Everything unwritten, which nobody will write any more."""
+        """Remove and return all pending reports, when no write is going to store them."""
         everything = [one for words in self.said.values() for one in words]
         self.said = {}
         self.in_write = {}
@@ -251,18 +258,18 @@ class JobState:
 
 
 def is_older(one: NodeUpgradeJob | Node, other: NodeUpgradeJob | Node) -> bool:
-    """By resourceVersion, where both are numbers; otherwise the newcomer is believed, and a 409 would tell."""
+    """Compare by resourceVersion. Return False unless both are numbers; a later 409 corrects a wrong guess."""
     return went_back(one, other.metadata.resource_version)
 
 
 def went_back(one: NodeUpgradeJob | Node, theirs: str) -> bool:
-    """It is older than this resourceVersion, such as the one that a write was decided on."""
+    """Return whether the object is older than the given resourceVersion."""
     mine = one.metadata.resource_version
     return mine.isdecimal() and theirs.isdecimal() and int(mine) < int(theirs)
 
 
 def is_alike(one: JobStatus, other: JobStatus) -> bool:
-    """The same but for times."""
+    """Return whether two statuses are equal apart from their timestamps."""
     return one.done == other.done and _timeless(one) == _timeless(other)
 
 

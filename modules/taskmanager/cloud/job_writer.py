@@ -1,4 +1,4 @@
-"""Job writes: the status that the plan made, and the finalizer. Mark first; what follows waits for the answer."""
+"""Patch a job's status, finalizer and hold. The controller acts on a new status only once it is stored."""
 
 import asyncio
 import logging
@@ -36,24 +36,24 @@ from modules.taskmanager.cloud.results import JobWritten, StatusWritten
 
 log = logging.getLogger(__name__)
 _HEAD_START = 0.03
-"""Seconds in which the first cordons of a large wave have CPU and connections, before the rest of it is planned."""
+"""Seconds for which the first cordons of a large batch get the CPU and connections before the rest is planned."""
 
 
 class Written(msgspec.Struct, frozen=True):
-    """A status that now stands, the one before it, and the words that it holds."""
+    """A completed status write: the job, its previous status, and the reports that the write stored."""
 
     desk: JobState
     before: JobStatus
     seen: tuple[PendingReport, ...]
 
     def moved(self) -> list[tuple[NodeEntry, NodeEntry]]:
-        """Entries whose phase changed, before and now."""
+        """Return the old and new version of each entry whose phase changed."""
         pairs = zip(self.before.node_status or (), self.desk.job.status.node_status or (), strict=False)
         return [(old, new) for old, new in pairs if old is not new and old.phase != new.phase]
 
 
 class JobWriter:
-    """The job writes of one term."""
+    """The writer of jobs for one leader term."""
 
     def __init__(
         self, books: ClusterCache, background: AsyncRequests, figures: ModuleMetrics, aside: JobErrorBoundary
@@ -64,11 +64,11 @@ class JobWriter:
         self._background = background
 
     def now(self) -> float:
-        """The loop's clock."""
+        """Return the time on the event loop's clock."""
         return asyncio.get_running_loop().time()
 
     def status(self, desk: JobState, status: JobStatus, planned: bool = True) -> None:
-        """Begin to write it, unless it was refused for good before."""
+        """Start writing the status, unless it was rejected permanently before or the rate limit is reached."""
         if desk.denied is not None and is_alike(desk.denied, status):
             return
         if not desk.bucket.take(self.now()):
@@ -88,7 +88,9 @@ class JobWriter:
         )
 
     def set_aside(self, desk: JobState, now: float) -> None:
-        """Say on the job that its plan failed, unless that stands; `now` by the wall clock."""
+        """Write a condition that reports the job's quarantine, unless it is stored already. `now` is wall-clock
+        time.
+        """
         why = "its plan failed inside the controller; nothing is started until its spec changes"
         said = Condition(
             type=PROGRESSING,
@@ -105,7 +107,7 @@ class JobWriter:
             self.status(desk, status, planned=False)
 
     def finalizer(self, desk: JobState, there: bool) -> None:
-        """Put ours on the job, or take it off."""
+        """Add Beehive's finalizer to the job if `there` is true, and remove it otherwise."""
         present = desk.job.metadata.finalizers or ()
         if there:
             where = "/metadata/finalizers/-" if present else "/metadata/finalizers"
@@ -115,7 +117,7 @@ class JobWriter:
         self._patch_job(desk, (operation,))
 
     def hold(self, desk: JobState, now: float) -> None:
-        """Hold a job that is too old to start unasked; `now` is by the wall clock."""
+        """Suspend a job that is too old to start without an operator's approval. `now` is wall-clock time."""
         self._patch_job(desk, hold_patch(desk.job, now))
 
     def _patch_job(self, desk: JobState, operations: tuple[PatchOperation, ...]) -> None:
@@ -125,7 +127,7 @@ class JobWriter:
         self._background.ask(request, lambda answer, _: JobWritten(term=term, uid=meta.uid, answer=answer))
 
     def answered(self, desk: JobState, answer: WriteAnswer, gone: Callable[[JobState], None]) -> Written | None:
-        """Take in what came of a write; `gone` is called where there is no such job any more."""
+        """Handle the response to a write, and return the write if it succeeded. Call `gone` if the job is deleted."""
         match answer:
             case Patched(object=NodeUpgradeJob() as job):
                 desk.adopt(job)

@@ -1,4 +1,4 @@
-"""What an operator watches of the work itself. Pure."""
+"""The controller's metrics, and the calculation of step durations."""
 
 from collections.abc import Iterable, Iterator
 
@@ -28,9 +28,9 @@ FROM_THE_START = (
 
 
 def steps(results: Iterable[ActionResult], told: float | None) -> Iterator[tuple[str, str, float]]:
-    """(step, result, seconds); `told`: when the node was told to start, None where another process did that."""
+    """Yield (step, result, seconds). `told` is when the start was sent, or None if another process sent it."""
     results = tuple(results)
-    before = told if results and results[0].action == CHECK else None  # the tool's own word tells the end alone
+    before = told if results and results[0].action == CHECK else None  # keadm's own report lacks the earlier steps
     for one in results:
         try:
             ended = from_rfc3339(one.time)

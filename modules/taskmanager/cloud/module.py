@@ -1,7 +1,8 @@
-"""The cloud's task manager: reads everything, plans, marks, and when the mark stands, cordons and tells.
+"""The controller's message loop, which tracks leadership, fills the cache and triggers reconciles.
 
-One loop. Whatever takes time is asked in the background and comes back as a message to ourselves (`notes.py`). Nothing
-is done outside the grant of the last `LeadershipChanged`; a new grant begins with reading everything afresh.
+Slow calls run in the background, and their responses return as messages to this module (`results.py`). The controller
+acts only within the leader lease from the last `LeadershipChanged`. Each new leader term starts by listing all jobs,
+nodes and sessions again.
 """
 
 import asyncio
@@ -41,7 +42,7 @@ _NOTES = (StatusWritten, JobWritten, NodeWritten, LookedUp, DigestsFound)
 
 
 class CloudTaskManager:
-    """See product.md 3.4."""
+    """The NodeUpgradeJob controller. It assigns nodes in a job's status, then cordons them, then starts them."""
 
     accepts: Kinds = (
         JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline, Heard, MembershipJudged,
@@ -56,9 +57,11 @@ class CloudTaskManager:
         self._number = 0
         self._term: Reconciler
         self._until = 0.0
-        """End of the grant, on the loop's clock."""
+        """The end of the leader lease, on the event loop's clock."""
         self._read_at: float | None = None
-        """When everything is to be read, on the loop's clock; None: it was."""
+        """When to list all jobs, nodes and sessions, on the event loop's clock. It is None while the cache is in
+        sync.
+        """
         self._fresh = True
         self.figures = ModuleMetrics(*shown.ALL)
         for metric, labels in shown.FROM_THE_START:
@@ -66,7 +69,7 @@ class CloudTaskManager:
 
     @property
     def warning(self) -> str:
-        """Which write of a job or a node does not stand, and why; empty when all do."""
+        """A description of the job and Node writes that are failing, or an empty string."""
         if not self._number:
             return ""
         desks = tuple(self._term.books.desks.values())
@@ -97,7 +100,7 @@ class CloudTaskManager:
         return self._term.alarm.next() if self._leads() else None
 
     def _grant(self, until: float) -> None:
-        """A grant that follows another without a gap goes on; anything else begins a new term."""
+        """Extend the current term if the lease was renewed without a gap. Otherwise start a new term."""
         led, self._until = self._leads(), until
         if not (led and self._leads()):
             self._term.background.end()
@@ -105,20 +108,20 @@ class CloudTaskManager:
         self._term.alarm.soon()
 
     def _begin(self) -> None:
-        """Forget everything: it is read again, or it meant another time."""
+        """Start a new term with an empty cache, and schedule a full list."""
         legacy_told = self._term.telling.legacy_told if self._number else set()
         self._number += 1
         self._term = Reconciler(
             self._number, self._endpoint, self._group, self._config, self._world, self.figures, self._leads
         )
-        self._term.telling.legacy_told = legacy_told  # a restored store may lack the marks that would tell it
+        self._term.telling.legacy_told = legacy_told  # a restored etcd may have lost these assignments
         if not self._endpoint.may_hear(MembershipJudged):
             self._term.books.judge(())
         self._delays = doubling(self._config.retry_first, self._config.retry_cap)
         self._read_at, self._fresh = self._loop.time(), True
 
     def _begin_again(self) -> None:
-        """Under the same grant: only what was not read from the API server still holds."""
+        """Start a new term after an etcd restore, keeping only what did not come from the API server."""
         former = self._term
         former.background.end()
         self._begin()
@@ -178,7 +181,7 @@ class CloudTaskManager:
             case StoreSetBack():
                 self._begin_again()
 
-    # ---- reading and looking -----------------------------------------------------------------------------------
+    # ---- listing and reconciling ------------------------------------------------------------------------------------
 
     async def _look(self) -> None:
         if self._read_at is not None and not await self._read():
@@ -189,7 +192,10 @@ class CloudTaskManager:
             await self._term.look()
 
     async def _read(self) -> bool:
-        """The sum of everything: after a start, a new grant and Lagged. False: not now, it is tried again."""
+        """List all jobs, nodes and sessions, at the start of a term or after missed events.
+
+        Return False if the list failed or is backing off. A retry is scheduled in both cases.
+        """
         if self._read_at is not None and self._read_at > self._loop.time():
             self._term.alarm.began()
             self._term.alarm.soon(self._read_at)
@@ -220,7 +226,7 @@ class CloudTaskManager:
         return True
 
     async def _see_hub(self) -> None:
-        """The hub opens when it hears of the grant; until then nobody can be called offline."""
+        """Poll CloudHub until it accepts connections, which it does once it leads. No node is offline before that."""
         with contextlib.suppress(RequestTimeoutError, PeerFailedError, UndeliverableError):
             online = await self._endpoint.ask(ListOnline(), 5.0)
             self._term.books.replace_sessions(online, self._world.now())

@@ -1,4 +1,7 @@
-"""Where a bug that one job trips ends (promise 11). No guarded block awaits: the end of the term must get through."""
+"""Contain exceptions raised while reconciling one job, so that other jobs continue.
+
+A guarded block must not await, or the boundary would also catch the LeadershipLostError that ends a term.
+"""
 
 import logging
 from collections.abc import Iterator
@@ -15,7 +18,7 @@ log = logging.getLogger(__name__)
 
 
 class JobErrorBoundary:
-    """The seam of one term."""
+    """The error boundary around each job's work during one leader term."""
 
     def __init__(self, alarm: RequeueTimer, world: Environment, figures: ModuleMetrics) -> None:
         self._alarm = alarm
@@ -24,7 +27,7 @@ class JobErrorBoundary:
 
     @contextmanager
     def job(self, desk: JobState) -> Iterator[None]:
-        """If the block trips, the job is set aside until its spec changes; the next look says so on it."""
+        """Quarantine the job until its spec changes if the block raises. The next reconcile reports that on the job."""
         with self._plans.guarding(job=desk.job.metadata.name) as guard:
             yield
         if guard.incident and not desk.is_aside:

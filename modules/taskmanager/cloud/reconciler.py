@@ -1,6 +1,7 @@
-"""One term of leadership: what is known, what is under way, and what follows from both.
+"""The reconcile logic of one leader term.
 
-`look` plans what may be planned and begins the writes; `follow` and `act` do what must wait until a write was answered.
+`look` is one reconcile: it plans the jobs, starts their writes, and cordons and starts the nodes whose assignments are
+stored. `take` handles the response to a write, and then acknowledges the reports that it stored.
 """
 
 import asyncio
@@ -38,11 +39,11 @@ from modules.taskmanager.cloud.yielder import Yielder
 from modules.taskmanager.config import CloudConfig
 
 _GATHER = 0.05
-"""Seconds that words of nodes are gathered before they are looked at: those of one wave share a write."""
+"""Seconds for which reports are collected before a reconcile, so that those of one batch share a write."""
 
 
 class Reconciler:
-    """Everything here ends with the grant, and is read again with the next."""
+    """The controller's state for one leader term. It is discarded when the lease ends."""
 
     def __init__(
         self, number: int, endpoint: Endpoint, group: asyncio.TaskGroup, config: CloudConfig, world: Environment,
@@ -61,15 +62,15 @@ class Reconciler:
         self._writing = JobWriter(self.books, self.background, figures, self._aside)
         figures.derived(shown.PENDING_REPORTS, self.books.unwritten)
         self._startable: dict[str, tuple[str, int]] = {}
-        """Node -> uid and attempt of the mark that stands."""
+        """By node, the job UID and attempt of its stored assignment."""
         self._lookups = DigestResolver(self.books, self.background, self.alarm, self._aside, config)
         self._finalizing = FinalizerWriter(self.books, self._writing, self.alarm, world)
         self._narrator = EventRecorder(self.books, self.background, world)
         self._planned: set[str] = set()
-        """Uids of the jobs that the last look planned."""
+        """The UIDs of the jobs that the last reconcile planned."""
 
     async def inherit(self) -> None:
-        """Take over what a former leader began: nothing but the statuses and the nodes tells of it."""
+        """Take over the previous leader's work, which is known only from the job statuses and the Nodes."""
         self.telling.inherit()
         newest: dict[str, tuple[JobState, NodeEntry]] = {}
         for desk in self.books.desks.values():
@@ -81,10 +82,10 @@ class Reconciler:
             if not self._cordons.is_told(entry, desk):
                 self._cordons.succeeded_late(desk, entry)
 
-    # ---- words of nodes ----------------------------------------------------------------------------------------
+    # ---- messages from nodes ----------------------------------------------------------------------------------------
 
     async def hear(self, heard: Heard) -> None:
-        """Take it in, and look when that can lead to something: not before its job may be written again."""
+        """Handle a node's message, and schedule a reconcile for the earliest time at which it can have an effect."""
         desk = await self.listening.hear(heard)
         soon = self.alarm.now + _GATHER
         if isinstance(heard.body, Hello) or self._is_awaited(heard.node):
@@ -93,16 +94,16 @@ class Reconciler:
             self.alarm.soon(max(soon, desk.not_before, desk.bucket.next_at(self.alarm.now)))
 
     def _is_awaited(self, node: str) -> bool:
-        """It said that it is free, and a job waits for that."""
+        """Return whether the node has reported that it is free and a job is waiting for that."""
         if node not in self.listening.free:
             return False
         entries = (desk.entry(node) for desk in self.books.desks.values())
         return any(entry is not None and entry.reason_code == codes.BUSY for entry in entries)
 
-    # ---- answers to what was begun -----------------------------------------------------------------------------
+    # ---- responses and watch events ---------------------------------------------------------------------------------
 
     async def take(self, note: StatusWritten | JobWritten | NodeWritten | LookedUp | DigestsFound) -> None:
-        """The answer to something that was begun in this term."""
+        """Handle the response to a background request of this term."""
         match note:
             case NodeWritten():
                 self._cordons.answered(note.node, note.answer)
@@ -120,7 +121,7 @@ class Reconciler:
         self.alarm.soon()
 
     def job_changed(self, job: NodeUpgradeJob) -> None:
-        """Our own writes come back by the watch: one that is known, or whose answer is waited for, is no news."""
+        """Cache a changed job and schedule a reconcile, unless the change is probably the controller's own write."""
         desk = self.books.desks.get(job.metadata.uid)
         known = desk is not None and desk.job.metadata.resource_version == job.metadata.resource_version
         desk = self.books.adopt_job(job, self.alarm.now)
@@ -128,7 +129,7 @@ class Reconciler:
             self.alarm.soon()
 
     def node_changed(self, node: Node) -> None:
-        """What the plan looks at is looked at again; of the rest only the cordon rule has a say."""
+        """Cache a changed Node. Schedule a full reconcile if it can affect a job; otherwise check only its cordon."""
         name = node.metadata.name
         before = self.books.nodes.get(name)
         self.books.adopt_node(node)
@@ -139,7 +140,7 @@ class Reconciler:
 
     async def _written(self, desk: JobState, note: StatusWritten | JobWritten) -> None:
         lost: list[JobState] = []
-        if isinstance(note, StatusWritten) and isinstance(note.answer, Patched):  # what failed tells no pace
+        if isinstance(note, StatusWritten) and isinstance(note.answer, Patched):  # failures skew the latency
             desk.bucket.wrote(note.answer.took or note.took)
         if isinstance(note, JobWritten) and isinstance(note.answer, Patched):
             desk.released = not desk.active
@@ -154,7 +155,9 @@ class Reconciler:
             await self.gone(one)
 
     async def gone(self, desk: JobState) -> None:
-        """The job is no more: its nodes are told, what they said concerns nobody, its cordons have no owner."""
+        """Forget a deleted job, cancel its nodes and acknowledge its reports. The next reconcile uncordons the
+        nodes.
+        """
         self.books.desks.pop(desk.uid, None)
         self.telling.forget_gone_jobs()
         for entry in desk.job.status.node_status or ():
@@ -164,9 +167,11 @@ class Reconciler:
             await self.telling.seen(said.heard, said.report, None, "unknown")
 
     async def _follow(self, written: Written) -> None:
-        """The status stands: acknowledge what it holds, stop who was closed without a word, tell the story."""
+        """Follow up a status write: acknowledge its reports, cancel the nodes that the controller ended, emit
+        Events.
+        """
         desk = written.desk
-        desk.base = desk.job.status  # the former one is as large, and an ended job stays
+        desk.base = desk.job.status  # release the previous status, since ended jobs stay cached
         await self.telling.count(written.seen)
         await self._acknowledge(desk, written.seen)
         for old, new in written.moved():
@@ -177,15 +182,15 @@ class Reconciler:
         self._narrator.tell(written.before, desk.job)
         await self._breath.take()
 
-    # ---- looking -----------------------------------------------------------------------------------------------
+    # ---- reconciling ------------------------------------------------------------------------------------------------
 
     async def look(self) -> None:
-        """Plan what may be planned, begin the writes, and act on what stands."""
+        """Run one reconcile: plan the writable jobs, start their writes, and act on the stored statuses."""
         began = self.alarm.began()
         self.listening.look_up()
         for desk in [desk for desk in self.books.desks.values() if desk.found()]:
             await self._follow(Written(desk, desk.base, self.listening.standing(desk)))
-            self._cordons.assign()  # its marks may be old by now: the plan must know that nobody was told
+            self._cordons.assign()  # the assignments may be overdue, so the planner must know that none was dispatched
         planned = await self._plan()
         self.alarm.plan_at = planned.look_again
         await self._breath.take()
@@ -224,12 +229,12 @@ class Reconciler:
                 step(job)
             await self._breath.after(len(news.reports.get(job.metadata.uid, ())))
         self._planned = {uid for uid, desk in books.desks.items() if not desk.is_aside} - news.held
-        if not news.held:  # a job that could not be planned has yet to hear of them
+        if not news.held:  # otherwise an unplanned job still needs to know which nodes are free
             self.listening.free.clear()
         return one.result()
 
     def _hold_old_jobs(self) -> None:
-        """The hold is the first write to such a job, which is not planned until the hold is stored."""
+        """Hold the jobs that are too old. The hold is the first write to such a job, and precedes any planning."""
         now = self._world.now()
         for desk in self.books.desks.values():
             if needs_hold(desk.job, now) and self._may_write(desk):
@@ -237,25 +242,25 @@ class Reconciler:
 
     async def _acknowledge(self, desk: JobState, words: Iterable[PendingReport]) -> None:
         async for said in self._breath.between(words):
-            if is_free(said.report):  # it refused what it was told last: if it is marked now, that is news to it
+            if is_free(said.report):  # the node refused its last start, so a new assignment must be sent again
                 self.telling.forget(said.heard.node)
             await self.telling.seen(said.heard, said.report, desk)
             await self.listening.check_pace(said.heard, said.report, desk)
 
     async def _acknowledge_repeated(self, planned: Plan) -> None:
-        """Words that were planned with and changed nothing stand already: somebody else's write holds them."""
+        """Acknowledge the reports that were planned but changed nothing, since an earlier write has stored them."""
         for desk in self.books.desks.values():
             if desk.said and desk.uid in self._planned and desk.uid not in planned.statuses:
                 await self._acknowledge(desk, desk.drop_said())
 
     def _is_held(self, desk: JobState) -> bool:
-        """It may not be planned now; comes again by itself when it may."""
+        """Return whether the job must be left out of this plan. A reconcile follows when that changes."""
         if desk.deleting or desk.is_aside or (desk.active and not desk.is_ours):
             return True
         return not self._may_write(desk) or needs_hold(desk.job, self._world.now())
 
     def _may_write(self, desk: JobState) -> bool:
-        """Its status may be written now; if it is only too early, there is another look in time."""
+        """Return whether the job may be written now. If it is merely too early, schedule a reconcile for later."""
         if desk.writing:
             return False
         now = self.alarm.now
@@ -268,7 +273,7 @@ class Reconciler:
     # ---- acting ------------------------------------------------------------------------------------------------
 
     async def _act(self, planned: Plan) -> None:
-        """Cordon what is marked, uncordon what is not, tell who may start, stop who was aborted."""
+        """Cordon the assigned nodes, uncordon the others, send the starts that are due, and cancel stopped jobs."""
         self._cordons.assign()
         await self._breath.take()
         self._cordons.mend()
@@ -284,7 +289,7 @@ class Reconciler:
                     await self.telling.cancel(desk, entry, why)
 
     async def _tell(self, node: str) -> None:
-        """Tell it to start if its mark and its cordon stand."""
+        """Send a start to the node if its assignment is stored and its cordon is applied."""
         key = self._startable.get(node)
         desk = self.books.desks.get(key[0]) if key else None
         entry = desk.entry(node) if desk else None
@@ -300,6 +305,6 @@ class Reconciler:
 
 
 def _is_own_word(old: NodeEntry, new: NodeEntry) -> bool:
-    """The node itself closed the entry, or set it back: it was busy."""
+    """Return whether the node's own report caused the change, by ending the entry or by requeueing it as busy."""
     set_back = new.phase == PENDING and new.revision > old.revision
     return set_back or codes.is_own_word(new.phase, new.reason_code)

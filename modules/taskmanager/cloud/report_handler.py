@@ -1,4 +1,4 @@
-"""What becomes of what a node says: folded in and acknowledged when it is written, or answered at once."""
+"""Classify messages from nodes. A report that changes an entry is acknowledged once stored; others at once."""
 
 from enum import Enum
 
@@ -19,14 +19,17 @@ from modules.taskmanager.cloud.results import LookedUp
 
 _MOST_PUZZLES = 1000
 _DUTY = 10
-"""Reading all jobs takes at most one part in so many of the time: a node that keeps speaking of jobs that are not there
-must not keep us, and the API server, at it."""
+"""The pause after listing all jobs, as a multiple of the list's duration. A node that keeps reporting on unknown jobs
+must not keep the controller and the API server busy.
+"""
 _REST = 0.02, 30.0
-"""The shortest and the longest pause between two readings, in seconds: a host's tool waits for the answer to a POST."""
+"""The shortest and longest pause between two lists, in seconds. keadm on a node may be waiting for a POST's
+response.
+"""
 
 
 class Place(Enum):
-    """Where a node's word belongs."""
+    """The ways in which a node's message can relate to the cached job."""
 
     FOLD = "it changes the entry"
     SEEN = "it stands already, or concerns an attempt that is over"
@@ -36,7 +39,7 @@ class Place(Enum):
 
 
 def place(desk: JobState, node: str, said: TaskReport | Hello) -> Place:
-    """By (uid, attempt), then by what it would change."""
+    """Classify a node's message by its attempt, and then by whether it would change the entry."""
     if desk.deleting:
         return Place.SEEN
     if desk.job.status.phase == NEW:
@@ -48,7 +51,7 @@ def place(desk: JobState, node: str, said: TaskReport | Hello) -> Place:
     if not legacy and desk.is_foreign:
         return Place.UNREAD
     if isinstance(said, TaskReport) and said.final and said.attempt > 0 and not desk.job.status.observed_generation:
-        return Place.UNREAD  # we started it, so the job that has ended was read under a definition that lacks fields
+        return Place.UNREAD  # Beehive started this attempt, so the ended job was read under a CRD that lacks fields.
     if not legacy and said.attempt != entry.attempt:
         return Place.SEEN if said.attempt < entry.attempt else Place.LATER
     if isinstance(said, Hello):
@@ -57,7 +60,7 @@ def place(desk: JobState, node: str, said: TaskReport | Hello) -> Place:
 
 
 class ReportHandler:
-    """The words of one term."""
+    """The handler of node messages for one leader term."""
 
     def __init__(
         self,
@@ -68,7 +71,7 @@ class ReportHandler:
         aside: JobErrorBoundary,
     ) -> None:
         self.free: set[str] = set()
-        """Nodes that said that they are free, since the last plan."""
+        """The nodes that have reported since the last plan that they are free."""
         self._books = books
         self._telling = telling
         self._background = background
@@ -77,10 +80,13 @@ class ReportHandler:
         self._puzzles: list[Heard] = []
         self._looking: list[Heard] = []
         self._began = self._not_before = 0.0
-        """When the last reading of all jobs began, and when the next may; on the loop's clock."""
+        """When the last list of all jobs began, and when the next may begin, on the event loop's clock."""
 
     async def hear(self, heard: Heard, looked_up: bool = False) -> JobState | None:
-        """Take in one word; `looked_up`: all jobs were just read for it. The job that has something to write now."""
+        """Handle one message, and return its job if there is now a report to write.
+
+        `looked_up` says that all jobs were just listed for this message, so an unknown job does not exist.
+        """
         said = heard.body
         desk = self._desk(said)
         where = Place.LATER if desk is None else self._place(desk, heard)
@@ -108,20 +114,20 @@ class ReportHandler:
         where = Place.UNREAD
         with self._aside.job(desk):
             where = place(desk, heard.node, heard.body)
-        return where  # noqa: RET504 - the block may trip
+        return where  # noqa: RET504 - the error boundary may swallow an exception
 
     def standing(self, desk: JobState) -> tuple[PendingReport, ...]:
-        """Take out its words that stand already: they wait for no write."""
+        """Remove and return the job's pending reports that are already stored and need no write."""
         return desk.take_standing(lambda said: self._place(desk, said.heard) is Place.SEEN)
 
     def _desk(self, said: TaskReport | Hello) -> JobState | None:
-        """The job that it is about. Name and uid must belong together, or it is about none (product.md 4)."""
+        """Return the message's job. Both name and UID must match, except that an upstream EdgeCore sends no UID."""
         if said.attempt == LEGACY_ATTEMPT and not said.uid and isinstance(said, TaskReport):
             return self._books.named(said.job)
         desk = self._books.desks.get(said.uid)
         return desk if desk is not None and desk.job.metadata.name == said.job else None
 
-    # ---- jobs that we do not know ------------------------------------------------------------------------------
+    # ---- jobs that are not in the cache -----------------------------------------------------------------------------
 
     async def _puzzle(self, heard: Heard) -> None:
         if len(self._puzzles) >= _MOST_PUZZLES:
@@ -131,7 +137,7 @@ class ReportHandler:
         self.look_up()
 
     def look_up(self) -> None:
-        """Read all jobs once for all that wait for it, if it is time; who comes later waits for the next reading."""
+        """List all jobs once for all waiting messages, if a list is due. Later messages wait for the next list."""
         if self._looking or not self._puzzles:
             return
         if self._not_before > self._alarm.now:
@@ -146,7 +152,7 @@ class ReportHandler:
         self._background.ask(ListJobs(fresh=True), then)
 
     async def looked_up(self, note: LookedUp) -> None:
-        """All jobs were read, or could not be."""
+        """Handle the result of a list, and process the messages that waited for it."""
         waited, self._looking = self._looking, []
         now = self._alarm.now
         shortest, longest = _REST
@@ -160,10 +166,14 @@ class ReportHandler:
                 await self.hear(heard, looked_up=True)
         self.look_up()
 
-    # ---- nodes that ask, and nodes that work without a mark ----------------------------------------------------
+    # ---- lease requests, and nodes that work without an assignment --------------------------------------------------
 
     async def _greet(self, heard: Heard, hello: Hello, desk: JobState | None) -> None:
-        """May it begin? If it may, the next look tells it again; a mark that is about to be taken back says nothing."""
+        """Handle a lease request. Cancel an attempt that is not current; otherwise let the next reconcile resend the
+        start.
+
+        The start is not sent from here because that reconcile may withdraw the assignment.
+        """
         if desk is not None and _is_current(desk, heard.node, hello):
             self._telling.forget(heard.node)
             return
@@ -171,7 +181,7 @@ class ReportHandler:
         await self._telling.answer(heard, cancel_task(hello.job, hello.uid, hello.attempt, why))
 
     async def check_pace(self, heard: Heard, said: TaskReport, desk: JobState | None) -> None:
-        """A node that goes on although its entry is not in flight is told to stop: it holds no slot."""
+        """Cancel a node that reports progress although its entry is not InProgress, because it holds no slot."""
         if said.final or said.code == codes.BUSY or is_free(said) or said.attempt == LEGACY_ATTEMPT:
             return
         entry = desk.entry(heard.node) if desk else None
@@ -188,5 +198,5 @@ def _is_current(desk: JobState, node: str, hello: Hello) -> bool:
 
 
 def _is_expected(entry: NodeEntry) -> bool:
-    """It is in flight, or it said its own last word and this came after it."""
+    """Return whether a progress report is plausible: the entry is InProgress, or the final report overtook it."""
     return entry.phase == IN_PROGRESS or codes.is_own_word(entry.phase, entry.reason_code)

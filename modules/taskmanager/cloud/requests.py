@@ -1,4 +1,4 @@
-"""Work that the loop does not wait for: asks whose answers come back as messages to the module itself."""
+"""Run requests in the background, and deliver their responses as messages to the controller's own inbox."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
@@ -11,11 +11,11 @@ from beehive.module import Endpoint
 
 R = TypeVar("R")
 _PATIENCE = 86400.0
-"""Seconds that an answer waits for a place in our own inbox: it is never dropped."""
+"""Seconds that a response waits for space in the controller's inbox. In practice it is never dropped."""
 
 
 class AsyncRequests:
-    """The asks of one term of leadership; `end` ends them all, and what they would have said is not heard any more."""
+    """The background requests of one leader term. `end` cancels them all and discards their responses."""
 
     def __init__(self, term: int, endpoint: Endpoint, group: asyncio.TaskGroup, timeout: float) -> None:
         self.term = term
@@ -25,21 +25,21 @@ class AsyncRequests:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def ask(self, request: Request[R], then: Callable[[R | Away, float], Command]) -> None:
-        """Ask, and send ourselves what `then` makes of the answer and of the seconds that it took."""
+        """Start a request. `then` turns its response and duration in seconds into the message for the controller."""
         self.start(self._ask(request, then))
 
     def tell(self, events: Iterable[RecordEvent]) -> None:
-        """Hand Events to the informer, at its own pace; one that finds no place is a line less in the story."""
+        """Send Events to the informer in the background. If its inbox stays full, the remaining Events are dropped."""
         if told := tuple(events):
             self.start(self._tell(told))
 
     def end(self) -> None:
-        """The term is over."""
+        """Cancel all background work at the end of the term."""
         for task in self._tasks:
             task.cancel()
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run it beside the loop, as long as the term lasts."""
+        """Run a coroutine in the background until it finishes or the term ends."""
         task = self._group.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -55,7 +55,7 @@ class AsyncRequests:
         try:
             await self._endpoint.send(then(answer, loop.time() - began), _PATIENCE)
         except UndeliverableError:
-            return  # the module's own inbox is closed: it ends
+            return  # the inbox is closed because the module is stopping
 
     async def _tell(self, events: tuple[RecordEvent, ...]) -> None:
         for event in events:

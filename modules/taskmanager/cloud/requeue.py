@@ -1,58 +1,60 @@
-"""When to look next. Pauses count on the loop's clock, deadlines of nodes on the wall clock, which may jump."""
+"""Schedule the next reconcile. Delays use the event loop's clock; node deadlines use the wall clock, which may jump."""
 
 import asyncio
 from collections.abc import Callable
 
 _GATHER = 5.0
-"""A look takes at most one part in so many of the time: the next comes that many times its duration later."""
+"""The pause after a reconcile, as a multiple of its duration. This limits the share of time spent reconciling."""
 _LONGEST = 2.5
-"""Seconds of one such pause at most: a look that took longer was frozen, not costly."""
+"""The longest pause, in seconds. A reconcile that would earn more was probably frozen rather than expensive."""
 _CREDIT = 1.0
-"""Seconds of such pauses that may be put off for looks that somebody waits for; they are made up for afterwards."""
+"""Seconds of pause that urgent reconciles may defer. The deferred pauses are taken afterwards."""
 _TRIFLE = 2e-6
-"""More than the wall clock's rounding, in seconds."""
+"""A margin in seconds that exceeds the wall clock's rounding error."""
 
 
 class RequeueTimer:
-    """The earliest of all moments at which something may have changed."""
+    """A timer for the earliest requested reconcile, with a rate limit."""
 
     def __init__(self, wall: Callable[[], float]) -> None:
         self.plan_at: float | None = None
-        """When time alone changes something, by the wall clock."""
+        """The wall-clock time at which the plan next changes through time alone."""
         self._wall = wall
         self._loop = asyncio.get_running_loop()
         self._look_at: float | None = None
         self._not_before = 0.0
         self._rested_at = 0.0
-        """When the pauses of all looks so far are over."""
+        """The time at which the pauses earned by all reconciles so far are over."""
 
     @property
     def now(self) -> float:
-        """The loop's clock."""
+        """The time on the event loop's clock."""
         return self._loop.time()
 
     def soon(self, at: float | None = None) -> None:
-        """Look at the latest then (loop's clock), or as soon as may be."""
+        """Request a reconcile at the given time on the event loop's clock, or by default as soon as possible."""
         moment = self.now if at is None else at
         self._look_at = moment if self._look_at is None else min(self._look_at, moment)
 
     def hurry(self) -> None:
-        """Look now, as far as the credit goes: a write was answered, and the next step waits for nothing else."""
+        """Request a reconcile that may defer its pause, because a write has finished and the next step is ready."""
         self.soon()
         self._not_before = self._rested_at - _CREDIT
 
     def began(self) -> float:
-        """A look begins: it takes in all that was said so far."""
+        """Record the start of a reconcile, which satisfies all requests so far. Return the start time."""
         self._look_at = None
         return self.now
 
     def ended(self, began: float) -> None:
-        """It ended; what comes now is gathered for a while."""
+        """Record the end of a reconcile, and start the pause in which further changes are collected."""
         took = self.now - began
         self._not_before = self._rested_at = max(self._rested_at, began) + took + min(_LONGEST, _GATHER * took)
 
     def next(self) -> float | None:
-        """By the wall clock; a trifle late, for at a moment before its time nothing would be due yet."""
+        """Return the wall-clock time of the next reconcile, slightly late so that rounding cannot wake the loop
+        early.
+        """
         left = self._left()
         return None if left is None else self._wall() + (left + _TRIFLE if left > 0 else 0.0)
 
@@ -61,7 +63,7 @@ class RequeueTimer:
         return left is not None and left <= 0
 
     def _left(self) -> float | None:
-        """Asked twice for each message."""
+        """Return the seconds until the next reconcile. This runs twice for each message, so it must be cheap."""
         now = self._loop.time()
         left = None if self._look_at is None else self._look_at - now
         if self.plan_at is not None:

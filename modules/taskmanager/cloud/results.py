@@ -1,6 +1,6 @@
-"""What taskmanager says to itself: the answers to work that it began and did not wait for.
+"""The messages in which the controller receives the responses to its background requests.
 
-Each carries the term in which the work began: what comes back after leadership was lost meant another time.
+Each carries the leader term in which the request began, so that responses from an earlier term can be ignored.
 """
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
@@ -10,17 +10,17 @@ from beehive.messages.kubernetes import WriteAnswer
 
 
 class StatusWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.status-written"):
-    """The answer to a PatchJobStatus. If lost: the module ended, and reads every job again at its next start."""
+    """The response to a PatchJobStatus. It is lost only if the module stops, and a restart lists all jobs again."""
 
     term: int
     uid: str
     answer: WriteAnswer
     took: float
-    """Seconds."""
+    """The duration of the request, in seconds."""
 
 
 class JobWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.job-written"):
-    """The answer to a PatchJob (finalizer). If lost: as StatusWritten."""
+    """The response to a PatchJob (finalizer or hold). If it is lost, a restart lists all jobs again."""
 
     term: int
     uid: str
@@ -28,7 +28,7 @@ class JobWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.
 
 
 class NodeWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.node-written"):
-    """The answer to a PatchNode (cordon, uncordon, history). If lost: as StatusWritten."""
+    """The response to a PatchNode (cordon, uncordon or history). If it is lost, a restart lists all nodes again."""
 
     term: int
     node: str
@@ -36,7 +36,7 @@ class NodeWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager
 
 
 class DigestsFound(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.digests-found"):
-    """The answer to a LookUpDigests. If lost: as StatusWritten."""
+    """The response to a LookUpDigests. If it is lost, a restart repeats the lookup."""
 
     term: int
     uid: str
@@ -44,7 +44,7 @@ class DigestsFound(Command, frozen=True, kw_only=True, gc=False, tag="taskmanage
 
 
 class LookedUp(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.looked-up"):
-    """All jobs as the API server has them now; None: it did not answer. If lost: the edge repeats its report."""
+    """A fresh list of all jobs, or None if the list failed. If it is lost, the node repeats its report."""
 
     term: int
     jobs: tuple[NodeUpgradeJob, ...] | None

@@ -1,4 +1,4 @@
-"""Giving way: what is done for 5,000 nodes at once must not hold the loop, on which sockets and the Lease live."""
+"""Yield to the event loop during long work, so that thousands of nodes do not block sockets or Lease renewal."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
@@ -6,37 +6,41 @@ from typing import TypeVar
 
 T = TypeVar("T")
 _BREATH = 250
-"""Nodes, each with some 50 µs of work."""
+"""The number of nodes to process between yields. Each takes about 50 µs."""
 
 
 class LeadershipLostError(Exception):
-    """The grant ended while others had their turn. What was read under it may be another leader's by now, so what was
-    begun is not gone on with; the next grant reads everything afresh."""
+    """The leader lease ended during a reconcile.
+
+    Another leader may have changed the cached objects, so the work is abandoned. The next term lists everything again.
+    """
 
 
 class Yielder:
-    """Of one term. The books stand still while others have their turn: only the module's own task writes in them."""
+    """A helper that yields and then checks the lease. The cache cannot change meanwhile, as only this task writes
+    it.
+    """
 
     def __init__(self, leads: Callable[[], bool]) -> None:
         self._leads = leads
 
     def check(self) -> None:
-        """Raises Over where the grant has ended."""
+        """Raise LeadershipLostError if the leader lease has ended."""
         if not self._leads():
             raise LeadershipLostError
 
     async def take(self) -> None:
-        """Others have their turn. Raises Over."""
+        """Yield to the event loop once. Raise LeadershipLostError if the lease has ended."""
         await asyncio.sleep(0)
         self.check()
 
     async def after(self, nodes: int) -> None:
-        """Others have their turn if the work was for many nodes. Raises Over."""
+        """Yield to the event loop if the preceding work covered many nodes. May raise LeadershipLostError."""
         if nodes >= _BREATH:
             await self.take()
 
     async def between(self, items: Iterable[T]) -> AsyncIterator[T]:
-        """Each in order; after some of them others have their turn. Raises Over."""
+        """Iterate over the items, yielding to the event loop at intervals. May raise LeadershipLostError."""
         for count, item in enumerate(items, 1):
             yield item
             if count % _BREATH == 0:

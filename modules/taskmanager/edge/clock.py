@@ -1,4 +1,4 @@
-"""The host's own clocks: a lease is counted on one that nobody can set (product.md 3.4.7)."""
+"""Read the host's boot ID and boot clock. Leases are measured on that clock because nobody can set it."""
 
 import time
 from functools import lru_cache
@@ -10,7 +10,7 @@ _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 def host_moment(wall: float) -> Moment:
-    """Now, where the wall clock says `wall`."""
+    """Return the current moment, given the wall-clock time."""
     return Moment(wall, _boot(), time.clock_gettime(time.CLOCK_BOOTTIME))
 
 

@@ -1,4 +1,4 @@
-"""Keeps a value that cannot be encoded out of the journal and off the wire. It fails its attempt, not the agent."""
+"""Keep a value that cannot be encoded out of the journal and off the wire. It fails its attempt, not the agent."""
 
 import msgspec
 
@@ -9,7 +9,7 @@ from modules.taskmanager.edge.state_machine import SWAPS, end, with_result
 
 
 def encoding_problem(value: object) -> str:
-    """Why the value cannot be encoded as JSON; empty if it can."""
+    """Return why the value cannot be encoded as JSON, or an empty string if it can."""
     try:
         msgspec.json.encode(value)
     except (TypeError, ValueError, OverflowError, msgspec.EncodeError) as error:
@@ -18,7 +18,7 @@ def encoding_problem(value: object) -> str:
 
 
 def without_unencodable(before: Record, decision: Decision, problem: str, now: Moment) -> Decision:
-    """What to do instead of a decision that cannot be encoded. `before` is the last record, which could be.
+    """Return a replacement for a decision that cannot be encoded. `before` is the last record that could be.
 
     The attempt fails, unless its upgrade or rollback is still in progress. That must reach its end, so only the values
     that cannot be encoded are dropped.

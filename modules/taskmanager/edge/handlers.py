@@ -1,4 +1,4 @@
-"""What a node does about each thing that it hears: the one door to its rules. Pure."""
+"""The pure handlers for the edge task manager's messages and timer. `step` is the entry point."""
 
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -21,14 +21,14 @@ _replace = msgspec.structs.replace
 
 
 def step(record: Record, message: Message | None, now: Moment, policy: Policy) -> Decision:
-    """What to save and then to do about this message; None: it is time (see `pause`)."""
+    """Decide what to save and do for a message. None means that the timer set from `pause` has fired."""
     if message is None:
         return _alarm(record, now, policy)
     return _HEARD[type(message)](record, message, now, policy)
 
 
 def pause(record: Record, now: Moment, policy: Policy) -> float | None:
-    """Seconds until this node must look again by itself; None when it only waits for words."""
+    """Return the seconds until the timer should fire, or None if the node only waits for messages."""
     attempt = record.attempt
     if attempt is None:
         return None
@@ -54,7 +54,7 @@ def _alarm(record: Record, now: Moment, policy: Policy) -> Decision:
     return end(record, attempt, CONFIRMATION_EXPIRED, reason, stop(attempt))
 
 
-# ---- the cloud ---------------------------------------------------------------------------------------------------
+# ---- messages from the cloud ----------------------------------------------------------------------------------------
 
 
 def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Decision:
@@ -83,7 +83,7 @@ def _renewed(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> D
 
 
 def _is_outlived(record: Record, task: StartTask) -> bool:
-    """A word about an attempt that a later one of the same job has replaced: it was under way for very long."""
+    """Return whether the command is so delayed that a later attempt of the same job has superseded it."""
     known = [one.report for one in (*record.finished, *record.refused)]
     later = any(one.uid == task.uid and one.attempt > task.attempt for one in known)
     attempt = record.attempt
@@ -123,7 +123,9 @@ def _send_snapshot(record: Record, task: SendSnapshot, now: Moment, policy: Poli
 
 
 def _say_again(record: Record, job: str, uid: str, attempt: int) -> Decision:
-    """The last word about an attempt that this node does not work on; `free` where it never heard of it."""
+    """Repeat the last report for an attempt that is not running. Report `free` if it is unknown or no longer
+    blocked.
+    """
     word = found(record.finished, uid, attempt) or found(record.refused, uid, attempt)
     report = word.report if word else None
     if report is None or (report.code == codes.BUSY and record.attempt is None):
@@ -159,11 +161,11 @@ def _reached(record: Record, _: CloudReached, now: Moment, policy: Policy) -> De
     return Decision(record, (*unseen(record), snapshot(attempt, policy), *asked))
 
 
-# ---- the host ----------------------------------------------------------------------------------------------------
+# ---- messages from the host -----------------------------------------------------------------------------------------
 
 
 def _owner(record: Record, said: OwnerSaid, now: Moment, policy: Policy) -> Decision:
-    """The owner's word is the end of the wait; a second word, or one about another attempt, changes nothing."""
+    """End the wait with the administrator's decision. Ignore a second decision, or one for another attempt."""
     done = StepDone(
         uid=said.uid,
         attempt=said.attempt,

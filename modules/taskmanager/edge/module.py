@@ -1,7 +1,7 @@
-"""The task manager of one node: hears, saves, then acts.
+"""The I/O loop of a node's task manager: receive a message, save the new state, then act.
 
-All memory is one record in the journal. `_do` is the only place where anything happens, and there the record is saved
-first; so whatever is unplugged when, a restart finds out what was begun.
+All state is one journal record. `_do` is the only method that sends commands, and it saves the record first, so a
+restart after a power cut at any point can find out what had been started.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ from modules.taskmanager.edge.reports import remembered
 from modules.taskmanager.edge.state import SCHEMA, Decision, Moment, Policy, Record
 
 RECORD = "attempt"
-"""Key of the record in the journal."""
+"""The key of the record in the journal."""
 
 _RUNS_STEPS = "upgrader"
 
@@ -33,7 +33,7 @@ _log = logging.getLogger(__name__)
 
 
 class EdgeTaskManager:
-    """See `hearing`, `flow` and `resume` for what it decides."""
+    """The module that runs a node's attempts. `handlers`, `state_machine` and `recovery` make its decisions."""
 
     accepts = (
         StartTask, CancelTask, SendSnapshot, ReportSeen, StepDone, OwnerSaid, CloudReached, Lagged, ListAttempts,
@@ -51,7 +51,7 @@ class EdgeTaskManager:
     ) -> None:
         self._config, self._world, self._journal, self._moment = config, world, journal, moment
         self._policy = Policy(
-            confirmation_limit=float(config.confirmation_limit),  # it is reported, and msgspec encodes no subclass
+            confirmation_limit=float(config.confirmation_limit),  # msgspec cannot encode a subclass of float
             ask_again=config.ask_again,
             stop_again=config.stop_again,
         )
@@ -60,7 +60,7 @@ class EdgeTaskManager:
         self._look_at: float | None = None
 
     async def run(self, endpoint: Endpoint) -> None:
-        """Resume what was begun, then do what is heard."""
+        """Resume any interrupted attempt, then handle messages."""
         self._record = self._load()
         endpoint.ready()
         await self._resume(endpoint, restarted=True)
@@ -71,13 +71,13 @@ class EdgeTaskManager:
             elif isinstance(body, Lagged):
                 await self._resume(endpoint, restarted=False)
             elif isinstance(body, ModuleFailed):
-                if body.module == _RUNS_STEPS:  # its next instance knows nothing of the step in progress
+                if body.module == _RUNS_STEPS:  # the restarted upgrader does not know the step in progress
                     await self._resume(endpoint, restarted=True)
             else:
                 await self._do(endpoint, step(self._record, body, self._now(), self._policy))
 
     def _load(self) -> Record:
-        """What was known; a record that is of no use is set aside, and the next attempt tells of it."""
+        """Load the record. An unusable one is quarantined, and the next attempt reports that to the cloud."""
         record = self._journal.load(RECORD, Record)
         if record and record.schema > SCHEMA:
             where = f"{RECORD}.json in {self._journal.directory}"
@@ -111,7 +111,7 @@ class EdgeTaskManager:
         self._look_at = None if seconds is None else self._now().uptime + seconds
 
     async def _save(self, endpoint: Endpoint, record: Record) -> None:
-        """Nothing is done that could not be remembered: a full disk is waited for, visibly."""
+        """Save the record, retrying while the disk is full or failing. The module reports that it is waiting."""
         while True:
             try:
                 self._journal.save(RECORD, record)
@@ -128,7 +128,7 @@ class EdgeTaskManager:
         return self._moment(self._world.now())
 
     def _wake_at(self) -> float | None:
-        """The next look as a wall-clock time, made anew from the boot clock each time: the wall clock may be set."""
+        """Return the timer's wall-clock time. It is recomputed from the boot clock, since the wall clock may jump."""
         if self._look_at is None:
             return None
         now = self._now()
@@ -136,7 +136,7 @@ class EdgeTaskManager:
 
 
 def _tell(before: Record, decision: Decision) -> None:
-    """Log what an operator would act on: beginnings and ends."""
+    """Log the start and the end of an attempt."""
     old, new = before.attempt, decision.record.attempt
     if new is not None and (old is None or not old.is_of(new.uid, new.attempt)):
         _log.info("upgrade begun", extra={"job": new.job, "attempt": new.attempt, "version": new.spec.version})

@@ -1,8 +1,13 @@
-"""How an attempt goes on after a restart (architecture.md 6, 11 B). Evidence first; pure.
+"""Decide how an attempt continues after a restart, from the observed state of the host. All functions are pure.
 
-In this order: a verdict on this attempt is its word · its unit still runs: watch it · it was upgrading, no tool has
-taken it up, and the target is installed and healthy: success · neither old nor new is complete: roll back · cut off too
-often: roll back · else run the action again, for every action may be run twice.
+The first case that applies decides:
+
+1. If the host has a recorded result for the action, use it.
+2. If keadm's unit is still running, watch it.
+3. If the action was Upgrade, keadm left nothing undecided, and the target version is installed and healthy, succeed.
+4. If the action was Upgrade and neither version is complete on disk, roll back.
+5. If the attempt was interrupted too often, roll back an Upgrade or fail an earlier action.
+6. Otherwise run the action again. Every action is safe to repeat.
 """
 
 import msgspec
@@ -29,10 +34,10 @@ _replace = msgspec.structs.replace
 
 
 def resume(record: Record, evidence: Evidence | None, now: Moment, policy: Policy, restarted: bool = True) -> Decision:
-    """Go on. `evidence` is about `record.attempt`, None when there is none.
+    """Resume the current attempt. `evidence` is the host's state for `record.attempt`, or None without an attempt.
 
-    `restarted` is False when only messages were missed: then nothing was interrupted, and an action inside this process
-    still goes on.
+    `restarted` is False if events were only missed. In that case nothing was interrupted, and an action inside this
+    process is still running.
     """
     if record.attempt is None or evidence is None:
         return Decision(record, unseen(record))
@@ -62,7 +67,7 @@ def _resumed(
 
 
 def _word(attempt: Attempt, evidence: Evidence) -> StepDone | None:
-    """What the host itself says of the action in hand."""
+    """Return the result of the current action if the host's state shows one."""
     verdict, upgrading = evidence.verdict, attempt.step == UPGRADE
     same_step = verdict is not None and (
         verdict.step == attempt.step or (verdict.step in SWAPS and attempt.step in SWAPS)
@@ -86,7 +91,7 @@ def _word(attempt: Attempt, evidence: Evidence) -> StepDone | None:
 
 def _again(record: Record, attempt: Attempt, now: Moment, policy: Policy, restarted: bool) -> Decision:
     if attempt.step == WAITING_CONFIRMATION:
-        if attempt.owner is None or attempt.owner.boot != now.boot:  # a reboot gives the owner the whole time again
+        if attempt.owner is None or attempt.owner.boot != now.boot:  # a reboot restarts the confirmation timeout
             attempt = _replace(attempt, owner=Deadline(now.boot, now.uptime + policy.confirmation_limit))
     elif restarted:
         attempt = _replace(attempt, interruptions=attempt.interruptions + 1, revision=attempt.revision + 1)
@@ -104,20 +109,23 @@ def _too_often(record: Record, attempt: Attempt, now: Moment, policy: Policy) ->
 
 
 def ask_for_leave(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> Decision:
-    """It stands before `Upgrade`: begin if it may by now, else ask (again)."""
+    """Begin `Upgrade` if the lease is valid, and request a new lease otherwise."""
     if has_leave(attempt, now):
         return enter(record, attempt, UPGRADE, now, policy)
     return Decision(record, (hello(attempt), snapshot(attempt, policy)))
 
 
 def stop(attempt: Attempt) -> Command:
-    """End the action in hand."""
+    """Build the command that stops the current action."""
     return StopStep(uid=attempt.uid, attempt=attempt.attempt)
 
 
 def stop_again(attempt: Attempt) -> tuple[Command, ...]:
-    """End it once more, where the word of its end may be lost: it is begun first, for only what runs can say that it
-    ended. An action that still runs is not begun twice."""
+    """Build the commands that stop an action whose completion event may have been lost.
+
+    The action is started first, because only a running action can report its end. The upgrader ignores the start if the
+    action is still running.
+    """
     return (run(attempt), stop(attempt))
 
 

@@ -1,4 +1,4 @@
-"""What a node says of its attempts: every report is a snapshot of all it knows (architecture.md 1). Pure."""
+"""Build a node's reports and keep track of the past ones. Every report is a full snapshot of its attempt."""
 
 import msgspec
 
@@ -14,12 +14,12 @@ _replace = msgspec.structs.replace
 
 
 def run(attempt: Attempt) -> RunStep:
-    """Do the action that the attempt is in."""
+    """Build the command that runs the attempt's current action."""
     return RunStep(job=attempt.job, uid=attempt.uid, attempt=attempt.attempt, step=attempt.step, spec=attempt.spec)
 
 
 def snapshot(attempt: Attempt, policy: Policy) -> Say:
-    """All of an attempt that is under way."""
+    """Build the progress report of a running attempt."""
     waits = attempt.step == WAITING_CONFIRMATION
     return Say(
         body=TaskReport(
@@ -49,12 +49,12 @@ def _under_way(attempt: Attempt) -> str:
 
 
 def times(count: int) -> str:
-    """`once`, `twice`, `3 times`."""
+    """Format a count as `once`, `twice` or `3 times`."""
     return {1: "once", 2: "twice"}.get(count, f"{count} times")
 
 
 def final(attempt: Attempt, code: str, reason: str) -> TaskReport:
-    """The last word about an attempt."""
+    """Build the final report of an attempt."""
     return TaskReport(
         job=attempt.job,
         uid=attempt.uid,
@@ -71,40 +71,40 @@ def final(attempt: Attempt, code: str, reason: str) -> TaskReport:
 
 
 def busy(job: str, uid: str, attempt: int, revision: int, holder: str) -> TaskReport:
-    """Another holds this node, and `holder` says who; nothing was begun."""
+    """Build the report that an attempt was not started because the node is busy. `holder` says with what."""
     return TaskReport(
         job=job, uid=uid, attempt=attempt, revision=revision, action="", code=codes.BUSY, reason=codes.sentence(holder)
     )
 
 
 def free(job: str, uid: str, attempt: int, revision: int) -> TaskReport:
-    """This node does not work on that attempt, nothing was changed for it, and it may be told to start."""
+    """Build the report that the node is not running this attempt, changed nothing for it and can be started."""
     return TaskReport(job=job, uid=uid, attempt=attempt, revision=revision, action="")
 
 
 def hello(attempt: Attempt) -> Say:
-    """May the upgrade begin?"""
+    """Build the request for a lease to begin the upgrade."""
     return Say(body=Hello(job=attempt.job, uid=attempt.uid, attempt=attempt.attempt, action=attempt.step))
 
 
 def unseen(record: Record) -> tuple[Say, ...]:
-    """Everything about other attempts that the cloud did not acknowledge."""
+    """Return the unacknowledged reports of finished and refused attempts, for resending."""
     return tuple(Say(body=one.report) for one in (*record.finished, *record.refused) if not one.seen)
 
 
 def kept(words: tuple[Kept, ...], report: TaskReport) -> tuple[Kept, ...]:
-    """The list with this word as its newest; the oldest are forgotten."""
+    """Append the report, replacing any earlier one of the same attempt, and drop the oldest beyond `MOST_KEPT`."""
     others = (one for one in words if (one.report.uid, one.report.attempt) != (report.uid, report.attempt))
     return (*others, Kept(report))[-MOST_KEPT:]
 
 
 def found(words: tuple[Kept, ...], uid: str, attempt: int) -> Kept | None:
-    """The word about this attempt."""
+    """Return the kept report of this attempt, if any."""
     return next((one for one in words if (one.report.uid, one.report.attempt) == (uid, attempt)), None)
 
 
 def freed(record: Record) -> tuple[Record, tuple[Say, ...]]:
-    """This node works on nothing any more: whoever was refused because of that is told."""
+    """Replace each Busy report with a `free` report once the node is idle. Return the record and the new reports."""
     news = [
         free(one.report.job, one.report.uid, one.report.attempt, one.report.revision + 1)
         for one in record.refused
@@ -117,7 +117,7 @@ def freed(record: Record) -> tuple[Record, tuple[Say, ...]]:
 
 
 def remembered(record: Record, now: Moment) -> Attempts:
-    """For who asks on the host itself."""
+    """Summarise the record for a local query on the host."""
     unacknowledged = sum(not one.seen for one in (*record.finished, *record.refused))
     attempt = record.attempt
     if attempt is None:

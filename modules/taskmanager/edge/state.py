@@ -1,7 +1,7 @@
-"""What a node remembers of its attempts, on disk, and the clock by which it counts. Pure.
+"""The journal record of a node's attempts, and the types that the edge's pure logic shares.
 
-One record holds all of it, so that a power cut leaves the old sum or the new one. New fields need a default: a version
-that is rolled back must be able to read what the newer one wrote (product.md 6.3).
+One record holds all state, so a power cut leaves either the old state or the new one. New fields need a default, and an
+older agent must be able to read the record after a rollback.
 """
 
 from msgspec import Struct
@@ -12,99 +12,101 @@ from beehive.messages.tasks import TaskReport, TaskSpec
 
 SCHEMA = 1
 MOST_KEPT = 20
-"""Finished attempts whose result is kept; the same number of refused ones."""
+"""The number of finished attempts whose report is kept. The same limit applies to refused attempts."""
 
 
 class Moment(Struct, frozen=True):
-    """Now, by both clocks of a host."""
+    """A point in time on both the wall clock and the boot clock."""
 
     wall: float
-    """Seconds since the epoch; may jump, so it is only told, never counted with."""
+    """Seconds since the epoch. This clock may jump, so it is used for timestamps and never for durations."""
     boot: str
-    """Id of this boot of the host."""
+    """The host's boot ID."""
     uptime: float
-    """Seconds since that boot, time asleep included (CLOCK_BOOTTIME)."""
+    """Seconds since boot, including time suspended (CLOCK_BOOTTIME)."""
 
 
 class Deadline(Struct, frozen=True):
-    """A moment that cannot be moved by setting a clock; a reboot ends it (product.md 3.4.7)."""
+    """A deadline on the boot clock. Setting the wall clock does not move it, and a reboot expires it."""
 
     boot: str
     end: float
-    """On `Moment.uptime` of that boot."""
+    """The `Moment.uptime` at which the deadline expires."""
 
     def left(self, now: Moment) -> float:
-        """Seconds until then; 0 when it is over, after a reboot too."""
+        """Return the seconds remaining, or 0 after the deadline or a reboot."""
         return max(0.0, self.end - now.uptime) if self.boot == now.boot else 0.0
 
 
 class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The attempt that this node works on."""
+    """The attempt that the node is running."""
 
     job: str
     uid: str
     attempt: int
     spec: TaskSpec
     step: str = CHECK
-    """The action that it is in."""
+    """The current action."""
     begun: bool = True
-    """False while it stands before `Upgrade` and asks for leave, its lease being over."""
+    """False while the attempt waits before `Upgrade` for its expired lease to be renewed."""
     results: tuple[ActionResult, ...] = ()
     revision: int = 0
-    """Of the last report; never falls."""
+    """The revision of the last report. It never decreases."""
     interruptions: int = 0
-    """How often an action was cut off and had to be run again."""
+    """How often an action was interrupted and had to be run again."""
     lease: Deadline | None = None
-    """Until when `Upgrade` may begin without asking; none for a legacy cloud, which cannot be asked."""
+    """Until when `Upgrade` may begin without a renewal. It is None with an upstream CloudCore, which has no leases."""
     owner: Deadline | None = None
-    """Until when the owner may confirm, while it waits for that."""
+    """The deadline for the host administrator's confirmation, while the attempt waits for one."""
     cancelled: bool = False
-    """The cloud wants it stopped; the action in hand was told so and has not ended yet."""
+    """Whether the cloud cancelled the attempt, and the current action was told to stop but has not ended yet."""
     cancel_answered: int = 0
-    """Revision with which a cancel was answered that came too late: the cloud answers such a report with a cancel, and
-    the two would go on for ever."""
+    """The revision that was sent in response to a cancel that came too late. The cloud responds to that report with
+    another cancel, so each revision is sent only once to avoid an endless exchange.
+    """
     note: str = ""
-    """What the cloud should know beside it: why what this node knew before is lost."""
+    """A note for the cloud that explains why the node lost its earlier state."""
     from_version: str = ""
     to_version: str = ""
-    """What runs now, as far as it is known."""
+    """The version that is running now, as far as it is known."""
 
     def is_of(self, uid: str, attempt: int) -> bool:
-        """Identity is the job's uid and the attempt, never its name."""
+        """Return whether this is the given attempt. Jobs are identified by UID, never by name."""
         return (self.uid, self.attempt) == (uid, attempt)
 
 
 class Kept(Struct, frozen=True, omit_defaults=True):
-    """The last word about an attempt that this node does not work on (any more)."""
+    """The last report of an attempt that the node is not running."""
 
     report: TaskReport
     seen: bool = False
-    """The cloud has it."""
+    """Whether the cloud has acknowledged the report."""
 
 
 class Record(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """All of it."""
+    """The complete persistent state of the edge task manager."""
 
     schema: int = SCHEMA
     fault: str = ""
-    """Why nothing older is known; told with the next attempt."""
+    """Why the previous record was lost. The next attempt reports this to the cloud."""
     attempt: Attempt | None = None
     finished: tuple[Kept, ...] = ()
-    """Final words, oldest first."""
+    """The final reports, oldest first."""
     refused: tuple[Kept, ...] = ()
-    """Attempts that were refused (`Busy`) or given back before anything was changed, oldest first. Kept so that their
-    revisions never fall, and so that the cloud hears when this node is free."""
+    """The attempts that were refused as Busy or given up before any change, oldest first. They are kept so that their
+    revisions never decrease, and so that the cloud is told when the node is free.
+    """
 
 
 class Decision(Struct, frozen=True):
-    """What a rule decided: save the record, then act."""
+    """A handler's result: the record to save, and the commands to send afterwards."""
 
     record: Record
     effects: tuple[Command, ...] = ()
 
 
 class Policy(Struct, frozen=True):
-    """What the configuration says to the rules; all in seconds but the last."""
+    """The settings that the pure logic needs. All but `most_interruptions` are in seconds."""
 
     confirmation_limit: float = 3600.0
     ask_again: float = 30.0

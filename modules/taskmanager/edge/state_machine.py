@@ -1,7 +1,7 @@
-"""The order of a node's actions, and how an attempt goes on after an interruption (product.md 6.1). Pure.
+"""The order of a node's actions, as pure state transitions.
 
-`begin`, `finished` and `resume` return the record to save and what to do once it stands on disk. What they decide holds
-under any power cut: an action is saved before it begins, and after a restart evidence decides, never a guess.
+Each transition returns the record to save and the commands to send once it is on disk. An action is therefore always
+saved before it begins, and `recovery` can continue the attempt after a power cut at any point.
 """
 
 from collections.abc import Mapping
@@ -26,12 +26,12 @@ FLOW: Mapping[str, tuple[str | None, str | None]] = {
     UPGRADE: (None, ROLL_BACK),
     ROLL_BACK: (None, None),
 }
-"""Action -> (after success, after failure); None ends the attempt (spec/kubeedge.md 7.2)."""
+"""The action that follows each action after success and after failure. None ends the attempt."""
 
 SWAPS = (UPGRADE, ROLL_BACK)
-"""Actions that touch what runs; they cannot be called off."""
+"""The actions that replace the running binary. They cannot be cancelled."""
 LEGACY_ATTEMPT = -1
-"""What a real CloudCore starts: it knows no attempts and no leases."""
+"""The attempt number of a task from an upstream CloudCore, which has no attempts or leases."""
 
 ROLLED_BACK, ROLLBACK_FAILED = "RolledBack", "RollbackFailed"
 _NOT_FAILURES = (codes.ALREADY_AT_VERSION, codes.NEWER)
@@ -40,11 +40,11 @@ _LONGEST_LEASE = 366 * 86400.0
 _replace = msgspec.structs.replace
 
 
-# ---- begin -------------------------------------------------------------------------------------------------------
+# ---- starting -------------------------------------------------------------------------------------------------------
 
 
 def begin(record: Record, task: StartTask, revision: int, now: Moment, policy: Policy) -> Decision:
-    """Begin this attempt; `revision` is the last that was said of it, 0 if nothing was."""
+    """Start an attempt. `revision` is that of the last report sent for it, or 0 if there was none."""
     attempt = Attempt(
         job=task.job,
         uid=task.uid,
@@ -59,19 +59,21 @@ def begin(record: Record, task: StartTask, revision: int, now: Moment, policy: P
 
 
 def lease_of(attempt: int, seconds: float, now: Moment) -> Deadline | None:
-    """The lease, counted from its receipt."""
+    """Return the lease's deadline, measured from its receipt. A task from an upstream CloudCore has none."""
     if attempt == LEGACY_ATTEMPT:
         return None
     return Deadline(now.boot, now.uptime + min(max(0.0, seconds), _LONGEST_LEASE))
 
 
 def has_leave(attempt: Attempt, now: Moment) -> bool:
-    """May `Upgrade` begin without asking?"""
+    """Return whether `Upgrade` may begin without renewing the lease."""
     return attempt.lease is None or attempt.lease.left(now) > 0
 
 
 def enter(record: Record, attempt: Attempt, step: str, now: Moment, policy: Policy) -> Decision:
-    """The attempt goes on with `step`, or stands before it and asks for leave."""
+    """Advance the attempt to `step` and run it. Before `Upgrade`, request a new lease instead if the old one
+    expired.
+    """
     if step == WAITING_CONFIRMATION and not attempt.spec.require_confirmation:
         step = BACK_UP
     attempt = _replace(
@@ -85,11 +87,11 @@ def enter(record: Record, attempt: Attempt, step: str, now: Moment, policy: Poli
     return Decision(_replace(record, attempt=attempt), (act, snapshot(attempt, policy)))
 
 
-# ---- an action ended ---------------------------------------------------------------------------------------------
+# ---- after an action ------------------------------------------------------------------------------------------------
 
 
 def finished(record: Record, done: StepDone, now: Moment, policy: Policy) -> Decision:
-    """An action ended; a word about another attempt, or about an action that is not in hand, changes nothing."""
+    """Handle the end of an action. Ignore a result for another attempt or for an action that is not current."""
     attempt = record.attempt
     if attempt is None or not attempt.is_of(done.uid, done.attempt) or not attempt.begun:
         return Decision(record)
@@ -105,9 +107,9 @@ def finished(record: Record, done: StepDone, now: Moment, policy: Policy) -> Dec
 
 
 def _with_versions(attempt: Attempt, done: StepDone) -> Attempt:
-    """The version before the attempt stays what it was when it was first known: a rollback names another.
+    """Update the attempt's versions from a step's result. A rollback must not change the known `from_version`.
 
-    Before the upgrade the host names as `to_version` what it is asked for; what runs is still the source.
+    Before the upgrade, the upgrader reports the requested version as `to_version`, while the source version still runs.
     """
     if attempt.step in SWAPS:
         return _replace(attempt, to_version=done.to_version or attempt.to_version)
@@ -129,16 +131,16 @@ def _prepared(record: Record, attempt: Attempt, done: StepDone, now: Moment, pol
 
 
 def _taken(record: Record, attempt: Attempt, holder: str) -> Decision:
-    """Somebody else holds the host, and nothing was changed: the attempt goes back until that has ended."""
+    """Give up the attempt as Busy, because another operation holds the host. Nothing has been changed yet."""
     word = busy(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1, holder or "this node is busy")
     return Decision(_replace(record, attempt=None, refused=kept(record.refused, word)), (Say(body=word),))
 
 
 def _swapped(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
-    if done.code == codes.BUSY:  # never said of a rollback that is in hand: that waits for its turn
+    if done.code == codes.BUSY:  # a rollback never reports Busy; it waits for the host
         return _taken(record, attempt, done.reason) if attempt.step == UPGRADE else Decision(record)
     target = attempt.spec.version
-    stands = done.ok and not done.code and same(done.to_version, target)  # the tool had ended well before it was asked
+    stands = done.ok and not done.code and same(done.to_version, target)  # keadm succeeded before the rollback
     if done.code in (ROLLED_BACK, ROLLBACK_FAILED) or (done.step == ROLL_BACK and not stands):
         return _rolled_back(record, attempt, done, now)
     if done.ok and same(done.to_version or target, target):
@@ -146,13 +148,13 @@ def _swapped(record: Record, attempt: Attempt, done: StepDone, now: Moment, poli
         attempt = with_result(attempt, UPGRADE, True, done.reason, now)
         return end(record, _replace(attempt, to_version=target), "", "")
     if attempt.step == ROLL_BACK:
-        return Decision(record)  # a late word of the upgrade that is being undone
+        return Decision(record)  # a late result of the upgrade that is being rolled back
     reason = f"{done.to_version} runs instead of {target}" if done.ok else done.reason
     return roll_back(record, attempt, reason, now, policy)
 
 
 def roll_back(record: Record, attempt: Attempt, reason: str, now: Moment, policy: Policy) -> Decision:
-    """The upgrade did not go well, and nothing has undone it yet."""
+    """Record that the upgrade failed, and start the rollback."""
     return enter(record, with_result(attempt, UPGRADE, False, reason, now), ROLL_BACK, now, policy)
 
 
@@ -168,18 +170,18 @@ def _rolled_back(record: Record, attempt: Attempt, done: StepDone, now: Moment) 
 
 
 def with_result(attempt: Attempt, action: str, good: bool, reason: str, now: Moment) -> Attempt:
-    """One more action that ended."""
+    """Return the attempt with one more action result."""
     result = ActionResult(
         action=action, status="True" if good else "False", reason=codes.sentence(reason), time=rfc3339(now.wall)
     )
     return _replace(attempt, results=(*attempt.results, result))
 
 
-# ---- the end -----------------------------------------------------------------------------------------------------
+# ---- ending ---------------------------------------------------------------------------------------------------------
 
 
 def end(record: Record, attempt: Attempt, code: str, reason: str, *before: Command) -> Decision:
-    """The attempt's last word; `code` is empty for success. `before`: what else to do first."""
+    """End the attempt with a final report. `code` is empty for success. The `before` commands are sent first."""
     word = final(attempt, code, reason)
     refused = tuple(one for one in record.refused if not attempt.is_of(one.report.uid, one.report.attempt))
     record = _replace(record, attempt=None, finished=kept(record.finished, word), refused=refused)
@@ -188,7 +190,7 @@ def end(record: Record, attempt: Attempt, code: str, reason: str, *before: Comma
 
 
 def give_back(record: Record, attempt: Attempt) -> Decision:
-    """Called off before anything was changed: the cloud may close its entry, or start the attempt again."""
+    """Give up an attempt that was cancelled before any change. The cloud may end its entry or start it again."""
     word = free(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1)
     record = _replace(record, attempt=None, refused=kept(record.refused, word))
     record, told = freed(record)

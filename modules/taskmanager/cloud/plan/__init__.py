@@ -1,7 +1,16 @@
-"""The plan of jobs, one pure function: from the objects, the sessions and the news to what each status becomes.
+"""The planner: a pure function from jobs, nodes, sessions and pending updates to each job's next status.
 
-`plan` reads as a table of phases (`phases.py`); each column of that table is a file. Nothing here waits, writes or
-remembers: whoever loses everything but the API server's objects plans the same again.
+Nothing in this package waits, writes or keeps state, so a restarted controller derives the same plan from the objects
+in the API server.
+
+* `planner` plans all jobs in order, and `model` defines its input and output.
+* `phases` computes one job's next status. Start reading there.
+* `reports` merges one report into an entry, and `pending_reports` does so for a whole job.
+* `scheduler` picks the nodes to start, `eligibility` checks them, and `deadline` times them out.
+* `hold` suspends jobs that are already old when Beehive first sees them.
+* `entries` has helpers for node entries, `size` limits their size, and `summary` derives counters and conditions.
+* `status_patch`, `cordon`, `commands` and `events` build the job patches, Node patches, node commands and Events.
+* `rate_limit` is the token bucket for status writes. It is the one exception: the caller keeps a bucket per job.
 """
 
 from modules.taskmanager.cloud.plan.model import Fleet, PendingUpdates, Plan, Start

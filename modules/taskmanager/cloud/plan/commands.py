@@ -1,4 +1,4 @@
-"""What a node is told about its attempt, made from what stands in the status."""
+"""Build the commands for a node from the job's stored status."""
 
 import math
 from collections.abc import Mapping
@@ -10,9 +10,10 @@ from modules.taskmanager.cloud.plan.deadline import deadline
 
 
 def start_task(job: NodeUpgradeJob, entry: NodeEntry, now: float) -> StartTask:
-    """Begin, or go on; the lease is what is left of its time.
+    """Build the command that starts or continues an attempt. Its lease is the time left until the node's deadline.
 
-    In whole tenths of a second, so that nodes that begin together are told the same, which the hub encodes once.
+    The lease is rounded down to tenths of a second, so that nodes that start together get identical commands, which
+    CloudHub encodes only once.
     """
     return StartTask(
         job=job.metadata.name,
@@ -24,19 +25,19 @@ def start_task(job: NodeUpgradeJob, entry: NodeEntry, now: float) -> StartTask:
 
 
 def cancel_task(job: str, uid: str, attempt: int, reason: str) -> CancelTask:
-    """Stop, unless `Upgrade` has begun."""
+    """Build the command that stops an attempt unless its `Upgrade` action has begun."""
     return CancelTask(job=job, uid=uid, attempt=attempt, reason=reason)
 
 
 def lease(job: NodeUpgradeJob, entry: NodeEntry, now: float) -> float:
-    """Seconds in which the node may still begin `Upgrade`; 0.0 when its time is over."""
+    """Return the seconds in which the node may still begin `Upgrade`, or 0.0 after its deadline."""
     return max(0.0, deadline(entry, job.spec) - now)
 
 
 def task_spec(spec: NodeUpgradeJobSpec, digests: Mapping[str, str] | None = None) -> TaskSpec:
-    """What one node must know; never the node list, a registry's host or its token.
+    """Return the part of the spec that a node needs. It never includes the node list or a registry's host or token.
 
-    `digests`: what the cloud looked up for this job.
+    `digests` are those that the cloud looked up for the job. Digests in the spec take precedence.
     """
     pins = spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}
     pins = pins or dict(digests or {})

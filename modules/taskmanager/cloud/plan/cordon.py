@@ -1,8 +1,9 @@
-"""One rule for every end and every restart: a node is cordoned by us iff an entry in flight says so (product.md 3.4.5).
+"""Compute Node patches from one rule: Beehive cordons a node exactly while the node has an InProgress entry.
 
-The annotation is the memory. While it names the entry in flight the cordon *stands*, even if somebody has uncordoned
-the node since: that is respected. When its job is gone or its entry is not in flight, it is undone: what the node was
-before comes back, unless somebody changed it meanwhile or asked us to leave it cordoned.
+The cordon annotation holds the state, so the rule also covers restarts. While the annotation names the InProgress
+entry, the cordon counts as applied, and Beehive respects it if someone uncordons the node. Once the job is gone or the
+entry has left InProgress, the node's previous state is restored, unless someone changed that state meanwhile or asked
+for the node to stay cordoned.
 """
 
 from functools import lru_cache
@@ -16,11 +17,11 @@ from beehive.messages.kubernetes import PatchOperation
 Patch = tuple[PatchOperation, ...]
 _cordon = msgspec.json.Decoder(Cordon).decode
 _LONGEST_NOTE = 2048
-"""Characters; ours are shorter. A node may write in its own annotations, and what is read is kept."""
+"""The longest annotation that is parsed, in characters. A node can edit its own annotations, and results are cached."""
 
 
 class Owner(Struct, frozen=True):
-    """An entry in flight, as it stands in a written status."""
+    """The stored InProgress entry for which a node is cordoned."""
 
     job: str
     uid: str
@@ -29,26 +30,26 @@ class Owner(Struct, frozen=True):
 
 
 class Change(Struct, frozen=True):
-    """A success for the history annotation."""
+    """The old and new version of a successful upgrade, for the history annotation."""
 
     old: str
     new: str
 
 
 def is_ours(node: Node) -> bool:
-    """It carries our annotation, whatever it says."""
+    """Return whether the node has Beehive's cordon annotation, even an invalid one."""
     return CORDON in (node.metadata.annotations or {})
 
 
 def cordon_of(node: Node) -> Cordon | None:
-    """What our annotation says; None where there is none, or where somebody made it unreadable."""
+    """Parse the node's cordon annotation. Return None if it is missing or invalid."""
     text = (node.metadata.annotations or {}).get(CORDON)
     return None if text is None or len(text) > _LONGEST_NOTE else _read(text)
 
 
 @lru_cache(maxsize=16384)
 def _read(text: str) -> Cordon | None:
-    """Each node's is looked at again and again while it is in flight."""
+    """Decode an annotation. The result is cached because every reconcile reads it for each InProgress node."""
     try:
         return _cordon(text.encode())
     except (msgspec.MsgspecError, UnicodeEncodeError):
@@ -56,7 +57,7 @@ def _read(text: str) -> Cordon | None:
 
 
 def stands(node: Node | None, owner: Owner) -> bool:
-    """The cordon for this entry was made. There is nothing to cordon where the Node object was deleted."""
+    """Return whether the cordon for this entry was applied. A deleted Node needs no cordon, so it counts as applied."""
     if node is None:
         return True
     held = cordon_of(node)
@@ -64,9 +65,10 @@ def stands(node: Node | None, owner: Owner) -> bool:
 
 
 def patch_of(node: Node, owner: Owner | None, success: Change | None) -> Patch:
-    """What brings the node in line with the rule; empty when it is.
+    """Return the patch that cordons the node for `owner`, or uncordons it if there is none. It may be empty.
 
-    `success` is how the entry ended that the annotation names, if it went well: undone and told in one patch.
+    `success` is the version change of the attempt in the annotation, if that attempt succeeded. The same patch adds it
+    to the history annotation.
     """
     if owner is not None:
         return _lifted(node) if stands(node, owner) else (*_cordoned(node, owner), *_history(node, success))
@@ -74,7 +76,7 @@ def patch_of(node: Node, owner: Owner | None, success: Change | None) -> Patch:
 
 
 def late_history(node: Node, change: Change) -> Patch:
-    """A success that was heard after the cordon was undone; nothing where the last line tells it already."""
+    """Return the patch that records a success reported after the uncordon, unless the history already ends with it."""
     told = (node.metadata.annotations or {}).get(HISTORY, "").endswith(f"{change.old}->{change.new}")
     return () if told else (*_annotations(node), *_history(node, change))
 
@@ -91,7 +93,7 @@ def _cordoned(node: Node, owner: Owner) -> Patch:
 
 
 def _lifted(node: Node) -> Patch:
-    """Take down that somebody uncordoned it: if it is cordoned at the end, that is his doing."""
+    """Record that someone else uncordoned the node, so that a cordon they add later is not removed at the end."""
     held = cordon_of(node)
     if held is None or node.spec.unschedulable or not _is_our_flag(held):
         return ()
@@ -119,7 +121,7 @@ def _history(node: Node, success: Change | None) -> Patch:
 
 
 def _annotations(node: Node) -> Patch:
-    """Room for an annotation on a node that has none at all."""
+    """Return the patch that creates the annotations map if the node has none."""
     if node.metadata.annotations is not None:
         return ()
     return (PatchOperation(op="add", path="/metadata/annotations", value={}),)

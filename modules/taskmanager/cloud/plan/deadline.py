@@ -1,4 +1,4 @@
-"""When a node in flight has had its time, and what becomes of it then (product.md 3.1, 3.4.7)."""
+"""Compute the deadline of an InProgress node, and its entry after the deadline has passed."""
 
 import math
 
@@ -22,20 +22,20 @@ from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.model import PlanContext
 
 OWNERS_LIMIT = 3600
-"""How long a host waits for its owner when it did not say, in seconds."""
+"""Seconds that a node is assumed to wait for its administrator's confirmation if it reported no limit."""
 
 
 def deadline(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> float:
-    """When an entry in flight has had its time, in seconds since the epoch."""
+    """Return the deadline of an InProgress entry, in seconds since the epoch."""
     waits = (entry.wait_seconds or OWNERS_LIMIT) if entry.reason_code == codes.WAITING else 0
     return since(entry) + waits + (spec.timeout_seconds or DEFAULT_TIMEOUT)
 
 
 def expire(job: NodeUpgradeJob, entries: list[NodeEntry], scene: PlanContext) -> None:
-    """Close what has had its time; of the others, remember when to look again.
+    """Time out the overdue entries, and schedule a reconcile for the deadlines of the others.
 
-    What became due while nobody could hear the nodes (no leader, hub closed) is judged `offline_after` after the hub
-    opened: until then they may still say what they did, and a budget that was spent for nothing stays spent.
+    Nothing times out until `offline_after` after CloudHub opened. Nodes could not report while there was no leader or
+    the hub was closed, and a false timeout could exhaust the failure budget irreversibly.
     """
     fleet = scene.fleet
     if not fleet.open_since:
@@ -53,9 +53,9 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], scene: PlanContext) ->
 
 
 def _since_cordon(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: PlanContext) -> float:
-    """A node is told when its cordon stands, and has its time at least from then on.
+    """Return the deadline counted from the cordon, since a node is started only once it is cordoned.
 
-    0.0 where that is not waited for.
+    Return 0.0 if this leader did not cordon the node, the job is aborted or the cordon was rejected.
     """
     stood = scene.news.cordoned_at.get(entry.node_name)
     if stood is None or spec.abort or entry.node_name in scene.news.cordons:
@@ -82,7 +82,7 @@ def _silence(spec: NodeUpgradeJobSpec) -> str:
 
 
 def unreachable(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: PlanContext, code: str, why: str) -> NodeEntry:
-    """What `onOffline` makes of it; `Wait` leaves it, or sets it back."""
+    """Apply `onOffline` to an unreachable node's entry. `Wait` keeps the entry Pending or returns it to Pending."""
     if spec.on_offline == "Wait":
         return entry if entry.phase == PENDING else moved(entry, scene.now, PENDING)
     phase = FAILURE if spec.on_offline == "Fail" else SKIPPED
@@ -90,7 +90,7 @@ def unreachable(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: PlanContext, 
 
 
 def _is_believed(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: PlanContext) -> bool:
-    """A real EdgeCore whose node is ready at the wanted version: its report may have got lost (product.md 4)."""
+    """Return whether the node is an upstream EdgeCore that is Ready at the target version; its report may be lost."""
     node = scene.nodes.get(entry.node_name)
     legacy = scene.fleet.online.get(entry.node_name, False)
     return legacy and node is not None and is_ready(node) and same(version_of(node), spec.version)

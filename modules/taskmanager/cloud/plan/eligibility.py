@@ -1,4 +1,4 @@
-"""What can be said of a node before it is told anything: at Init, and again just before its mark."""
+"""Check whether a node can be upgraded. The checks run at Init and again just before the node is assigned."""
 
 from collections.abc import Iterable
 from functools import lru_cache
@@ -13,18 +13,18 @@ from modules.taskmanager.cloud.plan.entries import moved
 from modules.taskmanager.cloud.plan.model import PlanContext
 
 _LONGEST_KEPT = 2 * LONGEST_VERSION
-"""Of the version that a node shows: what is longer is no version, cut or not."""
+"""The length to which a node's version is cut. A longer string is not a valid version, whether cut or not."""
 
 
 def first_entries(names: Iterable[str], spec: NodeUpgradeJobSpec, scene: PlanContext) -> list[NodeEntry]:
-    """The entries that Init writes."""
+    """Return the entries of the job's Init status."""
     now = rfc3339(scene.now)
     pending = [NodeEntry(node_name=name, phase=PENDING, attempt=spec.retry + 1, since=now) for name in names]
     return [lasting(entry, spec, scene) or entry for entry in pending]
 
 
 def lasting(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: PlanContext) -> NodeEntry | None:
-    """The entry closed for a reason that waiting does not mend; None when there is none."""
+    """Return the entry as failed or skipped if the node is ineligible for a permanent reason, and None otherwise."""
     node = scene.nodes.get(entry.node_name)
     code = _lasting_code(node, spec)
     if not code:
@@ -41,7 +41,7 @@ def _lasting_code(node: Node | None, spec: NodeUpgradeJobSpec) -> str:
     return _by_version(version_of(node)[:_LONGEST_KEPT], spec.version, spec.allow_downgrade)
 
 
-@lru_cache(maxsize=64)  # a fleet has few versions, and each node is judged twice
+@lru_cache(maxsize=64)  # a fleet has few versions, and each node is checked twice
 def _by_version(version: str, wanted: str, may_go_back: bool) -> str:
     if same(version, wanted):
         return codes.ALREADY_AT_VERSION
@@ -55,10 +55,10 @@ def _sentence(code: str, node: Node | None, spec: NodeUpgradeJobSpec) -> str:
 
 
 def offline(name: str, scene: PlanContext) -> tuple[str, str, float | None]:
-    """Why the node cannot be reached: code, sentence, and when it can be said. Empty code: it can, or it is too early.
+    """Return a reason code, a message, and the time from which a disconnected node counts as offline.
 
-    A node without a session is called so only after `offline_after`, counted at the earliest from when this leader
-    could see sessions at all.
+    The code is empty if the node is reachable or it is too early to tell. A node without a session counts as offline
+    only after `offline_after`, measured at the earliest from when this leader could first see sessions.
     """
     gone = scene.fleet.gone_since(name)
     if gone is not None:
@@ -76,7 +76,7 @@ def offline(name: str, scene: PlanContext) -> tuple[str, str, float | None]:
 
 
 def stands_otherwise(before: Node, now: Node) -> bool:
-    """Might a verdict on it be another one now?"""
+    """Return whether the node changed in a way that can affect its eligibility."""
     alike = before.status == now.status and before.metadata.labels == now.metadata.labels
     return not alike and _standing(before) != _standing(now)
 

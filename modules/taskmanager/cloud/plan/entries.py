@@ -1,4 +1,4 @@
-"""The list of nodes of a job: counting and small changes."""
+"""Helpers that count and update the node entries of a job's status."""
 
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
@@ -14,23 +14,23 @@ OPEN = (PENDING, IN_PROGRESS)
 
 
 def in_flight(entries: Iterable[NodeEntry]) -> int:
-    """How many slots are in use."""
+    """Count the InProgress entries. Each uses one of the job's concurrency slots."""
     return [entry.phase for entry in entries].count(IN_PROGRESS)
 
 
 def moved(entry: NodeEntry, now: float, phase: str, code: str = "", reason: str = "") -> NodeEntry:
-    """The entry in another phase, from now on."""
+    """Return a copy of the entry that enters `phase` at `now`."""
     return msgspec.structs.replace(
         entry, phase=phase, reason_code=code, reason=reason, since=rfc3339(now), wait_seconds=0
     )
 
 
 def since(entry: NodeEntry) -> float:
-    """Seconds since the epoch; 0.0 where somebody wrote what is no time, so that it ends rather than hangs."""
+    """Return `entry.since` in seconds since the epoch. An invalid time gives 0.0, so the entry expires, not hangs."""
     return _moment(entry.since)
 
 
-@lru_cache(maxsize=1024)  # the entries of one write share theirs
+@lru_cache(maxsize=1024)  # the entries of one write share their timestamp
 def _moment(text: str) -> float:
     try:
         return from_rfc3339(text)
@@ -39,7 +39,7 @@ def _moment(text: str) -> float:
 
 
 def attempt_of(entry: NodeEntry, status: JobStatus) -> int:
-    """The attempt under which an entry is in flight or will be; KubeEdge writes none, so ours begin to count there."""
+    """Return the entry's attempt. KubeEdge writes none, so its entries get the attempt of the job's current retry."""
     return entry.attempt or status.observed_retry + 1
 
 
@@ -48,9 +48,10 @@ def entries_of(status: JobStatus) -> tuple[NodeEntry, ...]:
 
 
 class Budget:
-    """How many nodes may fail, in exact arithmetic.
+    """A job's failure budget, computed in exact arithmetic.
 
-    Once nodes were skipped because it was spent, it stays spent whatever late words say; only `retry` counts afresh.
+    Once nodes have been skipped because the budget was exceeded, it stays exceeded whatever late reports say. Only
+    `spec.retry` resets it.
     """
 
     def __init__(self, tolerate: str, entries: Sequence[NodeEntry]) -> None:
@@ -61,7 +62,7 @@ class Budget:
         self._cut = codes.BUDGET_EXCEEDED in [entry.reason_code for entry in entries]
 
     def count(self, entry: NodeEntry) -> None:
-        """One more entry was closed."""
+        """Count the entry if it has just become Failure or Unknown."""
         self.failed += entry.phase in (FAILURE, UNKNOWN)
 
     @property

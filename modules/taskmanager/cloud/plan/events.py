@@ -1,5 +1,8 @@
-"""The Events that tell a job's story: two for each node, and on the job a dozen lines however many nodes it has.
-And the log's lines about it: at most two for each attempt of a node."""
+"""Derive Events and log lines from a status change.
+
+Each node gets two Events, and the job gets about a dozen regardless of its size. The log gets at most two lines for
+each attempt of a node.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -25,13 +28,13 @@ from modules.taskmanager.cloud.plan.hold import HELD, hold_message, shows_hold
 from modules.taskmanager.cloud.plan.summary import some
 
 _EACH = 3
-"""So many failures are told one by one; then only each tenth of the job."""
+"""The number of failures that get an Event each. After that, there is one Event for each tenth of the job's nodes."""
 _CLOSED = (SUCCESSFUL, FAILURE, UNKNOWN, SKIPPED)
 _ENDED = (COMPLETED, FAILURE)
 
 
 def events(before: JobStatus, job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> tuple[RecordEvent, ...]:
-    """What is worth telling of a status that was just written; `job` is the object as answered. Its end comes last."""
+    """Return the Events for the write that changed `before` to `job.status`. The job's end follows its progress."""
     changed = tuple(_changed(before, job.status))
     head, progress = tuple(_head(before, job)), tuple(_progress(before, job, changed))
     told = (*progress, *head) if job.status.phase in _ENDED else (*head, *progress)
@@ -47,18 +50,18 @@ def _changed(before: JobStatus, after: JobStatus) -> Iterator[tuple[NodeEntry | 
 
 
 def _ends_anew(former: NodeEntry, entry: NodeEntry) -> bool:
-    """In the same phase, by a late word or in another attempt."""
+    """Return whether a finished entry got a new result in the same phase, from a late report or another attempt."""
     return entry.phase in _CLOSED and (former.reason_code, former.attempt) != (entry.reason_code, entry.attempt)
 
 
 def _was_judged(before: JobStatus, after: JobStatus) -> bool:
-    """This write is Init's, or its refusal: of a new job, or of a refused one that is tried again."""
+    """Return whether this write initialised or rejected the job, either a new job or an Invalid one that is retried."""
     retried = before.reason == codes.INVALID and after.observed_retry > before.observed_retry
     return retried or before.phase == NEW != after.phase
 
 
 def _was_held(before: JobStatus, after: JobStatus) -> bool:
-    """This write is the first to report the hold of an open job."""
+    """Return whether this write is the first to report the hold of an open job."""
     return shows_hold(after) and not shows_hold(before) and after.phase not in _ENDED
 
 
@@ -100,7 +103,7 @@ def _progress(
 
 
 class Line(Struct, frozen=True):
-    """One line of the log."""
+    """A log message with its structured fields."""
 
     text: str
     about: dict[str, object]
@@ -108,7 +111,7 @@ class Line(Struct, frozen=True):
 
 
 def log_lines(before: JobStatus, job: NodeUpgradeJob) -> Iterator[Line]:
-    """What an operator would act on, of a status that was just written."""
+    """Yield the log lines for the write that changed `before` to `job.status`."""
     status, name = job.status, job.metadata.name
     if _was_held(before, status):
         yield Line("job held", {"job": name, "reason": hold_message(job)}, warning=True)

@@ -42,7 +42,7 @@ def shows_hold(status: JobStatus) -> bool:
 
 
 def hold_message(job: NodeUpgradeJob) -> str:
-    """Say why the job is held and how to release it."""
+    """Return the message that explains why the job is held and how to release it."""
     return (
         f"held because it was more than {_MAX_AGE_HOURS} hours old when Beehive first saw it; "
         f"no node is cordoned or started. To release it, run: beehive job resume {job.metadata.name}"

@@ -1,4 +1,4 @@
-"""What the plan looks at, and what it says."""
+"""The planner's input and output types."""
 
 from collections.abc import Mapping, Sequence
 
@@ -10,49 +10,50 @@ from beehive.messages.tasks import TaskReport
 
 
 class Fleet(Struct, frozen=True):
-    """The sessions, as this leader knows them."""
+    """The nodes' sessions, as this leader knows them."""
 
     online: Mapping[str, bool] = {}
-    """Connected nodes; True: a real EdgeCore."""
+    """The connected nodes. The value is True for an upstream EdgeCore."""
     lost: Mapping[str, float] = {}
-    """When the session of a node ended that was seen to end, in seconds since the epoch."""
+    """By node, when this leader saw its session end, in seconds since the epoch."""
     open_since: float = 0.0
-    """Since when sessions could be seen by this leader; 0.0: not yet."""
+    """The time from which this leader could see sessions, or 0.0 if it cannot yet."""
     offline_after: float = 90.0
 
     def gone_since(self, node: str) -> float | None:
-        """Since when it has had no session, as far as this leader can know; None while it has one."""
+        """Return since when this leader has seen the node without a session, or None if the node is connected."""
         return None if node in self.online else max(self.open_since, self.lost.get(node, 0.0))
 
 
 class PendingUpdates(Struct, frozen=True):
-    """What is known and stands in no status yet."""
+    """What the controller knows beyond the stored statuses."""
 
     reports: Mapping[str, Mapping[str, tuple[TaskReport, ...]]] = {}
-    """Job uid -> node -> what it said, in any order."""
+    """The unwritten reports by job UID and node, in any order."""
     cordons: Mapping[str, str] = {}
-    """Node -> why its cordon is refused."""
+    """By node, why its cordon was rejected."""
     held_up: Mapping[str, str] = {}
-    """Marked node -> why its cordon does not stand yet; it is tried again."""
+    """By assigned node, why its cordon has failed so far. The cordon is still being retried."""
     cordoned_at: Mapping[str, float] = {}
-    """Marked node -> when this leader's cordon stood, in seconds since the epoch; infinite: it does not yet."""
+    """By assigned node, when this leader cordoned it, in seconds since the epoch, or infinity while that is pending."""
     free: frozenset[str] = frozenset()
-    """Nodes that were busy and said that they are free."""
+    """The nodes that were busy and have reported that they are free."""
     critical: frozenset[str] | None = frozenset()
-    """Nodes whose loss now would cost the etcd quorum; None: this leader has not heard yet which ones those are."""
+    """The nodes that etcd needs for its quorum, or None if this leader does not know them yet."""
     digests: Mapping[str, Mapping[str, str] | str] = {}
-    """Job uid -> what its registry answered: digests by architecture, or why there are none."""
+    """By job UID, the digests by architecture from its registry, or the reason why there are none."""
     unanswered: Mapping[str, tuple[JobStatus, ...]] = {}
-    """Job uid -> statuses whose writes were not answered: each may stand in the API server, or not."""
+    """By job UID, the statuses whose writes got no response. Each may or may not have been stored."""
     held: frozenset[str] = frozenset()
-    """Uids of jobs whose status may not be written now; their nodes are taken all the same."""
+    """The UIDs of the jobs whose status cannot be written now. They still claim their nodes."""
     stuck: frozenset[str] = frozenset()
-    """Uids of jobs that do not go on, because their plan fails or their status is refused: they come after all others,
-    so that nobody waits for what they would start."""
+    """The UIDs of the jobs that are quarantined or whose status is rejected. They are planned last, so that no other
+    job waits for the nodes that they would start.
+    """
 
 
 class Start(Struct, frozen=True):
-    """This node may be told to start: its mark stands in the API server."""
+    """A node that may be started, because its assignment is stored in the API server."""
 
     uid: str
     node: str
@@ -60,24 +61,24 @@ class Start(Struct, frozen=True):
 
 
 class Plan(Struct, frozen=True):
-    """What follows."""
+    """The result of planning all jobs."""
 
     statuses: Mapping[str, JobStatus]
-    """Job uid -> its new status; only where it differs from the one that stands."""
+    """The new status by job UID, for the jobs whose status changes."""
     start: tuple[Start, ...]
     look_again: float | None
-    """When time alone changes something, in seconds since the epoch; None: never."""
+    """When the plan next changes through time alone, in seconds since the epoch, or None if it never does."""
 
 
 class Holder(Struct, frozen=True):
-    """The job that has a node."""
+    """A job that claims a node."""
 
     uid: str
     name: str
 
 
 class PlanContext:
-    """What the planning of one job reads of the others, and what it leaves for those after it."""
+    """The input and the node claims that all jobs share during one planning pass."""
 
     def __init__(self, nodes: Mapping[str, Node], fleet: Fleet, news: PendingUpdates, now: float) -> None:
         self.nodes = nodes
@@ -85,19 +86,19 @@ class PlanContext:
         self.news = news
         self.now = now
         self.taken: dict[str, Holder] = {}
-        """Node -> the job for which it is in flight, as written, as may be written, or as just planned."""
+        """By node, the job that has it InProgress: in the stored status, in an unanswered write or in this plan."""
         self.wanted: dict[str, Holder] = {}
-        """Node -> the oldest job that would start it."""
+        """By node, the oldest job that is waiting to start it."""
         self.heard: dict[str, Sequence[NodeEntry]] = {}
-        """Uid of a job that is to be planned -> its entries with all that the nodes said."""
+        """By UID of each job to be planned, its entries with the pending reports merged in."""
         self.alarms: list[float] = []
 
     def taken_by_other(self, node: str, job: NodeUpgradeJob) -> str:
-        """Name of another job that has this node in flight."""
+        """Return the name of another job that has this node InProgress, or an empty string."""
         return _other(self.taken.get(node), job)
 
     def wanted_by_older(self, node: str, job: NodeUpgradeJob) -> str:
-        """Name of another job that has the first right to this node."""
+        """Return the name of an older job that is waiting to start this node, or an empty string."""
         return _other(self.wanted.get(node), job)
 
 

@@ -1,4 +1,4 @@
-"""What the nodes of a job said, folded into its entries: the first thing that is done with it in a look."""
+"""Merge a job's pending reports into its entries. This is the first step in planning the job."""
 
 from collections.abc import Mapping, Sequence
 from operator import attrgetter
@@ -16,7 +16,7 @@ _REVISION = attrgetter("revision")
 
 
 def heard(job: NodeUpgradeJob, said: Mapping[str, Sequence[TaskReport]], now: float) -> Sequence[NodeEntry]:
-    """Its entries with all that was said, by node; one that nothing changes is the same object."""
+    """Return the job's entries with each node's reports merged in. An unchanged entry is the same object."""
     old = entries_of(job.status)
     if not said:
         return old
@@ -25,7 +25,7 @@ def heard(job: NodeUpgradeJob, said: Mapping[str, Sequence[TaskReport]], now: fl
 
 def _told(entry: NodeEntry, said: Sequence[TaskReport], job: NodeUpgradeJob, now: float) -> NodeEntry:
     folded = entry
-    for report in sorted(said, key=_REVISION, reverse=True):  # a snapshot holds all before it, which then cost little
+    for report in sorted(said, key=_REVISION, reverse=True):  # newest first, which makes the older ones cheap
         folded = fold(folded, report, job)
     if folded == entry:
         return entry

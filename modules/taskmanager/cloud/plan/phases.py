@@ -1,11 +1,11 @@
-"""What a job's status becomes, by its phase. The table:
+"""Compute a job's next status according to its phase.
 
-| phase | what happens |
-|---|---|
-| (new) | judged again; invalid: Failure. digests of a registry are waited for. Then Init: all verdicts at once |
-| Init, InProgress | reports, retry, deadlines, stop (abort, budget), marks, stop again, end |
-| Completed, Failure | late words change entries and counters; `retry` opens it again, as new if it was Invalid |
-| | any other edit is observed, and changes nothing else |
+* A new job is validated, and fails if it is invalid. It waits for any digest lookup, and then enters Init with all its
+  nodes checked at once.
+* In Init and InProgress, the steps are: merge reports, apply a retry, expire deadlines, skip Pending nodes after an
+  abort or an exceeded failure budget, assign nodes, check for skipping again, and end the job if no entry is open.
+* In Completed and Failure, late reports still update the entries and counters. Raising `spec.retry` reopens the job,
+  as a new one if it was Invalid. Any other edit only updates the observed generation.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -46,7 +46,7 @@ Phase = Callable[[NodeUpgradeJob, PlanContext], JobStatus]
 
 
 def next_status(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
-    """What the status becomes now; equal to what stands when there is nothing to do."""
+    """Return the job's next status, which equals the stored one if there is nothing to do."""
     return _new(job, scene) if begins(job) else PHASES[job.status.phase](job, scene)
 
 
@@ -82,7 +82,7 @@ def _new(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
 
 
 def registry_to_ask(job: NodeUpgradeJob) -> RegistryAPI | None:
-    """Of a job that begins and is sound, and names a registry in place of digests: a pin must not turn into no pin."""
+    """Return the registry to query, if a valid new job names one instead of digests. Such a job never runs unpinned."""
     pins = job.spec.image_digest_gatter
     if not begins(job) or pins is None or pins.by_architecture():
         return None
@@ -90,7 +90,7 @@ def registry_to_ask(job: NodeUpgradeJob) -> RegistryAPI | None:
 
 
 def begins(job: NodeUpgradeJob) -> bool:
-    """No node was chosen yet: it is new, or it was refused, which may have passed, and is tried again."""
+    """Return whether the job has yet to select its nodes: it is new, or it was Invalid and is being retried."""
     return job.status.phase == NEW or (job.status.reason == codes.INVALID and is_retried(job))
 
 
@@ -121,7 +121,9 @@ def _open(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
 
 
 def _on_hold(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
-    """Entries are not taken over and do not time out. An abort closes all open ones, since we started none of them."""
+    """Plan a held job. Its entries are not adopted and do not time out. An abort skips all open ones at once, since
+    Beehive started none of them.
+    """
     entries = list(scene.heard[job.metadata.uid])
     if job.spec.abort:
         why = codes.explain(SKIPPED, codes.ABORTED, job.spec.version)
@@ -131,16 +133,16 @@ def _on_hold(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
 
 
 def _held_up(entries: Sequence[NodeEntry], scene: PlanContext) -> list[Note]:
-    """Who is marked, and waits for its cordon."""
+    """Return a note for each assigned node that is waiting for a failing cordon."""
     why = scene.news.held_up
     untold = (one.node_name for one in entries if one.phase == IN_PROGRESS and not one.revision)
     return [Note(node, f"not cordoned, so not started: {why[node]}") for node in untold if node in why] if why else []
 
 
 def _adopt(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
-    """Take over what another controller left in the middle: KubeEdge writes no attempt and no time (product.md 3.2).
+    """Adopt the open entries left by KubeEdge's controller, which writes no attempt and no timestamp.
 
-    The node has its whole time from now on, and is told under an attempt of ours when that is written.
+    Each node gets its full timeout from now, and is dispatched under the new attempt once that is stored.
     """
     for index, entry in enumerate(entries):
         if entry.phase in OPEN and not entry.attempt:
@@ -153,7 +155,7 @@ def is_retried(job: NodeUpgradeJob) -> bool:
 
 
 def _try_again(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
-    """Who stood in flight is not meant, whatever it has said since (product.md 3.1)."""
+    """Apply a retry to the entries. Leave those stored as InProgress alone, whatever their nodes reported since."""
     for index, (entry, stood) in enumerate(zip(entries, entries_of(job.status), strict=True)):
         if stood.phase == IN_PROGRESS:
             continue
@@ -167,7 +169,7 @@ def _try_again(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> Non
 
 
 def _settle(entries: list[NodeEntry], scene: PlanContext) -> None:
-    """A node that is no longer critical waits for nothing but its turn."""
+    """Clear QuorumAtRisk from the nodes that etcd no longer needs for its quorum."""
     critical = scene.news.critical
     if critical is None:
         return
@@ -177,7 +179,7 @@ def _settle(entries: list[NodeEntry], scene: PlanContext) -> None:
 
 
 def _stop(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
-    """After `abort`, and while the budget is spent, no entry is or becomes Pending."""
+    """Skip all Pending entries if the job is aborted or its failure budget is exceeded."""
     if job.spec.abort:
         code = codes.ABORTED
     elif Budget(job.spec.failure_tolerate, entries).exceeded:
@@ -190,7 +192,7 @@ def _stop(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
 
 
 def _headed(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note], now: float) -> JobStatus:
-    """The head that follows from the entries."""
+    """Derive the job's phase, reason, waiting message and conditions from its entries."""
     phase, reason = _end(job, entries_of(status))
     ended = phase != IN_PROGRESS
     status = _replace(
@@ -232,9 +234,10 @@ def _ended(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
 
 
 def _observed(job: NodeUpgradeJob, status: JobStatus, now: float) -> JobStatus:
-    """The end stands, whatever was edited since, but `kubectl wait` believes no condition of an older generation.
+    """Update an ended job's observed generation, because `kubectl wait` ignores conditions of older generations.
 
-    Where none was ever observed another controller ended the job, or its definition drops what we would write.
+    The result of the job does not change. A status without a generation is left alone: either another controller ended
+    the job, or the installed CRD would drop the field.
     """
     if not 0 < status.observed_generation < job.metadata.generation:
         return status

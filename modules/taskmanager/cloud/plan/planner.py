@@ -1,4 +1,4 @@
-"""One look at all jobs: the older first, each leaving to the others what it took."""
+"""Plan all jobs, oldest first, so that a newer job sees which nodes the older ones have claimed."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import product
@@ -15,9 +15,9 @@ from modules.taskmanager.cloud.plan.phases import begins, next_status
 def plan(
     jobs: Mapping[str, NodeUpgradeJob], nodes: Mapping[str, Node], online: Fleet, news: PendingUpdates, now: float
 ) -> Plan:
-    """What follows from all that is known; `jobs` are the objects as they stand, by uid.
+    """Plan all jobs in one call. `jobs` holds the stored objects by UID.
 
-    Raises whatever a job trips; who wants the others to go on takes the steps of a `Planner` one by one.
+    An exception in any job propagates. To isolate jobs from each other, run the steps of a `Planner` one by one.
     """
     one = Planner(jobs, nodes, online, news, now)
     for step, job in one.steps():
@@ -26,7 +26,7 @@ def plan(
 
 
 class Planner:
-    """A look in progress: each of `steps`, then `result`."""
+    """One planning pass. Run each of its `steps`, then call `result`."""
 
     def __init__(
         self,
@@ -43,21 +43,21 @@ class Planner:
         self._start: list[Start] = []
 
     def steps(self) -> Iterator[tuple[Callable[[NodeUpgradeJob], None], NodeUpgradeJob]]:
-        """What is to be done, and with which job. All have claimed their nodes before the first is planned."""
+        """Return (step, job) pairs in the order to run them. All jobs claim their nodes before the first is planned."""
         return product((self._hold, self._want, self._hear, self._take, self._note_starts), self._order)
 
     def result(self) -> Plan:
-        """What the steps came to."""
+        """Return the plan that the steps produced."""
         return Plan(self._statuses, tuple(self._start), min(self._scene.alarms, default=None))
 
     def _hear(self, job: NodeUpgradeJob) -> None:
-        """Fold in what its nodes said, unless it may not be written now or is being deleted."""
+        """Merge the job's pending reports, unless the job cannot be written now or is being deleted."""
         uid = job.metadata.uid
         if uid not in self._news.held and not job.metadata.deletion_timestamp:
             self._scene.heard[uid] = heard(job, self._news.reports.get(uid, {}), self._scene.now)
 
     def _take(self, job: NodeUpgradeJob) -> None:
-        """Plan this one, if it was heard: its write acknowledges every word."""
+        """Compute the job's next status if its reports were merged, since the write acknowledges all of them."""
         uid = job.metadata.uid
         if uid not in self._scene.heard:
             return
@@ -66,27 +66,27 @@ class Planner:
             self._statuses[uid] = status
 
     def _hold(self, job: NodeUpgradeJob) -> None:
-        """What this job has in flight, surely or perhaps.
+        """Claim the nodes that the job has, or may have, InProgress.
 
-        Nothing once our finalizer is off: then we are done with it, however long others keep it.
+        A deleted job claims nothing once Beehive's finalizer is removed, however long other finalizers keep it.
         """
         if not job.metadata.deletion_timestamp or FINALIZER in (job.metadata.finalizers or ()):
             _claim(self._scene.taken, self._nodes_in(IN_PROGRESS, job), job)
 
     def _want(self, job: NodeUpgradeJob) -> None:
-        """What it would start; before its Init, what it would select."""
+        """Register the job's interest in its Pending nodes or, before Init, in the nodes that it would select."""
         if not (job.spec.suspend or job.spec.abort or job.metadata.deletion_timestamp):
             names = selected(job.spec, self._scene.nodes) if begins(job) else self._nodes_in(PENDING, job)
             _claim(self._scene.wanted, names, job)
 
     def _nodes_in(self, phase: str, job: NodeUpgradeJob) -> list[str]:
-        """By the status that stands, and by those that may."""
+        """Return the nodes in this phase, according to the stored status or any unanswered write."""
         statuses = (job.status, *self._news.unanswered.get(job.metadata.uid, ()))
         still_open = (status for status in statuses if status.phase not in (COMPLETED, FAILURE))
         return [entry.node_name for status in still_open for entry in entries_of(status) if entry.phase == phase]
 
     def _note_starts(self, job: NodeUpgradeJob) -> None:
-        """Marks that stand, unless they are taken back now or may have been taken back already."""
+        """Collect the stored assignments, except those that this plan or an unanswered write withdraws."""
         uid = job.metadata.uid
         if job.spec.abort or job.metadata.deletion_timestamp or job.status.phase != IN_PROGRESS:
             return
@@ -100,18 +100,18 @@ class Planner:
             if entry.phase != IN_PROGRESS
         }
         for entry in entries_of(job.status):
-            ours = entry.attempt > 0  # else the mark is another controller's, and is taken over first
+            ours = entry.attempt > 0  # otherwise another controller assigned it, and it must be adopted first
             if entry.phase == IN_PROGRESS and ours and (entry.node_name, entry.attempt) not in closed:
                 self._start.append(Start(uid, entry.node_name, entry.attempt))
 
 
 def _claim(holders: dict[str, Holder], names: Iterable[str], job: NodeUpgradeJob) -> None:
-    """These nodes are the job's, where no job before it has them."""
+    """Claim for the job each of these nodes that no earlier job has claimed."""
     holder = Holder(job.metadata.uid, job.metadata.name)
     for name in names:
         holders.setdefault(name, holder)
 
 
 def age(job: NodeUpgradeJob) -> tuple[str, str]:
-    """The older of two jobs sorts first: creationTimestamp, then uid (product.md 3.4.3)."""
+    """Return the sort key that puts older jobs first: creationTimestamp, then UID."""
     return job.metadata.creation_timestamp or "", job.metadata.uid

@@ -1,14 +1,15 @@
-"""How often a job's status may be written: a few at once, then one each so often (product.md 3.4.4)."""
+"""The rate limit on a job's status writes, which allows a short burst and then one write per period."""
 
 _DUTY = 10
-"""A job keeps the API server busy for at most one part in so many of the time, as far as `_LONGEST` lets it."""
+"""The period is this multiple of the write latency, up to `_LONGEST`, to limit one job's load on the API server."""
 _LONGEST = 10.0
-"""Seconds in which a token is earned at the latest, unless a write takes longer: only a write shows that a slow spell
-is over."""
+"""The longest period in seconds, unless a write itself takes longer. Only another write can show that the API server
+has recovered.
+"""
 
 
 class Bucket:
-    """Tokens of one job. All times in seconds on one monotonic clock."""
+    """One job's token bucket. All times are seconds on the same monotonic clock."""
 
     def __init__(self, burst: int, period: float, now: float) -> None:
         self._burst = float(max(1, burst))
@@ -18,7 +19,7 @@ class Bucket:
         self._at = now
 
     def take(self, now: float) -> bool:
-        """Take a token if there is one."""
+        """Take a token, and return whether one was available."""
         self._refill(now)
         if self._tokens < 1.0 - 1e-6:
             return False
@@ -26,12 +27,12 @@ class Bucket:
         return True
 
     def next_at(self, now: float) -> float:
-        """When there is a token (again)."""
+        """Return the time at which a token is next available."""
         self._refill(now)
         return now + max(0.0, 1.0 - self._tokens) * self._period
 
     def wrote(self, took: float) -> None:
-        """The last write took this long: the slower the server, the rarer the writes."""
+        """Adapt the period to the latency of the last write, so that a slow API server gets fewer writes."""
         self._period = max(self._shortest, took, min(_LONGEST, _DUTY * took))
 
     def _refill(self, now: float) -> None:

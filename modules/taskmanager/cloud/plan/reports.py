@@ -1,11 +1,13 @@
-"""What a node's report changes in its entry. Pure; commutative and idempotent by (attempt, revision).
+"""Merge a node's report into its entry. The merge is pure, and commutative and idempotent by (attempt, revision).
 
-A report is a snapshot, so the entry becomes what the newest one says; a final word beats every word that is not, for
-nothing can come after it. An entry that is closed is changed by a final word of its own attempt only: always when it
-was closed without the node's word, and by a later revision when the node itself had closed it.
-A last word is judged before it counts: its code is one that a node may say, and who says that it is at the job's
-version names that version (promise 9: a node speaks for itself, and cannot make another version count as ours).
-`since` is not touched: it is when the change is written, which the plan knows.
+A report is a full snapshot, so the newest one determines the entry, and a final report overrides any that is not final.
+Only a final report of the same attempt changes a finished entry. It always does if the controller ended the entry, and
+needs a higher revision if the node did.
+
+A final report is validated first, so that a node cannot make another version count as a success. Its reason code must
+be one that nodes may use, and a claim to run the job's version must name that version.
+
+The merge leaves `since` unchanged. The planner sets it to the time of the write.
 """
 
 from functools import lru_cache
@@ -32,7 +34,7 @@ from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 
 LEGACY_ATTEMPT = -1
-"""A real EdgeCore knows no attempts: its report counts for the entry in flight (product.md 4)."""
+"""The attempt in reports from an upstream EdgeCore, which has no attempts. They apply to the InProgress entry."""
 _ACTIONS = (CHECK, WAITING_CONFIRMATION, BACK_UP, UPGRADE, ROLL_BACK)
 _MOST_RESULTS = 16
 _LONGEST_TIME = 40
@@ -42,7 +44,7 @@ _replace = msgspec.structs.replace
 
 
 def fold(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
-    """The entry of this job with the report folded in; the same object when the report changes nothing."""
+    """Return the entry with the report merged in, or the same object if the report is ignored."""
     wanted = job.spec.version
     if report.attempt == LEGACY_ATTEMPT:
         return _fold_legacy(entry, report, wanted) if _later_than_dispatch(entry, report, job) else entry
@@ -57,24 +59,24 @@ def fold(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry
 
 
 def is_free(report: TaskReport) -> bool:
-    """A node that was busy says that it may be told to start."""
+    """Return whether the report says that a previously busy node can now be started."""
     return not (report.final or report.code or report.action or report.results)
 
 
 def flow_of(results: tuple[ActionResult, ...]) -> tuple[ActionResult, ...]:
-    """The results as they can be stored: known actions, True or False, one line, a real time."""
+    """Sanitise results for storage: known actions only, a True or False status, a one-line reason and a valid time."""
     return tuple(_clean(one) for one in results[:_MOST_RESULTS] if one.action in _ACTIONS)
 
 
 def _clean(one: ActionResult) -> ActionResult:
     status = "True" if one.status == "True" else "False"
-    time = _time(one.time) if len(one.time) <= _LONGEST_TIME else ""  # judged here: the cache keeps what it is given
+    time = _time(one.time) if len(one.time) <= _LONGEST_TIME else ""  # limits the size of the cache keys
     return ActionResult(action=one.action, status=status, reason=codes.sentence(one.reason), time=time)
 
 
 @lru_cache(maxsize=4096)
 def _time(text: str) -> str:
-    """In whole seconds, or empty; the nodes of a wave say the same ones."""
+    """Normalise a timestamp to whole seconds, or to "" if invalid. Nodes of one batch report the same timestamps."""
     try:
         return rfc3339(from_rfc3339(text))
     except (ValueError, OverflowError, OSError):
@@ -101,7 +103,7 @@ def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...]
 
 
 def _judged(report: TaskReport, wanted: str) -> tuple[str, str]:
-    """Code and sentence of a last word, as far as it is believed."""
+    """Validate a final report, and return the reason code and message to store."""
     code, own = report.code, f"; it says: {report.reason}" if report.reason else ""
     if not codes.is_final(code):
         return codes.UNEXPLAINED, f"ended with {codes.quoted(code)}, which is no code that a node may give{own}"
@@ -113,8 +115,11 @@ def _judged(report: TaskReport, wanted: str) -> tuple[str, str]:
 
 
 def _is_there(report: TaskReport, wanted: str) -> bool:
-    """Does it name the job's version? A real EdgeCore that was not restarted names none (spec/kubeedge.md 7.3), nor
-    does a node that ended before it looked."""
+    """Return whether the report is consistent with the job's version.
+
+    Two kinds of report may name no version: that of an upstream EdgeCore that was not restarted, and AlreadyAtVersion
+    from a node that stopped before reading its version.
+    """
     if not report.to_version:
         return report.attempt == LEGACY_ATTEMPT or report.code == codes.ALREADY_AT_VERSION
     return image_tag(agent_version(report.to_version)) == image_tag(wanted)
@@ -139,11 +144,11 @@ def _wait(seconds: float) -> int:
     return int(min(seconds, _LONGEST_WAIT)) if seconds > 0 else 0
 
 
-# ---- a real EdgeCore ---------------------------------------------------------------------------------------------
+# ---- upstream EdgeCore ----------------------------------------------------------------------------------------------
 
 
 def _fold_legacy(entry: NodeEntry, report: TaskReport, wanted: str) -> NodeEntry:
-    """Each of its reports tells one action; they are gathered in the order of the flow (spec/kubeedge.md 4.5)."""
+    """Merge a report from an upstream EdgeCore. Each covers one action, so the results are collected in flow order."""
     if entry.phase not in (IN_PROGRESS, UNKNOWN):
         return entry
     known = {one.action: one for one in entry.action_flow or ()}
@@ -165,7 +170,7 @@ def _later_than_dispatch(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJ
 
 
 def _dispatched(entry: NodeEntry, job: NodeUpgradeJob) -> float:
-    """When, as near as the status still tells: `since` moves on with each word, and at the deadline."""
+    """Estimate when the node was dispatched. `since` is not enough, as each report and the timeout advance it."""
     if entry.revision:
         checked = next((one.time for one in entry.action_flow or () if one.action == CHECK), "")
         return min(from_rfc3339(checked or job.status.start_time or ""), from_rfc3339(entry.since))

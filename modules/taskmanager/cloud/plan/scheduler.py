@@ -1,4 +1,4 @@
-"""Which nodes are started next: the older job first, as many as there are slots, while the budget lasts."""
+"""Choose the nodes to start next, within the job's concurrency and failure budget. Older jobs have priority."""
 
 import msgspec
 
@@ -21,23 +21,24 @@ from modules.taskmanager.cloud.plan.model import Holder, PlanContext
 from modules.taskmanager.cloud.plan.summary import Note
 
 BUSY_PAUSE = 30.0
-"""A busy node that does not say that it is free is asked again after this many seconds."""
+"""Seconds after which a busy node is tried again if it has not reported that it is free."""
 _LARGE_WAVE, _AHEAD = 500, 8
 
 
 def head_start(spec: NodeUpgradeJobSpec, status: JobStatus) -> int:
-    """How many are marked ahead of the others after this status; 0: all at once.
+    """Return how many nodes to assign ahead of the rest after this status, or 0 to assign all at once.
 
-    Of a large first wave an eighth: that write is answered sooner, and their cordons take as long as the next write.
+    An eighth of a large first batch goes ahead. The smaller write returns sooner, and those nodes are cordoned while
+    the next write is in progress.
     """
     wave = min(spec.concurrency, status.pending)
     return wave // _AHEAD if status.phase == INIT and wave > _LARGE_WAVE else 0
 
 
 def mark(job: NodeUpgradeJob, entries: list[NodeEntry], scene: PlanContext) -> list[Note]:
-    """Give the free slots away; what waits although there is a slot for it comes back as notes.
+    """Assign Pending nodes to the free slots. Return a note for each node that must wait despite a free slot.
 
-    Each mark stands under the budget as it is at that moment: a verdict made here counts before the next mark.
+    The failure budget is checked before each assignment, so a node that fails its checks here counts at once.
     """
     notes: list[Note] = []
     slots = (head_start(job.spec, job.status) or job.spec.concurrency) - in_flight(entries)
@@ -59,7 +60,7 @@ def mark(job: NodeUpgradeJob, entries: list[NodeEntry], scene: PlanContext) -> l
 
 
 def _judge(job: NodeUpgradeJob, entry: NodeEntry, scene: PlanContext) -> tuple[NodeEntry, str]:
-    """The entry after its turn, and why it still waits."""
+    """Run the checks for one Pending node. Return its updated entry and, if it must wait, the reason."""
     name = entry.node_name
     if other := scene.taken_by_other(name, job):
         return entry, f"in flight for job {other}"
@@ -87,7 +88,7 @@ def _judge(job: NodeUpgradeJob, entry: NodeEntry, scene: PlanContext) -> tuple[N
 
 
 def _set_back(job: NodeUpgradeJob, entry: NodeEntry, scene: PlanContext) -> str:
-    """Why a node that was set back is not marked again yet; a node that cannot be reached cannot answer either."""
+    """Return why a requeued node must still wait, or "". An offline node does not wait, since it cannot report."""
     pause, text = 0.0, ""
     if entry.reason_code == codes.BUSY and entry.node_name not in scene.news.free:
         pause, text = BUSY_PAUSE, entry.reason or "busy with another attempt"
@@ -101,8 +102,11 @@ def _set_back(job: NodeUpgradeJob, entry: NodeEntry, scene: PlanContext) -> str:
 
 
 def _etcd_in_flight(name: str, scene: PlanContext) -> str:
-    """Another etcd node that is in flight, where this is one too: the verdict about critical nodes is as old as a pass,
-    and two members of which each may go may not go together (product.md 7)."""
+    """Return another InProgress etcd node if this node is an etcd node too, and "" otherwise.
+
+    The set of critical nodes can be one probe cycle old, and two members that can each be spared may not be spared
+    together.
+    """
     if not is_etcd(scene.nodes[name]):
         return ""
     others = (other for other in scene.taken if other != name and other in scene.nodes)

@@ -1,6 +1,6 @@
-"""No entry ever passes its share of the object, so that 5,000 of them stay under 1 MiB (product.md 3.2).
+"""Limit each entry to its share of the job object, so that a job with 5,000 nodes stays under 1 MiB.
 
-There is no pass that shortens later: what stands in an entry when it is written fits, whatever the others become.
+Each entry is cut to fit when it is written, however the others may grow, so no later pass has to shrink the status.
 """
 
 from collections.abc import Sequence
@@ -14,23 +14,23 @@ from beehive.api.version import same
 from beehive.text import shortened
 
 _LARGE = 500
-"""Jobs with more nodes keep the flow of those only that failed or were silent."""
+"""A job with more nodes than this keeps the action flow only for its Failure and Unknown entries."""
 _replace = msgspec.structs.replace
 
 
 def share_of(job: NodeUpgradeJob, total: int) -> int:
-    """Bytes that each entry may have."""
+    """Return the number of bytes that each entry may use."""
     return (LARGEST_OBJECT - RESERVE - beside(job.spec, job.metadata)) // max(1, total)
 
 
 def all_fitted(entries: Sequence[NodeEntry], old: Sequence[NodeEntry], job: NodeUpgradeJob) -> list[NodeEntry]:
-    """Each within its share; one that stands in the same place of `old` is so already."""
+    """Cut each entry to its share. An entry that is the same object as in `old` fits already."""
     total, share = len(entries), share_of(job, len(entries))
     return [entry if entry is was else fitted(entry, job, total, share) for entry, was in zip_longest(entries, old)]
 
 
 def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> NodeEntry:
-    """The entry without what is too much: the flow first, the version where it is the job's, then the sentence."""
+    """Cut an entry to its share. Drop the action flow first, then a version equal to the job's, then the message."""
     if total > _LARGE and entry.phase not in (FAILURE, UNKNOWN) and (entry.action_flow or entry.reason):
         entry = _replace(entry, action_flow=None, reason="" if entry.phase == SUCCESSFUL else entry.reason)
     if size(entry) <= share:
@@ -43,7 +43,7 @@ def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> Nod
 
 
 def size(entry: NodeEntry) -> int:
-    """Bytes of an entry as it is stored, with the numbers that the schema shows always and a comma."""
+    """Return an entry's stored size in bytes, including a comma and the zeros that the schema fills in."""
     zeros = (not entry.revision) * len(',"revision":0') + (not entry.attempt) * len(',"attempt":0')
     return weight(entry) + zeros + 1
 

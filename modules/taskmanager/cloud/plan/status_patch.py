@@ -1,4 +1,4 @@
-"""From one status to the next as a JSON Patch: few bytes for few changes, one replace for many (product.md 3.4.4)."""
+"""Build the JSON Patch between two statuses. It replaces single entries, or the whole list if many changed."""
 
 from typing import Any
 
@@ -9,15 +9,14 @@ from beehive.messages.kubernetes import PatchOperation
 
 Patch = tuple[PatchOperation, ...]
 _BULK = 3
-"""One entry in so many changed: the whole list is replaced."""
+"""The whole list is replaced if at least one in this many entries changed."""
 
 
 def status_patch(before: JobStatus, after: JobStatus) -> Patch:
-    """What makes `after` of `before`; empty when they are equal.
+    """Return the patch that turns `before` into `after`. It is empty if they are equal.
 
-    `before` must be what stands in the API server: the patch replaces only what is there, and relies on the guards on
-    uid and resourceVersion that are put in front of it. The zeros that an entry always shows (product.md 3.2) are left
-    to the defaults of the definition.
+    `before` must be the stored status. The patch replaces entries by index, and relies on the UID and resourceVersion
+    tests that the informer prepends. Zero values in an entry are left to the CRD's defaults.
     """
     if before == after:
         return ()
@@ -27,9 +26,12 @@ def status_patch(before: JobStatus, after: JobStatus) -> Patch:
 
 
 def _unobserved(before: JobStatus) -> Patch:
-    """A status without a generation is another controller's, or was read under a definition that lacks the field: then
-    more may stand than was read, under the same resourceVersion, and nothing may follow from the rest. Where none
-    stands, the API server reads it as the definition's default, 0."""
+    """Return a test that the stored status has no observed generation, if the cached one has none.
+
+    Such a status is another controller's, or was read under a CRD that lacks the field. In the second case, the stored
+    status may hold more than was read at the same resourceVersion, and the patch must fail. If the field is really
+    absent, the API server reads it as the CRD's default of 0.
+    """
     if before.observed_generation:
         return ()
     return (PatchOperation(op="test", path="/status/observedGeneration", value=0),)

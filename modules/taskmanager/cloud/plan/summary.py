@@ -1,4 +1,4 @@
-"""The head of a status: counters, what it waits for, conditions. All of it follows from the entries."""
+"""Derive a status's summary fields from its entries: the counters, the waiting message and the conditions."""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
@@ -34,20 +34,20 @@ from modules.taskmanager.cloud.plan.hold import HELD, hold_message, is_on_hold
 
 T = TypeVar("T")
 _NAMED = 3
-"""So many nodes are named in a sentence; the rest are counted."""
+"""The number of nodes that a message names. The rest are only counted."""
 _LONGEST = 512
 ACCEPTED, PROGRESSING, COMPLETE, FAILED, SUSPENDED = "Accepted", "Progressing", "Complete", "Failed", "Suspended"
 
 
 class Note(Struct, frozen=True):
-    """A node that waits although there is a slot for it."""
+    """The reason why a node is waiting although a slot is available for it."""
 
     node: str
     why: str
 
 
 def counted(status: JobStatus, entries: Sequence[NodeEntry]) -> JobStatus:
-    """The status with its entries, and the counters that follow from them."""
+    """Return the status with these entries and their counters."""
     count = Counter(entry.phase for entry in entries)
     open_ = sum(count[phase] for phase in OPEN)
     return msgspec.structs.replace(
@@ -65,7 +65,7 @@ def counted(status: JobStatus, entries: Sequence[NodeEntry]) -> JobStatus:
 
 
 def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[Note]) -> str:
-    """One sentence: what an open job waits for; a note about a node that was closed since says nothing."""
+    """Describe in one line what an open job is waiting for. Ignore notes about nodes that have since finished."""
     if is_on_hold(job):
         return hold_message(job)
     parts = []
@@ -88,7 +88,7 @@ def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[N
 
 
 def step_of(entry: NodeEntry) -> str:
-    """The action that a node in flight is in, as far as its results tell."""
+    """Infer an InProgress node's current action from its results."""
     if entry.reason_code == codes.WAITING:
         return WAITING_CONFIRMATION
     last = (entry.action_flow or (None,))[-1]
@@ -103,7 +103,7 @@ _NEXT = {CHECK: BACK_UP, WAITING_CONFIRMATION: BACK_UP, BACK_UP: UPGRADE}
 
 
 def some(items: Sequence[T], name: Callable[[T], str] = str) -> str:
-    """The names of the first few, and how many more."""
+    """Join the names of the first few items, and count the rest."""
     shown = ", ".join(map(name, items[:_NAMED]))
     return shown if len(items) <= _NAMED else f"{shown} and {len(items) - _NAMED} more"
 
@@ -112,9 +112,9 @@ def some(items: Sequence[T], name: Callable[[T], str] = str) -> str:
 
 
 def conditions(job: NodeUpgradeJob, status: JobStatus, now: float) -> tuple[Condition, ...]:
-    """The conditions of a status whose counters, phase and reason stand; all speak of the spec as it is now.
+    """Return the conditions for a status whose counters, phase and reason are set, all at the current generation.
 
-    The verdict of `Accepted` is Init's and stays: what it judged cannot be edited.
+    `Accepted` keeps its value from Init, because the fields that it validated are immutable.
     """
     said = tuple(
         msgspec.structs.replace(one, observed_generation=job.metadata.generation) if one.type == ACCEPTED else one
@@ -128,7 +128,7 @@ def conditions(job: NodeUpgradeJob, status: JobStatus, now: float) -> tuple[Cond
 
 
 def accepted(job: NodeUpgradeJob, status: JobStatus, problems: Sequence[str], now: float) -> tuple[Condition, ...]:
-    """The condition that says whether the job can be carried out at all."""
+    """Return the conditions with `Accepted` set, which says whether the job is valid."""
     reason = codes.INVALID if problems else "Valid"
     closed = status.total - status.pending
     message = "; ".join(problems) or f"{codes.nodes(status.total)} selected, {closed} of them closed without a start"
