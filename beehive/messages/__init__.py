@@ -1,4 +1,4 @@
-"""The vocabulary: what modules say to each other, one file per topic; data only.
+"""The message types that modules exchange on the bus, with one file per topic. They hold data and no behaviour.
 
-The docstring of each message says who says it, when, and what to do if it is lost.
+The docstring of each message says which module sends it, when, and what happens if it is lost.
 """

@@ -1,4 +1,4 @@
-"""Topic `attempts`, owned by taskmanager (edge): what this node works on, for who asks on the host."""
+"""Topic `attempts`, owned by the edge task manager: the node's current upgrade attempt, for local queries."""
 
 from msgspec import Struct
 
@@ -6,7 +6,7 @@ from beehive.message import Request
 
 
 class InHand(Struct, frozen=True, gc=False, omit_defaults=True):
-    """The attempt that this node works on."""
+    """The attempt that the node is running."""
 
     job: str
     uid: str
@@ -14,23 +14,23 @@ class InHand(Struct, frozen=True, gc=False, omit_defaults=True):
     version: str
     step: str
     begun: bool = True
-    """False while it stands before `Upgrade` and asks the cloud for leave."""
+    """False while the attempt waits before `Upgrade` for the cloud to renew its lease."""
     from_version: str = ""
     reason: str = ""
-    """What is to be said of it, as a sentence; mostly nothing."""
+    """A message about the attempt's state. It is usually empty."""
     owner_left: float = 0.0
-    """Seconds that its owner still has, while it waits for a word."""
+    """Seconds left for the host administrator to confirm, while the attempt waits for a confirmation."""
 
 
 class Attempts(Struct, frozen=True, gc=False, omit_defaults=True):
-    """What this node remembers."""
+    """A summary of the attempts in the node's journal."""
 
     in_hand: InHand | None = None
     unacknowledged: int = 0
-    """Last words that the cloud has not acknowledged."""
+    """The number of reports on finished or refused attempts that the cloud has not acknowledged."""
     fault: str = ""
-    """What was wrong with the journal."""
+    """Why the journal could not be read, if it could not."""
 
 
 class ListAttempts(Request[Attempts], frozen=True, kw_only=True, gc=False, tag="attempts.list-attempts"):
-    """control, for `beehive edge status`."""
+    """A request from control for the node's attempts, for `beehive edge status`."""

@@ -1,15 +1,16 @@
-"""Topic `etcd`, owned by etcdmanager: whether members may go."""
+"""Topic `etcd`, owned by etcdmanager: which nodes etcd needs for its quorum."""
 
 from beehive.message import Event
 
 
 class MembershipJudged(Event, frozen=True, kw_only=True, gc=False, tag="etcd.membership-judged"):
-    """etcdmanager, after each pass, of which the first comes with the Lease; without endpoints, at each renewal.
+    """Published by etcdmanager after each probe cycle, the first of which runs when the Lease is acquired.
 
-    If lost: it is said again. Who has not heard it since this process leads starts no upgrade of an etcd member.
+    With no etcd endpoints configured, it is published at each Lease renewal. If it is lost, the next one replaces it.
+    The controller starts no upgrade of an etcd member until it has received one in the current leader term.
     """
 
     critical_nodes: tuple[str, ...]
-    """Names of Nodes whose loss now would cost the quorum: no upgrade may begin there."""
+    """The Nodes whose loss would currently break the quorum. No upgrade may begin on them."""
     reason: str = ""
-    """Why, as a sentence."""
+    """A message that explains the result."""

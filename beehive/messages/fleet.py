@@ -1,4 +1,4 @@
-"""Topic `fleet`, owned by cloudhub: the nodes that are connected, and what they say."""
+"""Topic `fleet`, owned by cloudhub: the connected nodes and the messages exchanged with them."""
 
 from msgspec import Struct
 
@@ -7,72 +7,77 @@ from beehive.messages.tasks import Downstream, Upstream
 
 
 class NodeOnline(Event, frozen=True, kw_only=True, gc=False, tag="fleet.node-online"):
-    """cloudhub, when a node's session began. If lost: ask ListOnline."""
+    """Published by cloudhub when a node's session starts. If it is lost, request ListOnline."""
 
     node: str
     epoch: int
-    """Grows with every session of that node: the end of an older session means nothing."""
+    """A number that increases with each of the node's sessions, so that the end of an older one can be ignored."""
     legacy: bool = False
-    """A real EdgeCore: it is told `Check` once per attempt and nothing else (product.md 4)."""
+    """Whether the node is an upstream EdgeCore, which is sent one `Check` per attempt and nothing else."""
 
 
 class NodeOffline(Event, frozen=True, kw_only=True, gc=False, tag="fleet.node-offline"):
-    """cloudhub, when the newest session of a node ended. If lost: ask ListOnline."""
+    """Published by cloudhub when a node's newest session ends. If it is lost, request ListOnline."""
 
     node: str
     epoch: int
 
 
 class Tell(Command, frozen=True, kw_only=True, gc=False, tag="fleet.tell"):
-    """taskmanager: say this to a node. If lost, or the node has no session: the next look says it again."""
+    """A message from taskmanager for cloudhub to send to a node.
+
+    If it is lost or the node has no session, a later reconcile sends it again.
+    """
 
     node: str
     body: Downstream
     answers: str = ""
-    """Id of the node's message that this answers (its `parent_msg_id`)."""
+    """The ID of the node's message that this one responds to. It is sent as `parent_msg_id`."""
 
 
 class Answer(Command, frozen=True, kw_only=True, gc=False, tag="fleet.answer"):
-    """taskmanager: what came of a report that arrived by POST. If lost: the POST ends with 503 after 10 s."""
+    """Sent by taskmanager with the outcome of a POSTed report. If it is lost, the POST gets a 503 after 10 s."""
 
     ticket: int
     outcome: str
-    """`seen`, `unknown` or `not-yet`."""
+    """One of `seen`, `unknown` and `not-yet`."""
 
 
 class Heard(Command, frozen=True, kw_only=True, gc=False, tag="fleet.heard"):
-    """cloudhub to taskmanager: a node said this. A command, so that a full inbox stops the socket and nothing is lost.
+    """A message from a node, which cloudhub passes to taskmanager.
 
-    `node` is what the node's certificate says, whatever the message says.
+    It is a command, so that a full inbox pauses reading from the socket and nothing is lost. `node` comes from the
+    node's certificate, regardless of what the message claims.
     """
 
     node: str
     epoch: int
     body: Upstream
     message_id: str = ""
-    """To be named in the acknowledgement."""
+    """The ID that the acknowledgement must refer to."""
     ticket: int = 0
-    """Not 0 when it came by POST and somebody waits for `Answer`."""
+    """Nonzero if the message came by HTTP POST and the request is waiting for an `Answer`."""
 
 
 class Session(Struct, frozen=True, gc=False):
-    """A connected node."""
+    """The session of a connected node."""
 
     node: str
     epoch: int
     since: float
-    """Seconds since the epoch."""
+    """When the session started, in seconds since the epoch."""
     legacy: bool = False
 
 
 class Online(Struct, frozen=True, gc=False):
-    """All sessions now."""
+    """All current sessions."""
 
     sessions: tuple[Session, ...]
     open_since: float
-    """When this hub opened for this leadership (seconds since the epoch); 0.0 while it is closed. A node can be called
-    offline at the earliest `offlineAfter` later (product.md 3.1)."""
+    """When the hub opened in this leader term, in seconds since the epoch, or 0.0 while it is closed. No node counts as
+    offline until `offlineAfter` later.
+    """
 
 
 class ListOnline(Request[Online], frozen=True, kw_only=True, gc=False, tag="fleet.list-online"):
-    """taskmanager, after a start, a restart or Lagged."""
+    """A request from taskmanager for all sessions, after a start, a restart or missed events."""

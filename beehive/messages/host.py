@@ -1,4 +1,4 @@
-"""Topic `host`, owned by upgrader: what is done on this host, and what can be found out about it."""
+"""Topic `host`, owned by upgrader: the upgrade steps that run on this host, and queries about its state."""
 
 from msgspec import Struct
 
@@ -7,19 +7,24 @@ from beehive.messages.tasks import TaskSpec
 
 
 class RunStep(Command, frozen=True, kw_only=True, gc=False, tag="host.run-step"):
-    """taskmanager (edge), after it saved that the step begins. Idempotent. If lost: `resume` says it again."""
+    """Sent by the edge task manager to run a step, once it has saved that the step begins.
+
+    The command is idempotent. If it is lost, recovery after the restart sends it again.
+    """
 
     job: str
     uid: str
     attempt: int
     step: str
-    """`Check`, `WaitingConfirmation`, `BackUp`, `Upgrade` or `RollBack`."""
+    """One of `Check`, `WaitingConfirmation`, `BackUp`, `Upgrade` and `RollBack`."""
     spec: TaskSpec
 
 
 class WatchStep(Command, frozen=True, kw_only=True, gc=False, tag="host.watch-step"):
-    """taskmanager (edge), after a restart: the step's unit still runs; say StepDone when it ends. If lost:
-    `resume` says it again."""
+    """Sent by the edge task manager after a restart if the step's unit is still running.
+
+    The upgrader publishes StepDone when the unit ends. If the command is lost, the next recovery sends it again.
+    """
 
     job: str
     uid: str
@@ -29,29 +34,34 @@ class WatchStep(Command, frozen=True, kw_only=True, gc=False, tag="host.watch-st
 
 
 class StopStep(Command, frozen=True, kw_only=True, gc=False, tag="host.stop-step"):
-    """taskmanager (edge), when the cloud cancelled: end a Check, a wait or a BackUp; nothing happens in Upgrade.
-    If lost: the step ends by itself, and the record says that it was cancelled."""
+    """Sent by the edge task manager after a cancel, to stop Check, WaitingConfirmation or BackUp.
+
+    It has no effect on Upgrade. If it is lost, the step runs to its end, and the journal still records the cancel.
+    """
 
     uid: str
     attempt: int
 
 
 class StepDone(Event, frozen=True, kw_only=True, gc=False, tag="host.step-done"):
-    """upgrader, when a step ended. If lost: `Inspect` finds it out."""
+    """Published by upgrader when a step has ended. If it is lost, `Inspect` finds the result."""
 
     uid: str
     attempt: int
     step: str
     ok: bool
     code: str = ""
-    """CamelCase when it did not go well (`CheckFailed`, `RolledBack`, `AlreadyAtVersion`, …), else empty."""
+    """A CamelCase reason code such as `CheckFailed`, `RolledBack` or `AlreadyAtVersion`. It is empty on success."""
     reason: str = ""
     from_version: str = ""
     to_version: str = ""
 
 
 class OwnerSaid(Event, frozen=True, kw_only=True, gc=False, tag="host.owner-said"):
-    """upgrader, when the node's owner confirmed or rejected on the host. If lost: the owner says it again."""
+    """Published by upgrader when the host administrator confirms or rejects an upgrade.
+
+    If it is lost, the administrator repeats the command.
+    """
 
     uid: str
     attempt: int
@@ -60,7 +70,7 @@ class OwnerSaid(Event, frozen=True, kw_only=True, gc=False, tag="host.owner-said
 
 
 class Verdict(Struct, frozen=True, gc=False, omit_defaults=True):
-    """What the tool's own record says of an attempt."""
+    """The result of an attempt according to keadm's record."""
 
     step: str
     ok: bool
@@ -71,109 +81,110 @@ class Verdict(Struct, frozen=True, gc=False, omit_defaults=True):
 
 
 class Evidence(Struct, frozen=True, gc=False):
-    """What can be found out about one attempt on this host, whatever anybody remembers."""
+    """The observed state of the host for one attempt, independent of the task manager's journal."""
 
     installed: str
-    """Version that the target's executable answers; empty when it does not answer."""
+    """The version that the installed binary reports, or an empty string if it reports none."""
     healthy: bool
-    """The target's service is active, with that version running."""
+    """Whether the target's service is active and running that version."""
     complete: bool
-    """The executable on disk is the complete old or the complete new one."""
+    """Whether the binary on disk is a complete copy of either the old or the new version."""
     unit_runs: bool
-    """The tool of this attempt still runs."""
+    """Whether keadm is still running for this attempt."""
     verdict: Verdict | None = None
-    """The tool's own record of this attempt, when it reached one."""
+    """The result that keadm recorded for this attempt, if any."""
     undecided: bool = False
-    """The tool took this attempt up and has not spoken: what runs now has not proved itself."""
+    """Whether keadm started this attempt but recorded no result, so the running version is unverified."""
     busy_with: str = ""
-    """Who else holds this host, as a phrase; empty when nobody does."""
+    """A description of any other operation that holds the host. It is empty if there is none."""
 
 
 class Inspect(Request[Evidence], frozen=True, kw_only=True, gc=False, tag="host.inspect"):
-    """taskmanager (edge), before it resumes an attempt."""
+    """A request from the edge task manager for the host's state, before it resumes an attempt."""
 
     uid: str
     attempt: int
     version: str
-    """The version that the attempt wants."""
+    """The attempt's target version."""
 
 
 class Waiting(Struct, frozen=True, kw_only=True, gc=False):
-    """An upgrade that waits for this host's owner."""
+    """An upgrade that is waiting for the host administrator's confirmation."""
 
     job: str
     uid: str
     attempt: int
     version: str
     since: float
-    """Seconds since the epoch."""
+    """When the wait began, in seconds since the epoch."""
 
 
 class Ended(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
-    """The last attempt that the tool ended on this host."""
+    """The last attempt that keadm finished on this host."""
 
     job: str = ""
-    """Empty: a person asked for it."""
+    """The job's name. It is empty if a person ran keadm directly."""
     event: str
-    """`Upgrade` or `Rollback`: what was asked for."""
+    """The requested operation: `Upgrade` or `Rollback`."""
     from_version: str
     to_version: str
     result: str
-    """`upgrade_success`, `upgrade_failed_rollback_success`, `upgrade_failed_rollback_failed`; of a rollback that was
-    asked for `rollback_success` or `rollback_failed`."""
+    """For an upgrade, `upgrade_success`, `upgrade_failed_rollback_success` or `upgrade_failed_rollback_failed`. For a
+    requested rollback, `rollback_success` or `rollback_failed`.
+    """
     reason: str = ""
     at: float = 0.0
-    """When it ended, in seconds since the epoch."""
+    """When the attempt ended, in seconds since the epoch."""
     seconds: float = 0.0
-    """How long it took."""
+    """How long the attempt took."""
 
 
 class HostState(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
-    """What is on this host now."""
+    """The current state of the host."""
 
     service: str
     active: bool = False
     pid: int = 0
     version: str = ""
-    """What the installed program answers; empty when it does not answer."""
+    """The version that the installed binary reports, or an empty string if it reports none."""
     digest: str = ""
     waiting: Waiting | None = None
     holder: str = ""
-    """Who holds this host, as a phrase."""
+    """A description of the operation that holds the host, if any."""
     last: Ended | None = None
 
 
 class LookAtHost(Request[HostState], frozen=True, kw_only=True, gc=False, tag="host.look-at-host"):
-    """control, for `beehive edge status`."""
+    """A request from control for the host's state, for `beehive edge status`."""
 
 
 class LogLines(Struct, frozen=True, gc=False):
-    """What programs of this host wrote last."""
+    """The most recent log lines of the programs on this host."""
 
     lines: tuple[str, ...]
 
 
 class ReadLogs(Request[LogLines], frozen=True, kw_only=True, gc=False, tag="host.read-logs"):
-    """control, for `beehive edge logs`."""
+    """A request from control for recent log lines, for `beehive edge logs`."""
 
     lines: int
 
 
 class Decided(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
-    """What became of the owner's word."""
+    """The outcome of the host administrator's confirmation or rejection."""
 
     job: str = ""
     version: str = ""
     confirmed: bool = False
-    """What stands now: the first word stays."""
+    """The decision in effect. The first decision is final."""
     problem: str = ""
-    """Why nothing became of it, as a sentence; else empty."""
+    """Why the request had no effect, or an empty string if it succeeded."""
 
 
 class OwnerDecides(Request[Decided], frozen=True, kw_only=True, gc=False, tag="host.owner-decides"):
-    """control, when the owner of this host has said yes or no. Written down before it is answered."""
+    """A request from control with the host administrator's decision, which is saved before the response is sent."""
 
     confirmed: bool
     job: str = ""
-    """The job that is meant; empty: whichever waits."""
+    """The name of the job. If it is empty, the decision applies to whichever job is waiting."""
     reason: str = ""

@@ -1,4 +1,4 @@
-"""Topic `images`, owned by digests: what an image is, as its registry says."""
+"""Topic `images`, owned by digests: looking up an image's digests in its registry."""
 
 from typing import TypeAlias
 
@@ -8,31 +8,31 @@ from beehive.message import Request
 
 
 class Digests(Struct, frozen=True, gc=False):
-    """The registry's answer, checked."""
+    """The validated digests that a registry returned."""
 
     by_architecture: dict[str, str]
-    """Architecture as a job's pins name it (`amd64`, `arm/v7`) to `sha256:…` of the index, or of the only manifest."""
+    """The `sha256:…` digest of the index, or of the only manifest, by architecture (`amd64`, `arm/v7`)."""
 
 
 class NoDigests(Struct, frozen=True, gc=False):
-    """There is none that one may believe."""
+    """The result of a lookup that produced no trustworthy digest."""
 
     reason: str
-    """A sentence; it never holds the token."""
+    """The error message. It never contains the token."""
     may_pass: bool = False
-    """Asking again later may help."""
+    """Whether the error is transient, so that a retry may succeed."""
 
 
 DigestsAnswer: TypeAlias = Digests | NoDigests
 
 
 class LookUpDigests(Request[DigestsAnswer], frozen=True, kw_only=True, gc=False, tag="images.look-up-digests"):
-    """taskmanager, before a job starts that gives a registry and no digests (product.md 3.1)."""
+    """A request from taskmanager before it starts a job that names a registry but no digests."""
 
     host: str
-    """The registry, `host[:port]`."""
+    """The registry, as `host[:port]`."""
     token: str
-    """Bearer token for it, and for nobody else."""
+    """The bearer token, which must be sent only to this registry."""
     image: str
-    """As in the job; which registry it names does not count here."""
+    """The job's image. Any registry host in it is ignored."""
     version: str

@@ -1,4 +1,4 @@
-"""Topic `objects`, owned by the informer: what is true in the API server, and changes to it."""
+"""Topic `objects`, owned by the informer: watch events, lists and writes of Kubernetes objects."""
 
 from typing import Any, TypeAlias
 
@@ -11,111 +11,115 @@ from beehive.message import Command, Event, Request
 
 
 class JobChanged(Event, frozen=True, kw_only=True, gc=False, tag="objects.job-changed"):
-    """The informer, when a job is new or differs from what it last said. If lost: ask ListJobs."""
+    """Published by the informer when a job is new or has changed. If it is lost, request ListJobs."""
 
     job: NodeUpgradeJob
 
 
 class JobGone(Event, frozen=True, kw_only=True, gc=False, tag="objects.job-gone"):
-    """The informer, when a job is no longer there. If lost: ask ListJobs."""
+    """Published by the informer when a job was deleted. If it is lost, request ListJobs."""
 
     name: str
     uid: str
 
 
 class NodeChanged(Event, frozen=True, kw_only=True, gc=False, tag="objects.node-changed"):
-    """The informer, when something that rules look at changed on a Node (no heartbeats). If lost: ask ListNodes."""
+    """Published by the informer when a Node changes, except for heartbeats and fields that Beehive does not use.
+
+    If it is lost, request ListNodes.
+    """
 
     node: Node
 
 
 class NodeGone(Event, frozen=True, kw_only=True, gc=False, tag="objects.node-gone"):
-    """The informer, when a Node object was deleted. If lost: ask ListNodes."""
+    """Published by the informer when a Node was deleted. If it is lost, request ListNodes."""
 
     name: str
     uid: str
 
 
 class StoreSetBack(Event, frozen=True, kw_only=True, gc=False, tag="objects.store-set-back"):
-    """The informer, when a list of jobs or Nodes is older than what it knew: etcd was restored from a backup.
+    """Published by the informer when a list of jobs or Nodes is older than its cache, so etcd was restored.
 
-    Resource versions from before mean nothing any more: ask ListJobs and ListNodes. If lost: writes are answered Stale.
+    Earlier resource versions are now meaningless, so subscribers must request ListJobs and ListNodes. If the event is
+    lost, their writes return Stale.
     """
 
 
 class SecretChanged(Event, frozen=True, kw_only=True, gc=False, tag="objects.secret-changed"):
-    """The informer, when one of our own Secrets changed (tokens, revocations). If lost: ask GetSecret."""
+    """Published by the informer when a Beehive Secret (tokens, revocations) changes. If lost, request GetSecret."""
 
     name: str
 
 
 class LeadershipChanged(Event, frozen=True, kw_only=True, gc=False, tag="objects.leadership-changed"):
-    """The informer, at each start, renewal and end of this process's leadership.
+    """Published by the informer when this process acquires, renews or loses the leader lease.
 
-    `until` is the end of the grant on the monotonic clock of the event loop (`loop.time()`), 0.0 when there is none.
-    Checked synchronously by who acts; if lost, the grant simply runs out.
+    `until` is the end of the lease on the event loop's monotonic clock (`loop.time()`), or 0.0 without a lease. Modules
+    check it synchronously before they act, so if the event is lost, the lease simply expires.
     """
 
     until: float
 
 
 class RecordEvent(Command, frozen=True, kw_only=True, gc=False, tag="objects.record-event"):
-    """Anybody: a Kubernetes Event on an object. If lost: nothing but a line of the story is missing."""
+    """Sent by any module to record a Kubernetes Event on an object. If it is lost, only that Event is missing."""
 
     kind: str
-    """`Node` or `NodeUpgradeJob`."""
+    """Either `Node` or `NodeUpgradeJob`."""
     name: str
     uid: str
     warning: bool = False
     reason: str
-    """CamelCase."""
+    """The Event's reason, in CamelCase."""
     note: str
-    """The sentence; at most 1 kB is kept."""
+    """The Event's message. At most 1 kB is kept."""
 
 
-# ---- answers -----------------------------------------------------------------------------------------------------
+# ---- responses ------------------------------------------------------------------------------------------------------
 
 
 class Jobs(Struct, frozen=True, gc=False):
-    """All jobs, as last seen."""
+    """All jobs in the informer's cache."""
 
     items: tuple[NodeUpgradeJob, ...]
 
 
 class Nodes(Struct, frozen=True, gc=False):
-    """All Nodes, as last seen."""
+    """All Nodes in the informer's cache."""
 
     items: tuple[Node, ...]
 
 
 class Patched(Struct, frozen=True, gc=False, tag="patched"):
-    """It stands in the API server; `object` is it as answered: a NodeUpgradeJob, a Node, or None for other kinds."""
+    """A successful write. `object` is the NodeUpgradeJob or Node that the server returned, or None for other kinds."""
 
     object: NodeUpgradeJob | Node | None = None
     took: float = 0.0
-    """Seconds that the server took, without what was waited before it was asked (again); 0.0: not measured."""
+    """The server's latency in seconds, without time spent queued or in backoff. It is 0.0 if not measured."""
 
 
 class Stale(Struct, frozen=True, gc=False, tag="stale"):
-    """The object changed meanwhile (409, or the uid test failed): it was read again; `object` is what is true now."""
+    """A write conflict (a 409 or a failed UID test). `object` is the current version, which was read again."""
 
     object: NodeUpgradeJob | Node | None = None
 
 
 class Missing(Struct, frozen=True, gc=False, tag="missing"):
-    """There is no such object (any more), or one of another uid stands under its name."""
+    """A write to an object that does not exist, or whose name now belongs to an object with another UID."""
 
 
 class Denied(Struct, frozen=True, gc=False, tag="denied"):
-    """The API server refuses this write for good (413, 422 that names a field): never repeat it unchanged."""
+    """A write that the API server rejected, such as with 413 or a field's 422. Repeat it only if `may_pass`."""
 
     reason: str
     may_pass: bool = False
-    """Not for good: rights may be given, a webhook or a policy may relent, so it may be tried again later."""
+    """Whether the rejection may be transient, as when permissions, a webhook or a policy can change."""
 
 
 class Away(Struct, frozen=True, gc=False, tag="away"):
-    """The API server did not answer, or we do not lead: whether it was written is unknown. Try later."""
+    """A request that got no response, or that was made without the lease. Its outcome is unknown; retry later."""
 
     reason: str
 
@@ -135,17 +139,20 @@ class PatchOperation(Struct, frozen=True, gc=False, omit_defaults=True):
 
 
 class ListJobs(Request[Jobs], frozen=True, kw_only=True, gc=False, tag="objects.list-jobs"):
-    """Anybody, after a start, a restart or Lagged. `fresh`: read anew from the API server first (a new leader)."""
+    """A request for all jobs, after a start, a restart or missed events.
+
+    `fresh` makes the informer list them from the API server first, which a new leader needs.
+    """
 
     fresh: bool = False
 
 
 class ListNodes(Request[Nodes], frozen=True, kw_only=True, gc=False, tag="objects.list-nodes"):
-    """Anybody, after a start, a restart or Lagged."""
+    """A request for all Nodes, after a start, a restart or missed events."""
 
 
 class PatchJobStatus(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.patch-job-status"):
-    """taskmanager: change a job's status. The informer puts the guards on uid and resourceVersion in front."""
+    """A request from taskmanager to patch a job's status. The informer prepends tests of UID and resourceVersion."""
 
     name: str
     uid: str
@@ -154,7 +161,7 @@ class PatchJobStatus(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, 
 
 
 class PatchJob(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.patch-job"):
-    """taskmanager: change a job's metadata (finalizer). Guarded like PatchJobStatus."""
+    """A request from taskmanager to patch a job's finalizer or hold, with the same tests as PatchJobStatus."""
 
     name: str
     uid: str
@@ -163,7 +170,10 @@ class PatchJob(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="o
 
 
 class PatchNode(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.patch-node"):
-    """taskmanager: cordon, uncordon, history. Guarded like PatchJobStatus; Missing means: nothing to do any more."""
+    """A request from taskmanager to cordon or uncordon a Node or to update its history annotation.
+
+    The informer prepends tests of UID and resourceVersion. The response Missing means that nothing is left to do.
+    """
 
     name: str
     uid: str
@@ -172,35 +182,38 @@ class PatchNode(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="
 
 
 class PatchNodeCondition(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.patch-node-condition"):
-    """etcdmanager: write this one condition of a Node, as a strategic-merge patch of `/status`."""
+    """A request from etcdmanager to write one Node condition, as a strategic merge patch of `/status`."""
 
     name: str
     condition: NodeCondition
 
 
 class PatchObject(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.patch-object"):
-    """Anybody: merge-patch an object of ours that no rule reads (webhook caBundle, ConfigMap, own pod's label)."""
+    """A request to merge-patch an uncached object: the webhook's caBundle, a ConfigMap or this Pod's label."""
 
     path: str
-    """Path in the API, such as `/api/v1/namespaces/kubeedge/pods/beehive-0`."""
+    """The API path, such as `/api/v1/namespaces/kubeedge/pods/beehive-0`."""
     patch: dict[str, Any]
 
 
 class Secret(Struct, frozen=True, gc=False):
-    """A Secret's data, decoded; `resource_version` is empty where there is none yet."""
+    """A Secret's decoded data. `resource_version` is empty if the Secret does not exist yet."""
 
     data: dict[str, bytes]
     resource_version: str
 
 
 class GetSecret(Request[Secret | Away], frozen=True, kw_only=True, gc=False, tag="objects.get-secret"):
-    """cloudhub, admission: read one of our Secrets, in our own namespace."""
+    """A request from cloudhub or admission to read a Secret in Beehive's namespace."""
 
     name: str
 
 
 class PutSecret(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.put-secret"):
-    """cloudhub, admission: compare and swap. `resource_version` as read; empty creates. Stale: read again."""
+    """A request from cloudhub or admission to compare and swap a Secret.
+
+    `resource_version` is the version that was read, or empty to create the Secret. On Stale, read the Secret again.
+    """
 
     name: str
     data: dict[str, bytes]

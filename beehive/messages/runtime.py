@@ -1,4 +1,4 @@
-"""Topic `runtime`, owned by the kernel: anybody may subscribe, nobody else can say it."""
+"""Topic `runtime`, owned by the core. Any module may subscribe, but only the core publishes these events."""
 
 from beehive.message import Draining, Lagged, ModuleFailed
 

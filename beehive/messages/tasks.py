@@ -1,6 +1,6 @@
-"""Topic `tasks`: what crosses the wire between the cloud's and a node's task manager.
+"""Topic `tasks`: the messages that the cloud's task manager and a node's task manager exchange over the network.
 
-On the edge these travel the bus as commands; in the cloud they are bodies inside `Heard` and `Tell`.
+On the edge they travel on the bus as commands. In the cloud they are the bodies of `Heard` and `Tell`.
 """
 
 from typing import TypeAlias
@@ -12,12 +12,12 @@ from beehive.message import Command
 
 
 class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
-    """What one node must know of a job; never the node list, a registry's host or its token (spec/kubeedge.md S12)."""
+    """The part of a job's spec that one node needs. It never includes the node list or a registry's host or token."""
 
     version: str
     image: str
     digests: dict[str, str] | None = None
-    """Pins by architecture (`amd64`, `arm64`, …)."""
+    """The required image digests by architecture (`amd64`, `arm64` and so on)."""
     check_items: tuple[str, ...] = ()
     require_confirmation: bool = False
     allow_downgrade: bool = False
@@ -26,10 +26,11 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
 
 
 class StartTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.start-task"):
-    """The cloud, once the node's mark stands in the API server, and again by a new leader or as the answer to Hello.
+    """Sent by the cloud to start an attempt, once the node's assignment is stored in the API server.
 
-    Idempotent by (uid, attempt). If lost: it is said again at the next look, or the deadline ends the attempt.
-    From a real CloudCore the uid is the id of its message and the attempt is -1 (`beehive.messages.wire`).
+    A new leader sends it again, and it is also the positive response to Hello. It is idempotent by (uid, attempt). If
+    it is lost, a later reconcile sends it again or the deadline ends the attempt. For a task from an upstream
+    CloudCore, `uid` is the message's ID and `attempt` is -1.
     """
 
     job: str
@@ -37,11 +38,14 @@ class StartTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.start-t
     attempt: int
     spec: TaskSpec
     lease_seconds: float
-    """How long from receipt the node may begin `Upgrade` without asking again (product.md 3.4.7)."""
+    """For how long after receipt the node may begin `Upgrade` without requesting a new lease."""
 
 
 class CancelTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.cancel-task"):
-    """The cloud: stop unless `Upgrade` has begun. If lost: the lease runs out, or the next Hello is answered so."""
+    """Sent by the cloud to stop an attempt unless `Upgrade` has begun.
+
+    If it is lost, the lease expires and the node's next Hello gets a CancelTask in response.
+    """
 
     job: str
     uid: str
@@ -50,7 +54,10 @@ class CancelTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.cancel
 
 
 class SendSnapshot(Command, frozen=True, kw_only=True, gc=False, tag="tasks.send-snapshot"):
-    """The cloud: say again what you know of this attempt. If lost: it is said again at the next look."""
+    """A command from the cloud to repeat an attempt's current report. If it is lost, nothing changes.
+
+    The current cloud never sends it, but agents still handle it.
+    """
 
     job: str
     uid: str
@@ -58,48 +65,52 @@ class SendSnapshot(Command, frozen=True, kw_only=True, gc=False, tag="tasks.send
 
 
 class ReportSeen(Command, frozen=True, kw_only=True, gc=False, tag="tasks.report-seen"):
-    """The cloud, when a report stands in the API server (or concerns nobody any more). If lost: the edge repeats."""
+    """Sent by the cloud when a report is stored or no longer relevant. If it is lost, the node repeats the report."""
 
     job: str
     uid: str
     attempt: int
     revision: int
     lease_seconds: float = 0.0
-    """Renews the lease; 0 leaves it."""
+    """The renewed lease in seconds. 0 leaves the lease unchanged."""
 
 
 class TaskReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.task-report"):
-    """A node: everything it knows of one attempt, after each step and after each reconnection, until `ReportSeen`.
+    """A node's full snapshot of one attempt, sent after each step and each reconnect until `ReportSeen` arrives.
 
-    It is a snapshot, not news: a later revision says all that an earlier one said. If lost: it is said again.
-    From a real EdgeCore, which knows neither uid nor attempt, it is about one action: uid "", attempt -1, revision 0.
+    A later revision contains everything in an earlier one. If a report is lost, it is sent again. A report from an
+    upstream EdgeCore covers only one action, and has uid "", attempt -1 and revision 0.
     """
 
     job: str
     uid: str
     attempt: int
     revision: int
-    """Grows with every change; starts at 1."""
+    """A number that starts at 1 and increases with every change."""
     action: str
-    """The action that it is in, or that ended last."""
+    """The current action, or the one that ended last."""
     results: tuple[ActionResult, ...] = ()
-    """Actions that ended, in order."""
+    """The results of the finished actions, in order."""
     final: bool = False
-    """Nothing more will come of this attempt."""
+    """Whether the attempt has ended."""
     code: str = ""
-    """When final: `` for success, else `AlreadyAtVersion`, `CheckFailed`, `Rejected`, `RolledBack`, … (product.md 3.2);
-    otherwise empty, `WaitingConfirmation`, or `Busy`."""
+    """The reason code. In a final report it is empty for success, or a code such as `AlreadyAtVersion`, `CheckFailed`
+    or `RolledBack` (see docs/reasons.md). Otherwise it is empty, `WaitingConfirmation` or `Busy`.
+    """
     reason: str = ""
-    """The sentence."""
+    """A human-readable message."""
     from_version: str = ""
     to_version: str = ""
-    """What runs now, as far as it is known."""
+    """The version that is running now, as far as it is known."""
     wait_seconds: float = 0.0
-    """With `WaitingConfirmation`: how long the node itself will wait for its owner."""
+    """With `WaitingConfirmation`, how long the node will wait for the host administrator."""
 
 
 class Hello(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hello"):
-    """A node whose lease ended asks whether it may begin; the answer is StartTask or CancelTask. If lost: repeated."""
+    """Sent by a node whose lease has expired, to ask whether it may begin the upgrade.
+
+    The cloud responds with StartTask or CancelTask. If it is lost, the node repeats it.
+    """
 
     job: str
     uid: str

@@ -1,4 +1,4 @@
-"""Topic `uplink`, owned by edgehub: the link to the cloud."""
+"""Topic `uplink`, owned by edgehub: the connection to the cloud."""
 
 from msgspec import Struct
 
@@ -7,45 +7,48 @@ from beehive.messages.tasks import Upstream
 
 
 class CloudReached(Event, frozen=True, kw_only=True, gc=False, tag="uplink.cloud-reached"):
-    """edgehub, when a session with the cloud began. If lost: ask LinkState."""
+    """Published by edgehub when a session with the cloud starts. If it is lost, request LinkState."""
 
     url: str
 
 
 class CloudLost(Event, frozen=True, kw_only=True, gc=False, tag="uplink.cloud-lost"):
-    """edgehub, when the session ended; `reason` is a sentence. If lost: ask LinkState."""
+    """Published by edgehub when the session ends, with a message in `reason`. If it is lost, request LinkState."""
 
     reason: str
 
 
 class Say(Command, frozen=True, kw_only=True, gc=False, tag="uplink.say"):
-    """taskmanager (edge): say this to the cloud. edgehub keeps the newest snapshot of each (uid, attempt) on disk and
-    repeats it after each reconnection until `ReportSeen`; a `Hello` is not kept. The memory of the last 20 acknowledged
-    results, by which a repeated StartTask is answered, is taskmanager's. If lost: the record says it again."""
+    """A message from the edge task manager for edgehub to send to the cloud.
+
+    edgehub keeps the newest report of each (uid, attempt) on disk, and resends it after each reconnect until
+    `ReportSeen` arrives. It does not keep a `Hello`. The task manager itself keeps the last 20 results, to respond to a
+    repeated StartTask. If this command is lost, the task manager sends it again from its journal.
+    """
 
     body: Upstream
 
 
 class Link(Struct, frozen=True, gc=False):
-    """The state of the link."""
+    """The state of the connection to the cloud."""
 
     connected: bool
     since: float
-    """Seconds since the epoch."""
+    """When the connection entered this state, in seconds since the epoch."""
     url: str
     waiting: int
-    """Reports that were not yet acknowledged."""
+    """The number of unacknowledged reports."""
     trouble: str = ""
-    """Why it is not connected, as a sentence."""
+    """Why the node is not connected."""
     node: str = ""
-    """Who this host is in the cluster; empty: it has not joined."""
+    """The host's node name. It is empty if the host has not joined the cluster."""
     certificate_ends: float = 0.0
-    """Until when its certificate is good, in seconds since the epoch; 0: nobody knows."""
+    """When the node's certificate expires, in seconds since the epoch, or 0 if that is unknown."""
     joined: float = 0.0
-    """When it joined with a token, in seconds since the epoch; 0: nobody wrote it down."""
+    """When the node joined with a token, in seconds since the epoch, or 0 if that was not recorded."""
     latency: float = 0.0
-    """Seconds until the cloud answered the last ping; 0: it has not yet."""
+    """The round-trip time of the last ping in seconds, or 0 before the first pong."""
 
 
 class LinkState(Request[Link], frozen=True, kw_only=True, gc=False, tag="uplink.link-state"):
-    """taskmanager (edge), after a start, a restart or Lagged; control, for `beehive edge status`."""
+    """A request for the connection's state, after a start or missed events, or for `beehive edge status`."""

@@ -1,24 +1,25 @@
-"""The wire: KubeEdge's message JSON <-> typed messages. Pure.
+"""The wire codec: pure conversion between KubeEdge's message JSON and typed messages.
 
-One websocket text frame is one JSON object (spec/kubeedge.md 4.4, 4.5, 5.3): `header`, `route`, `content`, in the order
-and with the escapes of Go's encoder, and a newline. Between our own ends one more top-level key, `beehive`, holds the
-whole typed message; Go ignores it, and `content` stays exactly what a KubeEdge peer expects. So a field that is added
-to a message in `tasks.py` needs a default, or an older end refuses the newer one's frames.
+Each websocket text frame is one JSON object with `header`, `route` and `content`, followed by a newline. Key order and
+escapes match Go's encoder. Between Beehive peers, an extra top-level key, `beehive`, holds the whole typed message.
+KubeEdge ignores that key, and `content` is exactly what it expects. A field that is added to a message in `tasks.py`
+needs a default, or a newer peer rejects an older peer's frames.
 
-| Typed message | operation | content | `beehive` |
+| Typed message | operation | content | `beehive` key |
 |---|---|---|---|
-| StartTask | `Check` | the job's spec in KubeEdge's keys, image never empty, no node list, host or token | yes |
-| TaskReport | `UpdateNodeActionStatus` | KubeEdge's five keys, from the action that ended last | yes |
-| ReportSeen | `response`, `parent_msg_id` | `"OK"` | yes |
-| CancelTask SendSnapshot Hello | their own names | null; never to a peer without `Beehive-Protocol: 1` | yes |
-| none: the hubs' own | `CaChanged` | the digest of the cloud's new CA; never to such a peer either | no |
+| StartTask | `Check` | the spec with KubeEdge's keys; always an image, never a node list, host or token | yes |
+| TaskReport | `UpdateNodeActionStatus` | KubeEdge's five keys, for the action that ended last | yes |
+| ReportSeen | `response`, with `parent_msg_id` | `"OK"` | yes |
+| CancelTask, SendSnapshot, Hello | the type's name | null; sent only to peers with `Beehive-Protocol: 1` | yes |
+| none (handled by the hubs) | `CaChanged` | the digest of the cloud's new CA; also only to such peers | no |
 
-Without the key (a **legacy** peer) a report is a TaskReport with uid `""`, attempt -1 and revision 0; a task is a
-StartTask whose uid is its message's id, attempt -1, with a lease that does not end. `is_legacy` tells.
+An upstream KubeEdge peer, called "legacy" in the code, sends no `beehive` key. Its report decodes to a TaskReport with
+uid `""`, attempt -1 and revision 0. Its task decodes to a StartTask with the message's ID as uid, attempt -1 and a
+lease that never expires. `is_legacy` recognises both.
 
-What cannot be used: reading raises `Refused` with a sentence for what is not JSON, larger than 1 MiB, or one of our own
-operations in the wrong shape; every other operation is an `Other`, never an error. What then happens to the connection
-is for the hubs to say (`modules/cloudhub/connection.py`, `modules/edgehub/session.py`).
+Decoding raises `RejectedError` for a frame that is not JSON, is larger than 1 MiB, or is a malformed message of the
+table above. Any other operation decodes to `Other` and is never an error. The hubs decide what then happens to the
+connection (`modules/cloudhub/connection.py`, `modules/edgehub/session.py`).
 """
 
 from beehive.messages.wire.decode import FromCloud, FromEdge, ca_in, from_cloud, from_edge, is_legacy

@@ -1,4 +1,4 @@
-"""Frames -> typed messages. Everything here raises RejectedError and nothing else, whatever the bytes are."""
+"""Decode frames into typed messages. Whatever the input, the only exception raised is RejectedError."""
 
 import math
 import re
@@ -42,7 +42,7 @@ MOST_RESULTS = 64
 
 
 class Own(Struct, frozen=True, gc=False):
-    """A report of one of our own edges, in one pass of the decoder; KubeEdge's content beside it is not looked at."""
+    """A report frame from a Beehive agent, decoded in one pass. The KubeEdge `content` is skipped."""
 
     header: Header
     route: Route
@@ -50,10 +50,10 @@ class Own(Struct, frozen=True, gc=False):
 
 
 def from_edge(data: bytes, sender: str = "") -> FromEdge:
-    """A frame that a node sent. Raises RejectedError.
+    """Decode a frame from a node. Raise RejectedError if it is invalid.
 
-    With `sender`, the name of that node (`is_name`), the same is found in half the time where it is the usual: a
-    sound report about itself. Anything else `in_parts` looks at, and perhaps refuses.
+    `sender` is the node's name, which must satisfy `is_name`. It enables a fast path that takes half the time for the
+    usual case, a valid report about the sender itself. Everything else goes through `in_parts`.
     """
     if not sender or len(data) > MOST_BYTES:
         return in_parts(data)
@@ -76,14 +76,17 @@ def from_edge(data: bytes, sender: str = "") -> FromEdge:
 
 @lru_cache(256)
 def _resource_before_node(job: str, uid: str, attempt: int) -> str:
-    """All nodes of a job name the same attempt. Raises ValueError for one that cannot be, which is not remembered."""
+    """Validate an attempt and return its resource without the node name, or raise ValueError.
+
+    Valid results are cached, because all nodes of a job report the same attempt.
+    """
     if not (is_name(job) and _UID.fullmatch(uid) and attempt in _ATTEMPTS):
         raise ValueError("no attempt can be called so")
     return resource_of(job, "")
 
 
 def in_parts(data: bytes) -> FromEdge:
-    """Whatever it is: the frame first, then what is in it. Raises RejectedError."""
+    """Decode any frame from a node: first the envelope, then the body. Raise RejectedError if it is invalid."""
     frame, header, route = decode(data)
     task = task_of(route.resource)
     if task is None or route.operation not in (REPORT, HELLO):
@@ -100,7 +103,7 @@ def in_parts(data: bytes) -> FromEdge:
 
 
 def from_cloud(data: bytes) -> FromCloud:
-    """A frame that the cloud sent. Raises RejectedError."""
+    """Decode a frame from the cloud. Raise RejectedError if it is invalid."""
     frame, header, route = decode(data)
     task = task_of(route.resource)
     decoder = _DOWN.get(route.operation)
@@ -114,7 +117,7 @@ def from_cloud(data: bytes) -> FromCloud:
 
 
 def ca_in(news: Other) -> str:
-    """The digest that a `CA_CHANGED` carries; empty when it carries none."""
+    """Return the digest in a `CA_CHANGED` message, or an empty string if it has none."""
     try:
         return _TEXT.decode(news.frame.content)
     except (msgspec.MsgspecError, ValueError):
@@ -122,7 +125,7 @@ def ca_in(news: Other) -> str:
 
 
 def is_legacy(message: TaskReport | StartTask) -> bool:
-    """It came from a peer that knows neither uid nor attempt."""
+    """Return whether the message came from an upstream KubeEdge peer, which has no UIDs or attempts."""
     return message.attempt == LEGACY_ATTEMPT
 
 
@@ -139,7 +142,7 @@ def _own(part: Raw | UnsetType, decoder: "msgspec.json.Decoder[Any]") -> Any:
 
 
 def _check(body: Upstream | Downstream, task: Task, route: Route) -> None:
-    """Everything from outside that may later reach a path, a key or a log line has the shape that it must have."""
+    """Validate every untrusted value that may later reach a path, a key or a log line."""
     what = route.operation
     if not task.possible:
         raise RejectedError(f"{what} names a job or a node that cannot exist")

@@ -1,4 +1,4 @@
-"""The frame around every message: header, route, content and our own key, as Go's encoder writes them."""
+"""The frame around every message: `header`, `route`, `content` and `beehive`, encoded the way Go encodes them."""
 
 from typing import Generic, TypeVar
 
@@ -8,34 +8,34 @@ from msgspec import UNSET, Raw, Struct, UnsetType
 from beehive.errors import RejectedError
 
 MOST_BYTES = 1 << 20
-"""Size limit of a frame, either way."""
+"""The size limit of a frame, in either direction."""
 
 MOST_SAID_BACK = 600
-"""Characters of a message's id, group or resource that are remembered and said back; no real peer's are longer."""
+"""The most characters of a message's ID, group or resource that are kept and echoed. No real peer sends more."""
 
 REPORT, RESPONSE, ERROR, KEEPALIVE = "UpdateNodeActionStatus", "response", "error", "keepalive"
 CA_CHANGED = "CaChanged"
-"""From our cloud to our own edges: its CA is another now. Content: the digest, as in `CA_HEADER`."""
+"""The operation by which a Beehive cloud announces a new CA. The content is the digest, as in `CA_HEADER`."""
 CONTROL = ("config", "ping", "pong")
-"""Operations that are answered with the content `"ack"` and go no further (spec/kubeedge.md 5.3)."""
+"""KubeEdge's control operations, which get the content `"ack"` in response and are not processed further."""
 
 B = TypeVar("B")
 
 
 class Header(Struct, frozen=True, gc=False):
-    """KubeEdge's message header; the order of the fields is the order on the wire."""
+    """KubeEdge's message header. The fields are in wire order."""
 
     msg_id: str = ""
     parent_msg_id: str | UnsetType = UNSET
     timestamp: int = 0
-    """Milliseconds since the epoch."""
+    """The time of sending, in milliseconds since the epoch."""
     resourceversion: str | UnsetType = UNSET
     sync: bool | UnsetType = UNSET
     type: str | UnsetType = UNSET
 
 
 class Route(Struct, frozen=True, gc=False, omit_defaults=True):
-    """Who says it to whom, and about what."""
+    """KubeEdge's message route: the sender, the recipient, the operation and the resource."""
 
     source: str = ""
     destination: str = ""
@@ -45,7 +45,7 @@ class Route(Struct, frozen=True, gc=False, omit_defaults=True):
 
 
 class Frame(Struct, frozen=True, gc=False):
-    """One message as it stands on the wire."""
+    """A message as received, with its payloads still encoded."""
 
     header: Header | None = None
     route: Route | None = None
@@ -54,7 +54,7 @@ class Frame(Struct, frozen=True, gc=False):
 
 
 class Outgoing(Struct, frozen=True, gc=False):
-    """The same, with parts that are not encoded yet: one pass of the encoder instead of three."""
+    """A frame whose payloads are not encoded yet, so that encoding takes one pass instead of three."""
 
     header: Header
     route: Route
@@ -63,7 +63,7 @@ class Outgoing(Struct, frozen=True, gc=False):
 
 
 class Other(Struct, frozen=True, gc=False):
-    """A frame that is none of our messages: keepalives, KubeEdge's other traffic, operations that nobody knows."""
+    """A frame that holds no task message: a keepalive, other KubeEdge traffic or an unknown operation."""
 
     operation: str
     resource: str
@@ -71,20 +71,22 @@ class Other(Struct, frozen=True, gc=False):
 
 
 class Read(Struct, Generic[B], frozen=True, gc=False):
-    """What a frame says."""
+    """A decoded frame."""
 
     message_id: str
     answers: str
-    """Id of the message that it answers; empty when it answers none."""
+    """The ID of the message that this one responds to, or an empty string."""
     node: str
-    """The node that the resource names; empty for an `Other`. Never trust it before comparing it with the session's."""
+    """The node named in the resource, or empty for an `Other`. It is untrusted until compared with the session's
+    node.
+    """
     body: B
 
 
 def encode(frame: Frame | Outgoing) -> bytes:
-    """As Go's encoder writes it: `<`, `>`, `&` and two line separators escaped, a newline at the end."""
+    """Encode a frame as Go does, with `<`, `>`, `&`, U+2028 and U+2029 escaped and a newline at the end."""
     data = part(frame)
-    # Looked for as numbers: for a `bytes`, `in` raises and catches an error inside, which costs as much as encoding.
+    # Search for integers: with a `bytes` operand, `in` raises and catches an error, which costs as much as encoding.
     if 0x3C in data or 0x3E in data or 0x26 in data or not data.isascii():
         for plain, escaped in _GO_ESCAPES:
             data = data.replace(plain, escaped)
@@ -92,7 +94,7 @@ def encode(frame: Frame | Outgoing) -> bytes:
 
 
 def decode(data: bytes) -> tuple[Frame, Header, Route]:
-    """A frame with its header and route, which are empty where they are missing, as in Go. Raises RejectedError."""
+    """Decode a frame, its header and its route. As in Go, missing parts are empty. May raise RejectedError."""
     if len(data) > MOST_BYTES:
         raise RejectedError(f"a frame of {len(data)} bytes is larger than {MOST_BYTES}")
     frame = decoded(data, _FRAME, "a frame")
@@ -100,7 +102,7 @@ def decode(data: bytes) -> tuple[Frame, Header, Route]:
 
 
 def decoded(data: bytes | Raw, decoder: "msgspec.json.Decoder[B]", what: str) -> B:
-    """Raises RejectedError with a sentence that begins with `what`, whatever the bytes are."""
+    """Decode untrusted bytes. On any failure, raise RejectedError with a message that begins with `what`."""
     try:
         return decoder.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
@@ -119,5 +121,5 @@ _GO_ESCAPES = (
 )
 _NO_HEADER, _NO_ROUTE = Header(), Route()
 part = msgspec.json.Encoder().encode
-"""Without the escapes of Go's encoder: of a part of a frame."""
+"""The encoder for a part of a frame. It does not apply Go's escapes."""
 _FRAME = msgspec.json.Decoder(Frame)

@@ -1,8 +1,8 @@
-"""What a host's tool says by HTTP: KubeEdge's two bodies -> TaskReport (spec/kubeedge.md 5.8, 8.6). Pure.
+"""Decode the two kinds of KubeEdge report that keadm sends by HTTP POST into TaskReports.
 
-`POST /nodeupgrade` is the tool's verdict. Ours writes `HistoryID = {uid}.{attempt}`; then it is the final word of that
-attempt, with revision 0: the agent's own final word, which tells more, replaces it and is never replaced by it.
-KubeEdge's writes a bare uuid, and its word is like that of a real EdgeCore (`is_legacy`).
+`POST /nodeupgrade` carries keadm's result. Beehive's keadm sets `HistoryID` to `{uid}.{attempt}`, and the body becomes
+that attempt's final report with revision 0. The agent's more detailed final report therefore replaces it, and never the
+other way round. KubeEdge's keadm sends a bare UUID, and its report is treated like one from an upstream EdgeCore.
 """
 
 import re
@@ -24,10 +24,10 @@ _OWN_HISTORY = re.compile(r"(?P<uid>[A-Za-z0-9][A-Za-z0-9-]{0,63})\.(?P<attempt>
 
 
 class Post(Struct, frozen=True):
-    """What a body says."""
+    """A decoded request body."""
 
     node: str
-    """Whom it is about. Never trust it before comparing it with the certificate."""
+    """The node that the report is about. It is untrusted until compared with the client certificate."""
     report: TaskReport
 
 
@@ -42,7 +42,7 @@ class _Verdict(Struct, frozen=True, rename="pascal"):
 
 
 class _Task(Struct, frozen=True, rename="pascal"):
-    """NodeTaskResponse (spec/kubeedge.md 4.7)."""
+    """KubeEdge's NodeTaskResponse."""
 
     node_name: str = ""
     event: str = ""
@@ -52,8 +52,8 @@ class _Task(Struct, frozen=True, rename="pascal"):
 
 
 def verdict(body: bytes, now: float) -> Post:
-    """The body of `POST /nodeupgrade`, received at `now`. Raises RejectedError with what is wrong with it."""
-    said = _read(body, _VERDICT, "failed to marshal task info: ")  # KubeEdge's own words, though it is unmarshalled
+    """Decode the body of `POST /nodeupgrade`, received at `now`. Raise RejectedError if it is invalid."""
+    said = _read(body, _VERDICT, "failed to marshal task info: ")  # KubeEdge's wording, though this is unmarshalling
     if said.status not in _VERDICTS:
         raise RejectedError(f"the Status {said.status[:60]!r} is none of {', '.join(_VERDICTS)}")
     uid, attempt = _attempt(said.history_id)
@@ -77,7 +77,7 @@ def verdict(body: bytes, now: float) -> Post:
 
 
 def task_status(task_type: str, job: str, node: str, body: bytes, now: float) -> Post:
-    """The body of `POST /task/{type}/name/{job}/node/{node}/status`, received at `now`. Raises RejectedError."""
+    """Decode the body of `POST /task/{type}/name/{job}/node/{node}/status`, or raise RejectedError."""
     said = _read(body, _TASK, "failed to unmarshal task info: ")
     if task_type != "upgrade":
         raise RejectedError(f"tasks of the type {task_type[:40]!r} are not known here; only upgrade is")
@@ -128,7 +128,9 @@ _VERDICTS: dict[str, tuple[str, tuple[tuple[str, bool], ...], str]] = {
     "upgrade_failed_rollback_success": ("RolledBack", ((UPGRADE, False), (ROLL_BACK, True)), "from_version"),
     "upgrade_failed_rollback_failed": ("RollbackFailed", ((UPGRADE, False), (ROLL_BACK, False)), ""),
 }
-"""Status -> code, the actions that it tells of, and which of the versions runs now (KubeEdge swaps the last two)."""
+"""By Status: the reason code, the implied action results, and the field that holds the running version. KubeEdge swaps
+the last two statuses.
+"""
 _EVENTS = {"Check": CHECK, "Backup": BACK_UP, "Upgrade": UPGRADE, "Rollback": ROLL_BACK}
 _VERDICT = msgspec.json.Decoder(_Verdict)
 _TASK = msgspec.json.Decoder(_Task)

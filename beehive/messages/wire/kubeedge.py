@@ -1,4 +1,4 @@
-"""KubeEdge's own contents and names: the spec that goes down, the five keys that come up, the resource of a task."""
+"""KubeEdge's own formats: a task's resource name, the spec sent to a node, and the report sent back."""
 
 import re
 
@@ -22,7 +22,7 @@ from beehive.messages.wire.frame import decoded
 
 LEGACY_UID, LEGACY_ATTEMPT = "", -1
 NO_LEASE = 10 * 365 * 86400.0
-"""Seconds: a real CloudCore knows no lease, so what it starts may go on for ever."""
+"""The lease in seconds for a task from an upstream CloudCore, which has no leases. In effect it never expires."""
 
 RESOURCE = f"{API_VERSION}/nodeupgradejob"
 _RESOURCE_PARTS = RESOURCE.split("/")
@@ -30,16 +30,16 @@ _NAME = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9]
 
 
 class Task(Struct, frozen=True, gc=False):
-    """The parts of the resource of a NodeUpgradeJob task."""
+    """The job and node in the resource of a NodeUpgradeJob task."""
 
     job: str
     node: str
     possible: bool
-    """A job and a node can be called so."""
+    """Whether both are valid Kubernetes names."""
 
 
 def task_of(resource: str) -> Task | None:
-    """Job and node of `operations.kubeedge.io/v1alpha2/nodeupgradejob/{job}/node/{node}`; None for anything else."""
+    """Parse `operations.kubeedge.io/v1alpha2/nodeupgradejob/{job}/node/{node}`. Return None for other resources."""
     parts = resource.split("/")
     if len(parts) != 6 or parts[:3] != _RESOURCE_PARTS:
         return None
@@ -47,12 +47,12 @@ def task_of(resource: str) -> Task | None:
 
 
 def resource_of(job: str, node: str) -> str:
-    """The inverse of `task_of`."""
+    """Build the resource of a job's task on a node."""
     return f"{RESOURCE}/{job}/node/{node}"
 
 
 def is_name(text: str) -> bool:
-    """A name of a Kubernetes object or node (RFC 1123 subdomain): safe in a path, a header and a log."""
+    """Return whether the text is a Kubernetes name (RFC 1123 subdomain), which is safe in paths, headers and logs."""
     return len(text) <= 253 and _NAME.fullmatch(text) is not None
 
 
@@ -60,14 +60,14 @@ def is_name(text: str) -> bool:
 
 
 class Pins(Struct, frozen=True, gc=False, omit_defaults=True):
-    """The digests that KubeEdge has a place for."""
+    """The image digests of the two architectures that KubeEdge supports."""
 
     arm64: str = ""
     amd64: str = ""
 
 
 class Spec(Struct, frozen=True, gc=False, rename="camel"):
-    """The keys of a job's spec that concern one node, in the order of Go's struct (spec/kubeedge.md 4.4)."""
+    """The fields of a job's spec that a node needs, in the order of KubeEdge's Go struct."""
 
     version: str
     timeout_seconds: int | UnsetType | None = UNSET
@@ -78,7 +78,7 @@ class Spec(Struct, frozen=True, gc=False, rename="camel"):
 
 
 def spec_of(spec: TaskSpec) -> Spec:
-    """What a real EdgeCore must know; pins of other architectures make it refuse, as they should."""
+    """Convert a spec to KubeEdge's form. A pin only for other architectures makes EdgeCore refuse, as it should."""
     pins = None
     if spec.digests is not None:
         pins = Pins(spec.digests.get("arm64", ""), spec.digests.get("amd64", ""))
@@ -93,7 +93,7 @@ def spec_of(spec: TaskSpec) -> Spec:
 
 
 def legacy_task(content: Raw, message_id: str, task: Task) -> StartTask:
-    """A real CloudCore's `Check`. Raises RejectedError."""
+    """Decode a `Check` from an upstream CloudCore. Raise RejectedError if it is invalid."""
     spec = decoded(content, _SPEC, "the spec of a Check")
     pins = spec.image_digest_gatter
     digests = None if pins is None else {k: v for k, v in (("arm64", pins.arm64), ("amd64", pins.amd64)) if v}
@@ -117,18 +117,18 @@ def legacy_task(content: Raw, message_id: str, task: Task) -> StartTask:
 
 
 class Status(Struct, frozen=True, gc=False, rename="camel"):
-    """The five keys of a report (spec/kubeedge.md 4.5)."""
+    """KubeEdge's report of one action."""
 
     action: str
     succ: bool = False
     finish_time: str = ""
     reason: str = ""
     extend: str = ""
-    """`{from},{to}` with exactly one comma, or empty."""
+    """Either `{from},{to}` with exactly one comma, or empty."""
 
 
 def status_of(report: TaskReport, result: ActionResult) -> Status:
-    """One ended action, as KubeEdge says it."""
+    """Convert one action result to KubeEdge's form."""
     succeeded = result.status == "True"
     extend = ""
     if result.action in (BACK_UP, UPGRADE, ROLL_BACK):
@@ -137,10 +137,11 @@ def status_of(report: TaskReport, result: ActionResult) -> Status:
 
 
 def legacy_results(report: TaskReport) -> tuple[ActionResult, ...]:
-    """What a real CloudCore must hear of a report: it frees a node's place only at a result that ends KubeEdge's flow.
+    """Return the results to send to an upstream CloudCore, which frees a node's slot only when its flow ends.
 
-    So what ends in another way, before anything was changed, ends there too: a node that has the version as upgraded,
-    one that is busy or runs a newer version as one that failed its check. It can be told no second time.
+    If the attempt ended before changing anything, a result that ends KubeEdge's flow is appended. A node that already
+    has the version reports a successful Upgrade. A node that runs a newer version reports a failed Check, and so does a
+    busy one, because CloudCore never sends the task again.
     """
     last = report.results[-1] if report.results else None
     ended = last is not None and CODES.get(last.action, _GOES_ON)[last.status == "True"] is not None
@@ -152,7 +153,7 @@ def legacy_results(report: TaskReport) -> tuple[ActionResult, ...]:
 
 
 def legacy_report(content: Raw, task: Task) -> TaskReport:
-    """A real EdgeCore's report of one action. Raises RejectedError."""
+    """Decode an upstream EdgeCore's report of one action. Raise RejectedError if it is invalid."""
     status = decoded(content, _STATUS, "the report of a node")
     if status.action not in CODES:
         raise RejectedError(f"a report names the action {status.action[:40]!r}, which no upgrade has")
@@ -183,6 +184,6 @@ CODES: dict[str, tuple[str | None, str | None]] = {
     UPGRADE: (None, ""),
     ROLL_BACK: ("RollbackFailed", "RolledBack"),
 }
-"""Action -> (code when it failed, code when it went well); None where the flow goes on (spec/kubeedge.md 4.5)."""
+"""By action, the reason code after failure and after success. None means that KubeEdge's flow continues."""
 _SPEC = msgspec.json.Decoder(Spec)
 _STATUS = msgspec.json.Decoder(Status)
