@@ -1,4 +1,4 @@
-"""From a registry, a mode and a configuration to a running process, and its exit code."""
+"""Build and run a process from the module registry, a mode and a configuration."""
 
 import asyncio
 import contextlib
@@ -32,7 +32,9 @@ from beehive.tracing import Tracing
 from beehive.watchdog import Watchdog
 
 _EDGE_LOOKS_EVERY = 30.0
-"""Times `blockedAfter`: a small host sleeps, and its loop holds one link; a stall is noticed later there."""
+"""The watchdog's interval on the edge, in multiples of `blockedAfter`. A small host should wake rarely, and its event
+loop serves only one connection, so a stall may be noticed later.
+"""
 
 
 class AdminConfig(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -63,17 +65,17 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def sections(registry: Sequence[ModuleSpec]) -> dict[str, type[Struct]]:
-    """All sections that a configuration file may have."""
+    """Return the type of each section that a configuration file may have."""
     return {"runtime": Config, **{spec.name: spec.config for spec in registry}}
 
 
 def chosen(registry: Sequence[ModuleSpec], mode: str, only: Sequence[str] = ()) -> list[ModuleSpec]:
-    """The modules of this mode, in the order of starting; `only` leaves out all others."""
+    """Return this mode's modules in start order. A non-empty `only` restricts them to those names."""
     return [spec for spec in registry if getattr(spec, mode) and (not only or spec.name in only)]
 
 
 def declarations(specs: Sequence[ModuleSpec], modules: dict[str, Module]) -> list[Declaration]:
-    """What the chosen modules say about their conversation."""
+    """Return the message types that each module accepts, sends and requests."""
     return [
         Declaration(spec.name, modules[spec.name].accepts, modules[spec.name].sends, modules[spec.name].asks)
         for spec in specs
@@ -81,7 +83,7 @@ def declarations(specs: Sequence[ModuleSpec], modules: dict[str, Module]) -> lis
 
 
 class Process:
-    """One process of one mode. Made from checked configuration; `run` is its life."""
+    """A Beehive process in one mode: the bus, the supervisor and the modules, built from validated settings."""
 
     def __init__(
         self, specs: Sequence[ModuleSpec], mode: str, settings: dict[str, Any], world: Environment, absent: Kinds = ()
@@ -107,7 +109,7 @@ class Process:
             self.supervisor.add(spec.name, makers[spec.name], spec.start_timeout, spec.stop_timeout, early=spec.early)
 
     async def run(self) -> None:
-        """Until SIGTERM or SIGINT; a second one ends at once. Raises RuntimeFailedError."""
+        """Run until SIGTERM or SIGINT. A second signal exits at once. Raise RuntimeFailedError on a fatal failure."""
         loop = asyncio.get_running_loop()
         stop = asyncio.Event()
         Files().directory(self.data)
@@ -140,9 +142,9 @@ def run(
     trace: bool = False,
     patience: float = 5.0,
 ) -> None:
-    """The whole life of `beehive --mode …`. Raises ConfigError, or RuntimeFailedError when it can't go on.
+    """Load the configuration and run `beehive --mode …` until it stops. May raise ConfigError or RuntimeFailedError.
 
-    What has not ended `patience` seconds after the modules have is left behind, with exit code 70.
+    If anything is still running `patience` seconds after the modules have stopped, the process exits with code 70.
     """
     settings = configuration.load(sections(registry), source)
     set_up(settings["runtime"].log_format, settings["runtime"].log_level)
@@ -167,7 +169,7 @@ def run(
 
 
 def _make_usable(data: Path, registry: Sequence[ModuleSpec], source: configuration.Source) -> None:
-    """The data directory, made if need be. Raises ConfigError that names its setting."""
+    """Create the data directory if needed. Raise ConfigError, naming the setting, if it is not usable."""
     try:
         Files().directory(data)
         if not os.access(data, os.R_OK | os.W_OK | os.X_OK):
@@ -182,16 +184,16 @@ def _make_usable(data: Path, registry: Sequence[ModuleSpec], source: configurati
 def _kinds_of(
     registry: Sequence[ModuleSpec], specs: Sequence[ModuleSpec], mode: str, settings: dict[str, Any]
 ) -> Kinds:
-    """All that optional modules left out would accept or publish: the others may still mention it."""
+    """Return the message types of the optional modules that are left out. Other modules may still declare them."""
     left_out = [spec for spec in chosen(registry, mode) if spec.optional and spec not in specs]
     made = [getattr(spec, mode)(settings[spec.name], Environment(), Journal(Path())) for spec in left_out]
     return tuple(kind for module in made for kind in (*module.accepts, *module.sends))
 
 
 def _loop_factory(mode: str) -> Any:
-    """uvloop where many TLS connections are held (libraries.md blocking gap 6); an edge holds one."""
+    """Return uvloop's factory for the cloud, which holds many TLS connections. The edge holds only one."""
     if mode == "cloud" and importlib.util.find_spec("uvloop"):
-        import uvloop  # noqa: PLC0415 - not at the edge
+        import uvloop  # noqa: PLC0415 - the edge must not import this
 
         return uvloop.new_event_loop
     return None

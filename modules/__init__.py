@@ -1,1 +1,1 @@
-"""The modules: one folder each, talking only through the messages in `beehive.messages`."""
+"""Beehive's modules, one package each. They communicate only through the messages in `beehive.messages`."""

@@ -1,8 +1,8 @@
-"""The only place that knows all modules: what they are called, where they run, and the order in which they start.
+"""The list of all modules, with their names, the modes in which they run and their start order.
 
-Stopping is the reverse. `informer` comes first, because everybody asks it; the hubs come last, because nobody should be
-heard before there is somebody who listens. `admission` does not wait for `informer`: the API server needs the
-conversion webhook to list a job that is stored as v1alpha1.
+Modules stop in reverse order. `informer` starts first because the other cloud modules send it requests. The hubs start
+after the task manager, so that no message arrives before its handler is running. `admission` does not wait for
+`informer`, because the API server needs the conversion webhook to list a job that is stored as v1alpha1.
 """
 
 from beehive.module import ModuleSpec

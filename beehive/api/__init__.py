@@ -1,4 +1,4 @@
-"""The shapes of Kubernetes objects that we read and write, and pure helpers over them.
+"""The Kubernetes object types that Beehive reads and writes, and pure helper functions for them.
 
-Lean on purpose: what no rule looks at is not decoded (libraries.md 1). Nothing here does any work on the network.
+The types declare only the fields that Beehive uses, so no other field is decoded. Nothing here uses the network.
 """

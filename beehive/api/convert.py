@@ -1,7 +1,8 @@
-"""NodeUpgradeJob between v1alpha2, which is stored, and v1alpha1. Pure, lossless both ways (product.md 3.3).
+"""Convert a NodeUpgradeJob losslessly between v1alpha2, the storage version, and v1alpha1.
 
-What one version cannot express of the spec travels in an annotation of the other; of the status, in a preserved field
-(`convert_status`). Both belong to the conversion: what somebody else writes there is checked, and refused or dropped.
+Spec fields that the target version cannot express are carried in an annotation, and status fields in a preserved field
+(see `convert_status`). Both belong to the conversion, so anything that a client writes there is validated, and rejected
+or dropped if it is invalid.
 """
 
 from typing import Any
@@ -20,13 +21,13 @@ Json = dict[str, Any]
 V1ALPHA1 = v1alpha1.API_VERSION
 V1ALPHA2 = API_VERSION
 ONLY_V1ALPHA2 = f"{GROUP}/only-in-v1alpha2"
-"""Annotation of a v1alpha1 object: the part of the spec that only v1alpha2 knows. Missing: its defaults."""
+"""The annotation on a v1alpha1 object that holds the v1alpha2-only spec fields. If it is absent, defaults apply."""
 ONLY_V1ALPHA1 = f"{GROUP}/only-in-v1alpha1"
-"""Annotation of a v1alpha2 object: the pin as v1alpha1 wrote it, where v1alpha2 would spell it otherwise."""
+"""The annotation on a v1alpha2 object that holds the original v1alpha1 digest pin, if conversion would change it."""
 SPARE = "v1alpha2Spec"
-"""Field of a v1alpha1 status: the same part, where the annotations have no room left. A reader never goes without."""
+"""The v1alpha1 status field that replaces `ONLY_V1ALPHA2` if the annotations are full, so that reads never fail."""
 MOST_ANNOTATIONS = 256 * 1024
-"""Bytes of all keys and values of an object's annotations (Kubernetes' own limit)."""
+"""Kubernetes' limit on the total bytes of an object's annotation keys and values."""
 
 _PINS = "imageDigestGatter"
 _ARCHITECTURES = ("amd64", "arm64")
@@ -34,7 +35,7 @@ _MISSING: Any = object()
 
 
 class _OnlyV1alpha2(Struct, rename="camel", forbid_unknown_fields=True):
-    """Keys and types that the annotation may have."""
+    """The keys and types that the `ONLY_V1ALPHA2` annotation may have."""
 
     on_offline: str | UnsetType = UNSET
     allow_downgrade: bool | UnsetType = UNSET
@@ -49,9 +50,9 @@ _ANNOTATION = msgspec.json.Decoder(_OnlyV1alpha2)
 
 
 def converted(item: Json, wanted: str) -> Json:
-    """The object in the API version `wanted`; the very same where it is in it already.
+    """Convert the object to the API version `wanted`. Return the same object if it already has that version.
 
-    Raises RejectedError, with a sentence, for another kind or version and for a broken annotation of ours.
+    Raise RejectedError for an unknown kind or version, or for an invalid conversion annotation.
     """
     found = item.get("apiVersion")
     if item.get("kind") != KIND:
@@ -82,7 +83,7 @@ def _to_v1alpha1(item: Json) -> Json:
 
 
 def _spec_shown(spec: Json, written: Json) -> tuple[Json, Json]:
-    """What v1alpha1 can express of a spec, and the rest; `written` is the annotation that v1alpha1 left."""
+    """Split a spec into its v1alpha1 form and the remainder. `written` is the parsed `ONLY_V1ALPHA1` annotation."""
     pins = spec.get(_PINS, _MISSING)
     shown = _pin_shown(pins)
     if _PINS in written and _pins_taken(written[_PINS]) == pins:
@@ -112,7 +113,7 @@ def _to_v1alpha2(item: Json) -> Json:
 
 
 def _spec_taken(spec: Json, only: Json) -> tuple[Json, Json | None]:
-    """The spec with what only v1alpha2 knows, and what only v1alpha1 can express."""
+    """Return the v1alpha2 spec with the fields in `only` restored, and the part that only v1alpha1 can express."""
     pin = spec.get(_PINS, _MISSING)
     pins = _pins_taken(pin)
     if _PINS in only and _pin_shown(only[_PINS]) == pin:
@@ -122,11 +123,11 @@ def _spec_taken(spec: Json, only: Json) -> tuple[Json, Json | None]:
     return {**_with(shared, _PINS, pins), **beyond}, None if _pin_shown(pins) == pin else {_PINS: pin}
 
 
-# ---- pins ------------------------------------------------------------------------------------------------------------
+# ---- digest pins ----------------------------------------------------------------------------------------------------
 
 
 def _pin_shown(pins: Any) -> Any:
-    """One value where amd64 and arm64 have the same digest and nobody else has one, else none."""
+    """Convert pins to v1alpha1. `value` is set only if amd64 and arm64 share a digest and no others are pinned."""
     if not isinstance(pins, dict):
         return pins
     shown = {key: value for key, value in pins.items() if key not in (*_ARCHITECTURES, "digests", "value")}
@@ -137,7 +138,7 @@ def _pin_shown(pins: Any) -> Any:
 
 
 def _pins_taken(pin: Any) -> Any:
-    """The value holds for amd64 and arm64; another architecture has no pin then and fails its check."""
+    """Convert a pin to v1alpha2. `value` applies to amd64 and arm64, so other architectures fail their check."""
     if not isinstance(pin, dict):
         return pin
     pins = {key: value for key, value in pin.items() if key not in (*_ARCHITECTURES, "digests", "value")}
@@ -146,7 +147,7 @@ def _pins_taken(pin: Any) -> Any:
 
 
 def _with(spec: Json, key: str, value: Any) -> Json:
-    """The key in its old place, or gone."""
+    """Return a copy with the key set in its existing position, or removed if the value is `_MISSING`."""
     if value is _MISSING:
         return {name: one for name, one in spec.items() if name != key}
     return {**spec, key: value}
@@ -162,7 +163,7 @@ def _annotations(item: Json) -> dict[str, Any]:
 
 
 def _annotate(new: Json, annotations: dict[str, Any], key: str, keep: Json | None) -> bool:
-    """Put `keep` under `key` in place of what either direction left before. False: there is no room for it."""
+    """Replace both conversion annotations with `keep` under `key`. Return False if it does not fit."""
     rest = {name: value for name, value in annotations.items() if name not in (ONLY_V1ALPHA1, ONLY_V1ALPHA2)}
     whole = rest if keep is None else {**rest, key: msgspec.json.encode(keep, order="sorted").decode()}
     fits = keep is None or _size(whole) <= MOST_ANNOTATIONS
@@ -179,7 +180,7 @@ def _size(annotations: dict[str, Any]) -> int:
 
 
 def _read(text: Any) -> Json:
-    """What is no JSON object is nothing: a reader must not stumble over it."""
+    """Parse a JSON object. Return {} for anything else, so that a bad annotation cannot fail a read."""
     try:
         found = msgspec.json.decode(text) if isinstance(text, str) else None
     except (msgspec.MsgspecError, RecursionError):
@@ -188,7 +189,7 @@ def _read(text: Any) -> Json:
 
 
 def _only_v1alpha2(text: Any, spare: Any) -> Json:
-    """A writer must not smuggle in what the schema would have refused."""
+    """Parse the carried v1alpha2 fields. Validate them, so that a client cannot use them to bypass the schema."""
     if text is None and spare is None:
         return dict(_DEFAULTS)
     where = SPARE if text is None else ONLY_V1ALPHA2

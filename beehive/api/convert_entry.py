@@ -1,4 +1,4 @@
-"""One node's entry between v1alpha2 and v1alpha1, on plain JSON. Pure; see `convert_status`."""
+"""Convert one node's status entry between v1alpha2 and v1alpha1, as plain JSON."""
 
 from collections.abc import Mapping
 from typing import Any, NamedTuple
@@ -10,7 +10,7 @@ Json = dict[str, Any]
 
 
 class Job(NamedTuple):
-    """What an entry's history says of its job."""
+    """The job's fields that appear in a v1alpha1 entry's history."""
 
     uid: str
     version: str
@@ -29,11 +29,11 @@ _PHASES: Mapping[str, str] = {
     "Successful": "Successful",
     "Failed": "Failure",
 }
-"""States without a result; every other one is a step at work (spec/kubeedge.md 1.4)."""
+"""The phase for each v1alpha1 state that has no result. Any state not listed here means InProgress."""
 
 
 def entry_shown(entry: Any, job: Job) -> Any:
-    """What v1alpha1 can express of a v1alpha2 entry; what is no entry stays as it is."""
+    """Convert a v1alpha2 entry to v1alpha1, dropping what that cannot express. A non-object is returned as is."""
     if not isinstance(entry, dict):
         return entry
     told: Json = {"nodeName": entry["nodeName"]} if "nodeName" in entry else {}
@@ -68,7 +68,7 @@ def _history(entry: Json, phase: str, job: Job) -> Json:
 
 
 def _result(entry: Json, phase: str, code: Any) -> str:
-    """KubeEdge has no code, and calls a node that was rolled back successful (its defect R4)."""
+    """Derive the v1alpha1 result. KubeEdge writes no reason code and marks a rolled-back node as Successful."""
     if phase not in ("Successful", "Failure"):
         return ""
     if code:
@@ -84,7 +84,7 @@ _OF_PHASE = {"Successful": SUCCESS, "Failure": ""}
 
 
 def entry_taken(told: Any, below: Any, job: Job) -> Any:
-    """`below`, a v1alpha2 entry or none, after a v1alpha1 client wrote the entry `told` over it."""
+    """Apply the v1alpha1 entry `told` on top of the v1alpha2 entry `below`, which may be None."""
     if not isinstance(told, dict):
         return told
     if not isinstance(below, dict):
@@ -103,7 +103,7 @@ def entry_taken(told: Any, below: Any, job: Job) -> Any:
 
 
 def _part(entry: Json) -> Json:
-    """Its history; KubeEdge's entries have reason and time beside the name."""
+    """Return an entry's history. KubeEdge's entries have none, and keep the reason and time at the top level."""
     history = entry.get("history")
     if isinstance(history, dict):
         return history
@@ -131,7 +131,7 @@ _FIELDS = (("fromVersion", "historicVersion"), ("reason", "reason"), ("upgradeTi
 
 
 def _fields(new: Json, history: Json, before: Json) -> None:
-    """What is told changes; what is left out is no statement."""
+    """Copy the history fields that the client changed. An omitted field keeps its value."""
     for theirs, ours in _FIELDS:
         value = history.get(theirs)
         if value and value != before.get(theirs):

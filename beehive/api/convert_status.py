@@ -1,9 +1,11 @@
-"""Status of a job between v1alpha2 and v1alpha1, on plain JSON. Pure, lossless both ways (product.md 3.3).
+"""Convert a job's status losslessly between v1alpha2 and v1alpha1, as plain JSON.
 
-`shown` is what v1alpha1 can express of a v1alpha2 status; `taken` is the v1alpha2 status after a v1alpha1 client wrote
-one over it: what it left as shown stays, to the byte, what it changed changes. What the other version cannot express
-travels in a preserved field: `status.v1alpha2` in v1alpha1, `status.v1alpha1` in v1alpha2. The latter is believed only
-as long as writing it again would change nothing: the controller's later word wins.
+`shown` returns the part of a v1alpha2 status that v1alpha1 can express. `taken` applies a v1alpha1 client's status on
+top of a v1alpha2 status, and leaves whatever the client did not change exactly as it was.
+
+What the target version cannot express is carried in a preserved field: `status.v1alpha2` in v1alpha1, and
+`status.v1alpha1` in v1alpha2. The latter is used only while applying it again would change nothing, so a later write by
+the controller takes precedence.
 """
 
 from collections.abc import Mapping
@@ -15,7 +17,7 @@ from beehive.api.convert_entry import Job, entry_shown, entry_taken
 Json = dict[str, Any]
 
 IN_V1ALPHA1, IN_V1ALPHA2 = "v1alpha2", "v1alpha1"
-"""Names of the preserved field, by the version in whose status it lies."""
+"""The names of the preserved field in a v1alpha1 status and in a v1alpha2 status."""
 
 _STATES = {"Init": v1alpha1.UPGRADING, "InProgress": v1alpha1.UPGRADING} | dict.fromkeys(
     ("Completed", "Failure"), v1alpha1.COMPLETED
@@ -26,18 +28,18 @@ _PHASES: Mapping[str, str] = {
     "Successful": "Completed",
     "Failed": "Failure",
 }
-"""States of the proposal and of KubeEdge (spec/kubeedge.md 1.4) that do not mean: at work."""
+"""The phase for each state, from the upgrade proposal or from KubeEdge, that does not mean InProgress."""
 
 
 class Halves(NamedTuple):
-    """A status and what its preserved field holds."""
+    """A status split into its own fields and the content of its preserved field."""
 
     own: Json
     kept: Json | None
 
 
 def to_v1alpha1(status: Json, job: Job) -> Json:
-    """The v1alpha1 status of a v1alpha2 status."""
+    """Convert a v1alpha2 status to v1alpha1."""
     told = _view(status, job)
     if to_v1alpha2(told, job, scout=status) == status:
         return told
@@ -45,7 +47,7 @@ def to_v1alpha1(status: Json, job: Job) -> Json:
 
 
 def to_v1alpha2(status: Json, job: Job, scout: Json | None = None) -> Json:
-    """The v1alpha2 status of a v1alpha1 status. With `scout`, {} at once when it cannot become that one."""
+    """Convert a v1alpha1 status to v1alpha2. If `scout` is given, return {} early if the result cannot equal it."""
     own, kept = _halves(status, IN_V1ALPHA1)
     if kept is not None and _view(kept, job) == own:
         return kept
@@ -58,7 +60,7 @@ def to_v1alpha2(status: Json, job: Job, scout: Json | None = None) -> Json:
 
 
 def _alike(own: Json, scout: Json, job: Job) -> bool:
-    """The first entry decides in almost every job, and there may be 5,000."""
+    """Return whether the first entries match. That decides almost every job without converting up to 5,000 entries."""
     mine, theirs = _entries(own), scout.get("nodeStatus")
     if not mine or not isinstance(theirs, list) or not theirs:
         return True
@@ -66,7 +68,7 @@ def _alike(own: Json, scout: Json, job: Job) -> bool:
 
 
 def _view(status: Json, job: Job) -> Json:
-    """What a v1alpha1 client sees, but for the preserved field."""
+    """Return the status that a v1alpha1 client sees, without the preserved field."""
     own, kept = _halves(status, IN_V1ALPHA2)
     plain = shown(own, job)
     if kept is None:
@@ -82,11 +84,11 @@ def _halves(status: Json, name: str) -> Halves:
     return Halves({key: value for key, value in status.items() if key != name}, kept)
 
 
-# ---- both ways, without the preserved fields -------------------------------------------------------------------------
+# ---- conversion without the preserved fields ------------------------------------------------------------------------
 
 
 def shown(status: Json, job: Job) -> Json:
-    """What v1alpha1 can express of a v1alpha2 status."""
+    """Return the part of a v1alpha2 status that v1alpha1 can express."""
     told: Json = {}
     if state := _STATES.get(_text(status.get("phase")), ""):
         told["state"] = state
@@ -99,7 +101,7 @@ def shown(status: Json, job: Job) -> Json:
 
 
 def taken(status: Json, below: Json, job: Job) -> Json:
-    """`below`, a v1alpha2 status, after a v1alpha1 client wrote `status`, a v1alpha1 status, over it."""
+    """Apply the v1alpha1 `status` on top of the v1alpha2 status `below`."""
     new = dict(below)
     state = _text(status.get("state"))
     if "phase" not in below or _STATES.get(_text(below["phase"]), "") != state:
@@ -116,7 +118,7 @@ def taken(status: Json, below: Json, job: Job) -> Json:
 
 
 def _entries(status: Json) -> list[Any] | None:
-    """The nodes: as the proposal has them, else as KubeEdge writes them."""
+    """Return the node entries from the upgrade proposal's `status` field, or else from KubeEdge's `nodeStatus`."""
     for name in ("status", "nodeStatus"):
         entries = status.get(name)
         if isinstance(entries, list):
@@ -133,7 +135,7 @@ def _entries_taken(entries: list[Any], below: Any, job: Job) -> list[Any]:
 
 
 def _without_the_same(own: Json, plain: Json) -> Json:
-    """In a job of 5,000 nodes one odd entry must not double the object: null stands for an entry as shown."""
+    """Replace each entry that equals its derived form with null, so that one odd entry cannot double a large job."""
     entries, same = own.get("status"), plain.get("status")
     if not isinstance(entries, list) or not isinstance(same, list) or len(entries) != len(same):
         return own
@@ -152,7 +154,7 @@ def _name(entry: Any) -> str:
 
 
 def _set(new: Json, key: str, value: Any) -> None:
-    """An empty value and none are one, and none is written."""
+    """Set the key to a non-empty value, or else remove its non-empty value. Empty and absent are equivalent."""
     if value:
         new[key] = value
     elif new.get(key):

@@ -1,7 +1,7 @@
-"""The CustomResourceDefinition of NodeUpgradeJob, made from the Structs (product.md 3).
+"""Generate the CustomResourceDefinition of NodeUpgradeJob from its Structs.
 
-`configs/crd/nodeupgradejobs.yaml` holds it as YAML; a test fails when they differ. It needs Kubernetes 1.27 or newer.
-Without a running webhook everything works but reading and writing v1alpha1.
+`configs/crd/nodeupgradejobs.yaml` holds the output, and a test fails if the two differ. The CRD needs Kubernetes 1.27
+or newer. Without a running webhook, everything works except reading and writing v1alpha1.
 """
 
 from collections.abc import Mapping
@@ -17,11 +17,11 @@ from beehive.api.openapi import Converter, Schema, docstrings
 NAME = f"{PLURAL}.{GROUP}"
 CONVERT_PATH = "/convert"
 SERVICE = {"name": "beehive-admission", "namespace": "kubeedge", "port": 443}
-"""Where the API server finds the webhook, unless `admission.register` says otherwise."""
+"""The Service through which the API server reaches the webhook, unless `admission.register` changes it."""
 
 
 def crd() -> dict[str, object]:
-    """The definition, as the API server takes it."""
+    """Return the CRD as a JSON object."""
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -48,7 +48,7 @@ def crd() -> dict[str, object]:
 
 
 def conversion(client: Mapping[str, Any]) -> dict[str, Any]:
-    """The stanza `conversion` with this `clientConfig`. Our process puts its caBundle in."""
+    """Return the CRD's `conversion` section with this `clientConfig`. The cloud process adds the caBundle."""
     return {
         "strategy": "Webhook",
         "webhook": {"clientConfig": dict(client), "conversionReviewVersions": ["v1"]},
@@ -56,19 +56,19 @@ def conversion(client: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def crd_yaml() -> str:
-    """The same as YAML, keys in the order in which they are read best."""
-    without_shared_parts = msgspec.json.decode(msgspec.json.encode(crd()))  # YAML would give them anchors
+    """Return the CRD as YAML, with its keys in reading order."""
+    without_shared_parts = msgspec.json.decode(msgspec.json.encode(crd()))  # avoids YAML anchors
     return msgspec.yaml.encode(without_shared_parts).decode()
 
 
 def schema() -> Schema:
-    """The structural schema of v1alpha2."""
+    """Return the structural schema of v1alpha2."""
     converter = Converter(schema_rules.OF_FIELDS, schema_rules.OF_OBJECTS)
     return _whole(NodeUpgradeJob, converter, NodeUpgradeJobSpec, JobStatus)
 
 
 def schema_v1alpha1() -> Schema:
-    """The structural schema of v1alpha1."""
+    """Return the structural schema of v1alpha1."""
     converter = Converter(schema_rules_v1alpha1.OF_FIELDS, schema_rules_v1alpha1.OF_OBJECTS)
     return _whole(v1alpha1.NodeUpgradeJob, converter, v1alpha1.JobSpec, v1alpha1.JobStatus)
 

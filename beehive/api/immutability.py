@@ -1,4 +1,4 @@
-"""What a job may not be at its creation, and how it may not change after it (product.md 3.1)."""
+"""Validate the creation of a job and updates to its spec."""
 
 from collections.abc import Iterator
 
@@ -9,11 +9,11 @@ from beehive.api.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
 from beehive.api.validate import problems, range_problem
 
 MUTABLE = frozenset({"suspend", "abort", "retry"})
-"""Fields of a spec that may change; the rest of a job is what it was created as."""
+"""The spec fields that may change after creation."""
 
 
 def creation_problems(spec: NodeUpgradeJobSpec) -> list[str]:
-    """`problems`, and what may not be at creation."""
+    """Return the spec's validation errors, including those that apply only at creation."""
     born = (
         [] if spec.retry == 0 else [f"spec.retry: a new job has not been tried; leave it out instead of {spec.retry}"]
     )
@@ -21,7 +21,7 @@ def creation_problems(spec: NodeUpgradeJobSpec) -> list[str]:
 
 
 def change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str]:
-    """Why `old` may not become `new`; what was invalid before and stays as it was is no reason."""
+    """Return why `old` may not be updated to `new`. An invalid value that is unchanged is not an error."""
     return list(_change_problems(old, new))
 
 
@@ -39,7 +39,7 @@ def _change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> Iterat
 
 
 def changed_fields(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str]:
-    """Names of immutable fields that differ in what they mean: a null, an empty and a missing list are one."""
+    """Return the names of the immutable fields that differ. Null, empty and missing lists count as equal."""
     return [
         field.encode_name
         for field in msgspec.structs.fields(NodeUpgradeJobSpec)

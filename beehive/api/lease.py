@@ -1,4 +1,4 @@
-"""coordination.k8s.io/v1 Lease."""
+"""The coordination.k8s.io/v1 Lease type."""
 
 from msgspec import Struct
 
@@ -9,7 +9,7 @@ class LeaseSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     holder_identity: str | None = None
     lease_duration_seconds: int | None = None
     acquire_time: str | None = None
-    """RFC3339 with microseconds, UTC."""
+    """An RFC 3339 timestamp in UTC, with microseconds."""
     renew_time: str | None = None
     lease_transitions: int | None = None
 

@@ -1,4 +1,4 @@
-"""Object metadata, conditions, and the API server's own refusals."""
+"""Object metadata, conditions, and the API server's error responses."""
 
 from msgspec import Struct
 
@@ -65,7 +65,7 @@ class StatusCause(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
 
 
 def set_condition(conditions: tuple[Condition, ...], new: Condition) -> tuple[Condition, ...]:
-    """Put `new` in its place; it keeps the old transition time unless the status flips. Order never changes."""
+    """Add or replace a condition, preserving the order. Keep the old transition time unless the status changes."""
     for index, old in enumerate(conditions):
         if old.type == new.type:
             same = old.status == new.status
@@ -83,5 +83,5 @@ def set_condition(conditions: tuple[Condition, ...], new: Condition) -> tuple[Co
 
 
 def condition(conditions: tuple[Condition, ...], type_: str) -> Condition | None:
-    """The condition of this type, if there is one."""
+    """Return the condition of this type, if there is one."""
     return next((one for one in conditions if one.type == type_), None)

@@ -1,4 +1,4 @@
-"""Nodes, as far as upgrades and etcd members are concerned."""
+"""The Node fields, labels and annotations that upgrades and etcd membership use."""
 
 from msgspec import Struct
 
@@ -6,14 +6,14 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.version import agent_version
 
 EDGE_LABEL = "node-role.kubernetes.io/edge"
-"""An edge node carries it with an empty value (spec/kubeedge.md 3.3)."""
+"""The label that marks an edge node. Its value is empty."""
 ETCD_LABEL = "node-role.kubernetes.io/etcd"
 HISTORY = "nodeupgradejob.operations.kubeedge.io/history"
-"""Annotation: `old->new` joined by `;`, newest last, at most 10 (product.md 3.4.8)."""
+"""The annotation with a node's last 10 upgrades, as `old->new` items joined by `;`, newest last."""
 CORDON = "beehive/cordon"
-"""Annotation on a Node that a job cordoned; its value is a `Cordon` as JSON (product.md 3.4.5)."""
+"""The annotation on a Node that a job has cordoned. Its value is a `Cordon` as JSON."""
 KEEP_CORDONED = "beehive/keep-cordoned"
-"""Annotation by which an operator asks us to leave the node cordoned."""
+"""The annotation with which an operator tells Beehive to leave the node cordoned."""
 
 
 class NodeSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
@@ -21,7 +21,7 @@ class NodeSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
 
 
 class NodeCondition(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
-    """v1.NodeCondition: unlike metav1.Condition it has a heartbeat and no generation."""
+    """A v1.NodeCondition. Unlike metav1.Condition, it has a heartbeat time and no generation."""
 
     type: str
     status: str
@@ -42,7 +42,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_default
 
 
 class Node(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
-    """The pruned Node that the informer keeps."""
+    """A Node, reduced to the fields that the informer caches."""
 
     metadata: ObjectMeta
     spec: NodeSpec = NodeSpec()
@@ -50,31 +50,31 @@ class Node(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
 
 
 class Cordon(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
-    """Why we cordoned a node, and what it was before; the value of the annotation CORDON."""
+    """The value of the `CORDON` annotation: the attempt for which a node is cordoned, and its previous state."""
 
     job: str
-    """Name of the job, for people."""
+    """The job's name, for display only."""
     uid: str
-    """Its uid: identity is the uid (product.md 3.4.9)."""
+    """The job's UID, which identifies the job."""
     attempt: int
     was_unschedulable: bool
     from_version: str = ""
     lifted: bool = False
-    """Somebody has uncordoned it since; the flag is his from then on."""
+    """Whether someone else has uncordoned the node since. Beehive then leaves `spec.unschedulable` alone."""
 
 
 def is_edge(node: Node) -> bool:
-    """It has the edge label, with the empty value."""
+    """Return whether the node has the edge label with an empty value."""
     return (node.metadata.labels or {}).get(EDGE_LABEL) == ""
 
 
 def is_etcd(node: Node) -> bool:
-    """It has the etcd role."""
+    """Return whether the node has the etcd role label."""
     return (node.metadata.labels or {}).get(ETCD_LABEL) == "true"
 
 
 def is_ready(node: Node) -> bool:
-    """Its Ready condition is True."""
+    """Return whether the node's Ready condition is True."""
     for one in node.status.conditions or ():
         if one.type == "Ready":
             return one.status == "True"
@@ -82,11 +82,11 @@ def is_ready(node: Node) -> bool:
 
 
 def version_of(node: Node) -> str:
-    """Version of the agent: of `v1.30.4-kubeedge-v1.22.0` the last part, else the whole (product.md 3.4.2)."""
+    """Return the agent's version from the kubelet version, such as `v1.22.0` from `v1.30.4-kubeedge-v1.22.0`."""
     return agent_version(node.status.node_info.kubelet_version)
 
 
 def with_history(annotation: str, old: str, new: str, most: int = 10) -> str:
-    """The history annotation with one more entry."""
+    """Append an upgrade to the history annotation, keeping only the last `most` items."""
     entries = [entry for entry in annotation.split(";") if entry]
     return ";".join((*entries, f"{old}->{new}")[-most:])

@@ -1,8 +1,8 @@
-"""NodeUpgradeJob v1alpha2: the object that operators write (product.md 3, spec/kubeedge.md 1).
+"""The NodeUpgradeJob v1alpha2 types.
 
-These Structs are the truth; `beehive crd` prints the CRD that is made from them. Defaults stand here *and* in the
-schema, so that an object means the same whether or not the API server filled it in. The docstrings of fields are what
-`kubectl explain` prints. What a field may hold stands in `schema_rules`: decoding takes what real servers have stored.
+`beehive crd` generates the CRD from these Structs, and `kubectl explain` prints their field docstrings. Defaults are
+applied both here and in the schema, so an object means the same whether or not the API server filled them in. Value
+constraints are in `schema_rules` instead, because decoding must accept whatever a server has stored.
 """
 
 from typing import Any
@@ -22,11 +22,11 @@ DEFAULT_IMAGE = "kubeedge/installation-package"
 DEFAULT_TIMEOUT = 300
 MOST_NODES = 5000
 
-# Phases of a job (spec/kubeedge.md 1.3).
+# The phases of a job.
 NEW, INIT, IN_PROGRESS, COMPLETED, FAILURE = "", "Init", "InProgress", "Completed", "Failure"
-# Phases of an entry; IN_PROGRESS and FAILURE are spelt as for jobs. `Skipped` is ours.
+# The phases of an entry, in addition to IN_PROGRESS and FAILURE. `Skipped` does not exist in KubeEdge.
 PENDING, SUCCESSFUL, UNKNOWN, SKIPPED = "Pending", "Successful", "Unknown", "Skipped"
-# Actions of the flow (spec/kubeedge.md 1.3; mind the capitals).
+# The actions of an upgrade, capitalised as in KubeEdge.
 CHECK, WAITING_CONFIRMATION, BACK_UP, UPGRADE, ROLL_BACK = (
     "Check",
     "WaitingConfirmation",
@@ -79,7 +79,7 @@ class ImageDigests(Struct, frozen=True, kw_only=True, rename="camel", omit_defau
     """Where the cloud looks the digests up when none are given."""
 
     def by_architecture(self) -> dict[str, str]:
-        """All pins that are given; an empty one counts as none."""
+        """Return the digests by architecture, omitting empty ones."""
         named = {"amd64": self.amd64, "arm64": self.arm64, **(self.digests or {})}
         return {architecture: digest for architecture, digest in named.items() if digest}
 

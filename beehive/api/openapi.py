@@ -1,6 +1,6 @@
-"""Structs -> structural schemas, as a CustomResourceDefinition wants them.
+"""Generate the structural schemas that a CustomResourceDefinition requires from Structs.
 
-msgspec's own JSON schema is none: it has references, `anyOf` with null, and titles (libraries.md 9).
+msgspec's own JSON schema is not structural, because it has references, `anyOf` with null, and titles.
 """
 
 import ast
@@ -20,13 +20,13 @@ Rules = Mapping[type[Struct], Mapping[str, Schema]]
 
 
 class Converter:
-    """Turns Structs into schemas; `of_fields` and `of_objects` hold what a type alone does not say."""
+    """A converter from Structs to schemas. `of_fields` and `of_objects` add constraints that types cannot express."""
 
     def __init__(self, of_fields: Rules, of_objects: Mapping[type[Struct], Schema]) -> None:
         self._of_fields, self._of_objects = of_fields, of_objects
 
     def struct(self, kind: type[Struct]) -> Schema:
-        """The schema of an object; fields without a default are required."""
+        """Return the schema of a Struct. Fields without a default are required."""
         info = shapes.type_info(kind)
         assert isinstance(info, shapes.StructType)
         schema: Schema = {
@@ -60,12 +60,12 @@ class Converter:
 
 
 def _is_told(default: object) -> bool:
-    """Only a plain value stands in the schema; an empty text says nothing."""
+    """Return whether a default belongs in the schema. Only booleans, integers and non-empty strings do."""
     return isinstance(default, bool | int) or (isinstance(default, str) and default != "")
 
 
 def defaults(kind: type[Struct]) -> dict[str, object]:
-    """The fields to which the schema gives a value where none is written, in their order."""
+    """Return the defaults that the schema declares, in field order."""
     return {one.encode_name: one.default for one in msgspec.structs.fields(kind) if _is_told(one.default)}
 
 
@@ -77,7 +77,7 @@ _SCALARS: Mapping[type[shapes.Type], str] = {
 
 
 def merged(one: Schema, other: Mapping[str, Any]) -> Schema:
-    """Both schemas in one, those of items and properties too; `other` has the last word, and its None is: left out."""
+    """Merge two schemas recursively. `other` takes precedence, and a value of None removes the key."""
     whole = dict(one)
     for key, value in other.items():
         below = whole.get(key)
@@ -86,7 +86,7 @@ def merged(one: Schema, other: Mapping[str, Any]) -> Schema:
 
 
 def docstrings(kind: type[Struct]) -> dict[str, str]:
-    """The docstring under each field, on one line. Raises KeyError, naming the field, when one has none."""
+    """Return each field's docstring on one line. Raise KeyError, naming the fields, if any has none."""
     found = explained(kind)
     missing = [one.name for one in msgspec.structs.fields(kind) if one.name not in found]
     if missing:
@@ -96,7 +96,7 @@ def docstrings(kind: type[Struct]) -> dict[str, str]:
 
 @lru_cache
 def explained(kind: type[Struct]) -> dict[str, str]:
-    """The docstring under each field that has one, on one line; an inherited field has its base's."""
+    """Return the docstring of each field that has one, on one line. Inherited fields are included."""
     found: dict[str, str] = {}
     for one in reversed(kind.__mro__):
         if issubclass(one, Struct) and one is not Struct:

@@ -1,7 +1,7 @@
-"""Every reason code that an entry of a job may have: what it means, and what to do about it (product.md 3.2).
+"""Every reason code that a node's entry can have, with its meaning and remedy.
 
-docs/reasons.md is made of this table, and `beehive job describe` gives the remedy; a test fails when a code that the
-rules use is missing here.
+docs/reasons.md is generated from this table, and `beehive job describe` prints the remedies. A test fails if a code
+that is in use is missing here.
 """
 
 from msgspec import Struct
@@ -10,14 +10,14 @@ from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SKIPPED, U
 
 
 class Reason(Struct, frozen=True):
-    """One code."""
+    """The documentation of one reason code."""
 
     phase: str
-    """Phase of an entry that has it."""
+    """The phase of an entry with this code."""
     meaning: str
-    """A sentence."""
+    """What the code means."""
     remedy: str
-    """What to do, as a sentence; `{job}` and `{node}` are names."""
+    """What the operator should do. `{job}` and `{node}` are replaced with the names."""
 
 
 _RETRY = "beehive job retry {job}"
@@ -123,9 +123,9 @@ REASONS: dict[str, Reason] = {
 }  # fmt: skip
 
 NONE, OTHER = "none", "Other"
-"""Stand in metrics for no code, and for a code that is none of these: somebody else wrote the status."""
+"""The metric labels for an empty code, and for an unknown code that another writer put into the status."""
 
 
 def bounded(code: str) -> str:
-    """The code as a label of a metric, which must not be empty, nor have values without end."""
+    """Return the code as a metric label, which is never empty and comes from a fixed set."""
     return (code if code in REASONS else OTHER) if code else NONE

@@ -35,7 +35,10 @@ def _rule(test: str, message: str) -> Schema:
 
 
 def _matches(pattern: str, message: str, longest: int, empty: bool = False) -> Schema:
-    """A text that matches as a whole; `empty`: or is empty. The refusal repeats it, unless it cannot be printed."""
+    """Return the schema of a string that must match the whole pattern, or be empty if `empty` is set.
+
+    The error message quotes the value unless the value cannot be printed.
+    """
     test = f"self.matches(r'^({pattern})$')"
     told = {"message": message, "messageExpression": f"'\"' + self + '\" is {message}'"}
     return {
@@ -190,7 +193,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "currentVersion": {"maxLength": limits.LONGEST_IMAGE},
         "attempt": _INT32,
         "revision": _INT64,
-        "waitSeconds": {**_INT32, "default": None},  # a zero in each entry is paid for at each write
+        "waitSeconds": {**_INT32, "default": None},  # a default would enlarge every entry in every write
     },
     ActionResult: {
         "action": {"enum": ["Check", "WaitingConfirmation", "BackUp", "Upgrade", "RollBack"]},

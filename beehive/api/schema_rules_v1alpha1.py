@@ -1,4 +1,4 @@
-"""What each field of a v1alpha1 NodeUpgradeJob may hold. What both versions have has the same rule in both."""
+"""The CRD's validation rules for v1alpha1. Fields that both versions have use the same rule in both."""
 
 from collections.abc import Mapping
 

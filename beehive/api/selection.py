@@ -1,4 +1,4 @@
-"""Which nodes a job means: its names, each once, in their order; or those that its selector matches, by name."""
+"""Select a job's nodes, by name or by label selector."""
 
 from collections.abc import Mapping
 
@@ -8,7 +8,10 @@ from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, Select
 
 
 def selected(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> tuple[str, ...]:
-    """Names of the nodes. An empty selector matches every node, as everywhere in Kubernetes."""
+    """Return the listed names in order without duplicates, or else the selector's matches sorted by name.
+
+    As everywhere in Kubernetes, an empty selector matches every node.
+    """
     if spec.node_names:
         return tuple(dict.fromkeys(spec.node_names))
     if spec.label_selector is None:
@@ -17,7 +20,7 @@ def selected(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> tuple[str, 
 
 
 def matches(selector: LabelSelector, labels: Strings) -> bool:
-    """metav1.LabelSelector: all must hold. `NotIn` holds for a node without the label."""
+    """Return whether the labels meet every requirement of the selector. `NotIn` matches if the label is absent."""
     wanted = (selector.match_labels or {}).items()
     return all(labels.get(key) == value for key, value in wanted) and all(
         _holds(one, labels) for one in selector.match_expressions or ()

@@ -1,4 +1,4 @@
-"""Would a job's status fit into one object (product.md 3.2)?"""
+"""Estimate whether a job with its complete status fits within the size limit of one object."""
 
 import msgspec
 
@@ -6,32 +6,32 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJobSpec
 
 LARGEST_OBJECT = 1024 * 1024
-"""Bytes that a job may have in the API server, its status filled (product.md 3.2)."""
+"""The largest stored size of a job in bytes, including its complete status."""
 RESERVE = 16 * 1024
-"""For the head of the status, and for the metadata but labels and annotations."""
+"""Bytes reserved for the status's summary fields, and for the metadata other than labels and annotations."""
 
 
 def weight(value: object) -> int:
-    """Bytes of its JSON as the API server stores it: Go spells `<`, `>`, `&`, U+2028 and U+2029 in six each."""
+    """Return a value's stored JSON size. Go escapes `<`, `>`, `&`, U+2028 and U+2029 with six bytes each."""
     text = msgspec.json.encode(value)
     separators = 0 if text.isascii() else text.count("\u2028".encode()) + text.count("\u2029".encode())
     return 6 * len(text) - 5 * len(text.translate(None, b"<>&")) + 3 * separators
 
 
 def beside(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> int:
-    """Bytes of a job beside its status and the reserve: the same at admission and once it is stored.
+    """Return a job's size in bytes without its status and the reserve. It is the same at admission and once stored.
 
-    managedFields names each label and annotation once more.
+    The key of each label and annotation counts twice, because managedFields repeats it.
     """
     texts = (*(meta.labels or {}).items(), *(meta.annotations or {}).items())
     return weight(spec) + sum(weight({key: value}) + len(f'"f:{key}":{{}},') for key, value in texts)
 
 
 def fits(rest: int, names: tuple[str, ...], waits: bool = False) -> bool:
-    """Could the status of these nodes stay under 1 MiB, where the rest of the object has `rest` bytes?
+    """Return whether a status for these nodes can stay under 1 MiB if the rest of the object has `rest` bytes.
 
-    Every entry has the same share, which must hold the longest name and what an entry always has (product.md 3.2).
-    `waits`: they wait for their owners, and their deadlines follow from how long.
+    Every entry gets an equal share, which must hold the longest name and an entry's mandatory fields. `waits` adds room
+    for `waitSeconds`, which determines the deadline of a node that waits for a confirmation.
     """
     if not names:
         return True
@@ -51,4 +51,4 @@ _ALWAYS = len(
         )
     )
 )
-"""Bytes of an entry beside its name when everything that may be left out is left out."""
+"""The size in bytes of an entry without its name and its optional fields."""

@@ -1,4 +1,4 @@
-"""`failureTolerate`: which share of a job's nodes may fail, in exact arithmetic (product.md 2.5, 3.1)."""
+"""Parse and evaluate `failureTolerate`, the share of a job's nodes that may fail, in exact arithmetic."""
 
 import re
 from decimal import Decimal
@@ -12,22 +12,22 @@ _RATIO, _PERCENT = re.compile(RATIO), re.compile(PERCENT)
 
 
 class Tolerance(NamedTuple):
-    """A share as a fraction of whole numbers."""
+    """A failure tolerance as a fraction of integers."""
 
     num: int
     den: int
 
     def exceeded(self, failed: int, total: int) -> bool:
-        """More failed than may fail. Never rounded: 1 of 1000 exceeds 0 (KubeEdge rounds to 1 %, its defect R5)."""
+        """Return whether too many nodes failed. Unlike KubeEdge, which rounds to 1%, 1 of 1000 exceeds 0."""
         return failed * self.den > self.num * total
 
     def most(self, total: int) -> int:
-        """How many of `total` nodes may fail."""
+        """Return how many of `total` nodes may fail."""
         return self.num * total // self.den
 
 
 def tolerance(text: str) -> Tolerance:
-    """Read `0.1` or `10%`; an empty text is the default. Raises ValueError for anything else."""
+    """Parse `0.1` or `10%`. An empty string gives the default. Raise ValueError for anything else."""
     text = text or DEFAULT_TOLERANCE
     if len(text) <= LONGEST_TOLERANCE:
         if _RATIO.fullmatch(text):

@@ -1,8 +1,9 @@
-"""NodeUpgradeJob v1alpha1: what old clients read and write (product.md 3.3, spec/kubeedge.md 1.2 and 1.4).
+"""The NodeUpgradeJob v1alpha1 types, for old clients.
 
-Served, never stored: `convert` makes it from v1alpha2 and back. Its status has the shape of the upgrade proposal, and
-keeps what KubeEdge's own v1alpha1 controllers write (`nodeStatus`, `event`, `action`, …), so that their objects apply
-unchanged. Defaults are those of v1alpha2; docstrings are what `kubectl explain --api-version` prints.
+This version is served but not stored; `convert` translates to and from v1alpha2. The status has the shape given in
+KubeEdge's upgrade proposal. It also keeps the fields that KubeEdge's v1alpha1 controllers write (`nodeStatus`, `event`,
+`action` and others), so that their objects apply unchanged. The defaults are those of v1alpha2, and `kubectl explain
+--api-version` prints the field docstrings.
 """
 
 from typing import Any
@@ -17,7 +18,7 @@ VERSION = "v1alpha1"
 API_VERSION = f"{GROUP}/{VERSION}"
 
 UPGRADING, COMPLETED = "upgrading", "completed"
-"""States of a job and of a node; empty before the start."""
+"""The states of a job or a node. The state is empty before the start."""
 SUCCESS = "upgrade_success"
 ROLLED_BACK = "upgrade_failed_rollback_success"
 ROLLBACK_FAILED = "upgrade_failed_rollback_failed"

@@ -1,7 +1,7 @@
-"""Is this job one that we carry out? Judged at the door by admission, and again by taskmanager.
+"""Validate a job's spec. The admission webhook does this first, and the controller does it again.
 
-Order and words are KubeEdge's for what its webhook checks (spec/kubeedge.md 2.3); then come our own rules, in the order
-of product.md 3.1, each naming its field. An empty list is a valid job.
+The checks that KubeEdge's webhook also makes come first, in its order and with its messages. Beehive's own checks
+follow, and each names its field.
 """
 
 import re
@@ -18,7 +18,7 @@ _SHOWN = 80
 
 
 def problems(spec: NodeUpgradeJobSpec) -> list[str]:
-    """Everything that is wrong, in the order in which it is judged."""
+    """Return all validation errors, in the order of the checks. The list is empty for a valid spec."""
     return [*_as_kubeedge(spec), *_ours(spec)]
 
 
@@ -36,7 +36,7 @@ def _as_kubeedge(spec: NodeUpgradeJobSpec) -> Iterator[str]:
         yield "both NodeNames and LabelSelector are specified"
 
 
-# ---- ours --------------------------------------------------------------------------------------------------------
+# ---- Beehive's rules ------------------------------------------------------------------------------------------------
 
 
 def _ours(spec: NodeUpgradeJobSpec) -> Iterator[str]:
@@ -131,7 +131,7 @@ def _digests(pins: ImageDigests) -> Iterator[str]:
 
 
 def size_problems(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> list[str]:
-    """Why the status of the named nodes would not fit into a job of this spec and metadata."""
+    """Return an error if the status of the named nodes would not fit into a job with this spec and metadata."""
     names = spec.node_names or ()
     if len(names) > limits.MOST_NODES or fits(beside(spec, meta), names, spec.require_confirmation):
         return []
@@ -141,16 +141,16 @@ def size_problems(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> list[str]:
     ]
 
 
-# ---- words -------------------------------------------------------------------------------------------------------
+# ---- helpers --------------------------------------------------------------------------------------------------------
 
 
 def is_text(text: str, pattern: str, longest: int) -> bool:
-    """Does the whole text match, with at most `longest` characters? (Python's `$` would let a newline through.)"""
+    """Return whether the whole text matches and has at most `longest` characters. (`$` would allow a newline.)"""
     return len(text) <= longest and re.fullmatch(pattern, text) is not None
 
 
 def shown(text: str) -> str:
-    """A text from outside, fit for a sentence: cut, and escaped where it would not print."""
+    """Shorten untrusted text for an error message, and escape it if it is not printable."""
     cut = text if len(text) <= _SHOWN else f"{text[:_SHOWN]}…"
     return cut if cut.isprintable() else cut.encode("unicode_escape").decode()
 
