@@ -51,4 +51,4 @@ class Link(Struct, frozen=True, gc=False):
 
 
 class LinkState(Request[Link], frozen=True, kw_only=True, gc=False, tag="uplink.link-state"):
-    """A request for the connection's state, after a start or missed events, or for `beehive edge status`."""
+    """A request for the state of the connection. control sends it for `beehive edge status`."""

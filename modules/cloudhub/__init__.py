@@ -1,8 +1,15 @@
-"""The edge-facing sockets: the websocket on which nodes are connected, the HTTPS port where they join, and the PKI.
+"""CloudHub: the websocket port for connected nodes, the HTTPS port where nodes join, and the PKI behind both.
 
-What belongs here: who is connected (sessions), who may say what (identity), certificates and join tokens.
-What does not: what the messages mean (taskmanager), how they are spelt (`beehive.messages.wire`), the API server (the
-informer, through GetSecret and PutSecret).
+This module tracks sessions, authenticates nodes, and manages certificates and join tokens. The task manager interprets
+the messages, `beehive.messages.wire` encodes them, and the informer provides access to Secrets.
+
+* `module` opens and closes the ports as leadership changes. `config` and `metrics` define settings and metrics.
+* `listener` accepts connections, within the limits of `fair_queue` and `rate_limit`.
+* `handshake` performs TLS and the websocket upgrade. `connection` is one node's websocket.
+* `node_registry` routes messages to and from all connected nodes. `sessions` numbers their sessions.
+* `https_server` and `routes` serve the HTTPS port. `pending_posts` holds the reports that await an outcome.
+* `enrolment` issues node certificates, using `tokens`, `pki`, `identity` and `revocations`.
+* `cert_store` and `tls` hold the current certificates, which `secret_store` reads and `secret_watcher` refreshes.
 """
 
 from beehive.environment import Environment
@@ -14,7 +21,7 @@ __all__ = ["Config", "make"]
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
-    """The hub of this cloud process; its journal keeps only how far the epochs have come."""
-    from modules.cloudhub.module import CloudHub  # noqa: PLC0415 - brings picows, uvicorn and cryptography
+    """Create the hub. Its journal stores only the highest reserved session epoch."""
+    from modules.cloudhub.module import CloudHub  # noqa: PLC0415 - loads picows, uvicorn and cryptography
 
     return CloudHub(config, world, journal)

@@ -1,4 +1,4 @@
-"""The hub's certificates of the hour, and which of the nodes' count no more."""
+"""The hub's current certificates, TLS contexts and revocation list."""
 
 import hashlib
 import logging
@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 
 
 class Holder(Struct, frozen=True):
-    """A node, and from when to when its certificate is good, in seconds since the epoch."""
+    """The node that a certificate belongs to, and the certificate's validity period in seconds since the epoch."""
 
     node: str
     begins: float
@@ -29,7 +29,7 @@ class Holder(Struct, frozen=True):
 
 
 class CertStore:
-    """What the Secrets say; `load` and `load_revocations` read them again."""
+    """The cached content of the certificate and revocation Secrets. `load` and `load_revocations` refresh it."""
 
     def __init__(self, vault: SecretStore, config: Config, world: Environment) -> None:
         self.authority: Authority | None = None
@@ -39,20 +39,22 @@ class CertStore:
         self._vault, self._config, self._world = vault, config, world
         self._server: bytes = b""
         self.ends: dict[str, float] = {}
-        """Until when the CA (`hub_ca`) and the hub's own certificate (`hub`) are good, in seconds since the epoch."""
+        """When the CA (`hub_ca`) and the hub's own certificate (`hub`) expire, in seconds since the epoch."""
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The Secrets that it is made of."""
+        """The names of the Secrets that this store reads."""
         secrets = self._config.secrets
         return secrets.ca, secrets.server, secrets.revoked
 
     def generation(self) -> str:
-        """Names the CA that signs now, so that nodes learn of another one."""
+        """Return the SHA-256 of the current CA certificate, by which nodes detect a rotation."""
         return hashlib.sha256(self.authority.ca.certificate).hexdigest() if self.authority else ""
 
     def holder(self, certificate: Mapping[str, Any]) -> Holder:
-        """Whose a certificate is that TLS once verified, if it still counts. Raises RejectedError."""
+        """Identify the holder of a TLS-verified certificate. Raise RejectedError if it is invalid, expired or
+        revoked.
+        """
         found = Holder(identity.node_of(certificate), *identity.lifetime_of(certificate))
         if self._world.now() > found.ends:
             raise RejectedError(identity.EXPIRED)
@@ -60,14 +62,15 @@ class CertStore:
         return found
 
     async def load_revocations(self) -> Revocations:
-        """Read the list. Raises as `load` does."""
+        """Reload the revocation list. Raise UnavailableError or RejectedError if the Secret cannot be used."""
         self.revocations = await self._vault.revocations()
         return self.revocations
 
     async def load(self) -> bool:
-        """Read the certificates; renew the hub's when it is due. True: a CA that was believed is believed no more.
+        """Reload the certificates, renewing the hub's own if it is due. Return True if a CA is no longer trusted.
 
-        Raises Unavailable, or RejectedError for Secrets that cannot be used; then everything stays as it was.
+        Raise UnavailableError if the API server is unreachable, and RejectedError if a Secret is unusable. Nothing
+        changes in either case.
         """
         now = self._world.now()
         authority = await self._vault.authority(now)

@@ -1,4 +1,4 @@
-"""Settings of the hub."""
+"""The settings of the `cloudhub` section."""
 
 from msgspec import Struct
 

@@ -1,11 +1,13 @@
-"""One connected node: its websocket (picows), from the upgrade to its end.
+"""The websocket of one connected node (picows), from the upgrade until it closes.
 
-What happens to a connection when a frame cannot be used:
-* larger than 1 MiB, or not websocket at all: it is closed (1009, 1002), for what follows cannot be read either;
-* not JSON, in the wrong shape, about another node, of unknown operation, or one that trips a bug of ours: set aside,
-  counted, answered with `error` when it is one of our own edges (a real EdgeCore does not read answers), and the
-  connection stays; after 20 such frames it is closed (1008);
-* nobody takes it in: the socket is not read until somebody does. Nothing is dropped.
+A frame that cannot be processed is handled as follows:
+
+* If it is larger than 1 MiB or violates the websocket protocol, the connection is closed (1009, 1002), because the
+  data after it cannot be read either.
+* If it is not JSON, is malformed, is about another node or raises an exception, it is dropped and counted. A Beehive
+  agent gets an `error` response; an upstream EdgeCore does not read responses. After more than 20 such frames, the
+  connection is closed (1008). An unknown operation is handled alike, but does not count towards that limit.
+* If the task manager's inbox is full, reading from the socket pauses until there is space. Nothing is dropped.
 """
 
 import asyncio
@@ -22,42 +24,43 @@ from beehive.messages import wire
 from beehive.messages.fleet import Heard
 
 MOST_UNSENT = 192 * 1024
-"""A peer for which so many bytes lie here is cut off. Below them the event loop's TCP transport holds 64 KiB of its own
-(uvloop, asyncio), so that a reader that stops never holds more than 256 KiB, and one message."""
+"""A node is disconnected when more than this many bytes are buffered for it. The TCP transport underneath (uvloop or
+asyncio) buffers another 64 KiB, so a stalled reader costs at most 256 KiB plus one message.
+"""
 MOST_REFUSED = 20
 MOST_AT_ONCE = 500.0
-"""Messages, until the fleet says otherwise."""
+"""A connection's initial message allowance, until the registry sets the configured one."""
 _TEXT, _PING, _PONG, _CLOSE = WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG, WSMsgType.CLOSE
-"""Asking the class for them costs as much as the rest of looking at a frame."""
+"""Aliases for the frame types. Looking them up on the enum would double the cost of inspecting a frame."""
 
 
 class Fleet(Protocol):
-    """What a peer tells the fleet; `modules/cloudhub/node_registry.py`."""
+    """The part of `NodeRegistry` that a connection calls."""
 
     counters: Counter[str]
 
     def arrived(self, peer: "NodeConnection") -> None:
-        """Its upgrade is done; either `peer.admitted` or `peer.close` follows."""
+        """Handle a completed upgrade by calling either `peer.admitted` or `peer.close`."""
 
     def frame(self, peer: "NodeConnection", data: bytes) -> None:
-        """A whole text message."""
+        """Handle a complete message."""
 
     def gone(self, peer: "NodeConnection") -> None:
-        """Its connection ended."""
+        """Handle the end of a connection."""
 
     def take_in(self, heard: Heard) -> Awaitable[None] | None:
-        """Hand it on; None when that is done already, else something that ends when it is."""
+        """Forward a message. Return None if that is done, or else an awaitable that completes when it is."""
 
     def start(self, work: Any) -> None:
-        """Run a coroutine beside everything else."""
+        """Run a coroutine in the background."""
 
 
 _SINCE_DATA = 52
-"""Where `tcpi_last_data_recv` stands in Linux's `struct tcp_info`."""
+"""The offset of `tcpi_last_data_recv` in Linux's `struct tcp_info`."""
 
 
 def _silence(transport: asyncio.BaseTransport) -> float:
-    """Seconds since the kernel received data, whether it made a message yet or not; without end for a closed socket."""
+    """Return the seconds since the kernel last received any data on the socket, or infinity if it is closed."""
     link = transport.get_extra_info("socket")
     try:
         about = link.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _SINCE_DATA + 4) if link else b""
@@ -69,7 +72,7 @@ def _silence(transport: asyncio.BaseTransport) -> float:
 
 
 class NodeConnection(WSListener):
-    """Made at the upgrade request."""
+    """One node's websocket connection, created from its upgrade request."""
 
     __slots__ = (
         "_backlog", "_clock", "_fleet", "_parts", "_pumping", "_throttled", "_transport",
@@ -82,16 +85,16 @@ class NodeConnection(WSListener):
         self.claims = headers.get("node_id", "")
         self.legacy = headers.get(wire.PROTOCOL_HEADER) != wire.PROTOCOL
         self.node = ""
-        """Once admitted: what its certificate says."""
+        """The node name from the certificate, set once the connection is admitted."""
         self.epoch = 0
         self.begins, self.ends = 0.0, 0.0
-        """From when to when its certificate is good, in seconds since the epoch."""
+        """The validity period of the node's certificate, in seconds since the epoch."""
         self.allowance = MOST_AT_ONCE
-        """So many messages more are read before it must wait; the fleet refills it."""
-        self._clock = asyncio.get_running_loop().time  # asking for the loop costs a system call
+        """How many more messages are read before the node is throttled. The registry refills it."""
+        self._clock = asyncio.get_running_loop().time  # looking up the loop costs a system call
         self.heard_at = self._clock()
         self.unread_since = 0.0
-        """When it stopped reading what we write; 0.0 while it reads."""
+        """When the node stopped reading what the hub writes, or 0.0 while it keeps up."""
         self.refused = 0
         self._fleet = fleet
         self._transport: WSTransport | None = None
@@ -100,35 +103,35 @@ class NodeConnection(WSListener):
         self._pumping = False
         self._throttled = False
 
-    # ---- its life ----------------------------------------------------------------------------------------------
+    # ---- lifecycle --------------------------------------------------------------------------------------------------
 
     def admitted(self, node: str, epoch: int) -> None:
-        """It is this node, and this is its session."""
+        """Record the node's name and session epoch."""
         self.node, self.epoch = node, epoch
 
     def close(self, code: WSCloseCode, reason: str) -> None:
-        """Say goodbye and end the connection; it gets no word in any more."""
+        """Send a close frame and disconnect. Any further frames from the node are ignored."""
         transport, self._transport = self._transport, None
         if transport is not None:
             transport.send_close(code, wire.close_reason(reason))
             transport.disconnect()
 
     def cut(self) -> None:
-        """End the connection without a word: it does not read, or does not live."""
+        """Abort the connection without a close frame, for a node that is not reading or is unresponsive."""
         transport, self._transport = self._transport, None
         if transport is not None:
             transport.disconnect(graceful=False)
 
     @property
     def waits_for_us(self) -> bool:
-        """We do not read it at the moment, so its silence means nothing."""
+        """Whether the hub has paused reading, in which case the node's silence means nothing."""
         return self._pumping or self._throttled
 
     def is_mute(self, now: float, keepalive: float) -> bool:
-        """Not a byte came from it for `keepalive` seconds, though we read it.
+        """Return whether no byte has arrived for `keepalive` seconds while the hub was reading.
 
-        A large message on a slow way is a sign of life long before it is whole. When its bytes came the kernel knows,
-        who is asked only about a peer that seems mute: so a message costs nothing more.
+        On a slow link, a large message shows that the node is alive long before it is complete. The kernel knows when
+        its bytes arrived, and is queried only for a node that seems silent, so ordinary messages cost nothing extra.
         """
         if now - self.heard_at <= keepalive or self.waits_for_us or self._transport is None:
             return False
@@ -136,24 +139,24 @@ class NodeConnection(WSListener):
         return now - self.heard_at > keepalive
 
     def has_room(self) -> bool:
-        """It reads what we write. Nothing is counted for who was never behind."""
+        """Return whether the write buffer is within its limit. It is measured only if the node has fallen behind."""
         if not self.unread_since or self._transport is None:
             return True
         unsent: int = self._transport.underlying_transport.get_write_buffer_size()
         return unsent <= MOST_UNSENT
 
     def write(self, data: bytes) -> bool:
-        """Send a text frame; False when the connection has ended."""
+        """Send a text frame. Return False if the connection has ended."""
         if self._transport is None:
             return False
         self._transport.send(_TEXT, data)
         return True
 
-    # ---- picows ------------------------------------------------------------------------------------------------
+    # ---- picows callbacks -------------------------------------------------------------------------------------------
 
     def on_ws_connected(self, transport: WSTransport) -> None:
         self._transport = transport
-        transport.underlying_transport.set_write_buffer_limits(high=1, low=0)  # hear of the first byte that lies here
+        transport.underlying_transport.set_write_buffer_limits(high=1, low=0)  # notify at the first unsent byte
         self._fleet.arrived(self)
 
     def on_ws_frame(self, transport: WSTransport, frame: WSFrame) -> None:
@@ -185,7 +188,7 @@ class NodeConnection(WSListener):
         self.unread_since = 0.0
 
     def _part(self, frame: WSFrame) -> None:
-        """Join the fragments of a message; in all they may be as large as one frame."""
+        """Reassemble a fragmented message. The size limit of a frame applies to the total."""
         data = frame.get_payload_as_bytes()
         if frame.fin and not self._parts:
             self._fleet.frame(self, data)
@@ -200,7 +203,7 @@ class NodeConnection(WSListener):
     # ---- back-pressure -----------------------------------------------------------------------------------------
 
     def hand_on(self, heard: Heard) -> None:
-        """In order; while somebody upstairs has no room, this socket is not read."""
+        """Forward a message in order. While the receiver's inbox is full, stop reading from this socket."""
         if self._pumping:
             self._backlog.append(heard)
             return
@@ -222,21 +225,21 @@ class NodeConnection(WSListener):
             self._go_on()
 
     def refill(self, messages: float, most: float) -> None:
-        """Time has passed: it may say so many messages more, `most` at once."""
+        """Add `messages` to the allowance, up to `most`, and resume reading if the node was throttled."""
         self.allowance = min(most, self.allowance + messages)
         if self._throttled and self.allowance > 0:
             self._throttled = False
             self._go_on()
 
     def _slow_down(self) -> None:
-        """It says too much: it is read more slowly, TCP tells it so, and nothing is lost."""
+        """Pause reading from a node that exceeds its rate. TCP flow control slows it down, and nothing is lost."""
         if not self._throttled:
             self._throttled = True
             self._fleet.counters["throttled"] += 1
             self._read(False)
 
     def _go_on(self) -> None:
-        """It is read again, unless something else still holds it."""
+        """Resume reading, unless throttling or back-pressure still applies."""
         if not self.waits_for_us:
             self.heard_at = self._clock()
             self._read(True)

@@ -1,4 +1,4 @@
-"""Who gets a certificate: by a join token, or by the one that the same node has (spec/kubeedge.md 5.8, 5.10)."""
+"""Issue node certificates to callers that have a join token or a valid certificate for the same node."""
 
 import asyncio
 import contextlib
@@ -18,27 +18,27 @@ from modules.cloudhub.secret_store import SecretStore
 log = logging.getLogger(__name__)
 
 _REMEMBERED = 1.0
-"""Seconds for which tokens are refused by what was read last, unless the Secret is said to have changed."""
+"""Seconds for which the cached token list is used to reject tokens, unless the Secret is reported as changed."""
 
 Say = Callable[[str, str], None]
-"""Logs a sentence about somebody, at most once a minute about each."""
+"""A function that logs a message about a peer, at most once a minute per peer."""
 
 
 class Applicant(Struct, frozen=True):
-    """Who asks for a certificate, as far as it has said before its signing request."""
+    """What is known about a certificate request before its CSR is read."""
 
     node: str
-    """The name that it wants to have."""
+    """The requested node name."""
     authorization: str = ""
-    """The header with its token."""
+    """The Authorization header, which carries the join token."""
     certificate: Mapping[str, Any] | None = None
-    """The one that it has, verified, as `ssl` decodes it."""
+    """The verified client certificate, if any, as `ssl` decodes it."""
     address: str = ""
-    """Where it is, which is all that is known of who has no certificate."""
+    """The caller's address, which is the only identity of a caller without a certificate."""
 
 
 class Issued(Struct, frozen=True):
-    """A certificate in DER, or a status and a sentence."""
+    """The result of a certificate request: a DER certificate, or an HTTP status with an error message."""
 
     certificate: bytes = b""
     status: int = 200
@@ -46,7 +46,7 @@ class Issued(Struct, frozen=True):
 
 
 class Enrolment:
-    """Signs what the caller may be, and nothing else."""
+    """The issuer of node certificates. It signs only for the node name that the caller is authorised to use."""
 
     def __init__(
         self,
@@ -64,16 +64,18 @@ class Enrolment:
         self._counters = counters
         self._say = say
         self._one_at_a_time = asyncio.Lock()
-        """Token uses are counted by compare and swap: we need not race against ourselves."""
+        """Serialises token redemption, so that this process's compare-and-swap writes do not conflict with each
+        other.
+        """
         self._book: tokens.TokenList | None = None
         self._book_until = 0.0
 
     def tokens_changed(self) -> None:
-        """What was read last refuses nobody any more."""
+        """Invalidate the cached token list."""
         self._book_until = 0.0
 
     def turn_away(self, who: Applicant) -> Issued | None:
-        """The answer to who shows neither token nor certificate: its signing request is not waited for."""
+        """Reject a caller that has neither a token nor a certificate, without waiting for its CSR."""
         if who.certificate:
             return None
         try:
@@ -83,7 +85,7 @@ class Enrolment:
         return None
 
     async def edge(self, who: Applicant, csr: bytes) -> Issued:
-        """The answer to `GET /edge.crt`."""
+        """Handle `GET /edge.crt`: authorise the caller and sign its CSR."""
         node = who.node
         try:
             identity.common_name(node)
@@ -113,8 +115,9 @@ class Enrolment:
             raise RejectedError(f"failed to verify the certificate for edgenode: {node}, err: {refusal}") from None
 
     async def _redeem(self, text: str, use: tokens.Use) -> None:
-        """Raises RejectedError for a token that is not good, UnavailableError when nobody can say, whatever the
-        reason.
+        """Validate a token and record its use.
+
+        Raise RejectedError if the token is invalid, and UnavailableError if it cannot be checked for any reason.
         """
         no: list[RejectedError] = []
 
@@ -131,7 +134,7 @@ class Enrolment:
 
         self._screen(text, use)
         async with self._one_at_a_time:
-            self._screen(text, use)  # by what was read while it waited
+            self._screen(text, use)  # the list may have been refreshed during the wait
             try:
                 await self._vault.update(self._vault.names.tokens, change)
             except RejectedError as trouble:
@@ -140,7 +143,10 @@ class Enrolment:
             raise no[0]
 
     def _screen(self, text: str, use: tokens.Use) -> None:
-        """Raises RejectedError where the API server need not be asked: anybody can send tokens. It lets nobody in."""
+        """Raise RejectedError if the cached list shows that the token is invalid. This never admits a token.
+
+        Anyone can send tokens, so invalid ones should not each cost a call to the API server.
+        """
         if asyncio.get_running_loop().time() < self._book_until:
             with contextlib.suppress(tokens.UnlistedTokenError):
                 tokens.redeem(self._book, text, use, self._world.now(), self._keyring.revocations.not_before(use.node))

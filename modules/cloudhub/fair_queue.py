@@ -1,8 +1,8 @@
-"""Who is served next, so that nobody can take all places: fair between addresses. Pure.
+"""A connection queue that is fair between source addresses, so that no address can take all slots.
 
-Laws: never more than `places` at once, never more than `places_each` for one address; whoever waits is served in the
-order of its own address, and addresses take turns; a full queue turns away only the address that fills it, or, when the
-whole queue is full, the last of the address of which most wait.
+At most `places` connections are served at once, and at most `places_each` from one address. Each address is served in
+order of arrival, and addresses take turns. If one address's queue is full, its new connection is dropped. If the whole
+queue is full, the newest connection of the address with the longest queue is dropped.
 """
 
 from collections import Counter, deque
@@ -16,18 +16,18 @@ T = TypeVar("T")
 
 
 class Room(Struct, frozen=True):
-    """How many at once."""
+    """The limits on the connections that are being served and on those that wait."""
 
     places: int
     places_each: int
-    """For one address."""
+    """The limit on served connections from one address."""
     queue: int = 4096
     queue_each: int = 2048
-    """A whole site may stand behind one address."""
+    """The limit on waiting connections from one address. It is high because a whole site may be behind one NAT."""
 
 
 def origin(host: str) -> str:
-    """What counts as one address: an IPv4 address, or the /64 that an IPv6 host chooses its addresses from."""
+    """Return the key under which a host is limited: its IPv4 address, or the /64 prefix of its IPv6 address."""
     try:
         address = ip_address(host.partition("%")[0])
     except ValueError:
@@ -39,27 +39,27 @@ def origin(host: str) -> str:
 
 
 class FairQueue(Generic[T]):
-    """Who waits, and how many are being served."""
+    """The waiting items by address, and the number that are being served."""
 
     def __init__(self, room: Room) -> None:
         self._room = room
         self._waiting: dict[str, deque[T]] = {}
-        """By address, the one whose turn it is first."""
+        """The queue of each address, in the order in which the addresses get their turn."""
         self._served: Counter[str] = Counter()
         self._all_served = 0
         self._all_waiting = 0
 
     def __len__(self) -> int:
-        """How many wait."""
+        """Return the number of waiting items."""
         return self._all_waiting
 
     @property
     def served(self) -> int:
-        """How many places are taken."""
+        """The number of slots in use."""
         return self._all_served
 
     def arrive(self, address: str, one: T) -> T | None:
-        """Put it in line. Gives who must go for want of room: itself, another, or nobody."""
+        """Enqueue an item. Return the item that must be dropped for lack of space, if any; it may be this one."""
         if len(self._waiting.get(address, ())) >= self._room.queue_each:
             return one
         self._waiting.setdefault(address, deque()).append(one)
@@ -69,7 +69,7 @@ class FairQueue(Generic[T]):
         return None
 
     def _drop(self, newest: str) -> T:
-        """The last of the longest queue; among equals who has just come, unless a place is free for it."""
+        """Drop the last item of the longest queue. In a tie, drop the new item unless a slot is free for it."""
         waiting, room = self._waiting, self._room
         longest = max(map(len, waiting.values()))
         is_free = self._all_served < room.places and self._served[newest] < room.places_each
@@ -82,7 +82,7 @@ class FairQueue(Generic[T]):
         return last
 
     def next(self) -> tuple[str, T] | None:
-        """Who takes a place now; None when nobody may."""
+        """Give a slot to the next item and return it with its address, or return None if none can be served."""
         if self._all_served >= self._room.places:
             return None
         for address, queue in self._waiting.items():
@@ -94,21 +94,21 @@ class FairQueue(Generic[T]):
         one = queue.popleft()
         del self._waiting[address]
         if queue:
-            self._waiting[address] = queue  # at the end: the others come first
+            self._waiting[address] = queue  # move this address to the back
         self._served[address] += 1
         self._all_served += 1
         self._all_waiting -= 1
         return one
 
     def left(self, address: str) -> None:
-        """A place of this address is free again."""
+        """Release a slot held by this address."""
         self._all_served -= 1
         self._served[address] -= 1
         if not self._served[address]:
             del self._served[address]
 
     def clear(self) -> Iterator[T]:
-        """All who wait, and nobody waits any more."""
+        """Yield all waiting items and empty the queue."""
         for queue in self._waiting.values():
             yield from queue
         self._waiting.clear()

@@ -1,4 +1,4 @@
-"""From an accepted socket to a connected node: TLS, then the websocket's upgrade (picows)."""
+"""Turn an accepted socket into a node's connection: the TLS handshake, then the websocket upgrade (picows)."""
 
 import asyncio
 import contextlib
@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from picows import WSAutoPingStrategy, WSUpgradeRequest, WSUpgradeResponse, WSUpgradeResponseWithListener
-from picows.picows import WSProtocol  # type: ignore[attr-defined] # what ws_create_server makes of each connection
+from picows.picows import WSProtocol  # type: ignore[attr-defined]  # the protocol behind ws_create_server
 
 from beehive.errors import RejectedError
 from beehive.messages import wire
@@ -22,32 +22,32 @@ from modules.cloudhub.node_registry import NodeRegistry
 from modules.cloudhub.tls import Contexts
 
 Failed = Callable[[str, str], None]
-"""Told the address and why TLS did not come about."""
+"""A callback that takes the address and the reason of a failed TLS handshake."""
 
 _QUIET = logging.Logger("picows.hub", level=logging.CRITICAL)
 _READ_BUFFER = 2048
 _SEND_BUFFER = 65536
-"""Of the kernel, which by itself would take up to 4 MB for a node that reads nothing."""
+"""The kernel's send buffer size. By default it could grow to 4 MB for a node that reads nothing."""
 GOODBYE = 1.0
-"""Seconds that a closing connection waits for the other end's goodbye; by default TLS waits 30."""
+"""Seconds that a closing connection waits for the peer's TLS shutdown. The default is 30."""
 
 
 _NOBODY = asyncio.BufferedProtocol()
-"""Whom a connection that has ended speaks to."""
+"""A placeholder protocol for connections that have ended."""
 
 Upgrade = Callable[[WSUpgradeRequest, Mapping[str, Any]], WSUpgradeResponseWithListener]
-"""Answers the request of who has shown this certificate."""
+"""A callback that responds to an upgrade request, given the client's certificate."""
 
 
 class _Websocket(WSProtocol):  # type: ignore[misc]
-    """picows' protocol, which by itself does not show the certificate before it has answered the upgrade."""
+    """picows' protocol, extended to make the client certificate available before the upgrade is answered."""
 
     __slots__ = ("__weakref__",)
 
     def __init__(self, upgrade: Upgrade, timeout: float) -> None:
         this = weakref.proxy(self)
 
-        def answer(request: WSUpgradeRequest) -> WSUpgradeResponseWithListener:  # picows forgets it once it has asked
+        def answer(request: WSUpgradeRequest) -> WSUpgradeResponseWithListener:  # picows drops this after calling it
             return upgrade(request, this.transport.underlying_transport.get_extra_info("peercert") or {})
 
         super().__init__(
@@ -58,15 +58,15 @@ class _Websocket(WSProtocol):  # type: ignore[misc]
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        with contextlib.suppress(AttributeError):  # asyncio's transport has let go of TLS when it was closed twice
-            self.transport.underlying_transport.set_protocol(_NOBODY)  # or TLS and picows keep each other, some 50 KB
+        with contextlib.suppress(AttributeError):  # asyncio drops the TLS layer after a second close
+            self.transport.underlying_transport.set_protocol(_NOBODY)  # breaks a reference cycle of about 50 KB
 
 
 class Reception:
-    """For one opening of the hub.
+    """The handshake handler of the websocket port, created each time the hub opens.
 
-    `timeout` is for the handshake; a node that reads nothing for `unread` seconds is gone, which the kernel sees too
-    when what it was told is too little to lie here.
+    `timeout` limits the handshake. A node that reads nothing for `unread` seconds is disconnected. TCP_USER_TIMEOUT
+    enforces that when the unsent data is small enough to fit entirely into the kernel's buffer.
     """
 
     def __init__(self, fleet: NodeRegistry, keyring: CertStore, timeout: float, unread: float) -> None:
@@ -74,7 +74,7 @@ class Reception:
         self._contexts, self._failed = keyring.websocket, fleet.handshake_failed
 
     async def receive(self, one: socket.socket, address: str) -> bool:
-        """Until TLS is done (True) or has failed: that must not come all at once. The upgrade has its own `timeout`."""
+        """Perform the TLS handshake and return whether it succeeded. The upgrade follows with its own `timeout`."""
         one.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER)
         one.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(self._unread * 1000))
         return await received(self._protocol, one, address, self._contexts, self._timeout, self._failed) is not None
@@ -85,7 +85,7 @@ class Reception:
     def _upgrade(
         self, retirements: int, request: WSUpgradeRequest, certificate: Mapping[str, Any]
     ) -> WSUpgradeResponseWithListener:
-        """Any path. Without KubeEdge's header for messages nothing would ever be read (spec/kubeedge.md 5.2)."""
+        """Validate an upgrade request on any path. As in KubeEdge, a connection needs the ConnectionUse header."""
         if request.headers.get("ConnectionUse", "") not in ("msg", "str"):
             self._fleet.counters["refused_upgrade"] += 1
             return _refusal(400, "the header ConnectionUse: msg is missing")
@@ -101,7 +101,7 @@ class Reception:
             text = f"a connection as {peer.claims[:60]!r} was refused: {refusal}"
             self._fleet.refused(identity.counter_of(refusal), identity.subject_of(certificate), text)
             return _refusal(403, refusal.reason)
-        if self._fleet.allowance_of(holder.node) < 1.0:  # frames that come with the request would be read in any case
+        if self._fleet.allowance_of(holder.node) < 1.0:  # frames sent with the request bypass the throttle
             self._fleet.counters["throttled"] += 1
             return _refusal(429, "this node has said more than cloudhub.messagesPerSecond allows; connect again later")
         peer.begins, peer.ends = holder.begins, holder.ends
@@ -121,7 +121,7 @@ async def received(
     timeout: float,
     failed: Failed,
 ) -> asyncio.BaseProtocol | None:
-    """TLS on an accepted socket; None when it does not come about."""
+    """Perform TLS on an accepted socket. Return the connected protocol, or None if the handshake fails."""
     loop = asyncio.get_running_loop()
     try:
         _, made = await loop.connect_accepted_socket(

@@ -1,4 +1,4 @@
-"""The HTTPS port: each connection, from the accepted socket to its end (uvicorn's protocol, `routes.py` behind it)."""
+"""Serve the connections of the HTTPS port with uvicorn's protocol. The handlers are in `routes.py`."""
 
 import asyncio
 import logging
@@ -16,14 +16,14 @@ from modules.cloudhub.routes import MOST_HEADERS
 from modules.cloudhub.tls import Contexts
 
 ROOM = Room(places=1000, places_each=128)
-"""Connections at once; a peer that dribbles holds one place of its own address's, for a minute."""
+"""The limits on concurrent connections. A slow client holds one of its own address's slots for at most a minute."""
 CONNECTION_LIFETIME = 60.0
-"""Seconds: nothing here takes longer."""
+"""Seconds after which any connection is aborted. No request needs longer."""
 _GRACE = 1.0
 
 
 class _Protocol(H11Protocol):
-    """Adds who the peer is, by its certificate, and an end to every connection."""
+    """uvicorn's protocol, extended with the client certificate and a limit on the connection's lifetime."""
 
     def __init__(self, config: uvicorn.Config, state: ServerState, contexts: Contexts) -> None:
         super().__init__(config=config, server_state=state, app_state={})
@@ -48,7 +48,7 @@ class _Protocol(H11Protocol):
 
 
 class Web:
-    """The connections, from its making until `stop`."""
+    """The HTTPS server, which handles connections from its creation until `stop`."""
 
     def __init__(self, app: Starlette, contexts: Contexts, timeout: float, failed: Failed) -> None:
         self._contexts, self._timeout, self._failed = contexts, timeout, failed
@@ -70,7 +70,7 @@ class Web:
         self._config.load()
 
     async def receive(self, one: socket.socket, address: str) -> bool:
-        """Until the connection has ended. True: it showed a certificate of ours."""
+        """Serve a connection until it ends. Return whether it presented a trusted client certificate."""
         protocol = _Protocol(self._config, self._state, self._contexts)
         if await received(lambda: protocol, one, address, self._contexts, self._timeout, self._failed):
             self._open.add(protocol)
@@ -82,7 +82,7 @@ class Web:
         return bool(protocol.app_state.get("certificate"))
 
     def stop(self) -> None:
-        """Let requests in hand be answered, a second long; then no connection is left."""
+        """Give the current requests one second to finish, then abort all connections."""
         for connection in list(self._state.connections):
             connection.shutdown()
         asyncio.get_running_loop().call_later(_GRACE, self._abort)

@@ -1,4 +1,4 @@
-"""Who a peer is: the subject of its certificate, and nothing that it says (spec/kubeedge.md 5.9, 5.10). Pure."""
+"""Identify a node by the subject of its certificate, never by what it claims."""
 
 from collections.abc import Iterable, Mapping
 from ssl import cert_time_to_seconds
@@ -11,11 +11,11 @@ ORGANISATION = "system:nodes"
 PREFIX = "system:node:"
 EXPIRED = "its certificate has expired"
 MOST_NAME = 64 - len(PREFIX)
-"""A common name has at most 64 characters (X.509, ub-common-name)."""
+"""The longest node name. X.509 limits a common name to 64 characters (ub-common-name)."""
 
 
 def common_name(node: str) -> str:
-    """The CN of a node's certificate. Raises RejectedError for a name that no certificate of ours can carry."""
+    """Return the CN for a node's certificate. Raise RejectedError if the name is invalid or too long."""
     if not wire.is_name(node):
         raise RejectedError(
             f"{node[:60]!r} cannot be the name of a node: write lower-case letters, digits, '-' and '.'"
@@ -26,7 +26,7 @@ def common_name(node: str) -> str:
 
 
 def node_of(certificate: Mapping[str, Any] | None) -> str:
-    """The node that a verified certificate, as `ssl` decodes it, belongs to. Raises RejectedError."""
+    """Return the node of a verified certificate, as `ssl` decodes it. Raise RejectedError if it is not a node's."""
     pairs = list(_pairs((certificate or {}).get("subject", ())))
     names = [value for key, value in pairs if key == "commonName"]
     organisations = [value for key, value in pairs if key == "organizationName"]
@@ -40,23 +40,23 @@ def node_of(certificate: Mapping[str, Any] | None) -> str:
 
 
 def subject_of(certificate: Mapping[str, Any] | None) -> str:
-    """Whom a refusal is about: whoever has this certificate is one peer, whatever it calls itself."""
+    """Return the certificate's subject, which identifies a rejected peer regardless of the name that it claims."""
     return str((certificate or {}).get("subject"))[:200]
 
 
 def lifetime_of(certificate: Mapping[str, Any]) -> tuple[float, float]:
-    """From when to when the certificate is good, in seconds since the epoch."""
+    """Return the start and end of the certificate's validity, in seconds since the epoch."""
     return float(cert_time_to_seconds(certificate["notBefore"])), float(cert_time_to_seconds(certificate["notAfter"]))
 
 
 def check_claim(node: str, claimed: str) -> None:
-    """What it calls itself must agree with its certificate. Raises RejectedError."""
+    """Raise RejectedError if the claimed node name differs from the one in the certificate."""
     if claimed != node:
         raise RejectedError(f"it says that it is {claimed[:60]!r}, its certificate says {node!r}")
 
 
 def counter_of(refusal: RejectedError) -> str:
-    """Where the refusal of a certificate is counted."""
+    """Return the name of the counter for a rejected certificate."""
     return "refused_expired" if refusal.reason == EXPIRED else "refused_identity"
 
 

@@ -1,8 +1,8 @@
-"""A port that is bound once, at the start, and stays bound whoever leads.
+"""A listening port that is bound once at startup and stays bound regardless of leadership.
 
-While it is shut, every connection is closed as soon as it is accepted, before TLS: an edge that tries a standby knows
-at once and goes on to the next address. While it is open, connections are received a few at a time and fairly
-(`line.py`): TLS costs milliseconds, and those who are connected must not wait for those who come.
+While the port is shut, each connection is closed right after it is accepted, before TLS, so a node that reaches a
+standby moves on to its next address at once. While it is open, a limited number of connections are handled at a time,
+in fair order (`fair_queue.py`). A TLS handshake takes milliseconds, and new connections must not starve existing ones.
 """
 
 import asyncio
@@ -14,45 +14,45 @@ from beehive.errors import RuntimeFailedError
 from modules.cloudhub.fair_queue import FairQueue, Room, origin
 
 Receive = Callable[[socket.socket, str], Awaitable[None]]
-"""Takes over a connection from an address; its place is free again when this returns. Raises nothing."""
+"""A handler for a connection from an address. The slot is released when it returns. It must not raise."""
 
 BACKLOG = 1024
 _AT_ONCE = 100
 _PAUSE = 1.0
-"""Seconds without accepting after the process ran out of file descriptors."""
+"""Seconds for which accepting pauses after the process has run out of file descriptors or memory."""
 _NO_ROOM = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 
 class Listener:
-    """See above. Raises RuntimeFailedError when the port cannot be bound."""
+    """A port that can be opened and shut. The constructor raises RuntimeFailedError if it cannot be bound."""
 
     def __init__(self, what: str, address: str, port: int) -> None:
         self._socket = _bound(what, address, port)
         self.port: int = self._socket.getsockname()[1]
         self.turned_away = 0
-        """Closed as they came: nobody leads here, or too many came from one address."""
+        """The number of connections that were closed at once, because the port was shut or the queue was full."""
         self._receive: Receive | None = None
         self._line: FairQueue[socket.socket] = FairQueue(Room(0, 0))
         self._busy: set[asyncio.Task[None]] = set()
         self._fresh: set[socket.socket] = set()
-        """Whose task has not run yet: cancelled now, it would close nothing."""
+        """The sockets whose task has not started yet. Cancelling such a task would not close its socket."""
         self._listening = False
         self._timer: asyncio.TimerHandle | None = None
 
     def shut(self) -> None:
-        """Close every connection that comes from now on, and those that wait or are being received."""
+        """Close all waiting connections, cancel the running handlers, and close new connections from now on."""
         self._receive = None
         self._end()
         self._listen()
 
     def open(self, room: Room, receive: Receive) -> None:
-        """Receive who comes."""
+        """Start passing new connections to `receive`, within the limits of `room`."""
         self._end()
         self._line, self._receive = FairQueue(room), receive
         self._listen()
 
     def close(self) -> None:
-        """Give the port up."""
+        """Release the port."""
         self._receive = None
         self._end()
         if self._listening:

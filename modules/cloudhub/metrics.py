@@ -1,4 +1,4 @@
-"""What an operator watches of the hub. Pure."""
+"""The hub's metrics, and their calculation from its internal counters."""
 
 from collections.abc import Mapping
 
@@ -30,18 +30,18 @@ _TLS = (
     ("did_not_return", "no_certificate"), ("timeout", "timeout"), ("timed_out", "timeout"),
     ("certificate", "certificate"),
 )  # fmt: skip
-"""A part of OpenSSL's or the system's words -> the reason; the first that fits counts."""
+"""Pairs of a substring of an OpenSSL or system error and its reason label. The first match applies."""
 REASONS = frozenset({*_NAMED.values(), *(reason for _, reason in _TLS), "full", "other"})
 
 
 def connected(sessions: tuple[Session, ...]) -> dict[Labels, float]:
-    """Both kinds, 0 where there is none."""
+    """Count the sessions by kind of peer. Both kinds are always present."""
     legacy = sum(one.legacy for one in sessions)
     return {("beehive",): len(sessions) - legacy, ("legacy",): legacy}
 
 
 def refused(counters: Mapping[str, int], full: int) -> dict[Labels, float]:
-    """Every reason, from the hub's own counters; `full`: connections that found no place in line."""
+    """Count rejected connections by reason. `full` is the number that the listeners closed without handling them."""
     told: dict[Labels, float] = {(reason,): 0.0 for reason in sorted(REASONS)}
     told["full",] += full
     for name, count in counters.items():

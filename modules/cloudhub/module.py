@@ -1,4 +1,4 @@
-"""The hub's shell: opens and closes the two ports with the leadership, and passes messages both ways."""
+"""CloudHub's message loop, which opens and closes both ports as leadership changes and forwards messages."""
 
 import asyncio
 import contextlib
@@ -37,13 +37,13 @@ _EPOCHS = "epochs"
 
 
 class Epochs(Struct, frozen=True):
-    """The journal's only record: no epoch above this was given out."""
+    """The hub's only journal record. No session epoch above `reserved` has been issued."""
 
     reserved: int
 
 
 class CloudHub:
-    """The edge-facing sockets."""
+    """The module that owns the websocket and HTTPS ports for nodes."""
 
     accepts = (Tell, Answer, ListOnline, LeadershipChanged, SecretChanged, Lagged, Draining)
     sends = (Heard, NodeOnline, NodeOffline)
@@ -54,28 +54,26 @@ class CloudHub:
         self._world = world
         self._journal = journal
         self.fleet: NodeRegistry | None = None
-        """Who is connected, while it runs."""
+        """The registry of connected nodes, once the module runs."""
         self.websocket_port = 0
         self.https_port = 0
-        """The real ports, once they are claimed."""
+        """The actual port numbers, once the ports are bound."""
         self._gates: list[Listener] = []
         self.figures = ModuleMetrics(*shown.ALL)
 
     @property
     def counters(self) -> dict[str, int]:
-        """What was refused, cut off, told; each only grows until a restart."""
+        """The hub's internal counters of frames, rejections and disconnects. They only increase until a restart."""
         fleet = self.fleet
         return dict(fleet.counters, frames_in=fleet.frames_in, frames_out=fleet.frames_out) if fleet else {}
 
     @property
     def warning(self) -> str:
-        """For `/readyz?verbose`: an EdgeCore is connected."""
+        """A warning for `/readyz?verbose` while an upstream EdgeCore is connected."""
         return self.fleet.warning if self.fleet else ""
 
     def claim(self) -> None:
-        """Both ports, shut: who comes is sent away until this process leads. Raises RuntimeFailedError when one is
-        taken.
-        """
+        """Bind both ports, which stay shut until this process leads. Raise RuntimeFailedError if one is in use."""
         if self._gates:
             return
         config = self._config
@@ -91,12 +89,12 @@ class CloudHub:
         log.info("websocket on port %d, HTTPS on port %d", self.websocket_port, self.https_port)
 
     def release(self) -> None:
-        """Give the ports up."""
+        """Release both ports."""
         while self._gates:
             self._gates.pop().close()
 
     async def run(self, endpoint: Endpoint) -> None:
-        """Until its messages end. Raises RuntimeFailedError when a port is taken."""
+        """Run until the inbox is closed. Raise RuntimeFailedError if a port is in use."""
         self.claim()
         try:
             async with asyncio.TaskGroup() as group:
@@ -106,7 +104,7 @@ class CloudHub:
 
 
 class _Running:
-    """One run of the hub: what must not outlive a restart."""
+    """The state of one run of the hub, which must not survive a restart of the module."""
 
     def __init__(self, hub: CloudHub, endpoint: Endpoint, gates: list[Listener], group: asyncio.TaskGroup) -> None:
         self._config, self._world, self._journal = hub._config, hub._world, hub._journal
@@ -131,12 +129,12 @@ class _Running:
         self._one_opening = asyncio.Lock()
         self._opening: asyncio.Task[None] | None = None
         self._other_time = asyncio.Event()
-        """The leadership ends at another time than before."""
+        """Set when the end of the leader lease changes."""
         self._followers = [SecretWatcher(one, self._cannot_load) for one in (self._load_revocations, self._load_pki)]
         self._web: Web | None = None
 
     def _show(self, figures: ModuleMetrics) -> None:
-        """What a scrape finds out by itself."""
+        """Register the metrics that are computed at scrape time."""
         fleet, keyring, now = self._fleet, self._keyring, self._world.now
         figures.derived(shown.CONNECTED, lambda: shown.connected(fleet.sessions.all()))
         figures.derived(
@@ -186,10 +184,10 @@ class _Running:
                 self._draining = True
                 self._close("this process stops")
 
-    # ---- time --------------------------------------------------------------------------------------------------
+    # ---- timers -----------------------------------------------------------------------------------------------------
 
     async def _watch_the_clock(self) -> None:
-        """Beside the messages, so that a thousand of them at once do not ask a thousand times what time it is."""
+        """Run the periodic checks in their own task, so that a burst of messages does not read the clock for each."""
         while True:
             self._other_time.clear()
             at = self._clock() + 1.0 if self._opening is None else min(self._next_sweep, self._fleet.until)
@@ -209,14 +207,14 @@ class _Running:
             self._reserve()
 
     def _reserve(self) -> None:
-        """Note epochs that may be given out, before they are: a later process begins after them."""
+        """Reserve a block of epochs in the journal before issuing them, so that a later process starts above them."""
         self._reserved = self._fleet.sessions.last_epoch + BLOCK
         self._journal.save(_EPOCHS, Epochs(self._reserved))
 
-    # ---- open and closed ---------------------------------------------------------------------------------------
+    # ---- opening and closing ----------------------------------------------------------------------------------------
 
     async def _lead(self) -> None:
-        """Get the PKI, open, and keep it fresh until `_close`. One at a time."""
+        """Load the PKI, open the ports, and keep the PKI up to date until `_close`. Only one call runs at a time."""
         async with self._one_opening, asyncio.TaskGroup() as group:
             for follower in self._followers:
                 await follower.catch_up()
@@ -235,7 +233,7 @@ class _Running:
             await self._fleet.tell_ca(self._keyring.generation())
 
     def _cannot_load(self, trouble: str) -> None:
-        """Who is open stays open, and ready: what is known still holds."""
+        """Report a failure to load a Secret. An open hub stays open and ready with the data that it already has."""
         self._fleet.counters["keyring_failures"] += 1
         if self._open_since:
             self._fleet.say(trouble, f"certificates or revocations are those of before: {trouble}")
@@ -264,7 +262,7 @@ class _Running:
         return any(one.metadata.name == node for one in nodes.items)
 
     def _close(self, why: str) -> None:
-        """Send everybody away and turn away who comes."""
+        """Disconnect all nodes and reject new connections."""
         if self._opening is None:
             return
         self._opening.cancel()

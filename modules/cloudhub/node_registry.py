@@ -1,4 +1,4 @@
-"""All connected nodes: who is admitted, what is passed on, what is said to them. Counters, not exceptions."""
+"""The registry of connected nodes, which admits sessions and routes messages. Failures are counted, not raised."""
 
 import asyncio
 import itertools
@@ -27,35 +27,35 @@ log = logging.getLogger(__name__)
 
 _A_MINUTE = 60.0
 _RETURNS_PER_SECOND = 300.0
-"""TLS handshakes that a hub can do: over so many seconds a fleet that is sent away is asked to spread itself."""
+"""The TLS handshakes per second that a hub can handle. It determines how widely nodes spread their reconnects."""
 
 TURN = 128
-"""Messages after which sockets and others come to their turn: a thousand words in one go held the loop for 100 ms."""
+"""The number of messages between yields to the event loop. A thousand without a yield blocked it for 100 ms."""
 
 
 def message_ids(first: str) -> Callable[[], str]:
-    """Ids in the form of a UUID, each a little different from `first`: a real one costs as much as the message."""
+    """Return a generator function of UUID-shaped IDs derived from `first`. A real UUID costs as much as a message."""
     return map(f"{first[:24]}%012x".__mod__, itertools.count(1)).__next__
 
 
 class Pace(Struct, frozen=True):
-    """How quickly one node is read, or one address received."""
+    """A rate limit on one node's messages or one address's handshakes."""
 
     rate: float
-    """So many a second."""
+    """The sustained number per second."""
     burst: float
-    """So many at once."""
+    """The number allowed at once."""
 
 
 class NodeRegistry:
-    """Holds the peers; `until` is the end of our leadership on the loop's clock, looked at for every frame."""
+    """All connected nodes. `until` is the end of the leader lease on the loop's clock, checked for every frame."""
 
     def __init__(
         self, endpoint: Endpoint, world: Environment, sessions: Sessions, start: Callable[[Any], object], pace: Pace
     ) -> None:
         self.until = 0.0
         self.revocations = Revocations()
-        """The last that were applied to the open sessions."""
+        """The revocation list that was last applied to the open sessions."""
         self.counters: Counter[str] = Counter()
         self.frames_in = self.frames_out = 0
         self.sessions = sessions
@@ -70,17 +70,19 @@ class NodeRegistry:
         self._clock = asyncio.get_running_loop().time
         self._peers: dict[str, NodeConnection] = {}
         self._told: dict[str, tuple[str, int]] = {}
-        """What each legacy node was told last: it must not hear the same twice."""
+        """The job UID and attempt last sent to each upstream EdgeCore, which must never get the same task twice."""
         self._left: dict[str, tuple[float, float]] = {}
-        """The allowance with which a node went, and when: coming again earns it nothing."""
+        """Each disconnected node's remaining allowance and time of disconnect, so that reconnecting does not reset
+        it.
+        """
         self._said: dict[str, float] = {}
         self._edgecores: set[str] = set()
-        """The nodes whose current session is a KubeEdge EdgeCore."""
+        """The nodes whose current session is from an upstream EdgeCore."""
         self._edgecore_logged = False
 
     @property
     def warning(self) -> str:
-        """A warning while any EdgeCore is connected; otherwise empty."""
+        """A warning while any upstream EdgeCore is connected, and otherwise an empty string."""
         if not self._edgecores:
             return ""
         others = f" and {len(self._edgecores) - 1:,} more" if len(self._edgecores) > 1 else ""
@@ -91,23 +93,23 @@ class NodeRegistry:
         )
 
     def peer(self, node: str) -> NodeConnection | None:
-        """The node's newest session."""
+        """Return the connection of the node's newest session."""
         return self._peers.get(node)
 
     def leads(self) -> bool:
-        """May a frame be sent or taken now?"""
+        """Return whether the leader lease is valid, so that frames may be sent and accepted."""
         return self._clock() < self.until
 
-    # ---- coming and going --------------------------------------------------------------------------------------
+    # ---- connecting and disconnecting -------------------------------------------------------------------------------
 
     def allowance_of(self, node: str) -> float:
-        """Messages that a new session of it may begin with. It inherits a debt of one burst at most."""
+        """Return the message allowance for the node's new session. It inherits a debt of at most one burst."""
         now, former, burst = self._clock(), self._peers.get(node), self._pace.burst
         left, since = (former.allowance, now) if former else self._left.get(node, (burst, now))
         return min(burst, max(-burst, left) + (now - since) * self._pace.rate)
 
     def arrived(self, peer: NodeConnection) -> None:
-        """It is who it claims to be (`reception.py`): its session begins, if we still lead."""
+        """Start a session for a connection that `handshake.py` has authenticated, if this process still leads."""
         if not self.leads():
             self.counters["refused_without_leadership"] += 1
             peer.close(WSCloseCode.SERVICE_RESTART, wire.spread_reason(0.0, "this process does not lead"))
@@ -135,7 +137,7 @@ class NodeRegistry:
             log.warning("%s", self.warning)
 
     def gone(self, peer: NodeConnection) -> None:
-        """Its connection ended; only the end of the newest means that the node is offline."""
+        """Handle the end of a connection. The node is offline only if that was its newest session."""
         if peer.node and self.sessions.end(peer.node, peer.epoch):
             del self._peers[peer.node]
             self._edgecores.discard(peer.node)
@@ -143,7 +145,7 @@ class NodeRegistry:
             self._endpoint.publish(NodeOffline(node=peer.node, epoch=peer.epoch))
 
     def revoke(self, revocations: Revocations) -> None:
-        """End the open sessions of these certificates."""
+        """Close the open sessions whose certificates are revoked."""
         self.revocations = revocations
         for peer in list(self._peers.values()):
             try:
@@ -158,7 +160,9 @@ class NodeRegistry:
         self.gone(peer)
 
     def sweep(self, keepalive: float, unread: float) -> None:
-        """End the session of who was mute for `keepalive` seconds, has not read for `unread`, or has expired."""
+        """Refill the allowances, and disconnect nodes that are silent for `keepalive` seconds, have not read for
+        `unread` seconds, or have an expired certificate.
+        """
         now, wall = self._clock(), self._world.now()
         passed, self._refilled_at = min(1.0, now - self._refilled_at), now
         for peer in list(self._peers.values()):
@@ -174,16 +178,16 @@ class NodeRegistry:
         self._said = {key: when for key, when in self._said.items() if now - when < _A_MINUTE}
 
     def send_away(self, why: str) -> None:
-        """Close every session with 1012; each edge comes back at its own moment."""
+        """Close every session with code 1012 and a time span over which the nodes should spread their reconnects."""
         spread = max(0.2, len(self._peers) / _RETURNS_PER_SECOND)
         for peer in list(self._peers.values()):
             peer.close(WSCloseCode.SERVICE_RESTART, wire.spread_reason(spread, why))
             self.gone(peer)
 
-    # ---- from the nodes ----------------------------------------------------------------------------------------
+    # ---- messages from nodes ----------------------------------------------------------------------------------------
 
     def frame(self, peer: NodeConnection, data: bytes) -> None:
-        """One message from a peer; whatever it does spoils only itself (the seam of architecture.md 9)."""
+        """Handle one message from a node. Any exception affects only this message."""
         self.frames_in += 1
         node = peer.node
         try:
@@ -199,11 +203,11 @@ class NodeRegistry:
                 peer.hand_on(Heard(node=node, epoch=peer.epoch, body=body, message_id=read.message_id))
         except RejectedError as refusal:
             self._set_aside(peer, None, "refused_frames", refusal.reason)
-        except Exception as error:  # a `with` costs a tenth of a message
+        except Exception as error:  # a `with` block would add a tenth to the cost of a message
             self._set_aside(peer, None, "failed", f"internal error {self._seam.sets_aside(error, node=node)}")
 
     def _other(self, peer: NodeConnection, read: wire.FromEdge, other: wire.Other) -> None:
-        """Keepalives are life and nothing else; control operations are answered; the rest nobody knows here."""
+        """Handle a non-task frame: ignore keepalives, acknowledge control operations, and reject the rest."""
         if other.operation == wire.KEEPALIVE:
             return
         if other.operation in wire.CONTROL:
@@ -236,7 +240,7 @@ class NodeRegistry:
             self.frames_out += 1
 
     def take_in(self, heard: Heard) -> Awaitable[None] | None:
-        """To taskmanager; something to wait for when its inbox is full."""
+        """Forward a message to the task manager. Return an awaitable if its inbox is full, and None otherwise."""
         try:
             sent = self._endpoint.send(heard)
         except UndeliverableError:
@@ -258,13 +262,13 @@ class NodeRegistry:
                 return
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run it beside the hub's loop."""
+        """Run a coroutine in the hub's task group."""
         self._start(work)
 
-    # ---- to the nodes ------------------------------------------------------------------------------------------
+    # ---- messages to nodes ------------------------------------------------------------------------------------------
 
     def tell(self, tell: Tell) -> None:
-        """Say it to the node's newest session. Without one it is dropped: the next look says it again."""
+        """Send a message to the node's newest session. Without a session, drop it; a later reconcile resends it."""
         peer = self._peers.get(tell.node)
         if not self.leads():
             self.counters["tell_without_leadership"] += 1
@@ -279,12 +283,12 @@ class NodeRegistry:
                         peer, wire.to_edge(tell.body, tell.node, self._new_id(), self._world.now(), tell.answers)
                     )
             except (TypeError, ValueError, OverflowError, msgspec.EncodeError) as error:
-                # Only this attempt suffers: the node stays silent, and its deadline ends it.
+                # Only this attempt is affected: the node stays silent, and its deadline ends the attempt.
                 self.counters["unencodable"] += 1
                 self._unencodable.sets_aside(error, node=tell.node, job=tell.body.job)
 
     async def tell_ca(self, digest: str) -> None:
-        """To all of our own edges that are connected: they renew, for what they have is not believed for ever."""
+        """Notify all connected Beehive agents of a new CA, so that they renew before the old one is retired."""
         data = wire.ca_changed(digest, self._new_id(), self._world.now())
         for nth, peer in enumerate([one for one in self._peers.values() if not one.legacy], 1):
             self._write(peer, data)
@@ -299,19 +303,19 @@ class NodeRegistry:
         self._write(peer, wire.to_legacy_edge(tell.body, tell.node, self._new_id(), self._world.now()))
 
     def refused(self, counter: str, whom: str, text: str) -> None:
-        """Somebody who may not speak: counted, and said."""
+        """Count and log the rejection of a peer."""
         self.counters[counter] += 1
         self.say(whom, text)
 
     def handshake_failed(self, address: str, why: str) -> None:
-        """TLS did not come about: a certificate that does not count, or somebody who is no node."""
+        """Count and log a failed TLS handshake."""
         reason = "_".join(why.lower().split())[:60]
         self.counters["handshakes_failed"] += 1
         self.counters[f"handshake_{reason}"] += 1
         self.say(address, f"TLS with {address} did not come about: {why}")
 
     def say(self, whom: str, text: str) -> None:
-        """At most once a minute about each, and about at most a thousand."""
+        """Log a warning at most once a minute per peer, and for at most a thousand peers a minute."""
         now = self._clock()
         if whom not in self._said and len(self._said) < 1000:
             self._said[whom] = now

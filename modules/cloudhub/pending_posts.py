@@ -1,4 +1,4 @@
-"""Reports that came by POST and wait for what becomes of them."""
+"""Track the reports that arrived by HTTP POST and are waiting for the task manager's response."""
 
 import asyncio
 import itertools
@@ -12,12 +12,12 @@ from beehive.module import Endpoint
 
 NOT_YET = "not-yet"
 PATIENCE = 10.0
-"""Seconds; then the POST is answered with 503 and the tool tries again (product.md 4)."""
+"""Seconds that a POST waits. After that it gets a 503, and keadm retries."""
 _MOST = 1000
 
 
 class PendingPosts:
-    """Each is answered once; one that nobody answers is `NOT_YET`."""
+    """The waiting POSTs by ticket number. Each gets one outcome, which is `NOT_YET` if no response arrives."""
 
     def __init__(self, endpoint: Endpoint, counters: Counter[str], leads: Callable[[], bool]) -> None:
         self._endpoint = endpoint
@@ -27,7 +27,7 @@ class PendingPosts:
         self._numbers = itertools.count(1)
 
     async def ask(self, node: str, report: TaskReport) -> str:
-        """Hand the report to taskmanager and wait for its word: `seen`, `unknown` or NOT_YET."""
+        """Pass a report to the task manager and return its outcome: `seen`, `unknown` or `NOT_YET`."""
         if not self._leads() or len(self._waiting) >= _MOST:
             self._counters["posts_refused"] += 1
             return NOT_YET
@@ -46,7 +46,7 @@ class PendingPosts:
             del self._waiting[ticket]
 
     def answer(self, answer: Answer) -> None:
-        """taskmanager's word; nobody waits for one that came too late."""
+        """Complete a waiting POST with the task manager's response. A late response is only counted."""
         waiting = self._waiting.get(answer.ticket)
         if waiting is None or waiting.done():
             self._counters["answers_too_late"] += 1
@@ -54,7 +54,7 @@ class PendingPosts:
             waiting.set_result(answer.outcome)
 
     def give_up(self) -> None:
-        """Nobody here will know any more."""
+        """Complete all waiting POSTs with `NOT_YET`, because the hub is closing."""
         for waiting in self._waiting.values():
             if not waiting.done():
                 waiting.set_result(NOT_YET)

@@ -1,7 +1,7 @@
-"""Certificates: the CA, the hub's own, and the nodes' (spec/kubeedge.md 5.10). ECDSA P-256, DER.
+"""Create and check the certificates of the CA, the hub and the nodes. They use ECDSA P-256 and are stored as DER.
 
-`now` and lifetimes are in seconds. Everything is signed by what the caller may be; nothing of a CSR is taken over but
-its key.
+`now` and lifetimes are in seconds. The hub sets every field of a node's certificate itself, and takes only the public
+key from the CSR.
 """
 
 import hashlib
@@ -30,33 +30,34 @@ from modules.cloudhub.identity import ORGANISATION, common_name
 CA_LIFETIME = 100 * 364 * 86400.0
 SERVER_LIFETIME = 365 * 86400.0
 _UNREADABLE = (ValueError, TypeError, KeyError, UnsupportedAlgorithm, InvalidSignature, x509.InvalidVersion)
-"""What `cryptography` raises about bytes that are not what they should be, some only when a part is asked for."""
+"""The exceptions that `cryptography` raises for malformed input, in some cases only when a field is accessed."""
 _EARLIER = 3600.0
-"""Certificates are good from an hour ago on, for clocks differ; short ones from a tenth of their life ago on."""
+"""Seconds by which certificates are backdated for clock skew. Short-lived ones use a tenth of their lifetime."""
 _ALWAYS = 0.0
-"""Since when what the hub shows is good: a host whose clock stands weeks behind must believe it too."""
+"""The start of validity of the chain that the hub presents, so that a host whose clock is weeks behind trusts it."""
 
 
 class Pair(Struct, frozen=True):
-    """A certificate and its private key, both DER (the key as SEC1, as KubeEdge keeps it)."""
+    """A certificate and its private key, both in DER. The key is in SEC1 format, as KubeEdge stores it."""
 
     certificate: bytes
     key: bytes
 
 
 class Authority(Struct, frozen=True):
-    """The CA that signs, and during a rotation those before it."""
+    """The signing CA and, during a rotation, its predecessors."""
 
     ca: Pair
     trusted: tuple[bytes, ...] = ()
-    """Earlier CAs, whose nodes are still let in. DER."""
+    """The earlier CA certificates whose nodes are still admitted, in DER."""
     crosses: tuple[bytes, ...] = ()
-    """Each CA's key as its predecessor signed it, the newest first: nodes that know only an earlier CA believe the hub
-    by these. DER."""
+    """Each CA's key cross-signed by its predecessor, newest first, in DER. They let a node that knows only an earlier
+    CA verify the hub.
+    """
 
 
 def make_ca(now: float) -> Pair:
-    """A new CA."""
+    """Create a self-signed CA."""
     key = ec.generate_private_key(ec.SECP256R1())
     digest = hashlib.sha256(_spki(key.public_key())).hexdigest()
     name = _name("Beehive", f"Beehive CA {digest[:8]}")
@@ -65,7 +66,7 @@ def make_ca(now: float) -> Pair:
 
 
 def rotate(authority: Authority, now: float) -> Authority:
-    """A new CA that everybody believes at once: who knows only the old one by its signature on the new key."""
+    """Create a new CA and cross-sign it with the old one, so that nodes that know only the old CA trust it at once."""
     old, old_key = _opened(authority.ca)
     made = make_ca(now)
     new, _ = _opened(made)
@@ -76,7 +77,7 @@ def rotate(authority: Authority, now: float) -> Authority:
 
 
 def retire(authority: Authority) -> Authority:
-    """Believe the earlier CAs no more."""
+    """Return the authority without its earlier CAs."""
     return Authority(authority.ca)
 
 
@@ -87,7 +88,7 @@ def _as_ca(builder: x509.CertificateBuilder) -> x509.CertificateBuilder:
 
 
 def make_server(ca: Pair, names: Sequence[str], now: float) -> Pair:
-    """A certificate for the hub, good for these addresses and DNS names."""
+    """Create the hub's server certificate for these addresses and DNS names."""
     key = ec.generate_private_key(ec.SECP256R1())
     issuer, ca_key = _opened(ca)
     name = _name("Beehive", "Beehive hub")
@@ -101,9 +102,9 @@ def make_server(ca: Pair, names: Sequence[str], now: float) -> Pair:
 
 
 def sign_node(ca: Pair, csr: bytes, node: str, now: float, lifetime: float, not_before: float = 0.0) -> bytes:
-    """A node's certificate: CN and O set by us, no SANs, clientAuth only. Raises RejectedError.
+    """Sign a node's certificate with a fixed CN and O, no SANs and clientAuth only. May raise RejectedError.
 
-    It begins a little before `now`, but never before `not_before`.
+    The certificate is valid from shortly before `now`, but never from before `not_before`.
     """
     name = _name(ORGANISATION, common_name(node))
     key = csr_key(csr)
@@ -117,7 +118,7 @@ def sign_node(ca: Pair, csr: bytes, node: str, now: float, lifetime: float, not_
 
 
 def csr_key(csr: bytes) -> ec.EllipticCurvePublicKey:
-    """The key of a CSR in DER, whose owner has proved that it has the private one. Raises RejectedError."""
+    """Return the public key of a DER CSR. Raise RejectedError if the CSR, its signature or its key type is invalid."""
     try:
         request = x509.load_der_x509_csr(csr)
         key = request.public_key()
@@ -134,19 +135,22 @@ def csr_key(csr: bytes) -> ec.EllipticCurvePublicKey:
 
 
 def fingerprint(csr: bytes) -> str:
-    """Of the key in a CSR: 32 hex digits. Raises RejectedError."""
+    """Return the fingerprint of a CSR's key as 32 hex digits. Raise RejectedError if the CSR is invalid."""
     return hashlib.sha256(_spki(csr_key(csr))).hexdigest()[:32]
 
 
 def check_ca(ca: Pair) -> None:
-    """Raises RejectedError when these bytes are no CA."""
+    """Raise RejectedError if the CA's certificate and key are unreadable or do not match."""
     certificate, key = _opened(ca)
     if certificate.public_key() != key.public_key():
         raise RejectedError("the CA's certificate and its key do not belong together")
 
 
 def is_good_server(ca: Pair, server: Pair, names: Sequence[str], now: float) -> bool:
-    """It is of this CA, covers these names, and has more than a third of a hub's year before it, or of its own life."""
+    """Return whether the server certificate is from this CA, covers these names and is not due for renewal.
+
+    Renewal is due in the last third of a year, or of the certificate's lifetime if that is shorter.
+    """
     try:
         certificate, key = _opened(server)
         certificate.verify_directly_issued_by(_opened(ca)[0])
@@ -159,12 +163,12 @@ def is_good_server(ca: Pair, server: Pair, names: Sequence[str], now: float) -> 
 
 
 def end_of(der: bytes) -> float:
-    """Until when a certificate is good, in seconds since the epoch."""
+    """Return when a certificate expires, in seconds since the epoch."""
     return x509.load_der_x509_certificate(der).not_valid_after_utc.timestamp()
 
 
 def split(concatenated: bytes) -> tuple[bytes, ...]:
-    """Certificates in DER, one after the other, taken apart. Raises RejectedError."""
+    """Split concatenated DER certificates. Raise RejectedError if any is malformed."""
     found: list[bytes] = []
     while concatenated:
         if concatenated[:2] != b"\x30\x82" or len(concatenated) < 4:
@@ -181,12 +185,12 @@ def split(concatenated: bytes) -> tuple[bytes, ...]:
 
 
 def to_pem(der: bytes) -> bytes:
-    """A certificate as PEM."""
+    """Convert a certificate from DER to PEM."""
     return x509.load_der_x509_certificate(der).public_bytes(Encoding.PEM)
 
 
 def key_to_pem(der: bytes) -> bytes:
-    """A private key as PEM."""
+    """Convert a private key from DER to PEM."""
     key = load_der_private_key(der, None)
     return key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
 

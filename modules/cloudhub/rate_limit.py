@@ -1,7 +1,8 @@
-"""The rate of an address's handshakes that show no node: those that fail, and those without a certificate.
+"""Limit each address's rate of anonymous handshakes, which are those that fail or present no certificate.
 
-Beyond it each keeps its place (`line.py`) until it is paid for, so the next of that address wait. Good certificates
-are not charged, nor is who gave up in the queue: or a long queue would make itself ever slower.
+A handshake over the limit keeps its slot in the fair queue until the rate allows it, so later connections from that
+address wait. Valid certificates are not charged. Neither are clients that hung up while queued, or a long queue would
+keep slowing itself down.
 """
 
 import asyncio
@@ -13,19 +14,21 @@ from modules.cloudhub.node_registry import Pace
 
 _MOST_ADDRESSES = 4096
 _ESTABLISHED = b"\x01"
-"""`tcpi_state`, with which Linux's `struct tcp_info` begins."""
+"""The ESTABLISHED value of `tcpi_state`, the first byte of Linux's `struct tcp_info`."""
 
 
 class HandshakeLimiter:
-    """Around one port's `receive`, which says whether a certificate of ours was shown."""
+    """A rate-limiting wrapper for a port's `receive`, which returns whether a trusted certificate was presented."""
 
     def __init__(self, receive: Callable[[socket.socket, str], Awaitable[bool]], pace: Pace, failed: Failed) -> None:
         self._receive, self._pace, self._failed = receive, pace, failed
         self._paid_at: dict[str, float] = {}
-        """When an address owes nothing any more, on the loop's clock; the one that was charged last stands last."""
+        """When each address's debt is paid off, on the event loop's clock. The most recently charged address is
+        last.
+        """
 
     async def receive(self, one: socket.socket, address: str) -> None:
-        """Until its place may be taken again."""
+        """Handle a connection, and return only when its slot may be reused."""
         if one.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != _ESTABLISHED:
             one.close()
             self._failed(address, "it hung up before its turn")
@@ -33,7 +36,7 @@ class HandshakeLimiter:
             await asyncio.sleep(self._charge(address, asyncio.get_running_loop().time()))
 
     def _charge(self, address: str, now: float) -> float:
-        """Seconds to wait."""
+        """Charge the address for one handshake, and return the seconds that it must wait."""
         paid_at = self._paid_at[address] = max(now, self._paid_at.pop(address, now)) + 1 / self._pace.rate
         if len(self._paid_at) > _MOST_ADDRESSES:
             del self._paid_at[next(iter(self._paid_at))]

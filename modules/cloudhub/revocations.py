@@ -1,7 +1,7 @@
-"""Certificates that count no more although they have not expired. Pure.
+"""The list of revoked node certificates.
 
-The Secret (`Config.secrets.revoked`) holds a list under `revoked`. An entry is about a node: what it was given before a
-moment is refused. So nobody needs to know serial numbers, and the node may join again, with a new token.
+The Secret named by `Config.secrets.revoked` holds the list under the key `revoked`. An entry revokes all certificates
+that a node received before a given time. No serial numbers are needed, and the node can join again with a new token.
 """
 
 from collections.abc import Mapping
@@ -13,20 +13,20 @@ from beehive.errors import RejectedError
 
 REVOKED = "revoked"
 _MOST_REASON = 200
-"""Characters that are kept: in a Secret that is full nobody can be revoked."""
+"""The most characters of a reason that are stored. If the Secret filled up, no further node could be revoked."""
 
 
 class Revocation(Struct, frozen=True, omit_defaults=True):
-    """One node's."""
+    """The revocation of one node's certificates."""
 
     node: str
     before: int
-    """Seconds since the epoch: a certificate that begins earlier is refused."""
+    """Certificates whose validity starts before this time, in seconds since the epoch, are revoked."""
     reason: str = ""
 
 
 class Revocations:
-    """The list, by node."""
+    """The latest revocation of each node."""
 
     def __init__(self, entries: tuple[Revocation, ...] = ()) -> None:
         self._by_node: dict[str, Revocation] = {}
@@ -39,27 +39,27 @@ class Revocations:
         return len(self._by_node)
 
     def all(self) -> tuple[Revocation, ...]:
-        """In the order of the nodes' names."""
+        """Return all revocations, sorted by node name."""
         return tuple(self._by_node[node] for node in sorted(self._by_node))
 
     def check(self, node: str, begins: float) -> None:
-        """Raises RejectedError when this node's certificate, good from `begins` on, counts no more."""
+        """Raise RejectedError if the node's certificate, which is valid from `begins`, is revoked."""
         found = self._by_node.get(node)
         if found is not None and begins < found.before:
             raise RejectedError(f"its certificate was revoked{': ' * bool(found.reason)}{found.reason}")
 
     def not_before(self, node: str) -> float:
-        """A new certificate of this node must not begin earlier, or it would be refused like the old one."""
+        """Return the earliest start of validity at which a new certificate for this node is not revoked."""
         found = self._by_node.get(node)
         return float(found.before) if found else 0.0
 
     def revoke(self, node: str, now: float, reason: str = "") -> "Revocations":
-        """Refuse what this node has now."""
+        """Return a new list that also revokes all of the node's current certificates."""
         return Revocations((*self.all(), Revocation(node, int(now) + 1, reason[:_MOST_REASON])))
 
 
 def read(data: Mapping[str, bytes]) -> Revocations:
-    """The Secret's list. Raises RejectedError when it cannot be read: then nobody knows who is to be refused."""
+    """Parse the Secret's data. Raise RejectedError if it is malformed, since the revoked nodes are then unknown."""
     try:
         return Revocations(_ENTRIES.decode(data.get(REVOKED, b"[]")))
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
@@ -67,7 +67,7 @@ def read(data: Mapping[str, bytes]) -> Revocations:
 
 
 def write(revocations: Revocations) -> dict[str, bytes]:
-    """The Secret's data."""
+    """Encode the list as the Secret's data."""
     return {REVOKED: msgspec.json.encode(revocations.all())}
 
 

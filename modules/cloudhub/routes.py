@@ -1,4 +1,4 @@
-"""What the HTTPS port answers (spec/kubeedge.md 5.8). Starlette."""
+"""The Starlette routes of the HTTPS port, which match those of KubeEdge's CloudCore."""
 
 import asyncio
 import contextlib
@@ -29,29 +29,29 @@ log = logging.getLogger(__name__)
 Handler = Callable[[Request], Awaitable[Response]]
 _MOST_BODY = 1 << 20
 _MOST_REQUEST = 16384
-"""Of a signing request: anybody may send one, and it lies in memory until it is whole."""
+"""The size limit of a CSR. Anyone can send one, and it is buffered in memory until it is complete."""
 _LINGER, _MOST_LINGERING = 2.0, 8 << 20
 MOST_HEADERS = 16384
 MOST_POSTS = 4
-"""Of one node at once: each may hold a mebibyte until it is answered."""
+"""The limit on one node's concurrent POSTs. Each may hold 1 MiB until it is answered."""
 _DER = "application/octet-stream"
 
 
 class Services(Struct, frozen=True):
-    """What stands behind the routes."""
+    """The dependencies of the route handlers."""
 
     enrolment: Enrolment
     keyring: CertStore
     tickets: PendingPosts
     knows: Callable[[str], Awaitable[bool | None]]
-    """Is there a Node of this name? None: the API server is away."""
+    """Returns whether a Node with this name exists, or None if the API server is unavailable."""
     world: Environment
     refused: Callable[[str, str, str], None]
-    """Told the counter, whom it is about, and why somebody may not speak."""
+    """Records a rejection, given the counter's name, the peer and the message."""
 
 
 class _Answer(Exception):  # noqa: N818 - not an error
-    """Ends a request."""
+    """An exception that ends a request with the given response."""
 
     def __init__(self, status: int, text: str, **headers: str) -> None:
         super().__init__(text)
@@ -59,7 +59,7 @@ class _Answer(Exception):  # noqa: N818 - not an error
 
 
 class _TooLarge(PlainTextResponse):
-    """413 at once; then what is still coming is thrown away for a moment, or a reset would overtake the answer."""
+    """A 413 that is sent at once. The remaining body is drained briefly, or a TCP reset could overtake it."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text, 413, {"Connection": "close"})
@@ -76,7 +76,7 @@ class _TooLarge(PlainTextResponse):
 
 
 def application(services: Services) -> Starlette:
-    """The routes."""
+    """Build the Starlette application."""
     made = _Routes(services)
     table: tuple[tuple[str, str, Handler], ...] = (
         ("GET", "/ca.crt", made.ca),
@@ -94,7 +94,7 @@ class _Routes:
         self._posting: Counter[str] = Counter()
 
     def seam(self, handler: Handler) -> Handler:
-        """A request that trips a bug spoils only itself (architecture.md 9)."""
+        """Wrap a handler so that an exception fails only its own request."""
 
         async def guarded(request: Request) -> Response:
             try:
@@ -135,7 +135,7 @@ class _Routes:
             return PlainTextResponse("Failed to query node information", 500)
         return PlainTextResponse("Node found") if known else PlainTextResponse("Node not found", 404)
 
-    # ---- what a host's tool reports ----------------------------------------------------------------------------
+    # ---- reports from keadm -----------------------------------------------------------------------------------------
 
     async def verdict(self, request: Request) -> Response:
         return await self._post(request, wire.verdict)
@@ -158,7 +158,7 @@ class _Routes:
                 del self._posting[caller]
 
     def _caller(self, request: Request) -> str:
-        """The node that the client certificate belongs to."""
+        """Return the node that the client certificate belongs to, or end the request with 401 or 403."""
         certificate = _certificate(request)
         if not certificate:
             raise self._refuse(
@@ -199,13 +199,13 @@ def _certificate(request: Request) -> Mapping[str, Any] | None:
 
 
 def _check_headers(request: Request) -> None:
-    """h11 looks at their size only while they are incomplete."""
+    """Enforce the size limit on headers, which h11 checks only while they are incomplete."""
     if sum(len(name) + len(value) for name, value in request.scope["headers"]) > MOST_HEADERS:
         raise _Answer(431, f"the headers may have {MOST_HEADERS} bytes\n", Connection="close")
 
 
 async def _body(request: Request, too_large: str, most: int = _MOST_BODY) -> bytes:
-    """The body; 413 as soon as it has grown too large, or says that it will."""
+    """Read the body. Respond with 413 as soon as its declared or actual size exceeds the limit."""
     length = request.headers.get("content-length", "")
     if length.isdigit() and int(length[:20]) > most:
         raise _Answer(413, too_large)

@@ -1,4 +1,4 @@
-"""The hub's Secrets, by compare and swap through the informer: made once, however many replicas start."""
+"""Access the hub's Secrets through the informer. Compare-and-swap ensures that concurrent replicas create each once."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
@@ -13,14 +13,16 @@ from modules.cloudhub.revocations import Revocations
 
 Ask = Callable[[Request[Any]], Awaitable[Any]]
 Change = Callable[[Mapping[str, bytes]], dict[str, bytes] | None]
-"""The Secret's data -> what it should be; None where it is right as it is. Called again after a lost race."""
+"""A function from a Secret's data to its new data, or to None for no change. It is called again after a conflict."""
 
 _MOST_RACES = 20
 
 
 class SecretStore:
-    """All of it raises UnavailableError when the API server is away, RejectedError when it or a Secret's content says
-    no.
+    """The reader and writer of the hub's Secrets.
+
+    Every method raises UnavailableError if the API server is unreachable, and RejectedError if the server rejects a
+    write or a Secret's content is invalid.
     """
 
     def __init__(self, ask: Ask, names: Secrets) -> None:
@@ -28,7 +30,7 @@ class SecretStore:
         self.names = names
 
     async def authority(self, now: float) -> Authority:
-        """The CA; made when there is none."""
+        """Return the CA, creating it if there is none."""
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             if "cadata" in data or "cakeydata" in data:
@@ -40,7 +42,7 @@ class SecretStore:
         return self._authority(data)
 
     async def change_authority(self, change: Callable[[Authority], Authority]) -> Authority:
-        """Put another in its place, such as `pki.rotate` makes. Raises RejectedError when there is none yet."""
+        """Replace the CA with the result of `change`, such as `pki.rotate`. Raise RejectedError if there is no CA."""
 
         def changed(data: Mapping[str, bytes]) -> dict[str, bytes]:
             made = change(self._authority(data))
@@ -59,11 +61,11 @@ class SecretStore:
         return Authority(ca, *rest)
 
     async def revocations(self) -> Revocations:
-        """Which certificates count no more."""
+        """Return the revocation list."""
         return revocations.read(await self.update(self.names.revoked, lambda _: None))
 
     async def server(self, ca: Pair, advertised: tuple[str, ...], now: float) -> Pair:
-        """The hub's own certificate; made anew when it does not cover these names or its life ends."""
+        """Return the hub's certificate, reissuing it if it does not cover these names or is close to expiry."""
 
         def pair(data: Mapping[str, bytes]) -> Pair:
             return Pair(data.get("cloudcoredata", b""), data.get("cloudcorekeydata", b""))
@@ -77,7 +79,7 @@ class SecretStore:
         return pair(await self.update(self.names.server, change))
 
     async def update(self, name: str, change: Change) -> Mapping[str, bytes]:
-        """Change a Secret, whoever else changes it at the same time; gives what stands there in the end."""
+        """Apply `change` to a Secret, retrying on conflicts, and return the data that is stored in the end."""
         for _ in range(_MOST_RACES):
             found = await self._asked(GetSecret(name=name))
             if isinstance(found, Away):

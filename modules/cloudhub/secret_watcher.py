@@ -1,4 +1,4 @@
-"""Keeps up with Secrets. Each follower goes at its own pace, so that the trouble of one holds up no other."""
+"""Reload Secrets when they change. Each watcher runs independently, so one failing Secret delays no other."""
 
 import asyncio
 import contextlib
@@ -8,19 +8,19 @@ from beehive.backoff import doubling
 from beehive.errors import RejectedError, UnavailableError
 
 _FRESH = 3600.0
-"""Seconds: so often the Secrets are read even if nothing said that they changed, and certificates are renewed."""
+"""Seconds between reloads in the absence of a change. These reloads also renew the hub's certificate."""
 
 
 class SecretWatcher:
-    """`load` reads and applies them; `cannot` is told why it raised UnavailableError or RejectedError."""
+    """A reload loop. `load` reads and applies the Secrets; `cannot` gets its UnavailableError or RejectedError text."""
 
     def __init__(self, load: Callable[[], Awaitable[None]], cannot: Callable[[str], None]) -> None:
         self._load, self._cannot = load, cannot
         self.stale = asyncio.Event()
-        """The Secrets may say something else by now."""
+        """Set when the Secrets may have changed."""
 
     async def catch_up(self) -> None:
-        """Tries until it works."""
+        """Load the Secrets, retrying with backoff until that succeeds."""
         for delay in doubling(0.25, 10.0):
             self.stale.clear()
             try:
@@ -32,7 +32,7 @@ class SecretWatcher:
                 return
 
     async def follow(self) -> None:
-        """For ever."""
+        """Reload the Secrets after each change and at regular intervals, until cancelled."""
         while True:
             await self._rest(_FRESH)
             await self.catch_up()

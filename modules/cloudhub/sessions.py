@@ -1,25 +1,25 @@
-"""Who is connected: at most one session a node, the newest. Pure.
+"""Track the sessions of connected nodes. Each node has at most one.
 
-Laws: the newest session wins; its epoch is greater than all before, also across restarts; the end of an older session
-never removes the newer one.
+A new session replaces the previous one, and its epoch is greater than all earlier epochs, even across restarts. The end
+of an older session never removes a newer one.
 """
 
 from beehive.messages.fleet import Session
 
 BLOCK = 1_000_000
-"""So many epochs are reserved in the journal at once."""
+"""The number of epochs that are reserved in the journal at a time."""
 
 
 def first_epoch(now: float, reserved: int) -> int:
-    """The epoch to begin after: past everything that an earlier process can have given out.
+    """Return an epoch that is at least as high as any that an earlier process can have issued.
 
-    `reserved` is the end of the block that it noted (0 where the note is lost: then the clock, in ms, decides).
+    `reserved` is the end of the block in the journal. If that record is lost, it is 0 and the time in ms applies.
     """
     return max(int(now * 1000), reserved)
 
 
 class Sessions:
-    """The live sessions, and the last epoch given out."""
+    """The current sessions and the last epoch issued."""
 
     def __init__(self, after: int) -> None:
         self.last_epoch = after
@@ -29,7 +29,7 @@ class Sessions:
         return len(self._newest)
 
     def begin(self, node: str, now: float, legacy: bool) -> tuple[Session, Session | None]:
-        """A node has connected: its new session, and the one that it replaces."""
+        """Start a session for a node. Return it with the session that it replaces, if any."""
         self.last_epoch += 1
         session = Session(node, self.last_epoch, now, legacy)
         replaced = self._newest.get(node)
@@ -37,7 +37,7 @@ class Sessions:
         return session, replaced
 
     def end(self, node: str, epoch: int) -> bool:
-        """A session has ended: was it the newest, so that the node is offline now?"""
+        """End a session. Return True if it was the node's newest, so that the node is now offline."""
         newest = self._newest.get(node)
         if newest is None or newest.epoch != epoch:
             return False
@@ -45,5 +45,5 @@ class Sessions:
         return True
 
     def all(self) -> tuple[Session, ...]:
-        """All live sessions, in the order of their nodes' first coming."""
+        """Return all current sessions, in the order in which their nodes came online."""
         return tuple(self._newest.values())

@@ -1,9 +1,11 @@
-"""Join tokens: `{sha256 of the CA}.{JWT}`, HS256 with a random key of our own (product.md 4). Pure.
+"""Create and redeem join tokens. A token is `{sha256 of the CA}.{JWT}`, signed with HS256 and a random key.
 
-The Secret (`Config.secrets.tokens`) holds the key under `key` and, under `tokens`, what is known of each token. A token
-that is not in it was revoked, whatever its signature says. A *use* is a node with one key: a node that asks again with
-the key that it asked with before uses up nothing, so a lost answer costs no use. Of a token for any number of nodes no
-use is noted, or the Secret would grow with the fleet and be written at each join.
+The Secret named by `Config.secrets.tokens` holds the signing key under `key` and the token list under `tokens`. A token
+that is not listed counts as revoked, even with a valid signature.
+
+A use is one node with one public key. A repeated request with the same key is not another use, so a lost response costs
+nothing. Uses of an unlimited token are not recorded, or the Secret would grow with the fleet and be written at every
+join.
 """
 
 import hashlib
@@ -20,50 +22,50 @@ from modules.cloudhub.identity import MOST_NAME
 KEY, TOKENS = "key", "tokens"
 KEY_BYTES = 32
 MOST_USES = 1000
-"""That a token can count: each is a line in the Secret."""
+"""The highest use limit that a token can have. Each use is an item in the Secret."""
 _MOST_BYTES = 1 << 20
-"""That the API server takes in a Secret."""
+"""The API server's size limit for a Secret."""
 _FAILURE = "token validation failure, "
-"""How KubeEdge's own refusals begin (spec/kubeedge.md 5.8)."""
+"""The prefix of KubeEdge's own token errors."""
 
 
 class UnlistedTokenError(RejectedError):
-    """Signed by this book's key, and not in it: revoked, or newer than the book."""
+    """A token is correctly signed but not listed. It is either revoked or newer than this copy of the list."""
 
 
 class Use(Struct, frozen=True):
-    """Who joined with a token."""
+    """One use of a token: the node that joined, and its key."""
 
     node: str
     key: str
-    """Fingerprint of its public key."""
+    """The fingerprint of the node's public key."""
 
 
 class Token(Struct, frozen=True, omit_defaults=True):
-    """What is known of a token; never the token itself."""
+    """The stored metadata of a token. The token itself is never stored."""
 
     id: str
     expires: float
-    """Seconds since the epoch."""
+    """When the token expires, in seconds since the epoch."""
     node: str = ""
-    """The only node that may use it; empty for any."""
+    """The only node that may use the token, or empty for any node."""
     uses: int = 1
-    """How many nodes may join with it; 0 for any number."""
+    """How many nodes may join with the token, or 0 for no limit."""
     used: tuple[Use, ...] = ()
-    """Empty for a token for any number."""
+    """The uses so far. They are not recorded for an unlimited token."""
     made: float = 0.0
-    """Seconds since the epoch; 0.0: not written down."""
+    """When the token was created, in seconds since the epoch, or 0.0 if that was not recorded."""
 
 
 class TokenList(Struct, frozen=True):
-    """The Secret's content."""
+    """The content of the token Secret."""
 
     key: bytes
     tokens: tuple[Token, ...] = ()
 
 
 def read(data: Mapping[str, bytes]) -> TokenList | None:
-    """The book; None where there is none yet. Raises RejectedError for one that cannot be used."""
+    """Parse the Secret's data. Return None if it has no key yet, and raise RejectedError if it is invalid."""
     if not data.get(KEY):
         return None
     if len(data[KEY]) < KEY_BYTES:
@@ -79,16 +81,16 @@ def read(data: Mapping[str, bytes]) -> TokenList | None:
 
 
 def write(book: TokenList, now: float) -> dict[str, bytes]:
-    """The Secret's data; tokens that ended a day ago are forgotten."""
+    """Encode the list as the Secret's data, without tokens that expired more than a day ago."""
     kept = tuple(token for token in book.tokens if token.expires > now - 86400)
     return {KEY: book.key, TOKENS: msgspec.json.encode(kept)}
 
 
 def create(book: TokenList, token: Token, ca: bytes) -> tuple[TokenList, str]:
-    """Note a new token; the text goes to who may join, and is kept nowhere. `ca` is the CA's certificate in DER.
+    """Add a token. Return the new list and the token's text, which is stored nowhere. `ca` is a DER certificate.
 
-    Raises RejectedError for more uses than can be counted, or than the Secret holds once all that are open are made:
-    full, it would let nobody join.
+    Raise RejectedError if the use limit is too high, or if the Secret could not hold all outstanding uses. A full
+    Secret would keep every node from joining.
     """
     if token.uses > MOST_USES:
         raise RejectedError(
@@ -108,7 +110,7 @@ def create(book: TokenList, token: Token, ca: bytes) -> tuple[TokenList, str]:
 
 
 def _once_used(book: TokenList, now: float) -> int:
-    """Bytes of the Secret when every use that is open at `now` has been made, by nodes with the longest names."""
+    """Return the Secret's size in bytes if all outstanding uses were made by nodes with the longest names."""
     size = sum(map(len, write(book, now).values()))
     for token in book.tokens:
         still_open = token.uses - len(token.used)
@@ -118,7 +120,7 @@ def _once_used(book: TokenList, now: float) -> int:
 
 
 def revoke(book: TokenList, token_id: str) -> TokenList:
-    """Take a token out. Raises RejectedError when there is none of this id."""
+    """Remove a token from the list. Raise RejectedError if there is none with this ID."""
     kept = tuple(token for token in book.tokens if token.id != token_id)
     if len(kept) == len(book.tokens):
         raise RejectedError(f"there is no join token {token_id!r}; `beehive token list` names those that are good")
@@ -126,7 +128,7 @@ def revoke(book: TokenList, token_id: str) -> TokenList:
 
 
 def bearer(authorization: str) -> str:
-    """The token in an Authorization header. Raises RejectedError with KubeEdge's texts."""
+    """Extract the token from an Authorization header, or raise RejectedError with KubeEdge's message."""
     if not authorization:
         raise RejectedError(f"{_FAILURE}token is empty")
     parts = authorization.split(" ")
@@ -136,10 +138,10 @@ def bearer(authorization: str) -> str:
 
 
 def redeem(book: TokenList | None, text: str, use: Use, now: float, revoked: float = 0.0) -> TokenList:
-    """`use.node` wants to join with the JWT `text`: the book with that use noted, the same one when it was free.
+    """Validate the JWT `text` for `use.node`. Return the list with the use added, or the same list if it is free.
 
-    `revoked` is when the node was revoked, rounded up to the second: older tokens let it in no more.
-    Raises RejectedError (401) for a token that is wrong, expired, revoked, for another node, or used up.
+    `revoked` is when the node was revoked, rounded up to a second. Older tokens no longer admit it. Raise RejectedError
+    (a 401) if the token is invalid, expired, revoked, meant for another node or used up.
     """
     if book is None:
         raise RejectedError(f"{_FAILURE}err: no token was ever made")
@@ -159,7 +161,7 @@ def redeem(book: TokenList | None, text: str, use: Use, now: float, revoked: flo
 
 
 def _known(book: TokenList, text: str) -> Token:
-    options: jwt.types.Options = {"require": ["exp", "jti"], "verify_exp": False}  # by our own clock, in `redeem`
+    options: jwt.types.Options = {"require": ["exp", "jti"], "verify_exp": False}  # `redeem` checks the expiry
     try:
         claims = jwt.decode(text, book.key, algorithms=["HS256"], options=options)
     except (jwt.PyJWTError, ValueError, RecursionError):
@@ -172,5 +174,5 @@ def _known(book: TokenList, text: str) -> Token:
 
 _LIST = len('"used":[]')
 _USE = len(msgspec.json.encode(Use("", "f" * 32))) + len(",")
-"""Bytes of a use beside the node's name."""
+"""The size of a stored use in bytes, without the node's name."""
 _TOKENS = msgspec.json.Decoder(tuple[Token, ...])
