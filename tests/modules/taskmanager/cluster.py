@@ -1,4 +1,4 @@
-"""The planner alone on a real bus: a `Store` answers for the API server, the test speaks for the hub and the nodes."""
+"""A harness for the controller on a real bus. A `Store` fakes the API server; the test acts as the hub and nodes."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -44,7 +44,7 @@ Write = PatchJobStatus | PatchJob | PatchNode
 
 
 class Cluster:
-    """What outlives the planner, and hands on it."""
+    """The cluster state that survives controller restarts, with helpers to change and inspect it."""
 
     def __init__(self, world: Environment, *nodes: str) -> None:
         self.world = world
@@ -54,26 +54,26 @@ class Cluster:
         self.sessions: dict[str, Session] = {}
         self.open_since = world.now() - 3600
         self.tampers: Callable[[Write], Any] | None = None
-        """Looks at each write first; what it returns, if anything, is the answer."""
+        """A hook that sees each write first. A result other than None replaces the API server's response."""
         self.lists: Callable[[ListJobs], Any] | None = None
         self.peers: Peers
         self.told: list[tuple[str, object]] = []
-        """Node and body of everything said to nodes, over all lives of the planner."""
+        """The node and body of every message sent to a node, across all runs of the controller."""
         self.dead_at: int | None = None
-        """The planner was killed when it had said so many things: what it says later nobody hears."""
+        """How many messages the controller had sent when it was killed. Later ones are ignored."""
         self.most_in_flight = 0
         self.manager: CloudTaskManager
-        """Of the present life."""
+        """The controller of the current run."""
         self._epoch = 0
         self._read = 0
 
-    # ---- lives of the planner ----------------------------------------------------------------------------------
+    # ---- running the controller -------------------------------------------------------------------------------------
 
     @asynccontextmanager
     async def planner(
         self, config: CloudConfig = CONFIG, *, leads: bool = True, inbox: int = 1024, left_out: Kinds = ()
     ) -> AsyncIterator[None]:
-        """One life."""
+        """Run a new controller for the duration of the block."""
         self.manager = CloudTaskManager(config, self.world)
         async with alone(self.manager, world=self.world, inbox=inbox, left_out=left_out) as self.peers:
             self._read, self.dead_at, self._over = 0, None, asyncio.Event()
@@ -91,14 +91,14 @@ class Cluster:
                 self._over.set()
 
     async def kill(self) -> object:
-        """As SIGKILL, from within a write: nothing that it says from now on is heard or done."""
+        """Simulate SIGKILL during a write. Nothing that the controller sends from now on has any effect."""
         self.hear()
         self.dead_at = len(self.peers.said)
         await self._over.wait()
         return away(None)
 
     def lead(self, seconds: float = 1e9) -> None:
-        """A grant from now on; 0 ends it."""
+        """Give the controller a leader lease of this length. 0 ends the lease."""
         until = asyncio.get_running_loop().time() + seconds if seconds else 0.0
         self.peers.publish(LeadershipChanged(until=until))
 
@@ -115,7 +115,7 @@ class Cluster:
         return self.commit(request) if answer is None else answer
 
     def commit(self, request: Write) -> object:
-        """Apply a write as the API server does, and tell the watch."""
+        """Apply a write as the API server would, and publish the watch event."""
         answer = self.store.patched(request)
         for job in self.store.jobs.values():
             self.most_in_flight = max(self.most_in_flight, job.status.in_progress)
@@ -131,16 +131,16 @@ class Cluster:
         else:
             self.peers.publish(NodeChanged(node=self.store.nodes[request.name]))
 
-    # ---- operators ---------------------------------------------------------------------------------------------
+    # ---- operator actions -------------------------------------------------------------------------------------------
 
     def apply(self, *nodes: str, name: str = "north", **spec: Any) -> NodeUpgradeJob:
-        """`kubectl apply`; the watch tells it."""
+        """Create a job, like `kubectl apply`, and publish the watch event."""
         job = self.store.add_job(name, NodeUpgradeJobSpec(version=spec.pop("version", NEW), node_names=nodes, **spec))
         self.peers.publish(JobChanged(job=job))
         return job
 
     def edit(self, name: str, told_after: float = 0.0, **changes: Any) -> None:
-        """`kubectl edit` of the spec; the watch tells it at once, or so many seconds later."""
+        """Edit a job's spec, like `kubectl edit`. The watch event follows after `told_after` seconds."""
         job = self.store.jobs[name]
         meta = msgspec.structs.replace(
             job.metadata, generation=job.metadata.generation + 1, resource_version=self.store.next()
@@ -153,7 +153,7 @@ class Cluster:
             self.peers.publish(JobChanged(job=job))
 
     def delete(self, name: str = "north") -> None:
-        """`kubectl delete`: it goes when its finalizers are gone."""
+        """Delete a job, like `kubectl delete`. The job remains until its finalizers are removed."""
         job = self.store.jobs[name]
         if not job.metadata.finalizers:
             del self.store.jobs[name]
@@ -163,7 +163,7 @@ class Cluster:
         self._put(self.store.jobs[name])
 
     def delete_quietly(self, job: NodeUpgradeJob) -> None:
-        """While nobody watches."""
+        """Set a job's deletionTimestamp without publishing a watch event."""
         meta = msgspec.structs.replace(
             job.metadata, deletion_timestamp=rfc3339(self.world.now()), resource_version=self.store.next()
         )
@@ -174,7 +174,7 @@ class Cluster:
         self.peers.publish(JobChanged(job=job))
 
     def change_node(self, name: str, **changes: Any) -> None:
-        """Somebody edits a Node: `metadata` or `spec` fields."""
+        """Edit a Node's annotations, labels or spec fields, and publish the watch event."""
         node = self.store.nodes[name]
         meta = {field: changes.pop(field) for field in ("annotations", "labels") if field in changes}
         metadata: ObjectMeta = msgspec.structs.replace(node.metadata, resource_version=self.store.next(), **meta)
@@ -185,7 +185,7 @@ class Cluster:
     # ---- the hub and the nodes ---------------------------------------------------------------------------------
 
     def connect(self, *nodes: str, legacy: bool = False) -> None:
-        """New sessions."""
+        """Start a new session for each node."""
         for node in nodes:
             self._epoch += 1
             self.sessions[node] = Session(node, self._epoch, self.world.now(), legacy)
@@ -198,14 +198,14 @@ class Cluster:
             self.peers.publish(NodeOffline(node=node, epoch=session.epoch))
 
     async def say(self, node: str, body: TaskReport | Hello, message_id: str = "m", ticket: int = 0) -> None:
-        """A node's word arrives."""
+        """Deliver a message from a node to the controller."""
         epoch = self.sessions[node].epoch if node in self.sessions else 0
         await self.peers.send(Heard(node=node, epoch=epoch, body=body, message_id=message_id, ticket=ticket))
 
-    # ---- looking -----------------------------------------------------------------------------------------------
+    # ---- inspecting -------------------------------------------------------------------------------------------------
 
     def hear(self) -> None:
-        """Take down what was said to nodes."""
+        """Add the controller's new messages to nodes to `told`."""
         end = len(self.peers.said) if self.dead_at is None else self.dead_at
         for body in self.peers.said[self._read : end]:
             if isinstance(body, Tell):
@@ -213,7 +213,7 @@ class Cluster:
         self._read = max(self._read, end)
 
     def started(self) -> list[str]:
-        """Nodes that were told to start, in order, with the attempt."""
+        """Return the start commands sent so far, in order, as node#attempt."""
         self.hear()
         return [f"{node}#{body.attempt}" for node, body in self.told if isinstance(body, StartTask)]
 
@@ -222,12 +222,12 @@ class Cluster:
         return [f"{node}#{body.attempt}" for node, body in self.told if isinstance(body, CancelTask)]
 
     def seen(self) -> list[str]:
-        """Acknowledged reports, as node#attempt.revision."""
+        """Return the acknowledged reports, as node#attempt.revision."""
         self.hear()
         return [f"{node}#{body.attempt}.{body.revision}" for node, body in self.told if isinstance(body, ReportSeen)]
 
     def answers(self) -> list[tuple[int, str]]:
-        """What came of POSTs."""
+        """Return the ticket and outcome of each answered POST."""
         return [(one.ticket, one.outcome) for one in self.peers.all_of(Answer)]
 
     def events(self, kind: str = "NodeUpgradeJob") -> list[str]:
@@ -249,11 +249,11 @@ class Cluster:
         return (self.store.nodes[node].metadata.annotations or {}).get(HISTORY, "")
 
     def writes(self, kind: type[Request[Any]] = PatchJobStatus) -> int:
-        """How many writes of this kind stood."""
+        """Count the successful writes of this kind."""
         return sum(one.startswith(kind.__name__ + " ") for one in self.store.writes)
 
     async def until(self, holds: Callable[[], object], what: str, limit: float = 600.0) -> None:
-        """Let virtual time pass until it holds."""
+        """Advance virtual time until the condition holds. Fail after `limit` seconds."""
         end = self.world.now() + limit
         while not holds():
             if self.world.now() > end:
@@ -262,10 +262,10 @@ class Cluster:
             await asyncio.sleep(0.01)
 
     async def rest(self, seconds: float = 5.0) -> None:
-        """Let virtual time pass: whatever was going to happen by itself has happened."""
+        """Advance virtual time so that pending work can finish."""
         await asyncio.sleep(seconds)
 
 
 def away(_: object) -> Away:
-    """The API server does not answer."""
+    """Return the response for an unreachable API server."""
     return Away("the API server at 127.0.0.1 refuses connections")

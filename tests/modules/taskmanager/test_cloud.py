@@ -1,4 +1,4 @@
-"""The planner's shell: one job from `kubectl apply` to its end, and what is done in which order."""
+"""The controller runs a job from `kubectl apply` to its end, and does each step in the right order."""
 
 import asyncio
 from typing import Any
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def test_three_outcomes_from_apply_to_completed(world: Environment) -> None:
+async def test_job_completes_with_success_rollback_and_skip(world: Environment) -> None:
     cluster = Cluster(world, "a", "b", "c")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -47,7 +47,7 @@ async def test_three_outcomes_from_apply_to_completed(world: Environment) -> Non
         ]
 
 
-async def test_too_many_failures_end_the_job_as_failure(world: Environment) -> None:
+async def test_job_fails_when_failure_budget_is_exceeded(world: Environment) -> None:
     cluster = Cluster(world, "a", "b", "c")
     cluster.connect("a", "b", "c")
     async with cluster.planner():
@@ -60,7 +60,7 @@ async def test_too_many_failures_end_the_job_as_failure(world: Environment) -> N
         assert cluster.started() == ["a#1"]
 
 
-async def test_order_finalizer_init_mark_cordon_tell(world: Environment) -> None:
+async def test_order_is_finalizer_init_assign_cordon_start(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -73,7 +73,7 @@ async def test_order_finalizer_init_mark_cordon_tell(world: Environment) -> None
         assert cluster.store.jobs["north"].metadata.finalizers == (FINALIZER,)
 
 
-async def test_nobody_is_told_before_the_mark_was_answered(world: Environment) -> None:
+async def test_no_start_before_assignment_is_stored(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     gate = asyncio.Event()
@@ -93,7 +93,7 @@ async def test_nobody_is_told_before_the_mark_was_answered(world: Environment) -
         await cluster.until(cluster.started, "it is told at last")
 
 
-async def test_nobody_is_told_before_its_cordon_stands(world: Environment) -> None:
+async def test_no_start_before_cordon_is_applied(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     gate = asyncio.Event()
@@ -117,8 +117,7 @@ async def test_nobody_is_told_before_its_cordon_stands(world: Environment) -> No
         await cluster.until(lambda: cluster.started() == ["b#1", "a#1"], "then the other")
 
 
-async def test_one_loop_is_never_blocked_by_a_slow_write(world: Environment) -> None:
-    """Another job goes on while a write of the first hangs."""
+async def test_slow_write_does_not_block_other_jobs(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
 
@@ -134,7 +133,7 @@ async def test_one_loop_is_never_blocked_by_a_slow_write(world: Environment) -> 
         await cluster.until(lambda: cluster.started() == ["b#1"], "the other is told", limit=5)
 
 
-async def test_reports_of_a_wave_share_a_write_and_are_acknowledged_when_it_stands(world: Environment) -> None:
+async def test_reports_share_a_write_and_are_acked_after_it(world: Environment) -> None:
     names = [f"n{number}" for number in range(50)]
     cluster = Cluster(world, *names)
     cluster.connect(*names)
@@ -155,7 +154,7 @@ async def test_reports_of_a_wave_share_a_write_and_are_acknowledged_when_it_stan
         assert cluster.writes(PatchNode) == 100
 
 
-async def test_writes_of_a_job_are_paced(world: Environment) -> None:
+async def test_status_writes_are_rate_limited(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -170,10 +169,10 @@ async def test_writes_of_a_job_are_paced(world: Environment) -> None:
         assert len(cluster.seen()) == 100, "every one is acknowledged"
 
 
-async def test_writes_that_hung_while_the_server_was_away_do_not_slow_the_job_down_afterwards(
+async def test_failed_slow_writes_do_not_lower_the_write_rate(
     world: Environment,
 ) -> None:
-    """Three times 20 s: as a pace of a tenth of the time that would be minutes."""
+    """If the 20 s failures counted as write latency, later writes would be spaced too far apart."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
 
@@ -192,7 +191,7 @@ async def test_writes_that_hung_while_the_server_was_away_do_not_slow_the_job_do
         await cluster.until(lambda: "a#1.6" in cluster.seen(), "it stands soon", limit=55)
 
 
-async def test_lease_is_what_is_left_and_is_renewed(world: Environment) -> None:
+async def test_lease_is_the_remaining_time_and_renewed_by_acks(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -241,7 +240,7 @@ async def test_suspend_and_resume(world: Environment) -> None:
         await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the second is told")
 
 
-async def test_abort_tells_who_is_in_flight_once_and_ends(world: Environment) -> None:
+async def test_abort_cancels_running_nodes_once_and_ends_job(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -275,7 +274,7 @@ async def test_retry_runs_the_next_attempt(world: Environment) -> None:
         assert cluster.history("a") == f"{OLD}->{NEW}"
 
 
-async def test_busy_node_waits_and_is_told_again_when_it_is_free(world: Environment) -> None:
+async def test_busy_node_is_restarted_when_free(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -291,8 +290,8 @@ async def test_busy_node_waits_and_is_told_again_when_it_is_free(world: Environm
         assert cluster.entry("a").phase == "InProgress"
 
 
-async def test_node_that_was_busy_for_a_moment_is_told_again(world: Environment) -> None:
-    """Its refusal and the word that it is free share a write: no look ever saw it without its mark."""
+async def test_briefly_busy_node_is_restarted(world: Environment) -> None:
+    """The Busy and free reports share a write, so no reconcile ever sees the node unassigned."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -306,11 +305,11 @@ async def test_node_that_was_busy_for_a_moment_is_told_again(world: Environment)
         assert cluster.cancelled() == [], "it does not work on anything"
 
 
-# ---- answers to writes -------------------------------------------------------------------------------------------
+# ---- responses to writes --------------------------------------------------------------------------------------------
 
 
-async def test_operator_who_edits_at_the_worst_moment_loses_nothing(world: Environment) -> None:
-    """Between our reading and our write the spec changes: 409, read, plan again."""
+async def test_spec_edit_during_a_write_is_respected(world: Environment) -> None:
+    """The spec changes between read and write, so the controller gets a 409, reads the job and plans again."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     stale: list[object] = []
@@ -333,7 +332,7 @@ async def test_operator_who_edits_at_the_worst_moment_loses_nothing(world: Envir
         await cluster.until(lambda: cluster.started() == ["a#1"], "it goes on")
 
 
-async def test_write_that_is_refused_for_good_is_not_repeated(world: Environment) -> None:
+async def test_permanently_rejected_write_is_not_repeated(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     refused: list[PatchJobStatus] = []
@@ -360,8 +359,8 @@ async def test_write_that_is_refused_for_good_is_not_repeated(world: Environment
         assert sorted(cluster.seen()) == ["a#1.5", "b#1.4"]
 
 
-async def test_write_that_lacks_a_right_is_tried_again_and_said_meanwhile(world: Environment) -> None:
-    """403 is about who writes: it passes when rights are given, and what a node said must not wait for an edit."""
+async def test_forbidden_write_is_reported_and_retried(world: Environment) -> None:
+    """A 403 ends when permissions are granted, so the report must not have to wait for a spec edit."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():

@@ -1,4 +1,4 @@
-"""One bad thing spoils only itself (promise 11): a job that does not go on holds up no other."""
+"""A job that raises an exception or cannot be written does not hold up other jobs."""
 
 import pkgutil
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.virtual_time
 
 
 def trip(monkeypatch: pytest.MonkeyPatch) -> None:
-    """From now on the plan of `north` fails, until its spec changes."""
+    """Make planning the job `north` raise an exception until its spec changes."""
 
     def trips(job: object, scene: object) -> object:
         if job.metadata.name == "north" and job.metadata.generation == 1:  # type: ignore[attr-defined]
@@ -28,19 +28,17 @@ def trip(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def trip_on(monkeypatch: pytest.MonkeyPatch, rule: str, word: str) -> None:
-    """From now on this function of the task manager fails when `word` stands in what it is given."""
+    """Make the task manager's function `rule` raise whenever `word` appears in its arguments."""
     sound = pkgutil.resolve_name(f"modules.taskmanager.{rule}")
     monkeypatch.setattr(f"modules.taskmanager.{rule}", lambda *given: 1 / 0 if word in repr(given) else sound(*given))
 
 
 def said(cluster: Cluster) -> str:
-    """Why `north` makes no progress."""
+    """Return the reason of the Progressing condition of the job `north`."""
     return next((one.reason for one in cluster.status().conditions or () if one.type == "Progressing"), "")
 
 
-async def test_job_whose_plan_trips_is_set_aside_and_the_others_go_on(
-    world: Environment, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_planning_error_quarantines_only_its_job(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
     trip(monkeypatch)
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -59,9 +57,7 @@ async def test_job_whose_plan_trips_is_set_aside_and_the_others_go_on(
         await cluster.until(lambda: "a#1" in cluster.started(), "a change of its spec takes it up again")
 
 
-async def test_nodes_that_a_job_set_aside_had_not_begun_are_left_to_others(
-    world: Environment, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_quarantined_job_releases_its_pending_nodes(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -76,7 +72,7 @@ async def test_nodes_that_a_job_set_aside_had_not_begun_are_left_to_others(
         assert cluster.started().count("a#1") == 1, "what may be at work is nobody else's"
 
 
-async def test_that_a_job_is_set_aside_is_said_until_it_stands(
+async def test_quarantine_condition_is_retried_until_stored(
     world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = Cluster(world, "a")
@@ -102,7 +98,7 @@ async def test_that_a_job_is_set_aside_is_said_until_it_stands(
         assert len(cluster.peers.all_of(PatchJobStatus)) == before, "once is enough"
 
 
-async def test_job_whose_status_is_refused_for_good_leaves_its_nodes_to_others(world: Environment) -> None:
+async def test_permanently_rejected_job_releases_its_nodes(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
 
@@ -118,7 +114,7 @@ async def test_job_whose_status_is_refused_for_good_leaves_its_nodes_to_others(w
         await cluster.until(lambda: cluster.started() == ["a#1"], "the younger job has it", limit=10)
 
 
-async def test_deleted_job_that_somebody_else_keeps_has_no_nodes(world: Environment) -> None:
+async def test_deleted_job_with_foreign_finalizer_releases_its_nodes(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -144,10 +140,10 @@ async def test_deleted_job_that_somebody_else_keeps_has_no_nodes(world: Environm
         ("cloud.event_recorder.log_lines", True),
     ],
 )
-async def test_word_that_trips_a_rule_beside_the_plan_spoils_no_other_job(
+async def test_error_in_report_handling_spares_other_jobs(
     world: Environment, monkeypatch: pytest.MonkeyPatch, rule: str, stored: bool
 ) -> None:
-    """Where only its story cannot be told the job itself goes on too."""
+    """If only the Events or log lines fail, the job itself continues too."""
     trip_on(monkeypatch, rule, "poison")
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
@@ -163,7 +159,7 @@ async def test_word_that_trips_a_rule_beside_the_plan_spoils_no_other_job(
 
 
 @pytest.mark.parametrize("rule", ["cloud.reconciler.start_task", "cloud.cordons.patch_of"])
-async def test_job_that_trips_what_follows_from_its_marks_spoils_no_other(
+async def test_error_in_cordon_or_start_spares_other_jobs(
     world: Environment, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, rule: str
 ) -> None:
     trip_on(monkeypatch, rule, "north")
@@ -181,7 +177,7 @@ async def test_job_that_trips_what_follows_from_its_marks_spoils_no_other(
 
 
 @pytest.mark.parametrize("rule", ["_hold", "_want", "_note_starts"])
-async def test_job_that_trips_where_all_jobs_are_looked_at_spoils_no_other(
+async def test_error_in_a_planner_step_spares_other_jobs(
     world: Environment, monkeypatch: pytest.MonkeyPatch, rule: str
 ) -> None:
     sound = getattr(Planner, rule)
@@ -196,9 +192,7 @@ async def test_job_that_trips_where_all_jobs_are_looked_at_spoils_no_other(
         assert cluster.started() == ["b#1"]
 
 
-async def test_job_that_trips_over_what_it_wants_keeps_what_it_has_in_flight(
-    world: Environment, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_quarantined_job_keeps_its_running_nodes(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -210,9 +204,7 @@ async def test_job_that_trips_over_what_it_wants_keeps_what_it_has_in_flight(
         assert (said(cluster), cluster.entry("a", "south").phase) == ("SetAside", "Pending")
 
 
-async def test_word_that_could_not_be_folded_in_is_not_acknowledged(
-    world: Environment, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_report_that_fails_to_merge_is_not_acked(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
     trip_on(monkeypatch, "cloud.plan.pending_reports.fold", "Upgrade")
     cluster = Cluster(world, "a")
     cluster.connect("a")
@@ -224,7 +216,7 @@ async def test_word_that_could_not_be_folded_in_is_not_acknowledged(
         assert (said(cluster), cluster.seen()) == ("SetAside", [])
 
 
-async def test_job_that_trips_before_its_registry_is_asked_spoils_no_other(
+async def test_error_before_digest_lookup_spares_other_jobs(
     world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     trip_on(monkeypatch, "cloud.plan.phases.problems", "r.io")
@@ -237,7 +229,7 @@ async def test_job_that_trips_before_its_registry_is_asked_spoils_no_other(
         assert said(cluster) == "SetAside"
 
 
-async def test_deletion_goes_on_once_the_finalizer_may_be_taken_off(world: Environment) -> None:
+async def test_deletion_retries_a_rejected_finalizer_removal(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():

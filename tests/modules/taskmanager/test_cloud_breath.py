@@ -1,4 +1,4 @@
-"""The planner gives way in the middle of much work; what happens meanwhile counts before it goes on."""
+"""The controller yields to the event loop during long work, and stops if it lost the lease meanwhile."""
 
 import asyncio
 import pkgutil
@@ -32,8 +32,10 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
 async def stopped_until_granted_anew(cluster: Cluster, begun: Callable[[], object]) -> None:
-    """As SIGSTOP and SIGCONT, at the first turn that others get after `begun`: a minute later this process has led no
-    more, another has aborted the job, and the Lease is ours again."""
+    """Freeze the process for a minute, as SIGSTOP would, at its first yield after `begun` becomes true.
+
+    Meanwhile the lease expires and the job is aborted. Afterwards this process acquires the lease again.
+    """
     for _ in range(100_000):
         if begun():
             break
@@ -48,7 +50,7 @@ async def stopped_until_granted_anew(cluster: Cluster, begun: Callable[[], objec
     cluster.lead()
 
 
-async def test_who_led_no_more_while_it_told_nodes_tells_no_other_before_it_has_read_anew(world: Environment) -> None:
+async def test_lease_loss_stops_dispatching(world: Environment) -> None:
     cluster = Cluster(world, *NODES)
     cluster.connect(*NODES)
     async with cluster.planner(inbox=10_000):
@@ -63,8 +65,8 @@ async def test_who_led_no_more_while_it_told_nodes_tells_no_other_before_it_has_
         assert len(cluster.cancelled()) == 600
 
 
-async def test_nor_does_it_give_time_to_nodes(world: Environment) -> None:
-    """An acknowledgement renews the node's lease: under it the node begins to upgrade without asking."""
+async def test_lease_loss_stops_renewing_node_leases(world: Environment) -> None:
+    """An acknowledgement renews the node's lease, which lets it begin the upgrade without asking."""
     cluster = Cluster(world, *NODES)
     cluster.connect(*NODES)
     turns: list[asyncio.Task[None]] = []
@@ -87,7 +89,7 @@ async def test_nor_does_it_give_time_to_nodes(world: Environment) -> None:
         assert 0 < len(renewed) < 600
 
 
-async def test_nor_does_it_write_what_it_had_planned(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_lease_loss_discards_the_planned_write(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     turns: list[asyncio.Task[None]] = []
@@ -112,8 +114,8 @@ async def test_nor_does_it_write_what_it_had_planned(world: Environment, monkeyp
         assert cluster.peers.said[said] == ListJobs(fresh=True), "before anything else"
 
 
-async def test_nor_does_it_tell_the_next_when_the_hub_had_no_room_for_so_long(world: Environment) -> None:
-    """Who speaks to a full inbox waits: the grant may end there as well."""
+async def test_lease_loss_during_a_blocked_send_stops_the_next(world: Environment) -> None:
+    """A sender waits while the hub's inbox is full, and the lease can expire during that wait."""
     leads, said = [True], []
 
     class Hub:
@@ -132,10 +134,10 @@ async def test_nor_does_it_tell_the_next_when_the_hub_had_no_room_for_so_long(wo
     assert said == ["a"]
 
 
-async def test_many_words_are_folded_in_one_turn_and_planned_in_another(
+async def test_controller_yields_between_merging_and_planning(
     world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """With 5,000 nodes both together held the loop for 100 ms. And of a node's snapshots the newest alone is read."""
+    """With 5,000 nodes, both together blocked the loop for 100 ms. Only each node's newest report is merged."""
     done: list[str] = []
 
     def noted(rule: str) -> None:

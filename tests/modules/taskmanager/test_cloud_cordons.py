@@ -1,4 +1,4 @@
-"""Cordons and deletion: a node's flag ends as it began on every path, and a deletion never hangs."""
+"""Cordons and deletion: every path restores a node's `unschedulable` flag, and a deletion never hangs."""
 
 import asyncio
 from typing import Any
@@ -23,13 +23,13 @@ async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
     await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
 
 
-# ---- the flag ----------------------------------------------------------------------------------------------------
+# ---- the unschedulable flag -----------------------------------------------------------------------------------------
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("end", ["success", "failure", "timeout", "abort", "deletion"])
 @pytest.mark.parametrize("was", [False, True])
-async def test_flag_ends_as_it_began(world: Environment, end: str, was: bool) -> None:
+async def test_unschedulable_is_restored(world: Environment, end: str, was: bool) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         cluster.change_node("a", unschedulable=was)
@@ -53,9 +53,7 @@ async def test_flag_ends_as_it_began(world: Environment, end: str, was: bool) ->
 
 @pytest.mark.parametrize("owner", ["left it", "had cordoned it before", "uncordons it during"])
 @pytest.mark.parametrize("how", ["leader changes", "restarts", "job is gone", "job is made again"])
-async def test_flag_ends_as_it_began_also_where_the_planner_was_away_in_the_middle(
-    world: Environment, how: str, owner: str
-) -> None:
+async def test_unschedulable_is_restored_after_controller_downtime(world: Environment, how: str, owner: str) -> None:
     cluster = Cluster(world, "a")
     was = owner == "had cordoned it before"
     async with cluster.planner():
@@ -82,7 +80,7 @@ async def test_flag_ends_as_it_began_also_where_the_planner_was_away_in_the_midd
 
 
 async def end_of(cluster: Cluster, was: bool, spoken: bool = True) -> None:
-    """The node's last word, where there is still a job for it; its flag is as it was, and nobody touches it again."""
+    """Send the node's final report if `spoken`, then check that its flag is restored and stays so."""
     if spoken:
         await cluster.rest(5)
         assert cluster.holds_annotation("a"), "while it is in flight the annotation stays"
@@ -93,7 +91,7 @@ async def end_of(cluster: Cluster, was: bool, spoken: bool = True) -> None:
     assert bool(cluster.history("a")) is spoken
 
 
-async def test_node_whose_job_went_while_the_process_was_down(world: Environment) -> None:
+async def test_uncordon_when_job_vanished_during_downtime(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -103,7 +101,7 @@ async def test_node_whose_job_went_while_the_process_was_down(world: Environment
         assert not cluster.is_cordoned("a")
 
 
-async def test_node_whose_entry_ended_while_the_process_was_down_keeps_its_history(world: Environment) -> None:
+async def test_next_leader_finishes_uncordon_and_history(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -129,7 +127,7 @@ async def test_uncordon_during_the_job_is_respected(world: Environment) -> None:
         assert cluster.writes(PatchNode) == 3, "the cordon, the note that it was lifted, the end"
 
 
-async def test_keep_cordoned(world: Environment) -> None:
+async def test_keep_cordoned_annotation_is_respected(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -140,7 +138,7 @@ async def test_keep_cordoned(world: Environment) -> None:
         assert cluster.is_cordoned("a")
 
 
-async def test_annotations_of_others_survive(world: Environment) -> None:
+async def test_other_annotations_are_preserved(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         cluster.change_node("a", annotations={"theirs": "1", HISTORY: "v1.21.0->v1.22.0"})
@@ -153,7 +151,7 @@ async def test_annotations_of_others_survive(world: Environment) -> None:
         }
 
 
-async def test_rubbish_in_our_annotation_is_taken_off(world: Environment) -> None:
+async def test_invalid_cordon_annotation_is_removed(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -162,10 +160,10 @@ async def test_rubbish_in_our_annotation_is_taken_off(world: Environment) -> Non
         assert cluster.is_cordoned("a"), "nobody knows what it was before"
 
 
-# ---- refusals ----------------------------------------------------------------------------------------------------
+# ---- conflicts and rejections ---------------------------------------------------------------------------------------
 
 
-async def test_node_that_changed_meanwhile_is_decided_again(world: Environment) -> None:
+async def test_cordon_is_recomputed_after_a_conflict(world: Environment) -> None:
     cluster = Cluster(world, "a")
     touched: list[object] = []
 
@@ -185,7 +183,7 @@ async def test_node_that_changed_meanwhile_is_decided_again(world: Environment) 
         assert (cluster.store.nodes["a"].metadata.labels or {})["n"] == "2"
 
 
-async def test_refused_cordon_is_tried_until_the_deadline_and_then_it_is_the_failure(world: Environment) -> None:
+async def test_rejected_cordon_fails_node_at_its_deadline(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     tries: list[float] = []
@@ -207,7 +205,7 @@ async def test_refused_cordon_is_tried_until_the_deadline_and_then_it_is_the_fai
         await cluster.until(lambda: cluster.status().phase == "Completed", "the job ends")
 
 
-async def test_cordon_that_comes_through_late_starts_the_node(world: Environment) -> None:
+async def test_delayed_cordon_starts_the_node(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
     cluster.connect("a")
@@ -219,7 +217,7 @@ async def test_cordon_that_comes_through_late_starts_the_node(world: Environment
         await cluster.until(cluster.started, "it is told at last", limit=35)
 
 
-async def test_uncordon_that_is_refused_is_tried_on_after_the_job_has_ended(world: Environment) -> None:
+async def test_rejected_uncordon_is_retried_after_job_ends(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -231,7 +229,7 @@ async def test_uncordon_that_is_refused_is_tried_on_after_the_job_has_ended(worl
         await cluster.until(lambda: not cluster.is_cordoned("a"), "it is undone when it can", limit=35)
 
 
-async def test_node_object_deleted_in_flight(world: Environment) -> None:
+async def test_upgrade_continues_when_node_is_deleted(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -247,7 +245,7 @@ async def test_node_object_deleted_in_flight(world: Environment) -> None:
         assert len(cluster.peers.all_of(PatchNode)) == 1, "nothing is patched that is not there"
 
 
-async def test_node_object_made_again_in_flight_is_cordoned_anew(world: Environment) -> None:
+async def test_recreated_node_is_cordoned_again(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -260,7 +258,7 @@ async def test_node_object_made_again_in_flight_is_cordoned_anew(world: Environm
         await cluster.until(lambda: not cluster.is_cordoned("a"), "and uncordoned")
 
 
-async def test_many_cordons_are_under_way_at_once_and_no_more_than_the_setting(world: Environment) -> None:
+async def test_cordons_run_concurrently_up_to_the_limit(world: Environment) -> None:
     names = [f"n{number}" for number in range(200)]
     cluster = Cluster(world, *names)
     now = most = 0
@@ -285,7 +283,7 @@ async def test_many_cordons_are_under_way_at_once_and_no_more_than_the_setting(w
 # ---- two jobs ----------------------------------------------------------------------------------------------------
 
 
-async def test_node_goes_from_one_job_to_the_next_with_one_patch_of_each_kind(world: Environment) -> None:
+async def test_node_passes_from_one_job_to_the_next(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -300,7 +298,7 @@ async def test_node_goes_from_one_job_to_the_next_with_one_patch_of_each_kind(wo
         assert cluster.history("a") == f"{OLD}->{NEW};{NEW}->v1.24.0"
 
 
-async def test_quorum_holds_a_node_back(world: Environment) -> None:
+async def test_quorum_critical_node_waits(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -315,7 +313,7 @@ async def test_quorum_holds_a_node_back(world: Environment) -> None:
 # ---- deletion ----------------------------------------------------------------------------------------------------
 
 
-async def test_deletion_stops_nodes_undoes_cordons_and_goes(world: Environment) -> None:
+async def test_deletion_cancels_and_uncordons_nodes(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a", "b")
@@ -329,7 +327,7 @@ async def test_deletion_stops_nodes_undoes_cordons_and_goes(world: Environment) 
         assert order[-1] == "PatchJob north", "the finalizer is last"
 
 
-async def test_deletion_does_not_hang_on_a_node_that_cannot_be_patched(world: Environment) -> None:
+async def test_deletion_does_not_hang_on_a_failing_uncordon(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -340,7 +338,7 @@ async def test_deletion_does_not_hang_on_a_node_that_cannot_be_patched(world: En
         await cluster.until(lambda: not cluster.is_cordoned("a"), "and the rule undoes it afterwards", limit=65)
 
 
-async def test_deletion_while_a_word_waits_for_its_write(world: Environment) -> None:
+async def test_deletion_answers_a_pending_post(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -361,7 +359,7 @@ async def test_finished_job_is_deleted_at_once(world: Environment) -> None:
         await cluster.until(lambda: "north" not in cluster.store.jobs, "it is gone", limit=1)
 
 
-async def test_job_deleted_while_the_planner_was_down_goes_when_it_is_up(world: Environment) -> None:
+async def test_deletion_during_downtime_completes_after_restart(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -375,7 +373,7 @@ async def test_job_deleted_while_the_planner_was_down_goes_when_it_is_up(world: 
         assert cluster.cancelled() == ["a#1"]
 
 
-async def test_finalizer_that_is_refused_keeps_the_job_from_starting_and_is_tried_again(world: Environment) -> None:
+async def test_rejected_finalizer_blocks_start_and_is_retried(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     cluster.tampers = lambda request: Denied("no") if isinstance(request, PatchJob) else None

@@ -1,4 +1,4 @@
-"""A job that names a registry in place of digests: asked once, kept in the status, told to every node; or refused."""
+"""For a job that names a registry, digests are looked up once, stored in the status and sent to every node."""
 
 import asyncio
 
@@ -21,7 +21,7 @@ def sentence(cluster: Cluster) -> str:
     return accepted.message if accepted else ""
 
 
-async def test_it_is_asked_once_and_every_node_is_told_the_digests_alone(world: Environment) -> None:
+async def test_one_lookup_and_nodes_get_only_the_digests(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -36,8 +36,8 @@ async def test_it_is_asked_once_and_every_node_is_told_the_digests_alone(world: 
     assert not any(word in repr(orders) for word in ("secret", "r.io"))
 
 
-async def test_a_new_leader_keeps_what_was_found(world: Environment) -> None:
-    """The tag may have moved meanwhile; all nodes of a job get the same image."""
+async def test_new_leader_keeps_the_stored_digests(world: Environment) -> None:
+    """The tag may have moved meanwhile, but all nodes of a job must get the same image."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -51,7 +51,7 @@ async def test_a_new_leader_keeps_what_was_found(world: Environment) -> None:
     assert [one.spec.digests for _, one in cluster.told if isinstance(one, StartTask)] == [FOUND, FOUND]
 
 
-async def test_what_is_refused_ends_the_job_with_the_sentence_and_starts_nobody(world: Environment) -> None:
+async def test_permanent_lookup_error_fails_the_job(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -65,7 +65,7 @@ async def test_what_is_refused_ends_the_job_with_the_sentence_and_starts_nobody(
     assert cluster.started() == []
 
 
-async def test_what_may_pass_is_asked_again_and_said_meanwhile(world: Environment) -> None:
+async def test_transient_lookup_error_is_reported_and_retried(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     answers: list[DigestsAnswer] = [NoDigests("registry r.io did not answer", may_pass=True)] * 2
@@ -80,7 +80,7 @@ async def test_what_may_pass_is_asked_again_and_said_meanwhile(world: Environmen
         )
 
 
-async def test_what_does_not_pass_ends_the_job_after_some_tries(world: Environment) -> None:
+async def test_job_fails_after_five_transient_errors(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -91,8 +91,8 @@ async def test_what_does_not_pass_ends_the_job_after_some_tries(world: Environme
     assert sentence(cluster).endswith("registry r.io did not answer; asked 5 times")
 
 
-async def test_retry_begins_a_job_whose_registry_was_away(world: Environment) -> None:
-    """It never had an entry that could be tried again."""
+async def test_retry_starts_a_job_whose_lookup_failed(world: Environment) -> None:
+    """Such a job has no entries to retry, so it must start as if it were new."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -109,7 +109,7 @@ async def test_retry_begins_a_job_whose_registry_was_away(world: Environment) ->
         assert sentence(cluster) == "1 node selected, 0 of them closed without a start"
 
 
-async def test_a_job_that_is_deleted_while_it_waits_goes(world: Environment) -> None:
+async def test_deletion_stops_the_lookup(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -123,7 +123,7 @@ async def test_a_job_that_is_deleted_while_it_waits_goes(world: Environment) -> 
         assert len(cluster.peers.all_of(LookUpDigests)) == asked
 
 
-async def test_the_older_job_has_the_node_also_while_its_registry_is_asked(world: Environment) -> None:
+async def test_older_job_keeps_priority_during_its_lookup(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():

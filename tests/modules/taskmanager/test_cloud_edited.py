@@ -1,4 +1,4 @@
-"""A person edits the spec at the worst moment, just before a write: he loses nothing, and nothing is lost."""
+"""A spec edit just before a status write loses neither the edit nor any report."""
 
 import itertools
 from typing import Any
@@ -15,13 +15,13 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
 class Person:
-    """Edits the job once, just before the planner's status write of this number, which is stale thereby."""
+    """A write hook that edits the job just before the status write with this number, causing a conflict."""
 
     def __init__(self, cluster: Cluster, moment: int, told_after: float, **changes: Any) -> None:
         self.cluster, self.moment, self.told_after, self.changes = cluster, moment, told_after, changes
         self.writes = 0
         self.answer: object = None
-        """What came of that write; None: there was none of this number."""
+        """The response to that write, or None if there was no write with this number."""
 
     def __call__(self, request: object) -> object:
         if not isinstance(request, PatchJobStatus):
@@ -35,7 +35,7 @@ class Person:
 
 
 class Nodes:
-    """Each says its last word once, when it was told to start; `b` has rolled back."""
+    """Fake nodes that each send one final report once started. `b` reports a rollback."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -49,7 +49,7 @@ class Nodes:
 
 
 async def played(world: Environment, moment: int, told_after: float, **changes: Any) -> Person:
-    """The whole job, edited at this moment; a job that he suspended is resumed after half a minute."""
+    """Run the whole job with an edit before write number `moment`. A suspended job is resumed after 30 s."""
     cluster = Cluster(world, "a", "b", "c")
     cluster.connect("a", "b", "c")
     person, nodes = Person(cluster, moment, told_after, **changes), Nodes(cluster)
@@ -75,7 +75,7 @@ async def played(world: Environment, moment: int, told_after: float, **changes: 
 
 @pytest.mark.parametrize("told_after", [0.0, 0.3], ids=["the watch tells it first", "the answer tells it first"])
 @pytest.mark.parametrize("changes", [{"suspend": True}, {"suspend": False}], ids=str)
-async def test_before_every_write_in_turn(world: Environment, told_after: float, changes: dict[str, Any]) -> None:
+async def test_edit_before_each_status_write(world: Environment, told_after: float, changes: dict[str, Any]) -> None:
     for moment in itertools.count(1):
         person = await played(world, moment, told_after, **changes)
         if not person.answer:
@@ -84,8 +84,8 @@ async def test_before_every_write_in_turn(world: Environment, told_after: float,
         assert isinstance(person.answer, Stale)
 
 
-async def test_conflicts_that_the_watch_tells_first_cost_no_pause(world: Environment) -> None:
-    """Each of the first writes meets an edit. What stands is known each time, so nothing is waited for."""
+async def test_conflict_already_seen_by_watch_needs_no_backoff(world: Environment) -> None:
+    """The first writes each conflict with an edit. The current job is known each time, so no backoff is needed."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
     edits = itertools.count(1)

@@ -1,4 +1,4 @@
-"""Jobs that have ended stay until somebody deletes them, so each is kept once."""
+"""Ended jobs stay cached until they are deleted, so the controller keeps only one copy of each status."""
 
 import gc
 from typing import Any
@@ -14,8 +14,8 @@ pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def test_nothing_but_the_end_of_a_job_is_kept(world: Environment) -> None:
-    """What it was before its last write is as large: 3 MB for 5,000 nodes."""
+async def test_only_the_final_status_stays_in_memory(world: Environment) -> None:
+    """The previous status is just as large: 3 MB for 5,000 nodes."""
     cluster = Cluster(world, "only-here")
     cluster.connect("only-here")
     async with cluster.planner():

@@ -55,7 +55,7 @@ async def test_released_from_a_job_that_an_earlier_version_finished(world: Envir
         assert finalizers(cluster) == ("example.com/archive",)
 
 
-async def test_retry_restores_it_before_the_job_reopens(world: Environment) -> None:
+async def test_retry_restores_finalizer_before_the_job_reopens(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         job = await start(cluster)
@@ -73,7 +73,7 @@ async def test_retry_restores_it_before_the_job_reopens(world: Environment) -> N
         await cluster.until(lambda: not finalizers(cluster), "it is released again", limit=30)
 
 
-async def test_no_write_loop_with_a_controller_that_adds_it_back(world: Environment) -> None:
+async def test_no_write_loop_if_another_controller_readds_it(world: Environment) -> None:
     """KubeEdge's controller uses the same finalizer and adds it to every job that lacks it."""
     cluster = Cluster(world, "a")
     async with cluster.planner():
@@ -99,7 +99,7 @@ async def test_a_rejected_release_does_not_block_a_late_report(world: Environmen
         await cluster.until(lambda: cluster.entry("a").phase == "Successful", "the report is stored", limit=30)
 
 
-async def test_a_release_whose_response_is_lost_leaves_no_warning(world: Environment) -> None:
+async def test_lost_release_response_leaves_no_warning(world: Environment) -> None:
     cluster = Cluster(world, "a")
 
     def lose_the_response(request: Write) -> object:

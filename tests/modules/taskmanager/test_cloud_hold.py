@@ -21,7 +21,7 @@ both_kinds = pytest.mark.parametrize("begun", [False, True], ids=["never-started
 
 
 def left_over(world, begun, age=DAY + 60):
-    """KubeEdge left a job. If it had begun, edge-a is in progress and edge-b has failed."""
+    """Build a cluster with a job left by KubeEdge. If `begun`, edge-a is in progress and edge-b has failed."""
     cluster = Cluster(world, "edge-a", "edge-b")
     spec = NodeUpgradeJobSpec(version="v1.23.1", node_names=("edge-a", "edge-b"), failure_tolerate="0.5")
     job = cluster.store.add_job("north", spec)
@@ -51,7 +51,7 @@ def suspension(cluster):
 
 
 @both_kinds
-async def test_it_is_held_and_says_why_and_how_to_release_it(world, begun):
+async def test_old_job_is_held_with_an_explanation(world, begun):
     cluster = left_over(world, begun)
     async with cluster.planner():
         await cluster.rest(1000)
@@ -68,7 +68,7 @@ async def test_it_is_held_and_says_why_and_how_to_release_it(world, begun):
 
 
 @both_kinds
-async def test_the_hold_survives_a_leader_change_and_does_not_return_after_the_release(world, begun):
+async def test_hold_and_release_survive_leader_changes(world, begun):
     cluster = left_over(world, begun)
     async with cluster.planner():
         await cluster.rest()
@@ -132,8 +132,8 @@ async def test_a_job_just_under_the_limit_starts(world, begun):
 
 
 @pytest.mark.parametrize("pruned", [False, True])
-async def test_an_old_job_that_beehive_had_begun_goes_on(world, pruned):
-    """Also when the cache still holds it as KubeEdge's CRD returned it, without observedGeneration."""
+async def test_old_job_started_by_beehive_continues(world, pruned):
+    """This also applies if the cache holds the job as KubeEdge's CRD returned it, without observedGeneration."""
     cluster = left_over(world, begun=False, age=0)
     async with cluster.planner():
         await cluster.rest()

@@ -1,8 +1,8 @@
-"""What is marked is started (promise 5), whatever the API server does meanwhile.
+"""Every assigned node is eventually started, whatever the API server does meanwhile.
 
-Two jobs want the same hosts, which somebody also upgrades by hand; for a minute writes get lost, or stand unanswered,
-and sessions are cut. Hosts are quick and no deadline is near, so each job ends soon after: a node that was marked and
-not told would hold it up for an hour.
+Two jobs compete for the same hosts, which are also upgraded by hand at random. For a minute, writes are lost or get no
+response, and sessions drop. Hosts are fast and no deadline is near, so both jobs should end soon afterwards. A node
+that was assigned but never started would delay its job for an hour.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ Key = tuple[str, int]
 
 
 class Host:
-    """Runs one attempt at a time, once; says Busy meanwhile, and that it is free afterwards."""
+    """A fake host that runs one attempt at a time, each only once. It reports Busy meanwhile, and free afterwards."""
 
     def __init__(self, cluster: Cluster, node: str, dice: random.Random) -> None:
         self.cluster, self.node, self.dice = cluster, node, dice
@@ -31,13 +31,13 @@ class Host:
         self._ends_at = 0.0
         self._by_hand = False
         self._revision = 0
-        """Of what was said before the present attempt began."""
+        """The last revision reported before the current attempt began."""
         self._words: dict[Key, TaskReport] = {}
-        """The last word of each attempt."""
+        """The last report of each attempt."""
         self._unseen: set[Key] = set()
 
     async def live(self) -> None:
-        """One second: what was begun goes on, what is not acknowledged is said again."""
+        """Simulate one second: advance the current work and resend unacknowledged reports."""
         now = self.cluster.world.now()
         if self._ends_at and now >= self._ends_at:
             self._ends_at = 0.0
@@ -82,7 +82,7 @@ class Host:
 
 
 class Play:
-    """Everything that goes on around one planner."""
+    """A randomised scenario with a cluster and its hosts."""
 
     def __init__(self, world: Environment, seed: int) -> None:
         self.dice = random.Random(seed)
@@ -92,14 +92,14 @@ class Play:
         self._read = 0
 
     def tamper(self, request: Write) -> object:
-        """Half of the writes are answered."""
+        """Let half of the writes succeed, drop a quarter, and apply a quarter without a response."""
         fate = self.dice.choice(["answered", "answered", "refused", "unanswered"])
         if fate == "unanswered":
             self.cluster.commit(request)
         return None if fate == "answered" else away(request)
 
     def cut(self) -> None:
-        """Now and then a session ends, or comes back."""
+        """Randomly drop or restore one node's session."""
         node = self.dice.choice(NODES)
         if node not in self.cluster.sessions:
             self.cluster.connect(node)
@@ -120,7 +120,7 @@ class Play:
 
 
 @pytest.mark.parametrize("seed", range(20))
-async def test_every_marked_node_is_told_and_both_jobs_end(world: Environment, seed: int) -> None:
+async def test_every_assigned_node_starts_and_both_jobs_end(world: Environment, seed: int) -> None:
     play = Play(world, seed)
     cluster = play.cluster
     async with cluster.planner():

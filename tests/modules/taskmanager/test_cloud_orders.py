@@ -1,4 +1,4 @@
-"""A job is deleted and made again under its name, while the node of the old one still speaks: in every order."""
+"""A job is deleted and recreated under the same name while its node still reports, in every order of events."""
 
 import itertools
 from collections.abc import Sequence
@@ -24,7 +24,7 @@ ORDERS = [
 
 
 def make_again(cluster: Cluster, old: NodeUpgradeJob) -> None:
-    """Another job of the same name."""
+    """Create a new job with the same name and spec."""
     meta = ObjectMeta(
         name="north", uid="uid-2", generation=1, resource_version=cluster.store.next(),
         creation_timestamp=rfc3339(cluster.world.now()),
@@ -33,7 +33,7 @@ def make_again(cluster: Cluster, old: NodeUpgradeJob) -> None:
 
 
 async def play(world: Environment, order: Sequence[str]) -> None:
-    """One order; a `restart` of the planner wherever it stands."""
+    """Run the steps in this order. `restart` replaces the controller at that point."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
     at, tickets = 0, 0
@@ -67,7 +67,7 @@ async def play(world: Environment, order: Sequence[str]) -> None:
 
 
 async def must_be_the_new_ones(cluster: Cluster, order: Sequence[str]) -> None:
-    """The new job starts the node, and ends by what it says of the new job alone."""
+    """Check that the new job starts the node, and that only reports for the new job affect it."""
     await cluster.until(lambda: cluster.status().phase == "InProgress", f"{order}: the new one is at work", limit=60)
     await cluster.rest(5)
     assert phases(cluster.status()) == {"a": "InProgress"}, order
@@ -79,7 +79,7 @@ async def must_be_the_new_ones(cluster: Cluster, order: Sequence[str]) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("first", STEPS)
-async def test_late_words_of_the_old_one_never_touch_the_new_one(world: Environment, first: str) -> None:
+async def test_late_reports_never_affect_a_recreated_job(world: Environment, first: str) -> None:
     for order in ORDERS:
         if order[0] == first:
             await play(world, order)

@@ -1,4 +1,4 @@
-"""The API server is away, slow or refuses for a while, with the times that are shipped: afterwards all goes on."""
+"""With the default settings, jobs continue after the API server was unreachable, slow or rejecting writes."""
 
 import asyncio
 import gc
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 SHIPPED = CloudConfig()
 BACK = 15.0
-"""Seconds after which what waited stands."""
+"""Seconds after an outage within which the pending writes must be stored."""
 FORBIDDEN = Denied("no rights", may_pass=True)
 WEBHOOK = Reply(400, b'{"message":"admission webhook freeze denied the request"}')
 POLICY = Reply(422, b'{"reason":"Invalid","details":{"causes":[{"message":"ValidatingAdmissionPolicy denied it"}]}}')
@@ -32,7 +32,7 @@ def connected(world: Environment, *nodes: str) -> Cluster:
 
 
 @pytest.mark.parametrize("reply", [WEBHOOK, POLICY, Reply(404, b"404 page not found")])
-async def test_word_is_stored_when_a_refusal_has_passed(world: Environment, reply: Reply) -> None:
+async def test_report_is_stored_after_a_transient_rejection(world: Environment, reply: Reply) -> None:
     cluster = connected(world, "a")
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
@@ -48,7 +48,7 @@ async def test_word_is_stored_when_a_refusal_has_passed(world: Environment, repl
 
 @pytest.mark.parametrize("outage", [302, 312, 322])
 @pytest.mark.parametrize("kind", [PatchJobStatus, PatchNode])
-async def test_back_within_seconds(world: Environment, kind: type[Write], outage: float) -> None:
+async def test_writes_resume_soon_after_an_outage(world: Environment, kind: type[Write], outage: float) -> None:
     cluster = connected(world, "a")
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
@@ -71,7 +71,7 @@ def fail_from_the_first_cordon(cluster: Cluster, answer: object) -> None:
 
 
 async def must_have_their_whole_time(cluster: Cluster) -> None:
-    """Writes pass again; of the two that are marked one speaks late, the other never."""
+    """End the outage and check that both nodes get their full timeout. One reports late, and the other never."""
     cluster.tampers = None
     await cluster.until(lambda: len(cluster.started()) == 2, "both are told", limit=BACK)
     await cluster.rest(290)
@@ -85,7 +85,7 @@ async def must_have_their_whole_time(cluster: Cluster) -> None:
     ("answer", "outage"),
     [(answer, outage) for answer in (away(None), FORBIDDEN) for outage in (275, 298, 300.5, 306, 402, 407)],
 )
-async def test_outage_between_mark_and_cordon_fails_nobody(world: Environment, answer: object, outage: float) -> None:
+async def test_outage_before_cordon_fails_no_node(world: Environment, answer: object, outage: float) -> None:
     cluster = connected(world, "a", "b")
     fail_from_the_first_cordon(cluster, answer)
     async with cluster.planner(SHIPPED):
@@ -94,7 +94,7 @@ async def test_outage_between_mark_and_cordon_fails_nobody(world: Environment, a
         await must_have_their_whole_time(cluster)
 
 
-async def test_mark_that_is_found_to_stand_after_an_outage_fails_nobody(world: Environment) -> None:
+async def test_assignment_found_after_outage_fails_no_node(world: Environment) -> None:
     cluster = connected(world, "a", "b")
 
     def stores_the_marks_and_goes(request: Write) -> object:
@@ -111,7 +111,7 @@ async def test_mark_that_is_found_to_stand_after_an_outage_fails_nobody(world: E
         await must_have_their_whole_time(cluster)
 
 
-async def test_abort_ends_a_job_whose_cordon_is_never_answered(world: Environment) -> None:
+async def test_abort_ends_a_job_whose_cordon_hangs(world: Environment) -> None:
     cluster = connected(world, "a")
     cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
     async with cluster.planner(SHIPPED):
@@ -122,7 +122,7 @@ async def test_abort_ends_a_job_whose_cordon_is_never_answered(world: Environmen
         assert phases(cluster.status()) == {"a": "Failure/CordonFailed"}, "it was never told, so it is not silent"
 
 
-async def test_outage_before_the_cordon_fails_no_node_that_was_busy_before(world: Environment) -> None:
+async def test_outage_before_cordon_spares_a_previously_busy_node(world: Environment) -> None:
     cluster = connected(world, "a")
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
@@ -137,7 +137,7 @@ async def test_outage_before_the_cordon_fails_no_node_that_was_busy_before(world
 
 
 @pytest.mark.parametrize("end", ["it passes", "the job is deleted"])
-async def test_nodes_that_cannot_be_patched_are_said_as_long_as_it_matters(world: Environment, end: str) -> None:
+async def test_node_patch_warning_lasts_only_while_it_applies(world: Environment, end: str) -> None:
     cluster = connected(world, "a", "b")
     cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
     async with cluster.planner(SHIPPED):
@@ -151,7 +151,7 @@ async def test_nodes_that_cannot_be_patched_are_said_as_long_as_it_matters(world
         await cluster.until(lambda: not cluster.manager.warning, "it is said no more", limit=BACK)
 
 
-async def test_outage_of_an_hour_costs_no_memory(world: Environment) -> None:
+async def test_long_outage_does_not_accumulate_statuses(world: Environment) -> None:
     def statuses() -> int:
         gc.collect()
         return sum(len(one.unanswered) for one in gc.get_objects() if type(one) is JobState)
@@ -166,7 +166,7 @@ async def test_outage_of_an_hour_costs_no_memory(world: Environment) -> None:
         assert statuses() - before <= 1
 
 
-async def test_first_of_many_tries_is_known_when_it_turns_out_to_stand(world: Environment) -> None:
+async def test_first_of_many_unanswered_writes_is_recognised(world: Environment) -> None:
     cluster = connected(world, "a")
 
     def stores_and_goes(request: Write) -> object:
@@ -185,7 +185,7 @@ async def test_first_of_many_tries_is_known_when_it_turns_out_to_stand(world: En
         assert (cluster.seen(), cluster.events().count("Completed"), cluster.manager.warning) == (["a#1.4"], 1, "")
 
 
-async def test_cordon_that_is_still_refused_when_the_job_can_be_written_again_is_the_failure(
+async def test_cordon_still_rejected_after_outage_fails_the_node(
     world: Environment,
 ) -> None:
     cluster = connected(world, "a")
@@ -197,7 +197,7 @@ async def test_cordon_that_is_still_refused_when_the_job_can_be_written_again_is
         await cluster.until(lambda: phases(cluster.status()) == {"a": "Failure/CordonFailed"}, "it fails", limit=25)
 
 
-async def test_a_leader_that_has_not_read_the_jobs_yet_uncordons_nobody(world: Environment) -> None:
+async def test_no_uncordon_before_jobs_are_listed(world: Environment) -> None:
     cluster = connected(world, "a")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=600)
@@ -214,7 +214,7 @@ async def test_a_leader_that_has_not_read_the_jobs_yet_uncordons_nobody(world: E
 
 
 @pytest.mark.parametrize("answer", [Away("failed calling webhook"), Denied("a webhook says no")])
-async def test_a_job_says_who_waits_for_a_cordon_and_why(world: Environment, answer: Away | Denied) -> None:
+async def test_status_explains_a_failing_cordon(world: Environment, answer: Away | Denied) -> None:
     cluster = connected(world, "a", "b")
     cluster.tampers = lambda write: answer if isinstance(write, PatchNode) and write.name == "a" else None
     async with cluster.planner(SHIPPED):
@@ -229,7 +229,7 @@ async def test_a_job_says_who_waits_for_a_cordon_and_why(world: Environment, ans
         assert (cluster.started(), cluster.status().waiting) == (["b#1", "a#1"], "a (started), b (started)")
 
 
-async def test_a_reason_that_changes_with_each_try_is_seldom_written(world: Environment) -> None:
+async def test_changing_cordon_error_causes_few_writes(world: Environment) -> None:
     cluster, ports = connected(world, "a"), count(40_000)
     cluster.tampers = lambda write: Away(f"tcp :{next(ports)}: reset") if isinstance(write, PatchNode) else None
     async with cluster.planner(SHIPPED):
@@ -240,7 +240,7 @@ async def test_a_reason_that_changes_with_each_try_is_seldom_written(world: Envi
 
 
 @pytest.mark.parametrize("kind", [PatchJob, PatchJobStatus])
-async def test_an_older_job_that_cannot_begin_holds_up_nobody(world: Environment, kind: type[Write]) -> None:
+async def test_older_job_that_cannot_start_does_not_block_others(world: Environment, kind: type[Write]) -> None:
     cluster = connected(world, "a")
     cluster.tampers = lambda write: FORBIDDEN if isinstance(write, kind) and write.name == "north" else None
     async with cluster.planner(SHIPPED):

@@ -1,4 +1,4 @@
-"""Looks, patches and lines of the log are spaced by what they cost, and nothing that matters waits long for that."""
+"""Reconciles, patches and log lines are paced by their cost, without delaying urgent work for long."""
 
 import asyncio
 
@@ -17,12 +17,12 @@ from tests.modules.taskmanager.cluster import Cluster, Write
 
 pytestmark = pytest.mark.virtual_time
 COST = 0.03
-"""Seconds of each plan."""
+"""The simulated duration of each plan, in seconds."""
 
 
 @pytest.fixture
 def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """Plans take their time; when each began."""
+    """Make each plan take `COST` seconds, and return the list of their start times."""
     plain, began = Reconciler._plan, []
 
     async def plan(self: Reconciler) -> Plan:
@@ -36,7 +36,7 @@ def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return began
 
 
-async def test_first_node_waits_for_four_plans_and_no_pause(world: Environment, looks: list[float]) -> None:
+async def test_first_node_starts_without_reconcile_pauses(world: Environment, looks: list[float]) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -47,13 +47,11 @@ async def test_first_node_waits_for_four_plans_and_no_pause(world: Environment, 
         assert asyncio.get_running_loop().time() - looks[0] < 5 * COST, "finalizer, Init, mark, and what follows"
 
 
-async def test_many_jobs_that_write_all_the_time_leave_most_of_it_to_others(
-    world: Environment, looks: list[float]
-) -> None:
+async def test_busy_jobs_use_under_a_fifth_of_the_time(world: Environment, looks: list[float]) -> None:
     nodes = names(40)
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
-    cluster.tampers = lambda write: asyncio.sleep(0.02 * nodes.index(write.name))  # no two answers come together
+    cluster.tampers = lambda write: asyncio.sleep(0.02 * nodes.index(write.name))  # staggers the responses
     async with cluster.planner():
         uids = {node: cluster.apply(node, name=node).metadata.uid for node in nodes}
         await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
@@ -66,7 +64,7 @@ async def test_many_jobs_that_write_all_the_time_leave_most_of_it_to_others(
         assert len(looks) * COST < (looks[-1] - looks[0]) / 5
 
 
-async def test_a_freeze_within_a_look_is_not_paid_for_five_times(world: Environment) -> None:
+async def test_pause_after_a_frozen_reconcile_is_capped(world: Environment) -> None:
     alarm = RequeueTimer(world.now)
     began = alarm.began()
     await asyncio.sleep(5)
@@ -77,7 +75,7 @@ async def test_a_freeze_within_a_look_is_not_paid_for_five_times(world: Environm
 
 
 @pytest.mark.parametrize("hanging", [slice(2), slice(100, 120)])
-async def test_cordons_that_hang_hold_the_others_up_for_a_second(world: Environment, hanging: slice) -> None:
+async def test_hanging_cordons_delay_others_only_briefly(world: Environment, hanging: slice) -> None:
     nodes = names(300)
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
@@ -88,8 +86,8 @@ async def test_cordons_that_hang_hold_the_others_up_for_a_second(world: Environm
         assert len(cluster.started()) == len(nodes) - len(nodes[hanging])
 
 
-async def test_events_of_a_large_jobs_end_do_not_wait_for_its_log(world: Environment) -> None:
-    """No successor would tell them."""
+async def test_final_events_do_not_wait_for_the_log(world: Environment) -> None:
+    """The next leader would not emit them."""
     nodes = names(300)
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
@@ -103,7 +101,7 @@ async def test_events_of_a_large_jobs_end_do_not_wait_for_its_log(world: Environ
     assert (cluster.events()[-1], cluster.events("Node").count("Upgraded")) == ("Completed", len(nodes))
 
 
-async def test_events_leave_the_open_connections_to_the_first_cordons(world: Environment) -> None:
+async def test_first_cordons_precede_node_events(world: Environment) -> None:
     nodes = names(20)
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
@@ -116,10 +114,10 @@ async def test_events_leave_the_open_connections_to_the_first_cordons(world: Env
 
 
 @pytest.mark.parametrize(("concurrency", "writes"), [(500, [(0, 0), (0, 0)]), (560, [(0, 0), (0, 0), (70, 70)])])
-async def test_an_eighth_of_a_large_wave_is_told_before_the_rest_is_marked(
+async def test_an_eighth_of_a_large_batch_starts_first(
     world: Environment, concurrency: int, writes: list[tuple[int, int]]
 ) -> None:
-    """`writes`: how many were marked, and how many told, when each write of the status began."""
+    """`writes` lists how many nodes were assigned and how many started when each status write began."""
     nodes, found = names(600), []
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)

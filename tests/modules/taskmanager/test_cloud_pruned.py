@@ -1,5 +1,4 @@
-"""Another CustomResourceDefinition than ours is installed, such as KubeEdge's: jobs are read without the fields that it
-lacks, and the informer's writes of them are refused."""
+"""Behaviour under a foreign CRD such as KubeEdge's, which hides Beehive's fields and makes job writes fail."""
 
 from typing import Any
 
@@ -19,7 +18,7 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
 class OtherDefinition:
-    """While it is `installed` jobs read as KubeEdge's knows them (spec/kubeedge.md 1.3), and stay as they are."""
+    """A simulated foreign CRD. While it is `installed`, jobs have only KubeEdge's fields and writes are rejected."""
 
     def __init__(self, cluster: Cluster, installed: bool = True) -> None:
         self.cluster, self.installed, self.writes = cluster, installed, 0
@@ -45,7 +44,7 @@ def pruned(job: NodeUpgradeJob) -> NodeUpgradeJob:
     return replace(job, spec=spec, status=status)
 
 
-async def test_job_says_what_is_wrong_and_goes_on_when_it_is_mended(world: Environment) -> None:
+async def test_foreign_crd_is_reported_and_job_resumes_after_fix(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     definition = OtherDefinition(cluster)
@@ -62,8 +61,8 @@ async def test_job_says_what_is_wrong_and_goes_on_when_it_is_mended(world: Envir
         assert cluster.manager.warning == ""
 
 
-async def test_definition_that_is_replaced_in_mid_job_loses_nothing(world: Environment) -> None:
-    """An upgrade of KubeEdge puts its own in the place of ours while nodes are at work."""
+async def test_crd_replaced_during_a_job_loses_nothing(world: Environment) -> None:
+    """A KubeEdge upgrade replaces Beehive's CRD with its own while nodes are being upgraded."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     definition = OtherDefinition(cluster, installed=False)
@@ -85,8 +84,8 @@ async def test_definition_that_is_replaced_in_mid_job_loses_nothing(world: Envir
         assert {one.attempt for one in cluster.status().node_status or ()} == {1}
 
 
-async def test_restart_under_another_definition_stops_nobody_and_forgets_nothing(world: Environment) -> None:
-    """What is read then has no attempts and is not suspended; the same version reads otherwise under ours again."""
+async def test_restart_under_foreign_crd_cancels_and_loses_nothing(world: Environment) -> None:
+    """Under that CRD the job has no attempts and is not suspended. Both return at the same resourceVersion."""
     cluster = Cluster(world, "a", "b", "c")
     cluster.connect("a", "b", "c")
     definition = OtherDefinition(cluster, installed=False)
@@ -114,7 +113,7 @@ async def test_restart_under_another_definition_stops_nobody_and_forgets_nothing
         assert cluster.entry("c").phase == "Pending", "the job is suspended"
 
 
-async def test_late_word_for_an_ended_job_is_left_with_the_node(world: Environment) -> None:
+async def test_late_report_under_foreign_crd_is_not_acked(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -132,7 +131,7 @@ async def test_late_word_for_an_ended_job_is_left_with_the_node(world: Environme
         assert (cluster.seen(), cluster.entry("a").phase) == (["a#1.4"], "Successful")
 
 
-async def test_deletion_stops_the_attempt_that_runs(world: Environment) -> None:
+async def test_deletion_under_foreign_crd_cancels_the_attempt(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():

@@ -1,4 +1,4 @@
-"""A node whose loss costs etcd its quorum is not upgraded, and a new leader does not know which ones those are."""
+"""A node that etcd needs for its quorum is not upgraded, even before a new leader knows which nodes those are."""
 
 import msgspec
 import pytest
@@ -17,7 +17,7 @@ def judge(cluster: Cluster, *critical: str) -> None:
 
 
 def with_member(world: Environment) -> Cluster:
-    """Node `a` is an etcd member, `b` is not."""
+    """Build a cluster in which node `a` is an etcd member and `b` is not."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     node = cluster.store.nodes["a"]
@@ -40,7 +40,7 @@ async def still_held_back_until_judged(cluster: Cluster) -> None:
     await cluster.until(cluster.started, "it may go")
 
 
-async def test_a_new_leader_holds_back_whom_the_former_one_held_back(world: Environment) -> None:
+async def test_etcd_node_stays_blocked_under_a_new_leader(world: Environment) -> None:
     cluster = with_member(world)
     async with cluster.planner():
         await held_back(cluster)
@@ -48,7 +48,7 @@ async def test_a_new_leader_holds_back_whom_the_former_one_held_back(world: Envi
         await still_held_back_until_judged(cluster)
 
 
-async def test_so_does_a_leader_who_was_without_the_lease_for_a_moment(world: Environment) -> None:
+async def test_etcd_node_stays_blocked_after_brief_lease_loss(world: Environment) -> None:
     cluster = with_member(world)
     async with cluster.planner():
         await held_back(cluster)
@@ -58,7 +58,7 @@ async def test_so_does_a_leader_who_was_without_the_lease_for_a_moment(world: En
         await still_held_back_until_judged(cluster)
 
 
-async def test_no_etcd_node_is_marked_before_the_first_verdict_and_the_others_do_not_wait_for_it(
+async def test_only_etcd_nodes_wait_for_the_first_quorum_result(
     world: Environment,
 ) -> None:
     cluster = with_member(world)
@@ -72,7 +72,7 @@ async def test_no_etcd_node_is_marked_before_the_first_verdict_and_the_others_do
         await cluster.until(lambda: len(cluster.started()) == 2, "it may go")
 
 
-async def test_nobody_waits_for_a_verdict_where_etcdmanager_was_left_out(world: Environment) -> None:
+async def test_etcd_node_does_not_wait_without_etcdmanager(world: Environment) -> None:
     cluster = with_member(world)
     async with cluster.planner(left_out=(MembershipJudged,)):
         cluster.apply("a")

@@ -1,4 +1,4 @@
-"""Something happens while a write is under way, or so close to something else that both share a write."""
+"""Races: events that happen during a write, or so close together that they share one."""
 
 import asyncio
 
@@ -23,8 +23,8 @@ async def cluster(world: Environment) -> Cluster:
 
 @pytest.mark.parametrize("how", ["abort", "delete"])
 @pytest.mark.parametrize("gap", [0, 2])
-async def test_nobody_is_started_once_the_stop_is_known(cluster: Cluster, how: str, gap: float) -> None:
-    """The cordon of `b` stands `gap` seconds after the stop, and a write of the status hangs all the while."""
+async def test_no_start_after_abort_or_deletion(cluster: Cluster, how: str, gap: float) -> None:
+    """The cordon of `b` is applied `gap` seconds after the stop, while a status write hangs throughout."""
 
     async def slow(write: Write) -> None:
         if isinstance(write, PatchNode) and write.name == "b" and not cluster.is_cordoned("b"):
@@ -44,7 +44,7 @@ async def test_nobody_is_started_once_the_stop_is_known(cluster: Cluster, how: s
         assert "a#1" in cluster.cancelled()
 
 
-async def test_retry_leaves_alone_who_was_in_flight_and_fails_in_the_same_write(cluster: Cluster) -> None:
+async def test_retry_ignores_a_node_that_fails_in_the_same_write(cluster: Cluster) -> None:
     async with cluster.planner(CloudConfig()):
         cluster.apply("a", "b", failure_tolerate="0")
         await cluster.until(cluster.started, "it is told")
@@ -58,7 +58,7 @@ async def test_retry_leaves_alone_who_was_in_flight_and_fails_in_the_same_write(
 
 
 @pytest.mark.parametrize("fate", ["answered", "first one lost", "answers lost"])
-async def test_success_during_the_uncordon_is_in_the_history_once(cluster: Cluster, fate: str) -> None:
+async def test_success_during_uncordon_is_recorded_once(cluster: Cluster, fate: str) -> None:
     patches: list[Write] = []
 
     async def slow(write: Write) -> object:
@@ -81,7 +81,7 @@ async def test_success_during_the_uncordon_is_in_the_history_once(cluster: Clust
         assert cluster.history("a") == f"{OLD}->{NEW}"
 
 
-async def test_the_cordon_of_an_administrator_who_had_lifted_ours_stays(cluster: Cluster) -> None:
+async def test_administrator_cordon_after_manual_uncordon_stays(cluster: Cluster) -> None:
     async with cluster.planner():
         cluster.apply("a")
         for flag in (False, True):
@@ -93,7 +93,7 @@ async def test_the_cordon_of_an_administrator_who_had_lifted_ours_stays(cluster:
         assert (cluster.is_cordoned("a"), cluster.holds_annotation("a")) == (True, False)
 
 
-async def test_a_node_that_went_back_in_the_store_unseen_is_not_hammered(cluster: Cluster) -> None:
+async def test_unnoticed_node_restore_causes_backoff(cluster: Cluster) -> None:
     cluster.tampers = lambda _: asyncio.sleep(0.05)
     async with cluster.planner():
         backup = cluster.store.nodes["a"]
@@ -106,7 +106,7 @@ async def test_a_node_that_went_back_in_the_store_unseen_is_not_hammered(cluster
         assert "restored" in cluster.manager.warning
 
 
-async def test_a_job_that_went_back_in_the_store_unseen_says_so(cluster: Cluster) -> None:
+async def test_unnoticed_job_restore_raises_a_warning(cluster: Cluster) -> None:
     async with cluster.planner():
         backup = cluster.apply("a")
         await cluster.rest()
@@ -117,7 +117,7 @@ async def test_a_job_that_went_back_in_the_store_unseen_says_so(cluster: Cluster
 
 
 @pytest.mark.parametrize("lapsed", [False, True])
-async def test_after_a_restore_our_edge_is_told_again_and_a_real_edgecore_not(cluster: Cluster, lapsed: bool) -> None:
+async def test_etcd_restore_restarts_agents_but_not_edgecore(cluster: Cluster, lapsed: bool) -> None:
     cluster.connect("b", legacy=True)
     async with cluster.planner():
         backup = cluster.apply("a", "b", concurrency=2)

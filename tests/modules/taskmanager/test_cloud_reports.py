@@ -1,4 +1,4 @@
-"""Words of nodes: none is lost, none counts twice, and none that is not stored is acknowledged."""
+"""Reports from nodes: none is lost, none counts twice, and none is acknowledged before it is stored."""
 
 import asyncio
 from typing import Any
@@ -19,7 +19,7 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
 async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
-    """The job north with these nodes told to start."""
+    """Create the job `north` and wait until these nodes are started."""
     cluster.connect(*nodes)
     cluster.apply(*nodes, concurrency=max(1, len(nodes)), **{"timeout_seconds": 3600, **spec})
     await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
@@ -28,7 +28,7 @@ async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
 # ---- acknowledgement ---------------------------------------------------------------------------------------------
 
 
-async def test_report_is_acknowledged_when_it_stands_and_not_before(world: Environment) -> None:
+async def test_report_is_acked_only_after_it_is_stored(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -41,7 +41,7 @@ async def test_report_is_acknowledged_when_it_stands_and_not_before(world: Envir
         assert cluster.status().phase == "Completed"
 
 
-async def test_repetition_counts_once_and_needs_one_acknowledgement(world: Environment) -> None:
+async def test_duplicate_reports_count_and_are_acked_once(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a", "b")
@@ -56,7 +56,7 @@ async def test_repetition_counts_once_and_needs_one_acknowledgement(world: Envir
         assert (cluster.status().successful, cluster.status().in_progress) == (1, 1)
 
 
-async def test_order_does_not_matter(world: Environment) -> None:
+async def test_report_order_does_not_matter(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -67,7 +67,7 @@ async def test_order_does_not_matter(world: Environment) -> None:
         assert cluster.cancelled() == []
 
 
-async def test_no_more_than_so_many_words_of_one_node_are_kept(world: Environment) -> None:
+async def test_pending_reports_per_node_are_limited(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -80,10 +80,10 @@ async def test_no_more_than_so_many_words_of_one_node_are_kept(world: Environmen
         await cluster.until(lambda: cluster.status().phase == "Completed", "what was kept is written", limit=60)
 
 
-# ---- posts -------------------------------------------------------------------------------------------------------
+# ---- HTTP POSTs -----------------------------------------------------------------------------------------------------
 
 
-async def test_post_is_answered_when_it_stands(world: Environment) -> None:
+async def test_post_is_answered_after_it_is_stored(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -93,7 +93,7 @@ async def test_post_is_answered_when_it_stands(world: Environment) -> None:
         assert cluster.seen() == []
 
 
-async def test_post_about_what_is_not_there_is_unknown(world: Environment) -> None:
+async def test_post_for_unknown_job_or_node_is_unknown(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -103,7 +103,7 @@ async def test_post_about_what_is_not_there_is_unknown(world: Environment) -> No
         assert sorted(cluster.answers()) == [(1, "unknown"), (2, "unknown")]
 
 
-async def test_words_under_another_jobs_name_or_as_a_legacy_peers_with_a_uid_change_nothing(world: Environment) -> None:
+async def test_report_with_mismatched_name_or_uid_is_ignored(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -114,7 +114,7 @@ async def test_words_under_another_jobs_name_or_as_a_legacy_peers_with_a_uid_cha
         assert cluster.entry("a").phase == "InProgress"
 
 
-async def test_post_while_the_api_server_is_away_is_not_yet(world: Environment) -> None:
+async def test_post_during_api_outage_is_not_yet(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -128,7 +128,7 @@ async def test_post_while_the_api_server_is_away_is_not_yet(world: Environment) 
         await cluster.until(lambda: cluster.answers() == [(1, "not-yet")], "it is answered", limit=60)
 
 
-async def test_post_to_one_who_does_not_lead_is_not_yet(world: Environment) -> None:
+async def test_post_to_a_standby_is_not_yet(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner(leads=False):
         await cluster.say("a", success(0, **MINE), "", ticket=1)
@@ -137,10 +137,10 @@ async def test_post_to_one_who_does_not_lead_is_not_yet(world: Environment) -> N
         assert cluster.seen() == []
 
 
-# ---- jobs that are not there, not there any more, or not there yet -----------------------------------------------
+# ---- unknown, deleted and not yet cached jobs -----------------------------------------------------------------------
 
 
-async def test_report_about_a_job_that_is_gone_is_acknowledged_and_the_node_stopped(world: Environment) -> None:
+async def test_report_for_deleted_job_is_acked_and_cancelled(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -153,8 +153,8 @@ async def test_report_about_a_job_that_is_gone_is_acknowledged_and_the_node_stop
         assert 1 <= len(fresh) <= 2
 
 
-async def test_report_about_a_job_that_our_cache_does_not_show_yet(world: Environment) -> None:
-    """Another leader made the mark, and the watch is behind: one reading finds it, and nothing is lost."""
+async def test_report_for_uncached_job_triggers_a_list(world: Environment) -> None:
+    """Another leader assigned the node and the watch is behind. One list finds the job, and nothing is lost."""
     cluster = Cluster(world, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -168,7 +168,7 @@ async def test_report_about_a_job_that_our_cache_does_not_show_yet(world: Enviro
         assert cluster.seen() == ["a#1.4"]
 
 
-async def test_many_strangers_are_one_reading(world: Environment) -> None:
+async def test_reports_for_many_unknown_jobs_share_a_list(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -180,8 +180,8 @@ async def test_many_strangers_are_one_reading(world: Environment) -> None:
         assert len(cluster.peers.all_of(ListJobs)) - reads <= 3
 
 
-async def test_strangers_who_keep_coming_do_not_keep_us_reading(world: Environment) -> None:
-    """Reading all jobs is dear, and one node can ask for it as fast as it can speak."""
+async def test_lists_for_unknown_jobs_are_rate_limited(world: Environment) -> None:
+    """Listing all jobs is expensive, and one node could trigger a list with every message."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
 
@@ -201,7 +201,7 @@ async def test_strangers_who_keep_coming_do_not_keep_us_reading(world: Environme
 
 
 @pytest.mark.parametrize("late", ["before", "after"])
-async def test_late_report_of_a_job_made_again_under_its_name_does_not_touch_it(world: Environment, late: str) -> None:
+async def test_late_report_does_not_affect_a_recreated_job(world: Environment, late: str) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -226,7 +226,7 @@ async def test_late_report_of_a_job_made_again_under_its_name_does_not_touch_it(
         await cluster.until(lambda: cluster.status().phase == "Completed", "the new one ends by its own word")
 
 
-async def test_node_that_the_job_does_not_have_changes_nothing(world: Environment) -> None:
+async def test_report_from_a_node_outside_the_job_is_ignored(world: Environment) -> None:
     cluster = Cluster(world, "a", "intruder")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -237,7 +237,7 @@ async def test_node_that_the_job_does_not_have_changes_nothing(world: Environmen
         assert cluster.status() == before
 
 
-async def test_attempt_that_nobody_gave_is_dropped_after_a_look(world: Environment) -> None:
+async def test_report_for_an_unknown_attempt_is_dropped(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -246,11 +246,11 @@ async def test_attempt_that_nobody_gave_is_dropped_after_a_look(world: Environme
         assert phases(cluster.status()) == {"a": "InProgress"}
 
 
-# ---- asking for leave --------------------------------------------------------------------------------------------
+# ---- lease requests -------------------------------------------------------------------------------------------------
 
 
 async def greeted(cluster: Cluster, node: str, **more: Any) -> object:
-    """What a node is told that asks whether it may begin."""
+    """Send a lease request from the node, and return the types of the messages that it gets in response."""
     cluster.hear()
     before = len(cluster.told)
     await cluster.say(node, Hello(**{"job": "north", "attempt": 1, "action": "Upgrade", **MINE, **more}))
@@ -259,14 +259,14 @@ async def greeted(cluster: Cluster, node: str, **more: Any) -> object:
     return [type(body) for name, body in cluster.told[before:] if name == node]
 
 
-async def test_hello_of_a_node_in_flight_is_answered_with_a_new_lease(world: Environment) -> None:
+async def test_hello_from_assigned_node_gets_a_new_lease(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         assert await greeted(cluster, "a") == [StartTask]
 
 
-async def test_hello_of_a_node_that_is_not_in_flight_is_answered_with_a_cancel(world: Environment) -> None:
+async def test_hello_from_unassigned_node_gets_a_cancel(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -279,7 +279,7 @@ async def test_hello_of_a_node_that_is_not_in_flight_is_answered_with_a_cancel(w
         assert await greeted(cluster, "b") == [CancelTask]
 
 
-async def test_hello_after_abort_is_answered_with_a_cancel(world: Environment) -> None:
+async def test_hello_after_abort_gets_a_cancel(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
@@ -288,7 +288,7 @@ async def test_hello_after_abort_is_answered_with_a_cancel(world: Environment) -
         assert await greeted(cluster, "a") == [CancelTask]
 
 
-async def test_hello_gets_no_lease_while_its_end_may_be_written_already(world: Environment) -> None:
+async def test_hello_gets_no_lease_if_timeout_may_be_stored(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a", timeout_seconds=30)
@@ -297,7 +297,7 @@ async def test_hello_gets_no_lease_while_its_end_may_be_written_already(world: E
         assert await greeted(cluster, "a") == []
 
 
-async def test_progress_without_a_mark_is_cancelled(world: Environment) -> None:
+async def test_progress_without_assignment_is_cancelled(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a", timeout_seconds=30)
@@ -312,8 +312,8 @@ async def test_progress_without_a_mark_is_cancelled(world: Environment) -> None:
 
 
 @pytest.mark.parametrize("policy", ["Skip", "Wait", "Fail"])
-async def test_marked_node_whose_session_drops_before_it_was_told(world: Environment, policy: str) -> None:
-    """Between its mark and its cordon: it is told when it is back in time, else `onOffline` decides at its deadline."""
+async def test_disconnect_between_assignment_and_start(world: Environment, policy: str) -> None:
+    """The node is started if it reconnects in time. Otherwise `onOffline` applies at its deadline."""
     for back in (True, False):
         cluster = Cluster(world, "a")
         cluster.connect("a")
@@ -343,7 +343,7 @@ async def test_marked_node_whose_session_drops_before_it_was_told(world: Environ
             assert cluster.started() == (["a#1"] if policy == "Wait" else [])
 
 
-async def test_wait_sets_back_and_works_without_a_mark(world: Environment) -> None:
+async def test_requeued_node_that_still_works_is_cancelled(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a", timeout_seconds=30, on_offline="Wait")
@@ -359,7 +359,7 @@ async def test_wait_sets_back_and_works_without_a_mark(world: Environment) -> No
         await cluster.until(lambda: cluster.status().phase == "Completed", "its last word closes it")
 
 
-# ---- a real EdgeCore ---------------------------------------------------------------------------------------------
+# ---- upstream EdgeCore ----------------------------------------------------------------------------------------------
 
 
 def legacy(action: str, code: str | None = None, ok: bool = True) -> TaskReport:
@@ -369,7 +369,7 @@ def legacy(action: str, code: str | None = None, ok: bool = True) -> TaskReport:
     )  # fmt: skip
 
 
-async def test_edgecore_is_told_once_and_nothing_else(world: Environment) -> None:
+async def test_edgecore_gets_one_start_and_nothing_else(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a", legacy=True)
     async with cluster.planner():
@@ -388,7 +388,7 @@ async def test_edgecore_is_told_once_and_nothing_else(world: Environment) -> Non
         assert phases(cluster.status()) == {"a": "Successful"}
 
 
-async def test_edgecore_is_not_told_again_by_a_new_leader(world: Environment) -> None:
+async def test_edgecore_is_not_restarted_by_a_new_leader(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", legacy=True)
     async with cluster.planner():
@@ -403,10 +403,10 @@ async def test_edgecore_is_not_told_again_by_a_new_leader(world: Environment) ->
         assert phases(cluster.status())["a"] == "Failure/RolledBack"
 
 
-# ---- losing messages ---------------------------------------------------------------------------------------------
+# ---- lost messages --------------------------------------------------------------------------------------------------
 
 
-async def test_lagged_reads_the_sum_again(world: Environment) -> None:
+async def test_missed_events_trigger_a_full_list(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a")
     async with cluster.planner():
@@ -421,7 +421,7 @@ async def test_lagged_reads_the_sum_again(world: Environment) -> None:
         assert job.metadata.uid == "uid-of-north"
 
 
-async def test_small_inbox_loses_nothing_that_counts(world: Environment) -> None:
+async def test_job_completes_with_a_small_inbox(world: Environment) -> None:
     names = [f"n{number}" for number in range(30)]
     cluster = Cluster(world, *names)
     cluster.connect(*names)
@@ -439,7 +439,7 @@ async def test_small_inbox_loses_nothing_that_counts(world: Environment) -> None
         assert cluster.writes(PatchNode) == 60
 
 
-async def test_reports_seen_name_the_message_that_they_answer(world: Environment) -> None:
+async def test_ack_names_the_message_it_answers(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")

@@ -1,4 +1,4 @@
-"""The planner dies at any moment, loses its grant, or its API server: the job goes on from its status."""
+"""A job continues from its status after the controller dies, loses its lease or loses the API server."""
 
 import asyncio
 from collections.abc import Callable
@@ -19,19 +19,19 @@ NODES = ("a", "b", "c", "d")
 
 
 class Hosts:
-    """Edges that outlive the planner: each runs an attempt once, and says so until it is acknowledged."""
+    """Fake nodes that outlive the controller. Each runs an attempt once and reports it until acknowledged."""
 
     def __init__(self, cluster: Cluster, fails: str = "") -> None:
         self.cluster = cluster
         self.runs: list[str] = []
-        """Upgrades that really ran, as node#attempt."""
+        """The upgrades that actually ran, as node#attempt."""
         self._fails = fails
         self._results: dict[tuple[str, str, int], TaskReport] = {}
         self._unseen: set[tuple[str, str, int]] = set()
         self._read = 0
 
     def listen(self) -> None:
-        """Take in what was told since."""
+        """Process the controller's new messages."""
         self.cluster.hear()
         for node, body in self.cluster.told[self._read :]:
             key = (node, body.uid, body.attempt)  # type: ignore[attr-defined]
@@ -46,7 +46,7 @@ class Hosts:
         self._read = len(self.cluster.told)
 
     async def live(self) -> None:
-        """Speak every two seconds."""
+        """Resend the unacknowledged reports every two seconds."""
         while True:
             self.listen()
             for key in sorted(self._unseen):
@@ -55,7 +55,7 @@ class Hosts:
 
 
 async def until_dead_or(cluster: Cluster, hosts: Hosts, holds: Callable[[], bool]) -> None:
-    """Play on until the planner was killed, or it holds."""
+    """Run the hosts until the controller is killed or the condition holds."""
     living = asyncio.ensure_future(hosts.live())
     try:
         await cluster.until(lambda: cluster.dead_at is not None or holds(), "it ends or is killed", limit=2000)
@@ -64,7 +64,7 @@ async def until_dead_or(cluster: Cluster, hosts: Hosts, holds: Callable[[], bool
 
 
 def is_over(cluster: Cluster) -> bool:
-    """The job ended, every word was heard, no node is ours any more."""
+    """Return whether the job has ended and no node still has the cordon annotation."""
     job = cluster.store.jobs.get("north")
     return (
         job is not None
@@ -74,7 +74,7 @@ def is_over(cluster: Cluster) -> bool:
 
 
 async def played(world: Environment, kill_at: int, when: str) -> tuple[Cluster, Hosts, int]:
-    """A job of four nodes, the planner killed around its `kill_at`th write; then another one carries on."""
+    """Run a job of four nodes, kill the controller at write number `kill_at`, and let a second one finish."""
     cluster = Cluster(world, *NODES)
     cluster.connect(*NODES)
     hosts = Hosts(cluster, fails="b")
@@ -116,7 +116,7 @@ def must_be_right(cluster: Cluster, hosts: Hosts) -> None:
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-async def test_killed_at_every_write_the_next_one_ends_it_right(world: Environment, when: str) -> None:
+async def test_job_finishes_after_a_kill_at_any_write(world: Environment, when: str) -> None:
     _, _, writes = await played(world, 0, when)
     assert writes >= 12, "finalizer, Init, marks, words, four cordons and four uncordons"
     for kill_at in range(1, writes + 1):
@@ -125,15 +125,15 @@ async def test_killed_at_every_write_the_next_one_ends_it_right(world: Environme
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-async def test_in_flight_never_passes_the_concurrency_whatever_is_killed(world: Environment, when: str) -> None:
+async def test_concurrency_limit_holds_across_kills(world: Environment, when: str) -> None:
     for kill_at in range(1, 16, 2):
         cluster, hosts, _ = await played(world, kill_at, when)
         must_be_right(cluster, hosts)
         assert cluster.most_in_flight <= 2
 
 
-async def test_killed_before_the_history_of_a_late_success(world: Environment) -> None:
-    """The next leader tells it, once; what the histories tell already is not told again."""
+async def test_next_leader_records_a_late_success(world: Environment) -> None:
+    """The history line is added once, and existing lines are not repeated."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -154,8 +154,8 @@ async def test_killed_before_the_history_of_a_late_success(world: Environment) -
     assert [cluster.history(node) for node in "ab"] == [f"{OLD}->{NEW}"] * 2
 
 
-async def test_write_whose_answer_was_lost_is_found_and_not_doubled(world: Environment) -> None:
-    """It stood, but we were told that the API server is away; then nothing for a while."""
+async def test_write_with_lost_response_is_not_duplicated(world: Environment) -> None:
+    """The write was stored, but the controller was told that the API server is unreachable."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     lost: list[PatchJobStatus] = []
@@ -176,7 +176,7 @@ async def test_write_whose_answer_was_lost_is_found_and_not_doubled(world: Envir
         assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending"}
 
 
-async def test_words_whose_write_stood_unanswered_are_acknowledged(world: Environment) -> None:
+async def test_reports_stored_by_an_unanswered_write_are_acked(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     lost: list[PatchJobStatus] = []
@@ -200,7 +200,7 @@ async def test_words_whose_write_stood_unanswered_are_acknowledged(world: Enviro
         await cluster.until(lambda: cluster.history("a") == f"{OLD}->{NEW}", "and the rest follows")
 
 
-async def test_watch_that_is_behind_our_own_writes_is_not_believed(world: Environment) -> None:
+async def test_stale_watch_event_is_ignored(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -213,7 +213,7 @@ async def test_watch_that_is_behind_our_own_writes_is_not_believed(world: Enviro
         assert len(cluster.started()) == 1
 
 
-async def test_five_minutes_without_the_api_server(world: Environment) -> None:
+async def test_job_survives_a_five_minute_api_outage(world: Environment) -> None:
     cluster = Cluster(world, *NODES)
     cluster.connect(*NODES)
     hosts = Hosts(cluster)
@@ -232,7 +232,7 @@ async def test_five_minutes_without_the_api_server(world: Environment) -> None:
         assert cluster.status().successful == 4
 
 
-async def test_tries_while_the_api_server_is_away_become_rarer(world: Environment) -> None:
+async def test_writes_back_off_during_an_outage(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -249,7 +249,7 @@ async def test_tries_while_the_api_server_is_away_become_rarer(world: Environmen
 # ---- leadership --------------------------------------------------------------------------------------------------
 
 
-async def test_who_does_not_lead_does_nothing(world: Environment) -> None:
+async def test_standby_does_nothing(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner(leads=False):
@@ -261,7 +261,7 @@ async def test_who_does_not_lead_does_nothing(world: Environment) -> None:
         assert [one.fresh for one in cluster.peers.all_of(ListJobs)] == [True]
 
 
-async def test_grant_that_ends_in_silence_ends_everything(world: Environment) -> None:
+async def test_expired_lease_stops_all_activity(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner(leads=False):
@@ -280,7 +280,7 @@ async def test_grant_that_ends_in_silence_ends_everything(world: Environment) ->
         assert cluster.started() == ["a#1", "a#1"], "who is in flight is told again"
 
 
-async def test_renewed_grant_goes_on_without_reading(world: Environment) -> None:
+async def test_lease_renewal_does_not_list_again(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner(leads=False):
@@ -290,7 +290,7 @@ async def test_renewed_grant_goes_on_without_reading(world: Environment) -> None
         assert len(cluster.peers.all_of(ListJobs)) == 1
 
 
-async def test_answers_of_a_former_term_mean_nothing(world: Environment) -> None:
+async def test_write_from_an_earlier_term_is_abandoned(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     gate = asyncio.Event()
@@ -313,7 +313,7 @@ async def test_answers_of_a_former_term_mean_nothing(world: Environment) -> None
         assert "StatusRefused" not in cluster.events()
 
 
-async def test_leader_that_cannot_read_says_what_it_waits_for_and_tries_again(world: Environment) -> None:
+async def test_failed_list_is_reported_and_retried(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner(leads=False):
@@ -332,7 +332,7 @@ async def test_leader_that_cannot_read_says_what_it_waits_for_and_tries_again(wo
         assert cluster.peers.module.waits_for == ""
 
 
-async def test_report_while_nothing_was_read_yet_is_not_acknowledged(world: Environment) -> None:
+async def test_report_before_the_first_list_is_not_acked(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -355,7 +355,7 @@ async def test_report_while_nothing_was_read_yet_is_not_acknowledged(world: Envi
         await cluster.until(lambda: cluster.seen() == ["a#1.4"], "when it repeats itself it is")
 
 
-async def test_nobody_is_offline_before_the_hub_is_open(world: Environment) -> None:
+async def test_no_node_is_offline_before_the_hub_opens(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.open_since = 0.0
     async with cluster.planner():
@@ -367,7 +367,7 @@ async def test_nobody_is_offline_before_the_hub_is_open(world: Environment) -> N
         await cluster.until(cluster.started, "it came in time", limit=5)
 
 
-async def test_node_that_stays_away_is_skipped_when_its_time_is_over(world: Environment) -> None:
+async def test_disconnected_node_is_skipped_after_offline_after(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.open_since = world.now()
     async with cluster.planner():
@@ -378,8 +378,8 @@ async def test_node_that_stays_away_is_skipped_when_its_time_is_over(world: Envi
         assert phases(cluster.status()) == {"a": "Skipped/NotConnected"}
 
 
-async def test_takeover_from_a_cache_that_is_behind_doubles_nothing(world: Environment) -> None:
-    """The list is older than what stands: the first write is refused as stale, and what stands rules."""
+async def test_takeover_from_a_stale_list_starts_no_extra_node(world: Environment) -> None:
+    """The list is older than the stored job, so the first write conflicts and the stored job takes over."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     old: list[Jobs] = []
@@ -401,7 +401,7 @@ async def test_takeover_from_a_cache_that_is_behind_doubles_nothing(world: Envir
         assert cluster.started() == ["a#1", "a#1"]
 
 
-async def test_hub_that_does_not_answer_does_not_stop_the_planner(world: Environment) -> None:
+async def test_unresponsive_hub_does_not_block_the_controller(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.open_since = 0.0
     cluster.connect("a")

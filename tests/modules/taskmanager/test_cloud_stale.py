@@ -1,4 +1,4 @@
-"""What is older than what is known, or meant another time, changes nothing and is not chased."""
+"""Stale objects and responses from an earlier term change nothing and cause no write loops."""
 
 import asyncio
 from typing import Any
@@ -26,8 +26,8 @@ pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def test_answer_that_a_former_term_asked_for_means_nothing_in_this_one(world: Environment) -> None:
-    """It lay in the inbox when the next grant began: what it is about was read anew since."""
+async def test_responses_from_an_earlier_term_are_ignored(world: Environment) -> None:
+    """The responses were still in the inbox when the next term began and listed everything again."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -48,7 +48,7 @@ async def test_answer_that_a_former_term_asked_for_means_nothing_in_this_one(wor
         await cluster.until(lambda: cluster.status().phase == "Completed", "the job goes on", limit=10)
 
 
-async def test_watch_that_shows_an_older_object_starts_no_write(world: Environment) -> None:
+async def test_older_object_from_the_watch_causes_no_write(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     seen: list[NodeUpgradeJob] = []
@@ -65,8 +65,8 @@ async def test_watch_that_shows_an_older_object_starts_no_write(world: Environme
         assert cluster.started() == ["a#1"]
 
 
-async def test_node_patch_that_is_stale_without_news_is_tried_ever_more_rarely(world: Environment) -> None:
-    """The API server says that it changed, and shows what we had decided on."""
+async def test_node_conflict_without_a_change_backs_off(world: Environment) -> None:
+    """The API server reports a conflict, but returns the same version that the patch was computed from."""
     cluster = Cluster(world, "a")
     cluster.connect("a")
     tries: list[float] = []
@@ -87,7 +87,7 @@ async def test_node_patch_that_is_stale_without_news_is_tried_ever_more_rarely(w
         await cluster.until(lambda: cluster.started() == ["a#1"], "it stands at last", limit=40)
 
 
-async def test_node_whose_patch_is_under_way_gets_no_second_one(world: Environment) -> None:
+async def test_one_patch_at_a_time_per_node(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
 

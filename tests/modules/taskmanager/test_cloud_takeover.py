@@ -1,4 +1,4 @@
-"""The planner starts and finds a job that KubeEdge's own controller left in the middle."""
+"""The controller takes over a job that KubeEdge's controller left unfinished."""
 
 from typing import Any
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.virtual_time
 
 
 async def left(world: Environment, **more: Any) -> Cluster:
-    """Its controller is switched off; edge-a was in flight, edge-b has failed."""
+    """Build a cluster with a job left by KubeEdge, in which edge-a is InProgress and edge-b has failed."""
     cluster = Cluster(world, "edge-a", "edge-b")
     async with cluster.planner(leads=False):
         job = cluster.apply("edge-a", "edge-b", version="v1.23.1", failure_tolerate="0.5", timeout_seconds=600, **more)
@@ -25,7 +25,7 @@ async def left(world: Environment, **more: Any) -> Cluster:
     return cluster
 
 
-async def test_the_node_in_flight_is_told_once_under_an_attempt_of_ours(world: Environment) -> None:
+async def test_adopted_node_is_started_once_with_an_attempt(world: Environment) -> None:
     cluster = await left(world)
     cluster.connect("edge-a", "edge-b")
     async with cluster.planner():
@@ -42,8 +42,8 @@ async def test_the_node_in_flight_is_told_once_under_an_attempt_of_ours(world: E
         assert not cluster.is_cordoned("edge-a")
 
 
-async def test_nor_when_its_mark_comes_while_we_lead(world: Environment) -> None:
-    """Its own controller was switched off a moment too late."""
+async def test_edgecore_assigned_during_our_term_is_not_restarted(world: Environment) -> None:
+    """KubeEdge's controller was stopped a moment too late, so its assignment appears while Beehive leads."""
     cluster = Cluster(world, "edge-a", "edge-b")
     cluster.connect("edge-a", legacy=True)
     async with cluster.planner():
@@ -58,7 +58,7 @@ async def test_nor_when_its_mark_comes_while_we_lead(world: Environment) -> None
         assert cluster.started() == []
 
 
-async def test_a_real_edgecore_that_was_told_by_its_own_cloud_is_not_told_again(world: Environment) -> None:
+async def test_edgecore_started_by_cloudcore_is_not_restarted(world: Environment) -> None:
     cluster = await left(world)
     cluster.connect("edge-a", legacy=True)
     async with cluster.planner():

@@ -1,4 +1,4 @@
-"""The API server does what it is asked, and its answers get lost: a slow server, a 504, a cut. What stands counts."""
+"""The API server applies writes but its responses are lost, as with a timeout or a 504. The stored state counts."""
 
 import itertools
 from typing import Any
@@ -17,12 +17,12 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
 class Deaf:
-    """Loses the answers to the status writes of `north` that have these numbers, from 1 on."""
+    """A write hook that drops the responses to the status writes of `north` with these numbers, counted from 1."""
 
     def __init__(self, cluster: Cluster, *numbers: int, watched: bool = True) -> None:
         self.cluster, self.numbers, self.watched = cluster, numbers, watched
         self.refuses = False
-        """The write itself gets lost too."""
+        """Whether the writes themselves are lost too."""
         self.lost = self.writes = 0
 
     def __call__(self, request: Write) -> object:
@@ -38,12 +38,12 @@ class Deaf:
         return away(request)
 
     def next(self) -> None:
-        """Lose the next answer."""
+        """Drop the response to the next write."""
         self.numbers = (self.writes + 1,)
 
 
 async def must_go_well(world: Environment, first: int, watched: bool) -> int:
-    """The whole job, the answers to this status write and the next one lost; how many of them stood."""
+    """Run the job, dropping the responses to write `first` and the next one. Return how many of those were stored."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     cluster.tampers = deaf = Deaf(cluster, first, first + 1, watched=watched)
@@ -64,15 +64,15 @@ async def must_go_well(world: Environment, first: int, watched: bool) -> int:
 
 
 @pytest.mark.parametrize("watched", [True, False], ids=["the watch tells it", "a refusal tells it"])
-async def test_two_answers_in_a_row_are_lost_wherever_it_hurts(world: Environment, watched: bool) -> None:
+async def test_two_lost_responses_at_any_point(world: Environment, watched: bool) -> None:
     for first in itertools.count(1):
         if not await must_go_well(world, first, watched):
             assert first > 3, "Init, the first mark, its word with the second mark, the last word"
             return
 
 
-async def test_end_that_stands_unanswered_frees_the_nodes_for_other_jobs(world: Environment) -> None:
-    """A write before it was never carried out: nothing of it may be waited for."""
+async def test_unanswered_final_write_releases_the_nodes(world: Environment) -> None:
+    """An earlier write was never applied, and its claims on the nodes must not remain."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
@@ -90,7 +90,7 @@ async def test_end_that_stands_unanswered_frees_the_nodes_for_other_jobs(world: 
         await cluster.until(lambda: len(cluster.started()) == 4, "the younger job has them", limit=10)
 
 
-async def test_late_success_whose_write_stands_unanswered_is_told_in_the_history(world: Environment) -> None:
+async def test_late_success_with_lost_response_reaches_history(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -104,8 +104,8 @@ async def test_late_success_whose_write_stands_unanswered_is_told_in_the_history
         assert phases(cluster.status()) == {"a": "Successful"}
 
 
-async def test_words_that_stand_are_acknowledged_though_no_write_is_due(world: Environment) -> None:
-    """5,000 nodes on a slow server: the next write may be a minute away, and none is needed to say so."""
+async def test_stored_reports_are_acked_without_another_write(world: Environment) -> None:
+    """With 5,000 nodes on a slow server, the next write may be a minute away, and the ack does not need it."""
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner(CloudConfig(burst=3, flush=Duration(300))):

@@ -1,4 +1,4 @@
-"""What a large fleet costs the planner: looks are counted, and no turn of the loop is long (of CPU)."""
+"""The controller's cost for a large fleet: the number of reconciles, and the CPU time between yields."""
 
 import asyncio
 import gc
@@ -22,12 +22,12 @@ from tests.modules.taskmanager.cluster import Cluster, Write
 
 pytestmark = pytest.mark.virtual_time
 _LONGEST = 100
-"""Of one turn of the loop, in times that it takes to make 5,000 entries anew on the spot (1 ms of CPU)."""
+"""The longest run without a yield, as a multiple of the time to copy 5,000 entries (about 1 ms of CPU)."""
 
 
 @pytest.fixture
 def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """When the planner looked."""
+    """Record the time of each reconcile."""
     found: list[float] = []
     plain = Reconciler.look
 
@@ -41,7 +41,7 @@ def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 
 @pytest.fixture
 def turns(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """The CPU of each turn of the planner's loop, in seconds."""
+    """Record the CPU seconds that the controller's task uses between yields."""
     found: list[float] = []
     plain = asyncio.Handle._run
 
@@ -57,7 +57,7 @@ def turns(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 
 
 async def play(cluster: Cluster, seconds: float, counted: list[float]) -> None:
-    """One job over the whole fleet, which is connected; the last words come over so many seconds."""
+    """Connect the whole fleet and run one job on it, with the final reports spread over `seconds`."""
     nodes = tuple(cluster.store.nodes)
     cluster.connect(*nodes)
     await cluster.rest(1)
@@ -72,7 +72,7 @@ async def play(cluster: Cluster, seconds: float, counted: list[float]) -> None:
     await cluster.until(lambda: len(cluster.seen()) == len(nodes), "every word is acknowledged")
 
 
-async def test_looks_are_as_few_as_writes_not_as_many_as_words(world: Environment, looks: list[float]) -> None:
+async def test_reconciles_scale_with_writes_not_reports(world: Environment, looks: list[float]) -> None:
     cluster = Cluster(world, *names(200))
     async with cluster.planner():
         await play(cluster, 20, looks)
@@ -81,7 +81,7 @@ async def test_looks_are_as_few_as_writes_not_as_many_as_words(world: Environmen
 
 
 @pytest.mark.parametrize(("count", "marked"), [(500, 500), (600, 75)])
-async def test_no_cordon_waits_for_the_log_and_no_line_is_lost_with_the_leadership(
+async def test_dispatch_log_follows_cordons_and_survives_lease_loss(
     world: Environment, caplog: pytest.LogCaptureFixture, count: int, marked: int
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -102,7 +102,7 @@ async def test_no_cordon_waits_for_the_log_and_no_line_is_lost_with_the_leadersh
     assert caplog.messages.count("node dispatched") == marked
 
 
-async def test_cordons_begin_with_few_and_grow_up_to_the_limit(world: Environment) -> None:
+async def test_cordon_window_grows_up_to_the_limit(world: Environment) -> None:
     nodes, begun = names(116), Counter[int]()
     cluster = Cluster(world, *nodes)
     cluster.connect(*nodes)
@@ -119,7 +119,7 @@ async def test_cordons_begin_with_few_and_grow_up_to_the_limit(world: Environmen
     assert list(begun.values()) == [2, 4, 8, 14, 24, 32, 32]
 
 
-async def test_nodes_that_begin_together_are_told_the_same_and_never_too_long_a_lease(world: Environment) -> None:
+async def test_batch_gets_identical_starts_with_rounded_down_lease(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
@@ -132,8 +132,8 @@ async def test_nodes_that_begin_together_are_told_the_same_and_never_too_long_a_
 
 
 @pytest.mark.long
-async def test_bytes_of_status_writes_of_600_nodes(world: Environment, looks: list[float]) -> None:
-    """Exact: what is sent, and what the API server stores anew because of it."""
+async def test_status_write_volume_for_600_nodes(world: Environment, looks: list[float]) -> None:
+    """Count the exact bytes that are sent, and those that the API server stores again as a result."""
     cluster = Cluster(world, *names(600))
     sent = stored = 0
 
@@ -154,8 +154,8 @@ async def test_bytes_of_status_writes_of_600_nodes(world: Environment, looks: li
 
 
 @pytest.mark.long
-async def test_no_turn_of_the_loop_is_long_with_5000_nodes(world: Environment, turns: list[float]) -> None:
-    """The best of three, without the garbage collector, whose work grows with all that other tests left."""
+async def test_event_loop_is_not_blocked_with_5000_nodes(world: Environment, turns: list[float]) -> None:
+    """Take the best of three runs. The garbage collector is off, as its cost depends on what other tests left."""
     longest = []
     for _ in range(3):
         cluster = Cluster(world, *names(5000))
@@ -173,7 +173,7 @@ async def test_no_turn_of_the_loop_is_long_with_5000_nodes(world: Environment, t
 
 
 def yardstick(cluster: Cluster) -> float:
-    """Seconds of CPU for making each entry of the job anew."""
+    """Return the CPU seconds that it takes to copy every entry of the job."""
     entries = cluster.status().node_status or ()
     assert len(entries) == 5000
     took = []
@@ -184,10 +184,12 @@ def yardstick(cluster: Cluster) -> float:
     return statistics.median(took)
 
 
-async def test_word_that_a_node_is_free_counts_also_when_the_job_that_waits_is_being_written(
+async def test_free_report_counts_while_waiting_job_is_written(
     world: Environment,
 ) -> None:
-    """It is heard once, here by the last word about a job that is gone; who is being written has yet to hear of it."""
+    """The node signals only once that it is free, here by a final report for a deleted job. The waiting job is being
+    written at that moment and must still learn of it.
+    """
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
     mine: dict[str, Any] = {"uid": "uid-of-north"}

@@ -1,4 +1,4 @@
-"""The node's task manager on a real bus with a real journal, in virtual time."""
+"""The edge task manager on a real bus with a real journal, in virtual time."""
 
 import asyncio
 import errno
@@ -31,7 +31,7 @@ OLD = Evidence(installed="v1.22.0", healthy=True, complete=True, unit_runs=False
 
 
 class Clock:
-    """The host's boot clock: the loop's time, on a boot that a test may end; the wall clock may be set."""
+    """A fake boot clock that follows the event loop's time. A test changes `boot` to simulate a reboot."""
 
     def __init__(self) -> None:
         self.boot = "boot-1"
@@ -47,7 +47,7 @@ def clock() -> Clock:
 
 @pytest.fixture
 def edge(tmp_path: Path, world: Environment, clock: Clock) -> Callable[..., EdgeTaskManager]:
-    """Makes the module anew, as after a restart: on the same journal."""
+    """Return a factory for task managers that share one journal, so that each call simulates a restart."""
 
     def make(**settings: Duration) -> EdgeTaskManager:
         return EdgeTaskManager(EdgeConfig(**settings), world, Journal(tmp_path / "journal"), clock)
@@ -62,7 +62,7 @@ def on_disk(tmp_path: Path) -> Record:
 
 
 async def report(peers: Peers) -> TaskReport:
-    """The next report that is said."""
+    """Wait for the next report to the cloud."""
     while True:
         body = (await peers.heard(Say)).body
         if isinstance(body, TaskReport):
@@ -70,7 +70,7 @@ async def report(peers: Peers) -> TaskReport:
 
 
 async def to_upgrade(peers: Peers) -> None:
-    """Begin, and come as far as the upgrade."""
+    """Start an attempt and complete the actions before Upgrade."""
     await peers.send(start())
     assert (await peers.heard(RunStep)).step == CHECK
     peers.publish(done(CHECK, from_version="v1.22.0"))
@@ -78,7 +78,7 @@ async def to_upgrade(peers: Peers) -> None:
     peers.publish(done(BACK_UP))
 
 
-async def test_an_upgrade_from_start_to_end(
+async def test_upgrade_from_start_to_end(
     edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
 ) -> None:
     async with alone(edge(), world=world) as peers:
@@ -96,7 +96,7 @@ async def test_an_upgrade_from_start_to_end(
     assert on_disk(tmp_path).finished[0].seen
 
 
-async def test_a_restart_in_the_upgrade_watches_what_still_runs(
+async def test_restart_during_upgrade_watches_the_running_unit(
     edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
 ) -> None:
     async with alone(edge(), world=world) as peers:
@@ -114,7 +114,7 @@ async def test_a_restart_in_the_upgrade_watches_what_still_runs(
     assert on_disk(tmp_path).attempt is None
 
 
-async def test_a_reboot_ends_the_lease_so_it_asks_until_it_is_told(
+async def test_reboot_expires_the_lease_and_requests_a_new_one(
     edge: Callable[..., EdgeTaskManager], world: Environment, clock: Clock
 ) -> None:
     async with alone(edge(), world=world) as peers:
@@ -136,7 +136,7 @@ async def test_a_reboot_ends_the_lease_so_it_asks_until_it_is_told(
         assert (await peers.heard(RunStep)).step == UPGRADE
 
 
-async def test_a_wall_clock_that_is_set_back_by_a_year_does_not_stop_it_from_asking(
+async def test_lease_requests_survive_a_wall_clock_jump(
     edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path, clock: Clock
 ) -> None:
     loop = asyncio.get_running_loop()
@@ -154,7 +154,7 @@ async def test_a_wall_clock_that_is_set_back_by_a_year_does_not_stop_it_from_ask
         assert loop.time() < 300
 
 
-async def test_a_cancelled_action_is_told_to_stop_until_it_ends(
+async def test_cancelled_action_is_stopped_until_it_ends(
     edge: Callable[..., EdgeTaskManager], world: Environment
 ) -> None:
     async with alone(edge(stop_again=Duration(10)), world=world) as peers:
@@ -169,9 +169,7 @@ async def test_a_cancelled_action_is_told_to_stop_until_it_ends(
         assert words == ["RunStep", "StopStep", "RunStep", "StopStep", "RunStep", "StopStep"]
 
 
-async def test_missed_messages_are_found_out_from_evidence(
-    edge: Callable[..., EdgeTaskManager], world: Environment
-) -> None:
+async def test_missed_events_trigger_an_inspection(edge: Callable[..., EdgeTaskManager], world: Environment) -> None:
     async with alone(edge(), world=world, inbox=2) as peers:
         await peers.send(start())
         await peers.heard(RunStep)
@@ -191,7 +189,7 @@ async def test_missed_messages_are_found_out_from_evidence(
 
 
 class Full(Journal):
-    """A disk that is full at first."""
+    """A journal whose first saves fail because the disk is full."""
 
     def __init__(self, directory: Path, refusals: int) -> None:
         super().__init__(directory)
@@ -204,7 +202,7 @@ class Full(Journal):
         super().save(key, record)
 
 
-async def test_with_a_full_disk_nothing_is_done_and_nothing_is_lost(
+async def test_full_disk_delays_actions_and_loses_nothing(
     tmp_path: Path, world: Environment, clock: Clock, caplog: pytest.LogCaptureFixture
 ) -> None:
     module = EdgeTaskManager(EdgeConfig(save_again=Duration(5)), world, Full(tmp_path / "j", 3), clock)
@@ -223,7 +221,7 @@ async def test_with_a_full_disk_nothing_is_done_and_nothing_is_lost(
     [b"", b'{"attempt": {"job": "half a rec', b"\0" * 512, b'{"schema": 2, "attempt": null}', b'{"schema": "x"}'],
     ids=["empty", "half", "zeros", "newer schema", "another shape"],
 )
-async def test_a_record_that_cannot_be_used_is_kept_aside_told_of_and_the_next_task_is_taken(
+async def test_unusable_record_is_quarantined_and_reported(
     edge: Callable[..., EdgeTaskManager],
     world: Environment,
     tmp_path: Path,
@@ -249,7 +247,7 @@ async def test_a_record_that_cannot_be_used_is_kept_aside_told_of_and_the_next_t
     assert f"{RECORD}.json" in said
 
 
-async def test_a_record_of_a_newer_version_with_more_in_it_can_be_read(
+async def test_record_with_unknown_fields_is_read(
     edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
 ) -> None:
     async with alone(edge(), world=world) as peers:
@@ -264,7 +262,7 @@ async def test_a_record_of_a_newer_version_with_more_in_it_can_be_read(
         assert (await peers.heard(RunStep)).step == CHECK
 
 
-async def test_nothing_is_written_when_nothing_changed(
+async def test_unchanged_record_is_not_rewritten(
     edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
 ) -> None:
     async with alone(edge(), world=world) as peers:
@@ -278,7 +276,7 @@ async def test_nothing_is_written_when_nothing_changed(
         assert (tmp_path / "journal" / f"{RECORD}.json").stat().st_ino == before
 
 
-async def test_it_begins_and_ends_in_the_log(
+async def test_attempt_start_and_end_are_logged(
     edge: Callable[..., EdgeTaskManager], world: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -294,9 +292,7 @@ async def test_it_begins_and_ends_in_the_log(
     ]
 
 
-async def test_an_upgrader_that_fails_on_the_question_fails_the_module(
-    edge: Callable[..., EdgeTaskManager], world: Environment
-) -> None:
+async def test_failed_inspection_fails_the_module(edge: Callable[..., EdgeTaskManager], world: Environment) -> None:
     async with alone(edge(), world=world) as peers:
         await peers.send(start())
         await peers.heard(RunStep)

@@ -38,7 +38,7 @@ def fail(peers, module):
 
 
 async def report(peers, **wanted):
-    """The next report with these values, as the cloud reads it from the wire."""
+    """Wait for the next report with these values, and return it as the cloud decodes it from the wire."""
     while True:
         body = (await peers.heard(Say)).body
         body = wire.from_edge(wire.to_cloud(body, "edge-1", "id", 0.0)).body
@@ -70,7 +70,7 @@ async def test_the_wait_for_confirmation_reaches_the_wire(edge, world):
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("version", [Unencodable("v1"), "v1\udcff"], ids=["type", "surrogate"])
-async def test_what_cannot_be_encoded_fails_the_attempt(edge, world, version):
+async def test_unencodable_value_fails_the_attempt(edge, world, version):
     async with alone(edge, world=world) as peers:
         task = await begin(peers)
         peers.publish(msgspec.structs.replace(done("Check"), from_version=version))
@@ -84,7 +84,7 @@ async def test_what_cannot_be_encoded_fails_the_attempt(edge, world, version):
 
 
 @pytest.mark.virtual_time
-async def test_a_rollback_happens_even_if_its_report_cannot_be_encoded(edge, world):
+async def test_rollback_runs_despite_an_unencodable_report(edge, world):
     async with alone(edge, world=world) as peers:
         await begin(peers, "Check", "BackUp")
         peers.publish(msgspec.structs.replace(done("Upgrade"), ok=False, to_version=Unencodable("v1")))
@@ -94,7 +94,7 @@ async def test_a_rollback_happens_even_if_its_report_cannot_be_encoded(edge, wor
 
 
 @pytest.mark.virtual_time
-async def test_a_step_is_resumed_when_the_upgrader_restarts_and_fails_the_third_time(edge, world):
+async def test_step_resumes_after_upgrader_restart_at_most_twice(edge, world):
     async with alone(edge, world=world) as peers:
         peers.answer(Inspect, lambda _: IDLE)
         await begin(peers, "Check")
@@ -107,7 +107,7 @@ async def test_a_step_is_resumed_when_the_upgrader_restarts_and_fails_the_third_
 
 
 @pytest.mark.virtual_time
-async def test_a_running_keadm_is_watched_again_when_the_upgrader_restarts(edge, world):
+async def test_keadm_is_watched_again_after_upgrader_restart(edge, world):
     async with alone(edge, world=world) as peers:
         peers.answer(Inspect, lambda _: msgspec.structs.replace(IDLE, unit_runs=True))
         await begin(peers, "Check", "BackUp")
@@ -117,7 +117,7 @@ async def test_a_running_keadm_is_watched_again_when_the_upgrader_restarts(edge,
 
 @asynccontextmanager
 async def supervised(host):
-    """The real upgrader and task manager under the real supervisor; the test has the endpoint of the other modules."""
+    """Run the real upgrader and task manager under the real supervisor. The test acts as the other modules."""
     world = Environment()
     declared = [
         Declaration("upgrader", Upgrader.accepts, Upgrader.sends, Upgrader.asks),
@@ -169,7 +169,7 @@ async def test_a_bug_in_a_step_fails_the_attempt_and_no_module(host, monkeypatch
 
 
 @pytest.mark.long
-async def test_a_wait_for_confirmation_survives_a_restart_of_the_upgrader(host, monkeypatch):
+async def test_confirmation_wait_survives_upgrader_restart(host, monkeypatch):
     monkeypatch.setattr(status, "state_of", bug)
     async with supervised(host) as (endpoint, keepers):
         while not (waiting := confirmation.waiting(host.layout)):  # noqa: ASYNC110

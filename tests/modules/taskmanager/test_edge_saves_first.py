@@ -1,4 +1,4 @@
-"""The node's task manager never acts before it saved: whatever it hears, and whenever saving fails."""
+"""The edge task manager always saves its record before it acts, for any sequence of messages."""
 
 import asyncio
 from typing import Any
@@ -22,7 +22,7 @@ from tests.rules.test_flow_any_order import in_hand_ends, messages
 
 
 class Memory(Journal):
-    """A journal that shows what would survive a power cut at this moment."""
+    """An in-memory journal that shows what would survive a power cut at this moment."""
 
     def __init__(self) -> None:
         self.stands = Record()
@@ -39,7 +39,7 @@ class Memory(Journal):
 
 
 class Watching:
-    """Stands for the endpoint: judges each effect by what stands on disk at that moment."""
+    """A fake endpoint that checks each command against the record that is saved at that moment."""
 
     def __init__(self, journal: Memory) -> None:
         self.journal = journal
@@ -79,7 +79,7 @@ evidence = st.builds(
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.one_of(messages, evidence), max_size=30))
-def test_it_saves_before_it_acts(heard: list[object]) -> None:
+def test_record_is_saved_before_any_action(heard: list[object]) -> None:
     journal = Memory()
     module = EdgeTaskManager(EdgeConfig(), virtual_world(), journal, lambda wall: Moment(wall, "boot", 1.0))
     endpoint: Any = Watching(journal)

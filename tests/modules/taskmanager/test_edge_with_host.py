@@ -1,4 +1,4 @@
-"""The node's task manager with the real upgrader and the real tool on a host in a directory; the cloud is the test."""
+"""The edge task manager with the real upgrader and keadm on a host in a directory. The test acts as the cloud."""
 
 import asyncio
 import os
@@ -34,7 +34,7 @@ CRASHING = program(NEW, suits="9")
 
 
 class Cloud:
-    """The uplink's place: keeps what is said, says what the test wants."""
+    """A replacement for edgehub that records the node's messages and sends the test's commands."""
 
     accepts = (Say, LinkState)
     sends = (StartTask, CancelTask, SendSnapshot, ReportSeen, CloudReached)
@@ -63,7 +63,7 @@ class Cloud:
         await self._endpoint.send(command)
 
     async def until(self, **wanted: object) -> TaskReport:
-        """The first report that says this."""
+        """Wait for the first report with these values."""
         try:
             async with asyncio.timeout(60):
                 while True:
@@ -86,7 +86,7 @@ def host(tmp_path: Path) -> Iterator[EdgeHost]:
 
 @asynccontextmanager
 async def agent(host: EdgeHost) -> AsyncIterator[tuple[Cloud, Side]]:
-    """The agent of this host; at the end it is killed."""
+    """Run the host's agent for the duration of the block, then kill it."""
     world, cloud = Environment(), Cloud()
     modules: dict[str, Module] = {
         "upgrader": Upgrader(host.config, world),
@@ -108,7 +108,7 @@ def order(attempt: int = 1, lease: float = 600.0, **spec: object) -> StartTask:
     return StartTask(job="north", uid=UID, attempt=attempt, spec=task, lease_seconds=lease)
 
 
-async def test_an_upgrade_that_goes_well(host: EdgeHost) -> None:
+async def test_successful_upgrade(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
         await cloud.say(order())
@@ -127,7 +127,7 @@ async def test_an_upgrade_that_goes_well(host: EdgeHost) -> None:
     assert host.starts() == [OLD, NEW]
 
 
-async def test_an_upgrade_that_crashes_is_rolled_back(host: EdgeHost) -> None:
+async def test_crashing_version_is_rolled_back(host: EdgeHost) -> None:
     host.offer(CRASHING)
     async with agent(host) as (cloud, _):
         await cloud.say(order())
@@ -141,9 +141,7 @@ async def test_an_upgrade_that_crashes_is_rolled_back(host: EdgeHost) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("new", [program(NEW), CRASHING], ids=["good", "crashing"])
-async def test_an_agent_that_is_killed_in_the_upgrade_tells_the_end_after_its_restart(
-    host: EdgeHost, new: bytes
-) -> None:
+async def test_agent_killed_during_upgrade_reports_after_restart(host: EdgeHost, new: bytes) -> None:
     host.offer(new)
     async with agent(host) as (cloud, _):
         await cloud.say(order())
@@ -156,8 +154,8 @@ async def test_an_agent_that_is_killed_in_the_upgrade_tells_the_end_after_its_re
 
 
 @pytest.mark.long
-async def test_agent_and_tool_that_die_together_in_the_soak_of_a_version_that_crashes_later(host: EdgeHost) -> None:
-    """What runs when the agent is back has not proved itself: only a tool that saw it through may call it good."""
+async def test_soak_is_repeated_when_agent_and_keadm_are_killed(host: EdgeHost) -> None:
+    """The version that runs after the restart is unverified. Only a keadm that finishes the soak may accept it."""
     host.config = msgspec.structs.replace(host.config, soak=Duration(5))
     late = host.root / "crash-now"
     host.offer(program(NEW, manner=f"(while [ ! -e {late} ]; do sleep 0.05; done; kill -9 $$) &"))
@@ -175,7 +173,7 @@ async def test_agent_and_tool_that_die_together_in_the_soak_of_a_version_that_cr
 
 
 def kill_tool_and_keeper(host: EdgeHost) -> None:
-    """Nobody is left who would start it again."""
+    """Kill keadm and its process supervisor, so that nothing restarts keadm."""
     unit = host.host.tool_unit(UID, 1)
     pid = host.host.services.status(unit).pid
     keeper_of_it = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
@@ -184,7 +182,7 @@ def kill_tool_and_keeper(host: EdgeHost) -> None:
     until(lambda: keeper.start_ticks(pid) == 0, "its end")
 
 
-async def test_a_cancel_while_the_owner_is_asked_gives_the_attempt_back_and_it_can_be_started_again(
+async def test_attempt_cancelled_during_confirmation_can_restart(
     host: EdgeHost,
 ) -> None:
     host.offer(program(NEW))
@@ -202,11 +200,11 @@ async def test_a_cancel_while_the_owner_is_asked_gives_the_attempt_back_and_it_c
 
 
 async def ask(host: EdgeHost, question: Question) -> Answer:
-    """As the owner's command does."""
+    """Send a request to the control socket, as the administrator's CLI does."""
     return await anyio.to_thread.run_sync(asked, host.root / "control.sock", question)
 
 
-async def test_the_owner_sees_what_waits_and_says_yes_on_the_socket_also_after_a_restart(host: EdgeHost) -> None:
+async def test_administrator_can_confirm_after_a_restart(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
         await cloud.say(order(require_confirmation=True))
@@ -237,7 +235,7 @@ async def test_the_owner_sees_what_waits_and_says_yes_on_the_socket_also_after_a
     assert host.runs() == NEW
 
 
-async def test_the_owners_no_is_final_whatever_is_said_and_restarted_after_it(host: EdgeHost) -> None:
+async def test_rejection_is_final_across_restarts(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
         await cloud.say(order(require_confirmation=True))
@@ -255,7 +253,7 @@ async def test_the_owners_no_is_final_whatever_is_said_and_restarted_after_it(ho
     assert host.starts() == [OLD]
 
 
-async def test_without_leave_nothing_is_swapped(host: EdgeHost) -> None:
+async def test_no_upgrade_without_a_lease(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
         await cloud.say(order(lease=0.0))
@@ -271,7 +269,7 @@ async def test_without_leave_nothing_is_swapped(host: EdgeHost) -> None:
     assert host.runs() == NEW
 
 
-async def test_an_image_that_is_not_there_fails_the_check_with_a_sentence(host: EdgeHost) -> None:
+async def test_missing_image_fails_the_check_with_a_reason(host: EdgeHost) -> None:
     host.offer(program("v1.99.0"), "v1.99.0")
     async with agent(host) as (cloud, _):
         await cloud.say(order())

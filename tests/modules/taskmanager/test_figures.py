@@ -1,4 +1,4 @@
-"""What an operator watches of the work: how long steps take, what is not written yet, what came to nothing."""
+"""The controller's metrics: step durations, pending reports and reconcile errors."""
 
 import pytest
 
@@ -11,7 +11,7 @@ from tests.modules.taskmanager.cluster import Cluster, away
 pytestmark = pytest.mark.virtual_time
 
 
-def test_a_step_lasts_from_the_end_of_the_one_before() -> None:
+def test_step_duration_starts_at_the_previous_step() -> None:
     flow = (result("Check", at=START + 4), result("BackUp", at=START + 6), result("Upgrade", ok=False, at=START + 40))
     assert list(metrics.steps(flow, told=START)) == [
         ("Check", "ok", 4.0), ("BackUp", "ok", 2.0), ("Upgrade", "failed", 34.0),
@@ -20,14 +20,14 @@ def test_a_step_lasts_from_the_end_of_the_one_before() -> None:
     assert list(metrics.steps(flow[2:], told=START)) == [], "how long it took without the steps before, nobody knows"
 
 
-def test_clocks_that_jump_and_times_that_are_none_are_no_steps() -> None:
+def test_clock_jumps_give_zero_and_unknown_steps_are_skipped() -> None:
     flow = (result("Check", at=START + 4), result("BackUp", at=START - 900))
     assert list(metrics.steps(flow, told=START + 9)) == [("Check", "ok", 0.0), ("BackUp", "ok", 0.0)]
     odd = (result("Check"), result("Dance"))
     assert [step for step, _, _ in metrics.steps(odd, told=START)] == ["Check"]
 
 
-async def test_steps_are_observed_once_for_each_attempt_that_ended(world: Environment) -> None:
+async def test_steps_are_observed_once_per_finished_attempt(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     async with cluster.planner():
         cluster.connect("a", "b")
@@ -53,7 +53,7 @@ async def test_steps_are_observed_once_for_each_attempt_that_ended(world: Enviro
         }  # fmt: skip
 
 
-async def test_reports_that_cannot_be_written_are_pending_and_the_errors_are_counted(world: Environment) -> None:
+async def test_pending_reports_and_write_errors_are_counted(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         cluster.connect("a")

@@ -1,4 +1,4 @@
-"""The log of a large job: a line for each thing that an operator would act on, and no more."""
+"""The log of a large job has one line for each event that an operator would act on, and no more."""
 
 import logging
 from collections import Counter
@@ -16,7 +16,7 @@ NODES = [f"edge-{number:04}" for number in range(1000)]
 
 
 async def upgrade(cluster: Cluster, *, bad: int) -> None:
-    """A job of all nodes, a hundred at once, of which `bad` are rolled back."""
+    """Run a job on all nodes, 100 at a time, in which `bad` nodes roll back."""
     cluster.connect(*NODES)
     cluster.apply(*NODES, concurrency=100, failure_tolerate="10%")
     ended = 0
@@ -31,7 +31,7 @@ async def upgrade(cluster: Cluster, *, bad: int) -> None:
 
 
 @pytest.mark.long
-async def test_a_job_of_a_thousand_nodes_writes_at_most_three_lines_a_node(
+async def test_large_job_logs_at_most_three_lines_per_node(
     world: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -49,7 +49,7 @@ async def test_a_job_of_a_thousand_nodes_writes_at_most_three_lines_a_node(
     assert max(count for node, count in by_node.items() if node) <= 3
 
 
-async def test_a_failure_is_a_warning_with_the_reason_that_the_status_has(
+async def test_failure_is_logged_as_a_warning_with_its_reason(
     world: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -69,7 +69,7 @@ async def test_a_failure_is_a_warning_with_the_reason_that_the_status_has(
     assert (told["level"], told["module"], told["node"], told["reason"]) == ("warning", "taskmanager", "a", reason)
 
 
-async def test_nodes_that_have_nothing_to_do_are_counted_and_not_listed(
+async def test_ineligible_nodes_are_counted_but_not_logged(
     world: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
