@@ -1,4 +1,4 @@
-"""The two ends of the channel on loopback: a hub with its Secrets, edges that join it, and peers of other kinds."""
+"""Helpers for both ends of the hub on loopback: CloudHub with its Secrets, EdgeHub, and raw websocket clients."""
 
 import asyncio
 import ssl
@@ -44,13 +44,13 @@ TASK = StartTask(
 
 
 def report(revision: int, **changed: Any) -> TaskReport:
-    """A report of `TASK`."""
+    """Build a report for `TASK`."""
     values: dict[str, Any] = {"job": "job-1", "uid": UID, "attempt": 0, "revision": revision, "action": "Check"}
     return TaskReport(**(values | changed))
 
 
 class Secrets:
-    """The Secrets of a namespace, with compare and swap, as the informer answers."""
+    """A fake of the informer's Secret access, with compare-and-swap."""
 
     def __init__(self) -> None:
         self.stored: dict[str, tuple[int, dict[str, bytes]]] = {}
@@ -77,12 +77,12 @@ class Secrets:
         return Patched()
 
     def write(self, name: str, data: dict[str, bytes]) -> None:
-        """Somebody else writes it."""
+        """Write a Secret as another client would."""
         version, _ = self.stored.get(name, (0, {}))
         self.stored[name] = (version + 1, data)
 
     def token(self, node: str = "", uses: int = 0, token_id: str = "t1", age: float = 0.0) -> str:
-        """Make a join token, as `beehive token create` did `age` seconds ago."""
+        """Create a join token, as if `beehive token create` had run `age` seconds ago."""
         version, data = self.stored.get("beehive-tokens", (0, {}))
         book = tokens.read(data) or tokens.TokenList(bytes(range(32)))
         now = Environment().now()
@@ -93,7 +93,7 @@ class Secrets:
 
 
 class Hub:
-    """A running hub, and everybody else in its process."""
+    """A running hub, with fakes for the other modules of its process."""
 
     def __init__(self, module: CloudHub, peers: Peers, secrets: Secrets) -> None:
         self.module = module
@@ -115,7 +115,7 @@ class Hub:
         return await self.peers.ask(ListOnline())
 
     async def lead(self, seconds: float = 600.0) -> None:
-        """Give it the leadership and wait until it is open."""
+        """Give the hub the leader lease and wait until it is open."""
         self.grant(seconds)
         await until(self._is_open, "the hub opens")
 
@@ -124,7 +124,7 @@ class Hub:
         self.peers.publish(LeadershipChanged(until=now + seconds if seconds else 0.0))
 
     async def revoke(self, node: str, reason: str = "") -> None:
-        """As `beehive edge revoke`, and until the hub has heard of it."""
+        """Revoke a node, like `beehive edge revoke`, and wait until the hub has applied it."""
         fleet = self.module.fleet
         assert fleet is not None
         before = fleet.revocations
@@ -137,14 +137,14 @@ class Hub:
         return (await self.online()).open_since > 0
 
     async def join(self, node: str, directory: Path) -> Path:
-        """An identity for a node, got as an edge gets it."""
+        """Join a node with a token as an agent does, and store its identity in `directory`."""
         await join(self.url, self.secrets.token(token_id=Environment().new_id()), node, directory)
         return directory
 
 
 @asynccontextmanager
 async def hub(directory: Path, secrets: Secrets | None = None, **settings: Any) -> AsyncIterator[Hub]:
-    """A hub on free ports of loopback, which does not lead yet."""
+    """Run a hub on free loopback ports. It does not lead yet."""
     values: dict[str, Any] = {
         "websocket": Websocket(address="127.0.0.1", port=0),
         "https": Https(address="127.0.0.1", port=0),
@@ -159,7 +159,7 @@ async def hub(directory: Path, secrets: Secrets | None = None, **settings: Any) 
 
 @asynccontextmanager
 async def edge(directory: Path, *servers: str, **settings: Any) -> AsyncIterator[tuple[EdgeHub, Peers]]:
-    """An edge's uplink with quick times; its identity is in `directory`."""
+    """Run an EdgeHub with short delays. Its identity is in `directory`."""
     values: dict[str, Any] = {
         "servers": servers, "identity": str(directory), "first_delay": Duration(0.02), "repeat": Duration(0.2)
     }  # fmt: skip
@@ -172,7 +172,7 @@ async def raw(
     server: str, directory: Path, *, own: bool = True, claims: str | None = None, context: ssl.SSLContext | None = None,
     **settings: Any,
 ) -> ClientConnection:  # fmt: skip
-    """A peer whose frames a test writes itself; without `own` it is like a real EdgeCore."""
+    """Connect a client whose frames the test writes itself. With `own` false, it acts as an upstream EdgeCore."""
     node, its_context = identity.load(directory)
     headers = {"node_id": node if claims is None else claims, "project_id": "p", "ConnectionUse": "msg"}
     if own:
@@ -185,7 +185,7 @@ async def raw(
 
 
 async def until(condition: Callable[[], Any], what: str, timeout: float = 10.0) -> None:
-    """Wait for a condition (a function, or a coroutine function)."""
+    """Wait until a condition holds. The condition may be a function or a coroutine function."""
     try:
         async with asyncio.timeout(timeout):
             while True:

@@ -1,4 +1,4 @@
-"""What tokens that are no good cost the API server, and that good ones do not pay for it."""
+"""Invalid tokens cause few API requests, and that protection does not delay valid tokens."""
 
 from pathlib import Path
 from typing import Any
@@ -26,7 +26,7 @@ async def tried(http: httpx.AsyncClient, token: str) -> int:
 
 @pytest.mark.long
 @pytest.mark.parametrize("kind", ["none was made", "forged", "of another node"])
-async def test_bad_tokens_do_not_each_ask_the_api_server(tmp_path: Path, kind: str) -> None:
+async def test_invalid_tokens_are_rejected_from_the_cache(tmp_path: Path, kind: str) -> None:
     secrets = Counting()
     async with hub(tmp_path, secrets) as cloud:
         await cloud.lead()
@@ -36,7 +36,7 @@ async def test_bad_tokens_do_not_each_ask_the_api_server(tmp_path: Path, kind: s
         assert secrets.reads < 10
 
 
-async def test_a_new_token_is_good_at_once_after_a_bad_one(tmp_path: Path) -> None:
+async def test_new_token_works_right_after_an_invalid_one(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         async with client(cloud) as http:

@@ -1,4 +1,4 @@
-"""Who was turned away, in words that an alert can name."""
+"""The hub's metrics for rejected connections and connected nodes."""
 
 import pytest
 
@@ -18,19 +18,19 @@ from modules.cloudhub.metrics import REASONS, REFUSED, connected, refused
         ("handshake_unsuitable_certificate_purpose", "certificate"), ("handshake_wrong_version_number", "other"),
     ],
 )  # fmt: skip
-def test_a_counter_becomes_a_reason(counter: str, reason: str) -> None:
+def test_counter_maps_to_its_reason_label(counter: str, reason: str) -> None:
     told = refused({counter: 3, "handshakes_failed": 3, "frames_in": 9}, full=0)
     assert {labels: count for labels, count in told.items() if count} == {(reason,): 3}
 
 
-def test_every_reason_is_there_from_the_start_and_documented() -> None:
+def test_every_reason_is_preset_and_documented() -> None:
     told = refused({}, full=0)
     assert {reason for (reason,) in told} == REASONS
     assert [reason for reason in REASONS if f"`{reason}`" not in REFUSED.text] == []
     assert refused({}, full=2)["full",] == 2
 
 
-def test_sessions_are_counted_by_what_they_speak() -> None:
+def test_sessions_are_counted_by_peer_kind() -> None:
     sessions = (Session("a", 1, 0.0, False), Session("b", 2, 0.0, True), Session("c", 3, 0.0, False))
     assert connected(sessions) == {("beehive",): 2, ("legacy",): 1}
     assert connected(()) == {("beehive",): 0, ("legacy",): 0}

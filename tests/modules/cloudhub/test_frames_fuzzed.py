@@ -1,4 +1,4 @@
-"""Recorded frames with faults in them, through the fleet: nothing trips it, and none leaves anything behind."""
+"""Corrupted recorded frames cause no internal error in the node registry and leak no memory."""
 
 import asyncio
 import itertools
@@ -22,7 +22,7 @@ FAULTS = st.lists(st.tuples(st.integers(0, 2000), st.integers(0, 30), PIECES), m
 
 
 def spoiled(data: bytes, faults: list[tuple[int, int, bytes]]) -> bytes:
-    """With pieces in the place of others."""
+    """Return the data with each (offset, length, piece) replacement applied."""
     for at, length, piece in faults:
         data = data[: at % (len(data) + 1)] + piece + data[at % (len(data) + 1) + length :]
     return data
@@ -30,7 +30,7 @@ def spoiled(data: bytes, faults: list[tuple[int, int, bytes]]) -> bytes:
 
 @settings(max_examples=150)
 @given(st.sampled_from(FRAMES), FAULTS, st.booleans())
-def test_no_frame_trips_the_fleet(data: bytes, faults: list[tuple[int, int, bytes]], legacy: bool) -> None:
+def test_no_frame_causes_an_internal_error(data: bytes, faults: list[tuple[int, int, bytes]], legacy: bool) -> None:
     async def say() -> None:
         made, node = fleet(), Connected("edge-a", legacy=legacy)
         made.frame(node, spoiled(data, faults))  # type: ignore[arg-type]
@@ -44,13 +44,13 @@ def test_no_frame_trips_the_fleet(data: bytes, faults: list[tuple[int, int, byte
 
 
 @pytest.mark.long
-def test_ten_thousand_bad_frames_leave_nothing_behind() -> None:
+def test_bad_frames_leak_no_memory() -> None:
     async def say() -> None:
         made, node = fleet(), Connected("edge-a", legacy=True)
         numbers = itertools.count()
 
         def all_of_them() -> int:
-            for data, number in zip(FRAMES * 40, numbers, strict=False):  # none was seen before
+            for data, number in zip(FRAMES * 40, numbers, strict=False):  # every frame is unique
                 for bad in (
                     spoiled(data, [(number * 37, 5, b"%d" % number)]),
                     data.replace(b"edge-a", b"edge-%d" % number),
@@ -63,7 +63,7 @@ def test_ten_thousand_bad_frames_leave_nothing_behind() -> None:
 
         tracemalloc.start()
         try:
-            first = [all_of_them() for _ in range(10)][-1]  # until what the decoder remembers has reached its bound
+            first = [all_of_them() for _ in range(10)][-1]  # fills the decoder's caches
             assert [all_of_them() for _ in range(4)][-1] - first < 64 * 1024
         finally:
             tracemalloc.stop()

@@ -9,7 +9,7 @@ def warnings_in(caplog):
     return [one.getMessage() for one in caplog.records if one.levelname == "WARNING" and PAGE in one.getMessage()]
 
 
-async def test_the_cloud_warns_while_an_edgecore_is_connected_and_logs_it_once(tmp_path, caplog):
+async def test_connected_edgecore_raises_a_warning_logged_once(tmp_path, caplog):
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         folder = await cloud.join("edge-a", tmp_path / "a")
@@ -21,7 +21,7 @@ async def test_the_cloud_warns_while_an_edgecore_is_connected_and_logs_it_once(t
     assert len(warnings_in(caplog)) == 1
 
 
-async def test_the_warning_ends_when_an_agent_replaces_the_edgecore(tmp_path):
+async def test_warning_ends_when_an_agent_replaces_edgecore(tmp_path):
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         folder = await cloud.join("edge-a", tmp_path / "a")
@@ -32,7 +32,7 @@ async def test_the_warning_ends_when_an_agent_replaces_the_edgecore(tmp_path):
                 assert cloud.module.warning == ""
 
 
-async def test_two_beehive_ends_do_not_warn(tmp_path, caplog):
+async def test_beehive_peers_raise_no_warning(tmp_path, caplog):
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         async with edge(await cloud.join("edge-a", tmp_path / "a"), cloud.server) as (agent, _):

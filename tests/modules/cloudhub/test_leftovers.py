@@ -1,4 +1,4 @@
-"""A session that has ended is forgotten whole, at once: storms of thousands must not wait for the garbage collector."""
+"""A closed session is freed at once, so that thousands of reconnects do not depend on the garbage collector."""
 
 import gc
 from collections import Counter
@@ -21,14 +21,14 @@ def no_collector() -> Iterator[None]:
 
 
 def kept() -> Counter[str]:
-    """Of what a session is made of, in the hub."""
-    kinds = ("NodeConnection", "WSTransport", "WSProtocol", "_Websocket", "WSUpgradeRequest")
+    """Count the live objects of the types that make up a session in the hub."""
+    kinds = ("Peer", "WSTransport", "WSProtocol", "_Websocket", "WSUpgradeRequest")
     return Counter(type(one).__name__ for one in gc.get_objects() if type(one).__name__ in kinds)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("way", ["goodbye", "abort", "newer one"])
-async def test_nothing_of_it_is_kept(way: str, tmp_path: Path, no_collector: None) -> None:
+async def test_closed_session_is_freed_without_gc(way: str, tmp_path: Path, no_collector: None) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -47,7 +47,7 @@ async def test_nothing_of_it_is_kept(way: str, tmp_path: Path, no_collector: Non
 
 
 @pytest.mark.long
-async def test_nothing_is_kept_of_who_was_refused(tmp_path: Path, no_collector: None) -> None:
+async def test_rejected_connection_is_freed_without_gc(tmp_path: Path, no_collector: None) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")

@@ -1,4 +1,4 @@
-"""Promise 9: a node can speak only for itself, whatever its frames say; without sockets."""
+"""A node can report only for itself, whatever its frames claim. These tests use no sockets."""
 
 import asyncio
 from typing import Any
@@ -23,7 +23,7 @@ from tests.vectors import KUBEEDGE
 
 
 class Connected:
-    """A connected node, as far as the fleet looks at one."""
+    """A fake connection with the attributes that the node registry uses."""
 
     def __init__(self, node: str, *, legacy: bool) -> None:
         self.node, self.legacy, self.epoch, self.refused = node, legacy, 7, 0
@@ -58,24 +58,24 @@ def ours(node: str) -> bytes:
 
 
 def legacys(node: str) -> bytes:
-    """As a real EdgeCore writes it."""
+    """Return a recorded report from an upstream EdgeCore, changed to name this node."""
     return (KUBEEDGE / "ws_upstream_v1alpha2_check_ok.json").read_bytes().replace(b"edge-a", node.encode())
 
 
 @pytest.mark.parametrize(("frame", "legacy"), [(ours, False), (legacys, True)])
-async def test_a_message_about_another_node_is_set_aside(frame: Any, legacy: bool) -> None:
+async def test_message_about_another_node_is_dropped(frame: Any, legacy: bool) -> None:
     one, peer = fleet(), Connected("edge-a", legacy=legacy)
     one.frame(peer, frame("edge-b"))  # type: ignore[arg-type]
     assert peer.heard == []
     assert one.counters["about_another_node"] == 1
-    if not legacy:  # a real EdgeCore does not read answers
+    if not legacy:  # an upstream EdgeCore does not read responses
         assert b"edge-a may not speak for edge-b" in peer.told[0]
     one.frame(peer, frame("edge-a"))  # type: ignore[arg-type]
     assert [(heard.node, heard.epoch, type(heard.body)) for heard in peer.heard] == [("edge-a", 7, TaskReport)]
     assert not peer.closed
 
 
-async def test_who_goes_on_speaking_for_another_is_sent_away() -> None:
+async def test_repeated_impersonation_closes_the_connection() -> None:
     one, peer = fleet(), Connected("edge-a", legacy=False)
     for _ in range(21):
         assert not peer.closed
@@ -84,15 +84,15 @@ async def test_who_goes_on_speaking_for_another_is_sent_away() -> None:
 
 
 class Comes(Connected):
-    """Who connects, as far as the fleet looks at it."""
+    """A fake connection that has not been admitted yet."""
 
     def __init__(self, claims: str) -> None:
         super().__init__("", legacy=False)
         self.claims = claims
 
 
-async def test_who_calls_itself_by_many_names_fills_one_line_of_the_log(caplog: pytest.LogCaptureFixture) -> None:
-    """And hides nobody: only so many peers are told of in a minute."""
+async def test_one_certificate_with_many_names_logs_one_line(caplog: pytest.LogCaptureFixture) -> None:
+    """Only a limited number of peers are logged per minute, so one peer must not crowd out the others."""
     one = fleet()
     keyring = CertStore(SecretStore(one._endpoint.ask, Config().secrets), Config(), Environment())
     reception = Reception(one, keyring, 1.0, 1.0)

@@ -1,4 +1,4 @@
-"""What the hub signs: what the caller may be, and nothing of what its request says."""
+"""The hub's PKI. A node's certificate gets what the node is entitled to, regardless of its CSR."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ CA = pki.make_ca(NOW)
 
 
 def csr(key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | None = None, **names: str) -> bytes:
-    """A signing request that asks for far too much."""
+    """Build a CSR that requests far more than a node may have."""
     wanted = {"CN": "system:node:other", "O": "system:masters"} | names
     kinds = {"CN": NameOID.COMMON_NAME, "O": NameOID.ORGANIZATION_NAME}
     subject = x509.Name([x509.NameAttribute(kinds[name], value) for name, value in wanted.items()])
@@ -39,7 +39,7 @@ def csr(key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | None = None, **nam
     return builder.sign(key or ec.generate_private_key(ec.SECP256R1()), hashes.SHA256()).public_bytes(Encoding.DER)
 
 
-def test_a_node_gets_what_it_may_be_and_nothing_that_it_asked_for() -> None:
+def test_node_certificate_takes_only_the_key_from_the_csr() -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     made = x509.load_der_x509_certificate(pki.sign_node(CA, csr(key), "edge-1", NOW, 86400.0))
     assert made.subject.rfc4514_string() == "CN=system:node:edge-1,O=system:nodes"
@@ -66,26 +66,26 @@ def test_a_node_gets_what_it_may_be_and_nothing_that_it_asked_for() -> None:
     ],
     ids=["empty", "pem", "garbage", "certificate", "rsa", "secp256k1"],
 )
-def test_what_is_not_signed(data: bytes, text: str) -> None:
+def test_invalid_csr_is_rejected(data: bytes, text: str) -> None:
     with pytest.raises(RejectedError, match=text):
         pki.sign_node(CA, data, "edge-1", NOW, 86400.0)
 
 
-def test_a_request_that_its_own_key_did_not_sign() -> None:
+def test_csr_with_a_bad_signature_is_rejected() -> None:
     data = bytearray(csr())
     data[-1] ^= 1
     with pytest.raises(RejectedError, match="not signed by its own key"):
         pki.sign_node(CA, bytes(data), "edge-1", NOW, 86400.0)
 
 
-def test_the_same_key_has_the_same_fingerprint() -> None:
+def test_fingerprint_depends_only_on_the_key() -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     assert pki.fingerprint(csr(key)) == pki.fingerprint(csr(key, CN="x"))
     assert pki.fingerprint(csr()) != pki.fingerprint(csr())
     assert len(pki.fingerprint(csr())) == 32
 
 
-def test_the_hubs_certificate_is_made_anew_when_it_must_be() -> None:
+def test_server_certificate_is_reissued_when_needed() -> None:
     names = ("10.0.0.1", "cloud.example.org", "fd00::1")
     server = pki.make_server(CA, names, NOW)
     year = pki.SERVER_LIFETIME
@@ -98,8 +98,8 @@ def test_the_hubs_certificate_is_made_anew_when_it_must_be() -> None:
     assert not pki.is_good_server(CA, pki.Pair(b"", b""), names, NOW)
 
 
-async def test_a_host_whose_clock_stands_weeks_behind_believes_a_certificate_that_was_made_since() -> None:
-    """As after a month without power, by the clock that was saved; also when the CA was replaced meanwhile."""
+async def test_host_with_a_slow_clock_trusts_a_new_certificate() -> None:
+    """A host's clock can be weeks behind after a long power cut. The CA may also have been rotated meanwhile."""
     now = time.time()
     old = pki.Authority(pki.make_ca(now))
     for authority in (old, pki.rotate(old, now + 20 * 86400)):
@@ -119,14 +119,14 @@ async def _hang_up(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Non
 @pytest.mark.parametrize(
     "pair", [pki.Pair(b"", b""), pki.Pair(CA.certificate, b"x"), pki.Pair(CA.certificate, pki.make_ca(NOW).key)]
 )
-def test_what_is_no_ca(pair: pki.Pair) -> None:
+def test_invalid_ca_is_rejected(pair: pki.Pair) -> None:
     with pytest.raises(RejectedError):
         pki.check_ca(pair)
     pki.check_ca(CA)
 
 
 def changed(data: bytes) -> Iterator[bytes]:
-    """With one byte changed, each in a few ways."""
+    """Yield copies of the data with one byte changed, in four ways for each byte."""
     for at, byte in enumerate(data):
         for bits in (0x01, 0x04, 0x0F, 0x80):
             yield data[:at] + bytes((byte ^ bits,)) + data[at + 1 :]
@@ -146,9 +146,9 @@ READERS: dict[str, tuple[bytes, Callable[[bytes], object]]] = {
 
 
 @pytest.mark.long
-@pytest.mark.filterwarnings("ignore::UserWarning")  # of serial numbers and names that are read all the same
+@pytest.mark.filterwarnings("ignore::UserWarning")  # odd serial numbers and names are still parsed
 @pytest.mark.parametrize(("good", "read"), READERS.values(), ids=READERS.keys())
-def test_a_changed_byte_is_refused_or_harmless(good: bytes, read: Callable[[bytes], object]) -> None:
+def test_corrupted_byte_is_rejected_or_harmless(good: bytes, read: Callable[[bytes], object]) -> None:
     read(good)
     for data in changed(good):
         with contextlib.suppress(RejectedError, UnavailableError):

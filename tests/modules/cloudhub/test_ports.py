@@ -1,4 +1,4 @@
-"""The two ports: bound once, and what the HTTPS one answers."""
+"""The hub's listeners, and the responses of the HTTPS port."""
 
 import asyncio
 import gc
@@ -26,7 +26,7 @@ from tests.modules.cloudhub.test_pki import csr
 
 
 def client(cloud: Hub, directory: Path | None = None) -> httpx.AsyncClient:
-    """Trusts the cloud's CA; shows the certificate in `directory`."""
+    """Build a client that trusts the hub's CA and presents the certificate in `directory`, if given."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(cadata=pki.to_pem(cloud.secrets.stored["beehive-ca"][1]["cadata"]).decode())
     if directory:
@@ -39,8 +39,8 @@ async def certificate(http: httpx.AsyncClient, node: str, body: bytes, authoriza
     return await http.request("GET", "/edge.crt", headers=headers, content=body)
 
 
-async def test_the_address_of_all_is_ipv4_too() -> None:
-    """One that listens on `::` serves a fleet of which some hosts have no IPv6."""
+async def test_ipv6_wildcard_also_accepts_ipv4() -> None:
+    """A hub that listens on `::` must also serve hosts that have no IPv6."""
     gate = Listener("websocket", "::", 0)
     try:
         for address in ("::1", "127.0.0.1"):
@@ -50,7 +50,7 @@ async def test_the_address_of_all_is_ipv4_too() -> None:
         gate.close()
 
 
-async def test_a_taken_port_is_named_at_once(tmp_path: Path) -> None:
+async def test_port_in_use_fails_with_the_setting_name(tmp_path: Path) -> None:
     taken = Listener("websocket", "127.0.0.1", 0)
     try:
         for which in ("websocket", "https"):
@@ -71,7 +71,7 @@ async def test_a_taken_port_is_named_at_once(tmp_path: Path) -> None:
 
 
 async def read_all(port: int) -> bytes:
-    """What a connection to the port is told until it ends."""
+    """Connect to the port and read until the connection ends."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     try:
         return await reader.read()
@@ -86,7 +86,7 @@ async def greet(one: socket.socket, _address: str) -> None:
     one.close()
 
 
-async def test_a_gate_turns_away_receives_and_keeps_its_port() -> None:
+async def test_listener_keeps_its_port_when_opened_and_shut() -> None:
     gate = Listener("websocket", "127.0.0.1", 0)
     gate.shut()
     assert await read_all(gate.port) == b""
@@ -100,7 +100,7 @@ async def test_a_gate_turns_away_receives_and_keeps_its_port() -> None:
     gate.close()
 
 
-async def test_a_gate_receives_a_few_at_a_time_and_lets_go_of_all_when_it_shuts() -> None:
+async def test_listener_limits_connections_and_drops_queue_on_shut() -> None:
     gate = Listener("websocket", "127.0.0.1", 0)
     received: list[socket.socket] = []
 
@@ -120,7 +120,7 @@ async def test_a_gate_receives_a_few_at_a_time_and_lets_go_of_all_when_it_shuts(
     gate.close()
 
 
-async def test_a_gate_that_shuts_at_once_closes_what_it_has_just_accepted(recwarn: pytest.WarningsRecorder) -> None:
+async def test_shut_closes_a_just_accepted_connection(recwarn: pytest.WarningsRecorder) -> None:
     gate = Listener("websocket", "127.0.0.1", 0)
     received: list[socket.socket] = []
 
@@ -130,7 +130,7 @@ async def test_a_gate_that_shuts_at_once_closes_what_it_has_just_accepted(recwar
     gate.open(Room(1, 1), hold)
     with socket.create_connection(("127.0.0.1", gate.port), timeout=5) as connection:
         gate._accept()
-        gate.shut()  # before the task that would receive it has run
+        gate.shut()  # before the connection's task has started
         assert connection.recv(1) == b""
         await asyncio.sleep(0)
     gate.close()
@@ -139,7 +139,7 @@ async def test_a_gate_that_shuts_at_once_closes_what_it_has_just_accepted(recwar
     assert [str(one.message) for one in recwarn if one.category is ResourceWarning] == []
 
 
-async def test_the_ca_is_der(tmp_path: Path) -> None:
+async def test_ca_is_served_as_der(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         async with client(cloud) as http:
@@ -155,7 +155,7 @@ async def test_the_ca_is_der(tmp_path: Path) -> None:
         ("Bearer x.y.z", "token validation failure, err: no token was ever made"),
     ],
 )
-async def test_kubeedges_refusals(tmp_path: Path, authorization: str, text: str) -> None:
+async def test_token_errors_match_kubeedge(tmp_path: Path, authorization: str, text: str) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         async with client(cloud) as http:
@@ -164,7 +164,7 @@ async def test_kubeedges_refusals(tmp_path: Path, authorization: str, text: str)
         assert cloud.counted("enrolment_401") == 1
 
 
-async def test_who_asks_for_many_names_fills_one_line_of_the_log(
+async def test_rejected_certificate_requests_log_once_per_peer(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with hub(tmp_path) as cloud:
@@ -178,7 +178,7 @@ async def test_who_asks_for_many_names_fills_one_line_of_the_log(
         assert len(refused) == 2, "one of the address, one of edge-a"
 
 
-async def test_other_refusals(tmp_path: Path) -> None:
+async def test_invalid_requests_get_the_right_status(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         good = "Bearer " + cloud.secrets.token().partition(".")[2]
@@ -207,10 +207,8 @@ async def test_other_refusals(tmp_path: Path) -> None:
         (b"Authorization: Bearer x.y.z\r\nContent-Length: 16385", b"413"),
     ],
 )
-async def test_who_cannot_be_served_is_answered_before_its_body_comes(
-    tmp_path: Path, headers: bytes, status: bytes
-) -> None:
-    """Bodies that are waited for lie in the leader's memory, and anybody may ask for a certificate."""
+async def test_request_is_rejected_before_its_body_is_read(tmp_path: Path, headers: bytes, status: bytes) -> None:
+    """Bodies are buffered in the leader's memory, and anyone can request a certificate."""
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         context = ssl.create_default_context()
@@ -222,7 +220,7 @@ async def test_who_cannot_be_served_is_answered_before_its_body_comes(
         writer.transport.abort()
 
 
-async def test_a_signing_request_may_have_sixteen_kibibytes(tmp_path: Path) -> None:
+async def test_csr_is_limited_to_16_kib(tmp_path: Path) -> None:
     async def pieces(size: int) -> AsyncIterator[bytes]:
         for _ in range(size // 1024):
             yield b"x" * 1024
@@ -237,7 +235,7 @@ async def test_a_signing_request_may_have_sixteen_kibibytes(tmp_path: Path) -> N
                 assert answer.status_code == status
 
 
-async def test_a_node_renews_its_own_certificate_and_no_other(tmp_path: Path) -> None:
+async def test_node_can_renew_only_its_own_certificate(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -250,7 +248,7 @@ async def test_a_node_renews_its_own_certificate_and_no_other(tmp_path: Path) ->
         assert "failed to verify the certificate for edgenode: edge-b" in refused.text
 
 
-async def test_a_revoked_token_is_refused_at_once(tmp_path: Path) -> None:
+async def test_revoked_token_is_rejected_at_once(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         good = "Bearer " + cloud.secrets.token().partition(".")[2]
@@ -261,8 +259,8 @@ async def test_a_revoked_token_is_refused_at_once(tmp_path: Path) -> None:
         assert (answer.status_code, answer.text) == (401, "token validation failure, err: the token was revoked")
 
 
-async def test_a_revoked_node_needs_a_newer_token(tmp_path: Path) -> None:
-    """Its own is still on its disk, and the same node and key again would be free."""
+async def test_revoked_node_needs_a_newer_token(tmp_path: Path) -> None:
+    """The old token is still on the node's disk, and reusing it with the same key would not count as a use."""
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         old = "Bearer " + cloud.secrets.token(age=3600).partition(".")[2]
@@ -277,8 +275,8 @@ async def test_a_revoked_node_needs_a_newer_token(tmp_path: Path) -> None:
             assert (await certificate(http, "edge-a", request, new)).status_code == 200
 
 
-async def test_a_token_that_cannot_be_looked_at_is_not_a_wrong_one(tmp_path: Path) -> None:
-    """401 tells a host that trying again is no use."""
+async def test_token_that_cannot_be_checked_gives_503(tmp_path: Path) -> None:
+    """A 401 would tell the host that retrying is pointless."""
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         good = "Bearer " + cloud.secrets.token(uses=1).partition(".")[2]
@@ -294,7 +292,7 @@ async def test_a_token_that_cannot_be_looked_at_is_not_a_wrong_one(tmp_path: Pat
             assert (await certificate(http, "edge-a", csr(), good)).status_code == 200
 
 
-async def test_fifty_nodes_that_join_at_once_are_counted_exactly(tmp_path: Path) -> None:
+async def test_concurrent_joins_respect_the_use_limit(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         good = "Bearer " + cloud.secrets.token(uses=20).partition(".")[2]
@@ -304,7 +302,7 @@ async def test_fifty_nodes_that_join_at_once_are_counted_exactly(tmp_path: Path)
         assert sorted(statuses) == [200] * 20 + [401] * 30
 
 
-async def test_a_request_that_trips_a_bug_spoils_only_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_exception_fails_only_its_own_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
 
@@ -321,9 +319,9 @@ async def test_a_request_that_trips_a_bug_spoils_only_itself(tmp_path: Path, mon
             assert (await certificate(http, "edge-a", csr(), good)).status_code == 200
 
 
-async def test_a_header_bomb_is_refused(tmp_path: Path) -> None:
+async def test_oversized_headers_are_rejected(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         async with client(cloud) as http:
             answer = await http.get("/ca.crt", headers={"X": "x" * 100_000})
-        assert answer.status_code in (400, 431)  # by how it comes in pieces
+        assert answer.status_code in (400, 431)  # depends on how the headers are split in transit

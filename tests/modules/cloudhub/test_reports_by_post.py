@@ -1,4 +1,4 @@
-"""Reports of a host's tool by POST: who may, and what is answered when."""
+"""Reports that keadm sends by HTTP POST: authorisation, limits and responses."""
 
 import asyncio
 import json
@@ -25,7 +25,7 @@ VERDICT = {
 }  # fmt: skip
 
 
-async def test_the_answer_says_what_became_of_the_report(tmp_path: Path) -> None:
+async def test_response_reflects_the_outcome_of_the_report(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -45,8 +45,8 @@ async def test_the_answer_says_what_became_of_the_report(tmp_path: Path) -> None
                 assert answer.headers.get("Retry-After") == ("5" if status == 503 else None)
 
 
-async def test_kubeedges_recorded_requests(tmp_path: Path) -> None:
-    """Theirs are answered with 200 whatever becomes of them; ours when the API server has it."""
+async def test_recorded_kubeedge_requests_get_the_same_responses(tmp_path: Path) -> None:
+    """KubeEdge always responds with 200. Beehive does so once the report is stored."""
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -70,7 +70,7 @@ async def test_kubeedges_recorded_requests(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", ["/nodeupgrade", "/task/upgrade/name/job-1/node/edge-a/status"])
-async def test_whoever_may_not_report_is_refused_and_nothing_is_heard(tmp_path: Path, path: str) -> None:
+async def test_unauthorised_or_invalid_report_is_not_forwarded(tmp_path: Path, path: str) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-b", tmp_path / "b")
@@ -91,20 +91,20 @@ async def test_whoever_may_not_report_is_refused_and_nothing_is_heard(tmp_path: 
 
 
 @pytest.mark.long
-async def test_what_says_that_it_is_too_large_is_refused_before_it_was_sent(tmp_path: Path) -> None:
+async def test_declared_oversized_body_is_rejected_unread(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         _, context = identity.load(await cloud.join("edge-a", tmp_path / "a"))
         host, _, port = cloud.url.removeprefix("https://").partition(":")
         reader, writer = await asyncio.open_connection(host, int(port), ssl=context)
         writer.write(b"POST /nodeupgrade HTTP/1.1\r\nHost: x\r\nContent-Length: 1048577\r\n\r\n")
-        answer = await reader.read()  # until it is closed, for nobody reads what would follow
+        answer = await reader.read()  # the hub closes the connection after a 413
         assert answer.startswith(b"HTTP/1.1 413 ")
         assert answer.endswith(wire.TOO_LARGE.encode())
         writer.close()
 
 
-async def test_what_does_not_say_how_large_it_is_is_read_to_one_mebibyte(tmp_path: Path) -> None:
+async def test_chunked_body_is_limited_to_1_mib(tmp_path: Path) -> None:
     sent = 0
 
     async def endless() -> AsyncIterator[bytes]:
@@ -126,12 +126,10 @@ async def test_what_does_not_say_how_large_it_is_is_read_to_one_mebibyte(tmp_pat
 
 
 @pytest.mark.long
-async def test_posts_that_nobody_answers_end_and_hold_nobody_up(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """KubeEdge's cloud is dead after 65 of them (spec/kubeedge.md S2)."""
+async def test_unanswered_posts_time_out_and_block_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """KubeEdge's CloudCore stops working after 65 such requests."""
     monkeypatch.setattr(pending_posts, "PATIENCE", 0.3)
-    monkeypatch.setattr(routes, "MOST_POSTS", 66)  # one node stands for many
+    monkeypatch.setattr(routes, "MOST_POSTS", 66)  # lets one node stand in for many
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -148,7 +146,7 @@ async def test_posts_that_nobody_answers_end_and_hold_nobody_up(
         assert cloud.counted("posts_unanswered") == 66
 
 
-async def test_a_report_under_way_when_the_leadership_ends_is_to_be_sent_again(tmp_path: Path) -> None:
+async def test_pending_post_gets_503_when_leadership_ends(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -159,7 +157,7 @@ async def test_a_report_under_way_when_the_leadership_ends_is_to_be_sent_again(t
             assert (await asked).status_code == 503
 
 
-async def test_is_there_such_a_node(tmp_path: Path) -> None:
+async def test_node_lookup(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         cloud.peers.answer(ListNodes, lambda _: Nodes((a_node("edge-a"),)))
@@ -174,7 +172,7 @@ async def test_is_there_such_a_node(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-async def test_a_node_has_a_few_reports_under_way_and_more_are_not_read(tmp_path: Path) -> None:
+async def test_concurrent_posts_are_limited_per_node(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         _, context = identity.load(await cloud.join("edge-a", tmp_path / "a"))

@@ -1,4 +1,4 @@
-"""`modules/cloudhub/openapi.json`: it names every route, and schemathesis finds no answer that it does not name."""
+"""`modules/cloudhub/openapi.json` lists every route, and every response that schemathesis can provoke."""
 
 import gc
 import json
@@ -31,12 +31,13 @@ PLAIN: dict[str, tuple[dict[str, Any], int]] = {
          "body": {"Event": "Upgrade", "Action": "Success"}}, 200,
     ),
 }  # fmt: skip
-"""A request that means something, and the answer of who has a certificate: what is drawn may all be refused. A GET has
-no body here, so no signing request."""
+"""A meaningful request for each route and its status for a client with a certificate, since all generated requests
+might be rejected. A GET has no body here, so `/edge.crt` gets no CSR.
+"""
 
 
 class Certified:
-    """The application, as a peer with this certificate meets it."""
+    """An ASGI wrapper that presents every request with this client certificate."""
 
     def __init__(self, app: Any, certificate: Any) -> None:
         self._app, self._certificate = app, certificate
@@ -47,7 +48,7 @@ class Certified:
         await self._app(scope, receive, send)
 
 
-def test_every_route_is_described_and_no_other(app: Any) -> None:
+def test_openapi_lists_exactly_the_routes(app: Any) -> None:
     routes = {(route.path, verb.lower()) for route in app.routes for verb in route.methods - {"HEAD"}}
     assert routes == set(OPERATIONS)
 
@@ -55,8 +56,8 @@ def test_every_route_is_described_and_no_other(app: Any) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("certificate", [None, CERTIFICATE], ids=["nobody", "edge-a"])
 @pytest.mark.parametrize(("path", "verb"), OPERATIONS)
-def test_only_described_answers(app: Any, path: str, verb: str, certificate: Any) -> None:
-    import schemathesis  # noqa: PLC0415 - takes a second, and make check leaves this test out
+def test_only_documented_statuses_are_returned(app: Any, path: str, verb: str, certificate: Any) -> None:
+    import schemathesis  # noqa: PLC0415 - slow to import, and `make check` skips this test
 
     description = schemathesis.openapi.from_dict(DESCRIPTION)
     description.app = Certified(app, certificate)
@@ -79,7 +80,7 @@ def test_only_described_answers(app: Any, path: str, verb: str, certificate: Any
 
 
 @pytest.mark.parametrize("path", ["/nodeupgrade", "/edge.crt"])
-async def test_requests_of_ever_new_names_leave_nothing_behind(app: Any, path: str) -> None:
+async def test_requests_with_unique_names_leak_no_memory(app: Any, path: str) -> None:
     request = csr()
 
     async def ask(numbers: range) -> int:

@@ -1,4 +1,4 @@
-"""Any request to the HTTPS routes is answered, and never with 500. Straight into the application: no sockets."""
+"""Every request to the HTTPS routes gets a response other than 500. The application is called without sockets."""
 
 import asyncio
 from collections import Counter
@@ -48,7 +48,7 @@ CERTIFICATES: Any = st.sampled_from([
 
 
 class Nobody:
-    """Stands for the tickets: taskmanager has seen everything."""
+    """A fake PendingPosts that reports every POST as stored."""
 
     def __init__(self) -> None:
         self.reports: list[TaskReport] = []
@@ -99,7 +99,7 @@ async def answer(app: Any, scope: dict[str, Any], body: bytes) -> int:
 
 @settings(max_examples=150)
 @given(REQUESTS, HEADERS, BODIES, CERTIFICATES)
-def test_no_request_is_answered_with_500(
+def test_no_request_causes_a_500(
     app: Any, request_line: tuple[str, str], headers: list[tuple[bytes, bytes]], body: bytes, certificate: Any
 ) -> None:
     method, path = request_line

@@ -1,4 +1,4 @@
-"""The hub gives way: a thousand words to nodes do not hold the loop, on which sockets and the Lease live."""
+"""The hub yields to the event loop, so that a burst of messages does not block sockets or Lease renewal."""
 
 import asyncio
 from pathlib import Path
@@ -7,7 +7,7 @@ from beehive.messages.fleet import Tell
 from tests.modules.cloudhub.ends import TASK, hub
 
 
-async def test_others_have_their_turn_within_a_thousand_words(tmp_path: Path) -> None:
+async def test_hub_yields_during_a_burst_of_messages(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         for number in range(1000):
             await cloud.peers.send(Tell(node=f"edge-{number}", body=TASK))

@@ -1,4 +1,4 @@
-"""The hub's Secrets: made once, whoever else writes; and what to say when they cannot be had."""
+"""The hub's SecretStore: each Secret is created once despite concurrent writers, and failures are reported."""
 
 from pathlib import Path
 from typing import Any
@@ -18,7 +18,7 @@ NOW = 1767225600.0
 
 
 def vault(secrets: Secrets, between: Any = None) -> SecretStore:
-    """`between` happens after each read: the moment in which others write."""
+    """Build a SecretStore that calls `between` after each read, to simulate concurrent writers."""
 
     async def ask(request: Request[Any]) -> Any:
         if isinstance(request, GetSecret):
@@ -32,7 +32,7 @@ def vault(secrets: Secrets, between: Any = None) -> SecretStore:
     return SecretStore(ask, Names())
 
 
-async def test_the_ca_is_made_once() -> None:
+async def test_ca_is_created_once() -> None:
     secrets = Secrets()
     made = await vault(secrets).authority(NOW)
     assert await vault(secrets).authority(NOW + 1) == made
@@ -40,7 +40,7 @@ async def test_the_ca_is_made_once() -> None:
     assert set(secrets.stored["beehive-ca"][1]) == {"cadata", "cakeydata"}
 
 
-async def test_who_loses_the_race_takes_the_winners_ca() -> None:
+async def test_loser_of_a_race_adopts_the_winners_ca() -> None:
     secrets = Secrets()
     winners: list[Any] = []
     racing = False
@@ -57,7 +57,7 @@ async def test_who_loses_the_race_takes_the_winners_ca() -> None:
     assert secrets.writes == 0
 
 
-async def test_a_secret_that_never_stands_still() -> None:
+async def test_endless_conflicts_raise_unavailable() -> None:
     secrets = Secrets()
 
     def meddle() -> None:
@@ -68,7 +68,7 @@ async def test_a_secret_that_never_stands_still() -> None:
         await vault(secrets, meddle).authority(NOW)
 
 
-async def test_the_server_certificate_follows_the_advertised_addresses() -> None:
+async def test_server_certificate_follows_advertised_addresses() -> None:
     secrets = Secrets()
     box = vault(secrets)
     ca = (await box.authority(NOW)).ca
@@ -78,8 +78,8 @@ async def test_the_server_certificate_follows_the_advertised_addresses() -> None
     assert secrets.writes == 3
 
 
-async def test_a_damaged_ca_is_never_replaced_by_itself() -> None:
-    """Every edge would have to join again."""
+async def test_damaged_ca_is_never_replaced_automatically() -> None:
+    """Replacing it would force every node to join again."""
     secrets = Secrets()
     secrets.stored["beehive-ca"] = (1, {"cadata": b"x", "cakeydata": b"y"})
     with pytest.raises(RejectedError, match="the Secret beehive-ca holds no usable CA"):
@@ -87,7 +87,7 @@ async def test_a_damaged_ca_is_never_replaced_by_itself() -> None:
     assert secrets.writes == 0
 
 
-async def test_away_and_denied() -> None:
+async def test_rejected_write_and_outage_raise_different_errors() -> None:
     secrets = Secrets()
     secrets.denied = "forbidden"
     with pytest.raises(RejectedError, match="refuses to write the Secret beehive-ca: forbidden"):
@@ -97,7 +97,7 @@ async def test_away_and_denied() -> None:
         await vault(secrets).authority(NOW)
 
 
-async def test_an_informer_that_fails_may_come_back() -> None:
+async def test_informer_failure_is_transient() -> None:
     async def ask(_request: Request[Any]) -> Any:
         raise PeerFailedError("informer failed")
 
@@ -105,13 +105,13 @@ async def test_an_informer_that_fails_may_come_back() -> None:
         await SecretStore(ask, Names()).authority(NOW)
 
 
-async def test_a_revocation_counts_while_another_secret_cannot_be_written(tmp_path: Path) -> None:
+async def test_revocation_applies_while_another_secret_fails(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         websocket = await raw(cloud.server, tmp_path / "a")
         cloud.secrets.denied = "forbidden"
-        cloud.secrets.write("beehive-hub", {})  # as when it is due
+        cloud.secrets.write("beehive-hub", {})  # forces a renewal
         cloud.peers.publish(SecretChanged(name="beehive-hub"))
         await until(lambda: cloud.counted("keyring_failures"), "it is in trouble")
         revoked = revocations.Revocations().revoke("edge-a", Environment().now())
