@@ -1,12 +1,12 @@
-"""Run one module alone on a real bus; `Peers` stands for everybody else.
+"""Run one module on a real bus, with `Peers` in place of all other modules.
 
     async with alone(module, world=world) as peers:
         peers.answer(ListNodes, lambda request: Nodes(()))
         await peers.send(StartTask(...))
         step = await peers.heard(RunStep)
 
-The module's failure fails the test. What it says is kept in order in `peers.said`; `heard` takes the next message of a
-kind that was not taken yet.
+If the module fails, the test fails. `peers.said` holds the module's messages in order, and `heard` returns the next
+one of a type that it has not returned before.
 """
 
 import asyncio
@@ -26,36 +26,36 @@ Answerer = Callable[[Any], Any]
 
 
 class Peers:
-    """Everybody else: accepts what the module says, asks and sends what it accepts."""
+    """A stand-in for all other modules. It receives whatever the module sends, and can send whatever it accepts."""
 
     def __init__(self, endpoint: Endpoint, module: Endpoint) -> None:
         self.endpoint = endpoint
         self.module = module
-        """The module's own endpoint: `waits_for`, `inbox`."""
+        """The endpoint of the module under test, for inspecting `waits_for` and `inbox`."""
         self.said: list[Message] = []
-        """All that the module said, in order, with the requests."""
+        """All messages that the module has sent, in order, including requests."""
         self._taken: set[int] = set()
         self._answers: dict[type[Message], Answerer] = {}
         self._news = asyncio.Event()
 
     def answer(self, kind: type[Request[Any]], how: Answerer) -> None:
-        """From now on this kind of request is answered by `how(request)`, a function or a coroutine function."""
+        """Respond to requests of this type with `how(request)`, which may be a function or a coroutine function."""
         self._answers[kind] = how
 
     async def send(self, command: Command) -> None:
-        """Send the module a command."""
+        """Send a command to the module."""
         await self.endpoint.send(command)
 
     def publish(self, event: Event) -> None:
-        """Publish an event that the module subscribed to."""
+        """Publish an event that the module subscribes to."""
         self.endpoint.publish(event)
 
     async def ask(self, request: Request[R], timeout: float = 10.0) -> R:
-        """Ask the module."""
+        """Send a request to the module and return its response."""
         return await self.endpoint.ask(request, timeout)
 
     async def heard(self, kind: type[M], timeout: float = 30.0) -> M:
-        """The next message of this kind that was not taken yet; waits for it, and says what was heard instead."""
+        """Wait for the next message of this type that was not returned before. On timeout, list what did arrive."""
         try:
             async with asyncio.timeout(timeout):
                 while True:
@@ -70,7 +70,7 @@ class Peers:
             raise AssertionError(f"no {kind.__name__} within {timeout:g} s; heard: {heard}") from None
 
     def all_of(self, kind: type[M]) -> list[M]:
-        """Every message of this kind so far, taken or not."""
+        """Return all messages of this type so far, whether or not `heard` has returned them."""
         return [body for body in self.said if isinstance(body, kind)]
 
     async def listen(self) -> None:
@@ -94,9 +94,9 @@ async def alone(
     module: Module, *, name: str = "module", world: Environment | None = None, ready: bool = True, inbox: int = 1024,
     left_out: Kinds = (),
 ) -> AsyncIterator[Peers]:  # fmt: skip
-    """Start the module and, unless `ready` is False, wait until it is ready; at the end its messages end.
+    """Start the module, wait until it is ready unless `ready` is False, and close its inbox at the end.
 
-    `left_out` is what nobody says here, as where the module that would was left out of the process.
+    `left_out` lists message types that have no sender, as when an optional module is disabled.
     """
     own = tuple(kind for kind in module.sends if kind in module.accepts)
     heard: Kinds = (*(kind for kind in (*module.sends, *module.asks) if kind not in own), Lagged)

@@ -1,7 +1,8 @@
-"""What a power cut can leave of a disk: a recorder of every change, and every legal state after each of them.
+"""Simulate power cuts: record every change to the disk, and enumerate the states that a cut after each can leave.
 
-A change of a name is durable when its folder was synced since, a content when the file was. What was not may be there
-or not, in any combination, whatever came later; a content may be there by half. That is more than ext4 allows.
+A change to a name is durable once its directory is synced, and a change to content once its file is synced. Unsynced
+changes may survive in any combination and order, and unsynced content may be half written. This allows more states than
+ext4 does.
 """
 
 import itertools
@@ -13,15 +14,15 @@ from typing import NamedTuple
 from modules.upgrader.host.files import Files
 
 Content = bytes | str | None
-"""Of a file; of a symlink what it names; of a folder None."""
+"""A file's bytes, a symlink's target, or None for a directory."""
 Tree = Mapping[str, tuple[int, Content]]
-"""Path below the root → mode and content."""
+"""The mode and content of each path, relative to the root."""
 Name = tuple[int, str]
-"""A folder's number, and a name in it."""
+"""A directory entry: the directory's number and a name in it."""
 
 
 class Change(NamedTuple):
-    """One change: names that now mean another file (None: nothing), or a content."""
+    """One change to the disk: either names that now refer to another file (None for removed), or a file's content."""
 
     text: str
     names: Mapping[Name, int | None] = {}
@@ -29,22 +30,22 @@ class Change(NamedTuple):
 
 
 class Cut(NamedTuple):
-    """A state that a cut can leave."""
+    """A disk state that a power cut can leave."""
 
     after: str
-    """The last change before it, and what of the unsynced ones was lost."""
+    """A description of the last change before the cut, and of the unsynced changes that were lost."""
     unsynced: int
     tree: Tree
 
 
 class RecordingFiles(Files):
-    """Does everything for real below `root`, and keeps a record of it."""
+    """A `Files` that performs every operation below `root` and records it."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
         self.changes: list[Change] = []
         self._synced: dict[int, int] = {}
-        """Number of a change → after how many changes it was durable."""
+        """By index of a change, the number of changes after which it was durable."""
         self._mode: dict[int, int] = {}
         self._content: dict[int, Content] = {0: None}
         self._names: dict[Name, int] = {}
@@ -53,7 +54,7 @@ class RecordingFiles(Files):
             self._names[self._name(path)] = number
         self._first_names, self._first_content = dict(self._names), dict(self._content)
 
-    # ---- the port's steps -----------------------------------------------------------------------------------------
+    # ---- file operations --------------------------------------------------------------------------------------------
 
     def write(self, path: Path, data: bytes, mode: int) -> None:
         super().write(path, data, mode)
@@ -116,14 +117,14 @@ class RecordingFiles(Files):
         for index in range(len(self.changes)):
             self._durable(index)
 
-    # ---- others ---------------------------------------------------------------------------------------------------
+    # ---- changes by other programs ----------------------------------------------------------------------------------
 
     def _step(self, what: str) -> None:
-        """Of a service (`memory_host`)."""
+        """Record a service operation from `memory_host` as a point at which the power can be cut."""
         self._change(what)
 
     def catch_up(self, *paths: Path) -> None:
-        """Somebody else may have written or removed these files, as a database does: one by one, each whole at once."""
+        """Record what another program, such as a database, did to these files. Each change is atomic and durable."""
         for path in paths:
             begin, name = len(self.changes), self._name(path)
             if not path.exists() and name in self._names:
@@ -133,10 +134,10 @@ class RecordingFiles(Files):
             for index in range(begin, len(self.changes)):
                 self._synced[index] = index + 1
 
-    # ---- what can be left -----------------------------------------------------------------------------------------
+    # ---- states after a cut -----------------------------------------------------------------------------------------
 
     def cuts(self, most: int = 99) -> Iterator[Cut]:
-        """Every state after each change, where no more than `most` changes were not durable; each way once."""
+        """Yield each distinct state after each change, skipping points with more than `most` unsynced changes."""
         seen: set[frozenset[tuple[int, str]]] = set()
         for end in range(len(self.changes) + 1):
             open_ones = [one for one in range(end) if self._is_open(one, end)]
@@ -155,7 +156,7 @@ class RecordingFiles(Files):
                 yield Cut(f"{end}: {after}; {', '.join(lost)}", len(open_ones), self._state(end, fate))
 
     def now(self) -> Tree:
-        """What the record says that there is."""
+        """Return the current state according to the record."""
         return self._state(len(self.changes), {})
 
     def _is_open(self, index: int, end: int) -> bool:
@@ -187,7 +188,7 @@ class RecordingFiles(Files):
                 if content is None:
                     self._grow(tree, f"{path}{name}/", number, names, contents)
 
-    # ---- inside ---------------------------------------------------------------------------------------------------
+    # ---- helpers ----------------------------------------------------------------------------------------------------
 
     def _written(self, path: Path) -> None:
         name, data = self._name(path), path.read_bytes()
@@ -231,24 +232,24 @@ def _rename(names: dict[Name, int], changed: Mapping[Name, int | None]) -> None:
 
 
 def content_of(path: Path) -> Content:
-    """As it stands in a tree."""
+    """Return a path's content in the form that a `Tree` uses."""
     if path.is_symlink():
         return str(path.readlink())
     return None if path.is_dir() else path.read_bytes()
 
 
 def mode_of(path: Path) -> int:
-    """As it stands in a tree."""
+    """Return a path's permission bits."""
     return path.lstat().st_mode & 0o7777
 
 
 def read(root: Path) -> Tree:
-    """What lies below a folder."""
+    """Read the tree below a directory."""
     return {str(path.relative_to(root)): (mode_of(path), content_of(path)) for path in root.rglob("*")}
 
 
 def lay(tree: Tree, root: Path) -> None:
-    """Put it there, in place of what is there."""
+    """Replace the directory's content with this tree."""
     shutil.rmtree(root, ignore_errors=True)
     root.mkdir()
     for name in sorted(tree):

@@ -1,4 +1,4 @@
-"""A host in a temporary directory, with small shell programs in place of EdgeCore: the process manager starts them."""
+"""A host in a temporary directory, on which the process manager runs small shell scripts in place of EdgeCore."""
 
 import json
 import shlex
@@ -34,14 +34,14 @@ while :; do sleep 60 & wait $!; done
 
 
 def program(version: str, *, suits: str = "", manner: str = ":", says: str = "", note: str = "good") -> bytes:
-    """`suits` is the schema that its data must have; `manner` is a line of shell that it runs before it stays up."""
+    """Build a fake EdgeCore. It needs the database schema `suits`, and runs the shell line `manner` at startup."""
     return _PROGRAM.format(
         version=version, says=says or version, suits=shlex.quote(suits), manner=manner, note=note
     ).encode()
 
 
 class EdgeHost:
-    """The directory, and what a test asks of it."""
+    """The host's directory, with helpers to prepare and inspect it."""
 
     def __init__(self, root: Path, *, soak: float = 0.2, target: Target = SCRIPT, **settings: object) -> None:
         self.root = root
@@ -73,45 +73,45 @@ class EdgeHost:
         self.install(program(OLD))
 
     def install(self, content: bytes) -> None:
-        """Put a program at the target's place."""
+        """Install this content as the target's binary."""
         self.layout.executable.write_bytes(content)
         self.layout.executable.chmod(0o755)
 
     def offer(self, content: bytes, version: str = NEW) -> str:
-        """Put an image into the local source; its digest."""
+        """Add an image with this binary to the local image source, and return its digest."""
         return self.images.add(version, installation_package(content))
 
     def starts(self) -> list[str]:
-        """The version of each start, from the programs' own log."""
+        """Return the version of each start, from the log that the fake programs write."""
         assert self.layout.database
         log = self.layout.database.with_name("starts.log")
         return [line.split()[0] for line in log.read_text().splitlines()] if log.exists() else []
 
     def runs(self) -> str:
-        """What runs, by the service's own process; empty: nothing."""
+        """Return the version of the service's running process, or an empty string if it is not running."""
         status = self.host.services.status(self.host.service)
         return self.host.running(status) if status.active else ""
 
     def report(self) -> dict[str, object]:
-        """KubeEdge's report file."""
+        """Read KubeEdge's report file."""
         found: dict[str, object] = json.loads(self.layout.report.read_bytes())
         return found
 
     def start(self) -> None:
-        """Start the target, as the host's boot would, and wait until it has said so."""
+        """Start the target as a boot would, and wait until it has logged its start."""
         before = len(self.starts())
         self.host.services.start(self.host.service)
         until(lambda: len(self.starts()) > before, "the target's start in its log")
 
     def end(self) -> None:
-        """Stop everything that was started here."""
+        """Stop every process that was started on this host."""
         for spec in self.layout.running.glob("*.spec"):
             name = spec.stem.replace("_", "@", 1) if spec.stem.startswith("beehive-tool") else spec.stem
             self.host.services.stop(type(self.host.service)(name))
 
 
 def until(condition: Callable[[], object], what: str, seconds: float = 10.0) -> None:
-    """Wait for a condition; say what did not come."""
+    """Wait for a condition. On timeout, fail with a message that names `what`."""
     deadline = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > deadline:

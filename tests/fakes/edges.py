@@ -1,8 +1,8 @@
-"""Many edges with a script in place of a host: real certificates, real websockets, real frames, no disk.
+"""Many scripted edge nodes with real certificates, websockets and frames, but without a host or disk.
 
-Each keeps what it did as a host's journal does, so that what really ran can be compared after anything was killed: an
-attempt is run once, and its last word is said until it is acknowledged. Run as a process it takes a `Settings` file,
-says `ready` when all are connected, and writes what its hosts saw when its stdin ends.
+Like a real agent, each node runs an attempt once and repeats its final report until that is acknowledged. The nodes
+record what ran, so that a test can check it after killing the cloud. Run as a process, this module reads a `Settings`
+file, prints `ready` once all nodes are connected, and writes the records when its stdin closes.
 """
 
 import asyncio
@@ -33,65 +33,65 @@ from tests.fakes.jobs import OLD, a_report, rolled_back, success
 
 _AGAIN = 0.1
 _DIALS = 32
-"""Dials at once: a fleet that comes back together spreads itself."""
+"""The limit on concurrent connection attempts, which spreads out a fleet that reconnects at once."""
 
 
 class Settings(Struct, frozen=True):
-    """What a process of edges is told."""
+    """The settings of one process of fake nodes."""
 
     servers: tuple[str, ...]
-    """`host:port` of each replica's hub; only the leader's takes them."""
+    """The `host:port` of each replica's hub. Only the leader accepts connections."""
     identities: str
     nodes: tuple[str, ...]
     work: float = 0.1
-    """Seconds that an upgrade takes."""
+    """The duration of an upgrade, in seconds."""
     steps: bool = False
-    """Each also says when Check, BackUp and Upgrade begin, as our edge does: four reports in all."""
+    """Whether nodes also report the start of Check, BackUp and Upgrade, as the agent does, for four reports in all."""
     failing: tuple[str, ...] = ()
     words: dict[str, tuple[str, str, str]] = {}
-    """Node -> code, reason and version of its last word, where it is neither success nor rolled back."""
+    """By node, the code, reason and version of a final report that is neither a success nor a rollback."""
     silent: tuple[str, ...] = ()
-    """Who works and never says a word."""
+    """The nodes that run their upgrade but send no final report."""
     repeat: float = 1.0
     dead_after: float = 0.0
-    """Seconds without an answer to a ping after which a cloud is taken as gone, as edgehub does; 0: never."""
+    """Seconds without a pong after which a node drops the connection, as edgehub does. 0 disables the check."""
     linger: float = 0.0
-    """Seconds that the process stays at its end for acknowledgements that are still to come."""
+    """Seconds that the process waits at exit for outstanding acknowledgements."""
     records: str = ""
-    """Where what the hosts saw is written."""
+    """The path to which the records are written."""
 
 
 class Seen(Struct, frozen=True):
-    """One order that a host was given."""
+    """One command that a node received."""
 
     at: float
-    """`time.monotonic()` of this machine."""
+    """The time of receipt, by `time.monotonic()`."""
     node: str
     order: str
     uid: str
     attempt: int
     server: str
     digests: dict[str, str] | None = None
-    """The pins of a StartTask."""
+    """The image digests, if the command is a StartTask."""
 
 
 class Records(Struct):
-    """What all hosts saw."""
+    """What all nodes received and did."""
 
     orders: list[Seen] = []
     runs: list[tuple[str, str, int]] = []
-    """Node, uid and attempt of each upgrade that really began."""
+    """The node, job UID and attempt of each upgrade that actually began."""
     unseen: int = 0
-    """Last words that nobody has acknowledged."""
+    """The number of unacknowledged final reports."""
     acknowledgements: int = 0
-    """Of all reports."""
+    """The number of acknowledgements received, for reports of any kind."""
     ended: dict[str, float] = {}
-    """Node -> when its last upgrade ended, by `time.monotonic()`."""
+    """When each node's last upgrade ended, by `time.monotonic()`."""
     acknowledged: dict[str, float] = {}
-    """Node -> when its last word was acknowledged first."""
+    """When each node's final report was first acknowledged."""
 
     def ran(self) -> dict[str, int]:
-        """Node -> how many upgrades it began."""
+        """Return the number of upgrades that each node began."""
         return {node: sum(one[0] == node for one in self.runs) for node in {one[0] for one in self.runs}}
 
     def starts(self) -> list[Seen]:
@@ -99,7 +99,7 @@ class Records(Struct):
 
 
 def issue(directory: Path, nodes: Sequence[str], ca: pki.Pair) -> None:
-    """An identity for each node, all with one key: a certificate is what they are told apart by."""
+    """Write an identity for each node. They share one key, since the hub identifies nodes by their certificates."""
     directory.mkdir(parents=True, exist_ok=True)
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "many")])
@@ -113,7 +113,7 @@ def issue(directory: Path, nodes: Sequence[str], ca: pki.Pair) -> None:
 
 
 class Edges:
-    """All of them, on one loop."""
+    """All fake nodes of one process, running on one event loop."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
@@ -122,7 +122,7 @@ class Edges:
         self.changed = asyncio.Event()
         self._said: dict[tuple[str, str, int], TaskReport] = {}
         self._unseen: dict[str, set[tuple[str, str, int]]] = {}
-        """By node, so that thousands of them do not look through each other's."""
+        """The unacknowledged reports, grouped by node so that thousands of nodes do not scan each other's."""
         self._ran: set[tuple[str, str, int]] = set()
         self._links: dict[str, Uplink] = {}
         self._world = Environment()
@@ -130,13 +130,13 @@ class Edges:
         self._working: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run all nodes until cancelled."""
         async with asyncio.TaskGroup() as group:
             for node in self.settings.nodes:
                 group.create_task(self._live(node))
 
     async def all_online(self) -> None:
-        """Until every node has a session."""
+        """Wait until every node has a session."""
         while len(self.online) < len(self.settings.nodes):
             self.changed.clear()
             await self.changed.wait()
@@ -172,7 +172,7 @@ class Edges:
             link.cut()
 
     async def _speak(self, node: str, link: Uplink) -> None:
-        """A sign of life, and everything that is not acknowledged, again and again."""
+        """Periodically send a keepalive and all unacknowledged reports."""
         with contextlib.suppress(UnavailableError):
             while True:
                 await link.send(wire.keepalive(self._world.new_id(), self._world.now()))
@@ -212,7 +212,7 @@ class Edges:
             self._start(key, body)
 
     def _start(self, key: tuple[str, str, int], order: StartTask) -> None:
-        """Once; a repeated order is answered with the last word, if there is one."""
+        """Run an attempt once. Respond to a repeated start with the final report, if there is one."""
         if key in self._said:
             self._unseen.setdefault(key[0], set()).add(key)
             self._later(self._say(key[0], self._said[key]))
@@ -249,13 +249,13 @@ class Edges:
             await asyncio.sleep(begun + (done + 1) * self.settings.work / len(flow) - time.monotonic())
 
     def saw(self) -> Records:
-        """What they saw so far."""
+        """Return the records so far."""
         self.records.unseen = sum(map(len, self._unseen.values()))
         return self.records
 
 
 def edge_node(name: str) -> dict[str, Any]:
-    """As its kubelet registers it."""
+    """Build a Node object as its kubelet would register it."""
     empty = ("machineID", "systemUUID", "bootID", "kernelVersion", "osImage", "containerRuntimeVersion")
     info = dict.fromkeys((*empty, "kubeProxyVersion"), "")
     info |= {"kubeletVersion": f"v1.30.7-kubeedge-{OLD}", "architecture": "amd64", "operatingSystem": "linux"}
@@ -269,7 +269,7 @@ def edge_node(name: str) -> dict[str, Any]:
 
 
 def names(count: int) -> tuple[str, ...]:
-    """So many node names."""
+    """Return this many node names."""
     return tuple(f"edge-{number:04}" for number in range(count))
 
 
@@ -282,7 +282,7 @@ async def _main(path: Path) -> None:
     sys.stdout.flush()
     await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
     over = time.monotonic() + settings.linger
-    while edges.saw().unseen and time.monotonic() < over:  # noqa: ASYNC110 - once, at the end
+    while edges.saw().unseen and time.monotonic() < over:  # noqa: ASYNC110 - runs only once, at exit
         await asyncio.sleep(_AGAIN)
     running.cancel()
     Path(settings.records).write_bytes(msgspec.json.encode(edges.saw()))

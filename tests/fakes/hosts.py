@@ -1,6 +1,6 @@
-"""A host in memory: the module `upgrader` with a script, and what survives a power cut. For stories in virtual time.
+"""An in-memory host with a scripted `upgrader` module, for scenarios in virtual time.
 
-The real one is `modules/upgrader`, on temporary directories in `tests/modules/upgrader` and in `tests/real`.
+The real module is `modules/upgrader`, which is tested in `tests/modules/upgrader` and `tests/real`.
 """
 
 import asyncio
@@ -12,20 +12,20 @@ from beehive.module import Endpoint
 
 
 class Disk:
-    """What a power cut leaves: the installed version, the tool's verdicts, and how often it was swapped."""
+    """The host state that survives a power cut: the installed version, keadm's results and each binary replacement."""
 
     def __init__(self, version: str, *, crashes_on: str = "") -> None:
         self.version = version
         self.crashes_on = crashes_on
-        """Version that exits at once on this host's data."""
+        """A version that exits at once when it is started on this host's data."""
         self.verdicts: dict[tuple[str, int], Verdict] = {}
         self.swaps: list[str] = []
         self.runs: set[tuple[str, int]] = set()
-        """Attempts whose tool runs: it is a process of its own, and survives the agent."""
+        """The attempts for which keadm is running. It is a separate process and survives the agent."""
 
 
 class MemoryUpgrader:
-    """The module `upgrader` over a `Disk`; each step takes its seconds."""
+    """A fake `upgrader` module on a `Disk`. Each step takes a fixed number of seconds."""
 
     accepts = (RunStep, WatchStep, StopStep, Inspect)
     sends = (StepDone, OwnerSaid)

@@ -1,8 +1,8 @@
-"""The whole house in one process and in virtual time: one cloud, some edges, a wire of real frames between them.
+"""The whole system in one process and in virtual time: one cloud and several nodes that exchange real frames.
 
-Everything that decides is the product's own (both task managers, the bus, the wire's frames); the outside world is in
-memory: `MemoryInformer`, `MemoryHub`, `MemoryUplink`, `MemoryUpgrader`. A cloud or an agent can be killed and started
-again; what survives is the `Store`, the `Disk` and the journal.
+Both task managers, the bus and the wire codec are real. The modules that do I/O are replaced by `MemoryInformer`,
+`MemoryHub`, `MemoryUplink` and `MemoryUpgrader`. The cloud and each agent can be killed and restarted; the `Store`, the
+`Disk` and the journal survive that.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ from tests.fakes.wire import MemoryHub, MemoryUplink, Wire
 
 
 class Side:
-    """Some modules on one bus, as one process has them."""
+    """The modules of one simulated process, on their own bus."""
 
     def __init__(self, name: str, modules: Mapping[str, Module], world: Environment, tracer: Tracer | None) -> None:
         self.name = name
@@ -40,7 +40,7 @@ class Side:
         self._tasks: list[asyncio.Task[None]] = []
 
     async def start(self) -> None:
-        """Each module ready before the next."""
+        """Start the modules in order, waiting for each to be ready."""
         for name, module in self.modules.items():
             task = asyncio.ensure_future(module.run(self.endpoints[name]))
             self._tasks.append(task)
@@ -51,7 +51,7 @@ class Side:
                 await task
 
     async def kill(self) -> None:
-        """As SIGKILL: nothing is finished, nothing is said any more."""
+        """Simulate SIGKILL: cancel all modules without letting them finish or send anything."""
         for task in reversed(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -59,21 +59,21 @@ class Side:
             endpoint.inbox.close()
 
     async def stop(self) -> None:
-        """Messages end, in reverse order. Raises what a module raised."""
+        """Close the inboxes in reverse order and wait for the modules. Re-raise any module's exception."""
         for endpoint in reversed(self.endpoints.values()):
             endpoint.inbox.close()
         async with asyncio.timeout(120):
             await asyncio.gather(*self._tasks)
 
     def must_live(self) -> None:
-        """Raises what a module raised."""
+        """Re-raise the exception of any module that has failed."""
         for task in self._tasks:
             if task.done() and not task.cancelled():
                 task.result()
 
 
 class House:
-    """One cloud, the edges by name, and the wire."""
+    """One cloud, the nodes by name, and the wire between them."""
 
     def __init__(
         self, world: Environment, directory: Path, tracer: Callable[[str], Tracer | None] = lambda _: None
@@ -87,12 +87,12 @@ class House:
         self.settings = CloudConfig()
 
     def add_host(self, name: str, version: str, *, crashes_on: str = "", ready: bool = True) -> None:
-        """An edge host and its Node object; its agent is not started yet."""
+        """Add a host and its Node object, without starting its agent."""
         self.disks[name] = Disk(version, crashes_on=crashes_on)
         self.store.add_node(name, version, ready=ready)
 
     async def start_cloud(self) -> None:
-        """A new cloud process."""
+        """Start a new cloud process."""
         modules: dict[str, Any] = {
             "informer": MemoryInformer(self.store),
             "taskmanager": CloudTaskManager(self.settings, self.world),
@@ -101,7 +101,7 @@ class House:
         await self._start("cloud", modules)
 
     async def start_edge(self, name: str) -> None:
-        """A new agent process on this host."""
+        """Start a new agent process on this host."""
         moment: Callable[[float], Moment] = lambda wall: Moment(wall, "boot-1", wall)  # noqa: E731
         journal = Journal(self.directory / name)
         modules: dict[str, Any] = {
@@ -117,11 +117,11 @@ class House:
         await side.start()
 
     async def kill(self, name: str) -> None:
-        """End the cloud (`cloud`) or an agent at once."""
+        """Kill the cloud (`cloud`) or the agent of the named host."""
         await self.sides.pop(name).kill()
 
     async def until(self, holds: Callable[[], bool], what: str, limit: float = 3600) -> None:
-        """Let time pass until it holds; fails after `limit` virtual seconds, and says what a module raised before."""
+        """Advance time until the condition holds. Fail if a module raises or `limit` virtual seconds pass."""
         end = self.world.now() + limit
         while not holds():
             for side in self.sides.values():
@@ -132,13 +132,13 @@ class House:
             await asyncio.sleep(0.1)
 
     async def stop(self) -> None:
-        """Stop the edges, then the cloud."""
+        """Stop the agents, then the cloud."""
         for name in sorted(self.sides, key=lambda one: one == "cloud"):
             await self.sides.pop(name).stop()
 
 
 class Transcript:
-    """A tracer that writes lines."""
+    """A bus tracer that appends a line for each message."""
 
     def __init__(self, side: str, lines: list[str], said: Callable[[str, str, Envelope], str | None]) -> None:
         self._side, self._lines, self._said = side, lines, said
@@ -149,7 +149,7 @@ class Transcript:
             self._lines.append(line)
 
     def delivered(self, receiver: str, envelope: Envelope) -> None:
-        """Only what is said stands in a transcript."""
+        """Do nothing. A transcript shows only the sending of a message."""
 
     def answered(self, envelope: Envelope, answer: object) -> None:
-        """Answers are seen in what follows."""
+        """Do nothing. Responses are evident from the messages that follow."""

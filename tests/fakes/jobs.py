@@ -1,4 +1,4 @@
-"""Jobs, nodes and reports, made with few words."""
+"""Short constructors for the jobs, nodes and reports that tests need."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ HOUR_AGO = START - 3600
 
 
 def a_node(name: str, version: str = OLD, *, edge: bool = True, ready: bool = True, **meta: Any) -> Node:
-    """An edge node at the old version."""
+    """Build a Node. By default it is a Ready edge node at the old version."""
     labels = {**({EDGE_LABEL: ""} if edge else {}), **meta.pop("labels", {})}
     cordoned = meta.pop("cordoned", False)
     meta = {"uid": f"node-{name}", "resource_version": "1", "annotations": {}, **meta}
@@ -36,7 +36,7 @@ def nodes(*names: str, version: str = OLD) -> dict[str, Node]:
 
 
 def a_job(*names: str, name: str = "north", uid: str = "", created: float = START, **spec: Any) -> NodeUpgradeJob:
-    """A new job for these nodes, one after another unless it says otherwise."""
+    """Build a new job for these nodes, with a concurrency of 1 unless `spec` sets another."""
     if names:
         spec["node_names"] = names
     return NodeUpgradeJob(
@@ -57,7 +57,7 @@ def with_status(job: NodeUpgradeJob, status: JobStatus) -> NodeUpgradeJob:
 
 
 def with_spec(job: NodeUpgradeJob, **changes: Any) -> NodeUpgradeJob:
-    """As an operator edits it: the generation grows."""
+    """Return the job with its spec edited and its generation increased."""
     meta = msgspec.structs.replace(job.metadata, generation=job.metadata.generation + 1)
     return msgspec.structs.replace(job, spec=msgspec.structs.replace(job.spec, **changes), metadata=meta)
 
@@ -75,7 +75,7 @@ def result(action: str, ok: bool = True, reason: str = "", at: float = START) ->
 
 
 def a_report(revision: int = 1, **more: Any) -> TaskReport:
-    """Progress; `final=True` for a last word."""
+    """Build a progress report, or a final one with `final=True`."""
     values = {"job": "north", "uid": "uid-north", "attempt": 1, "action": "Check", **more}
     return TaskReport(revision=revision, **values)
 
@@ -95,7 +95,7 @@ def rolled_back(revision: int = 5, **more: Any) -> TaskReport:
 
 
 def phases(status: JobStatus) -> dict[str, str]:
-    """Node -> phase, with the code after a slash where there is one."""
+    """Return each node's phase, followed by a slash and the reason code if there is one."""
     return {
         entry.node_name: f"{entry.phase}/{entry.reason_code}" if entry.reason_code else entry.phase
         for entry in status.node_status or ()

@@ -1,5 +1,8 @@
-"""A cloud that can be killed around anything it says: the real informer and the real planner on the embedded API server
-in memory, scripted hosts on a wire, virtual time. What survives is the API server and what the hosts did."""
+"""A cloud that can be killed just before or after any of its writes or messages.
+
+The real informer and controller run in virtual time against the embedded API server, with scripted hosts on an
+in-memory wire. The API server and the hosts survive a kill.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
@@ -35,20 +38,20 @@ ADDRESS = "http://127.0.0.1:1"
 
 
 class Pace(msgspec.Struct, frozen=True):
-    """How quickly everything goes, in seconds."""
+    """The timing of a scenario, in seconds."""
 
     work: float = 3.0
     late: float = 0.0
-    """How long the last node works, where it takes longer than the others."""
+    """The duration of the last node's upgrade, if it takes longer than the others."""
     repeat: float = 5.0
     look: float = 0.5
     flush: float = 1.0
     offline_after: float = 90.0
-    """Nobody's time is over before a new leader has looked on for so long."""
+    """How long a new leader waits before any node can time out."""
 
 
 class ScriptedHost:
-    """Runs an attempt once, and repeats its last word until it is acknowledged."""
+    """A fake node that runs an attempt once and repeats its final report until that is acknowledged."""
 
     def __init__(self, node: str, wire_: Wire, fails: bool, pace: Pace) -> None:
         self.node, self.wire, self.fails, self.pace = node, wire_, fails, pace
@@ -62,10 +65,10 @@ class ScriptedHost:
         self.on_seen: Callable[[str], None] = lambda node: None
 
     def opened(self) -> None:
-        """A session began."""
+        """Ignore the start of a session."""
 
     def closed(self) -> None:
-        """A session ended."""
+        """Ignore the end of a session."""
 
     def hear(self, frame: bytes) -> None:
         body = wire.from_cloud(frame).body
@@ -105,7 +108,7 @@ class ScriptedHost:
 
 
 class Deeds:
-    """All that one cloud says to the outside; it is killed around the `kill_at`th of those that `count`."""
+    """The log of one cloud's external effects. The cloud is killed at number `kill_at` of those that `counts`."""
 
     def __init__(self, kill_at: int, after: bool, counts: Callable[[str], bool] = lambda _: True) -> None:
         self.kill_at, self.after, self.counts = kill_at, after, counts
@@ -114,7 +117,7 @@ class Deeds:
         self.killed = asyncio.Event()
 
     def begins(self, what: str) -> bool:
-        """Is this the one around which it is killed?"""
+        """Record an effect, and return whether it is the one at which the cloud is killed."""
         self.done.append(what)
         if not self.counts(what):
             return False
@@ -122,7 +125,7 @@ class Deeds:
         return self._counted == self.kill_at
 
     async def request(self, method: str, path: str, carry_out: Callable[[], Awaitable[None]]) -> None:
-        """A guard for `MemoryClient`."""
+        """Perform an API request unless the cloud is killed first. This is a guard for `MemoryClient`."""
         if self.killed.is_set():
             await asyncio.Event().wait()
         if method == "GET":
@@ -137,7 +140,7 @@ class Deeds:
 
 
 class KillableHub(MemoryHub):
-    """Says nothing any more once the cloud is killed."""
+    """A MemoryHub that sends nothing once the cloud is killed."""
 
     def __init__(self, wire_: Wire, deeds: Deeds) -> None:
         super().__init__(wire_)
@@ -154,7 +157,7 @@ class KillableHub(MemoryHub):
 
 
 class Theatre:
-    """The API server, the hosts, and one cloud after another."""
+    """An API server and hosts, against which one cloud process after another is run."""
 
     def __init__(
         self, world: Environment, nodes: tuple[str, ...], failing: tuple[str, ...] = (), pace: Pace | None = None
@@ -171,7 +174,9 @@ class Theatre:
         for host in self.hosts.values():
             host.on_start, host.on_seen = self._started, lambda node: self._check(self._must_stand(node))
         self.early: list[str] = []
-        """Nodes that were started before mark and cordon stood in the API server, or acknowledged before their word."""
+        """The nodes that were started before being assigned and cordoned, or acknowledged before their report was
+        stored.
+        """
         self._checks: set[asyncio.Task[None]] = set()
 
     def _check(self, look: Coroutine[Any, Any, None]) -> None:
@@ -198,7 +203,7 @@ class Theatre:
         self.most_running = max(self.most_running, sum(host.running for host in self.hosts.values()))
 
     def _open(self) -> Client:
-        """The API server, in memory; the admin's way to it."""
+        """Create the in-memory API server and return an administrator's client for it."""
         kinds = [*builtin.KINDS, *(from_crd(one) for one in [crd()])]
         application = Application(kinds, 20_000, 60.0, "", lambda: datetime.fromtimestamp(self.world.now(), UTC))
         for name in ("default", "kubeedge"):
@@ -207,11 +212,11 @@ class Theatre:
         return MemoryClient(Connection(self.reach), 30.0, self.application, _plainly)
 
     def client_of(self, deeds: Deeds) -> Callable[[Connection, float], Client]:
-        """How a cloud reaches it."""
+        """Return a factory for the API clients of one cloud process."""
         return lambda connection, timeout: MemoryClient(connection, timeout, self.application, deeds.request)
 
     async def furnish(self, **spec: Any) -> None:
-        """The nodes and the job."""
+        """Create the Nodes and the job."""
         for node in self.hosts:
             await self._make(NODES, edge_node(node))
         api, kind = "operations.kubeedge.io/v1alpha2", "NodeUpgradeJob"
@@ -227,7 +232,7 @@ class Theatre:
         return body
 
     async def life(self, deeds: Deeds, limit: float = 900.0) -> bool:
-        """One cloud, until it is killed or the job is over. True: the job is over."""
+        """Run one cloud process until it is killed or the job is over. Return whether the job is over."""
         self.lives += 1
         lease = Lease(identity=f"life-{self.lives}", retry_period=Duration(self.pace.look))
         config = msgspec.structs.replace(self.reach, lease=lease, watch_timeout=Duration(30))
@@ -252,7 +257,9 @@ class Theatre:
             await side.kill()
 
     async def is_over(self) -> bool:
-        """The job ended, every word was said and heard, no node is held, and each success is told on its node."""
+        """Return whether the job ended, all reports are acknowledged, no node is cordoned and all histories are
+        written.
+        """
         if (await self.get(f"{JOBS}/north")).get("status", {}).get("phase") not in ("Completed", "Failure"):
             return False
         if any(host.unseen or host.running for host in self.hosts.values()):
@@ -264,7 +271,7 @@ class Theatre:
 
     @staticmethod
     def is_held(node: Object) -> bool:
-        """It is cordoned, or carries our annotation."""
+        """Return whether the node is unschedulable or has the cordon annotation."""
         return bool(node["spec"].get("unschedulable")) or "beehive/cordon" in node["metadata"].get("annotations", {})
 
 

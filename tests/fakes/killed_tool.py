@@ -1,8 +1,8 @@
-"""Runs the real tool in processes of their own and kills them with SIGKILL at a boundary between two phases.
+"""Run the real keadm in child processes, and kill each with SIGKILL at a boundary between two phases.
 
-`python -m tests.fakes.killed_tool REQUEST…`: the first request's tool is killed at boundary 0, the second's at 1, and
-so on; there are two for each time that the tool writes its record, just before and just after. Prints a line of JSON
-for each: how the first process ended, and the exit code of the second, which is not killed.
+`python -m tests.fakes.killed_tool REQUEST…` kills the first request's keadm at boundary 0, the second's at boundary 1,
+and so on. There is a boundary just before and just after each write of keadm's record. For each request it prints a
+line of JSON with the exit status of the killed process and that of a second run, which is not killed.
 """
 
 import errno
@@ -16,7 +16,7 @@ from modules.upgrader.tool.executor import UpgradeExecutor
 
 
 class KilledTool(UpgradeExecutor):
-    """A tool that ends itself, as no handler can prevent."""
+    """An executor that sends itself SIGKILL at the chosen boundary."""
 
     boundary = -1
     passed = 0
@@ -37,7 +37,7 @@ def _full(*_: object) -> None:
 
 
 def run(request: str, boundary: int, *, full: bool = False) -> int:
-    """One process of the tool; its exit code, negative for a signal. `full`: nothing that is its own can be written."""
+    """Run keadm once and return its exit code, negative for a signal. `full` makes its own writes fail with ENOSPC."""
     sys.stdout.flush()
     pid = os.fork()
     if pid == 0:

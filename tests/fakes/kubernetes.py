@@ -1,7 +1,7 @@
-"""The informer in memory: objects, guarded patches, events to subscribers. For stories in virtual time.
+"""An in-memory informer with objects, guarded patches and watch events, for scenarios in virtual time.
 
-It answers what `beehive/messages/kubernetes.py` promises, and nothing more; the real informer is held to the same
-messages on a real kube-apiserver in `tests/real`.
+It implements only what `beehive/messages/kubernetes.py` specifies. The real informer is tested with the same messages
+against a real kube-apiserver in `tests/real`.
 """
 
 from typing import Any
@@ -42,7 +42,7 @@ Patch = PatchJobStatus | PatchJob | PatchNode
 
 
 class Store:
-    """What would be in the API server; outlives any process."""
+    """The fake API server's objects, which outlive any simulated process."""
 
     def __init__(self, world: Environment) -> None:
         self.world = world
@@ -50,18 +50,18 @@ class Store:
         self.nodes: dict[str, Node] = {}
         self.events: list[RecordEvent] = []
         self.writes: list[str] = []
-        """Every write that stood, as `PatchNode edge-1`."""
+        """Every successful write, in the form `PatchNode edge-1`."""
         self._version = 0
 
     def add_node(self, name: str, version: str, *, ready: bool = True) -> None:
-        """An edge node of this version."""
+        """Add an edge node at this version."""
         condition = NodeCondition(type="Ready", status="True" if ready else "False")
         metadata = ObjectMeta(name=name, uid=f"uid-of-{name}", labels={EDGE_LABEL: ""}, resource_version=self.next())
         info = NodeInfo(kubelet_version=f"v1.30.7-kubeedge-{version}", architecture="amd64")
         self.nodes[name] = Node(metadata=metadata, status=NodeStatus(conditions=(condition,), node_info=info))
 
     def add_job(self, name: str, spec: NodeUpgradeJobSpec) -> NodeUpgradeJob:
-        """A new job, as it is after `kubectl apply`."""
+        """Add a new job, as `kubectl apply` would."""
         metadata = ObjectMeta(
             name=name, uid=f"uid-of-{name}", generation=1, resource_version=self.next(),
             creation_timestamp=rfc3339(self.world.now()),
@@ -75,7 +75,7 @@ class Store:
         return str(self._version)
 
     def patched(self, patch: Patch) -> WriteAnswer:
-        """The guards of product.md 3.4.4, then the operations."""
+        """Check the UID and resourceVersion, then apply the operations."""
         found: Object | None = (self.nodes if isinstance(patch, PatchNode) else self.jobs).get(patch.name)
         if found is None or found.metadata.uid != patch.uid:
             return Missing()
@@ -102,7 +102,7 @@ class Store:
         plain: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(found))
         if isinstance(found, NodeUpgradeJob) and not found.status.phase:
             plain.pop("status")
-        elif isinstance(found, NodeUpgradeJob):  # the definition's default
+        elif isinstance(found, NodeUpgradeJob):  # apply the CRD's default
             plain["status"].setdefault("observedGeneration", 0)
         steps = msgspec.json.decode(msgspec.json.encode(operations))
         result = patch_json.apply(plain, steps)
@@ -115,7 +115,7 @@ class Store:
 
 
 class MemoryInformer:
-    """The module `informer` over a `Store`."""
+    """A fake `informer` module on a `Store`."""
 
     accepts = (RecordEvent, ListJobs, ListNodes, PatchJobStatus, PatchJob, PatchNode, PatchNodeCondition)
     sends = (JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged)
@@ -147,7 +147,7 @@ class MemoryInformer:
                 self.tell(answer.object, body.name, body.uid)
 
     def tell(self, changed: Object | None, name: str, uid: str) -> None:
-        """What a watch would say."""
+        """Publish the watch event for a changed or deleted object."""
         assert self.endpoint is not None
         if isinstance(changed, Node):
             self.endpoint.publish(NodeChanged(node=changed))

@@ -1,4 +1,4 @@
-"""A server of a test's own, on loopback."""
+"""A throwaway TCP or TLS server on loopback."""
 
 import asyncio
 import contextlib
@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 async def listening(
     talk: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]], tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[str]:
-    """Gives its address. In the end no connection is left for the collector to find during another test."""
+    """Run a server and yield its address. All connections are closed at the end, so none leaks into another test."""
     writers: list[asyncio.StreamWriter] = []
 
     async def begin(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -1,4 +1,4 @@
-"""The embedded API server called in memory: real requests, statuses and watches, no socket, so that time may leap."""
+"""A client that calls the embedded API server in memory. Requests and watches are real, and time can be virtual."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
@@ -12,11 +12,11 @@ from modules.informer.client import Client
 from modules.informer.connection import Connection
 
 Guard = Callable[[str, str, Callable[[], Awaitable[None]]], Awaitable[None]]
-"""Called with method and path of a request and what carries it out; what it raises, the caller gets."""
+"""A hook that gets a request's method, its path and a function that performs it. Its exceptions reach the caller."""
 
 
 class Answer:
-    """What the client reads of aiohttp's response."""
+    """The part of aiohttp's response that the client uses."""
 
     def __init__(self) -> None:
         self.status = 0
@@ -46,7 +46,7 @@ class Answer:
             self.task.cancel()
 
     async def take(self, message: Mapping[str, Any]) -> None:
-        """What an ASGI application sends."""
+        """Receive a message from the ASGI application."""
         if message["type"] == "http.response.start":
             self.status = message["status"]
             self.headers = {key.decode().title(): value.decode() for key, value in message["headers"]}
@@ -59,7 +59,7 @@ class Answer:
 
 
 class MemoryClient(Client):
-    """A client whose requests go straight into the application; `guard` sees each first."""
+    """A client that passes its requests directly to the application, each through `guard`."""
 
     def __init__(self, connection: Connection, timeout: float, application: Starlette, guard: Guard) -> None:
         super().__init__(connection, timeout)
@@ -87,7 +87,7 @@ class MemoryClient(Client):
 
         try:
             await self._guard(method, path, carry_out)
-        except asyncio.CancelledError:  # its time is over
+        except asyncio.CancelledError:  # the request timed out
             answer.close()
             raise
         return cast(aiohttp.ClientResponse, answer)

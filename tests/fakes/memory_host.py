@@ -1,4 +1,4 @@
-"""A host whose services are in memory and whose programs are text, for sweeps over thousands of interruptions."""
+"""A host with in-memory services and text files as binaries, fast enough to test thousands of interruptions."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -31,16 +31,16 @@ K3S = Target(
     database="",
     service="k3s-agent",
 )
-"""It runs from a copy of itself, and its data are none of ours."""
+"""A target like K3s, which runs from a copy of its binary and whose data Beehive does not back up."""
 
 
 def data_of(layout: Layout) -> Path:
-    """Where the service keeps its data, whether they are ours to save or not."""
+    """Return the path of the service's data, whether or not Beehive backs it up."""
     return layout.database or layout.root / "var/lib/rancher/k3s/data.db"
 
 
 def lay_tree(folder: Path, text: str) -> None:
-    """A program of several files; each names the version that it belongs to."""
+    """Write a program that consists of several files, each of which names its version."""
     (folder / "lib" / "deep").mkdir(parents=True)
     (folder / "edgecore").write_text(text)
     (folder / "edgecore").chmod(0o750)
@@ -50,11 +50,11 @@ def lay_tree(folder: Path, text: str) -> None:
 
 
 class Killed(BaseException):
-    """The tool's process ends here, without a word."""
+    """Raised to simulate the sudden death of keadm."""
 
 
 class KillableFiles(Files):
-    """Counts each step that changes the disk, and is killed before the one that a test names."""
+    """A `Files` that counts the steps that change the disk, and raises Killed before step `kill_before`."""
 
     def __init__(self) -> None:
         self.steps: list[str] = []
@@ -104,7 +104,7 @@ class KillableFiles(Files):
 
 
 class MemoryServices:
-    """One service. It runs the text that its executable had at the start; it fails if that text says `crash`."""
+    """A fake manager of one service. The service runs the text that its binary had at start, and fails on `crash`."""
 
     def __init__(self, files: KillableFiles) -> None:
         self._files = files
@@ -116,7 +116,7 @@ class MemoryServices:
         self.starts: list[str] = []
         self.launched: list[str] = []
         self.in_vain: list[str] = []
-        """Versions whose next start fails before they touch anything, as where a port is still taken."""
+        """The versions whose next start fails before changing anything, as when a port is still in use."""
         self._last = Status()
 
     def start(self, service: Service) -> None:
@@ -128,7 +128,7 @@ class MemoryServices:
         self.launched.append(service.name)
 
     def boot(self) -> None:
-        """What the host does by itself."""
+        """Start the service, as the host does at boot."""
         version, _, manner = self.executable.read_text().partition(" ")
         self.starts.append(version)
         if version in self.in_vain:
@@ -139,7 +139,7 @@ class MemoryServices:
             self._last = Status(exit_code=1, lasted=0.3)
         else:
             self.running = version
-        if manner != "good":  # also one that crashes has had its hands on the data first
+        if manner != "good":  # even a version that crashes migrates the data first
             migrate(self.database, version)
 
     def stop(self, service: Service) -> None:
@@ -159,7 +159,7 @@ class MemoryServices:
         del service
 
     def unit(self, service: Service) -> Unit:
-        """The files that lie where systemd looks for them."""
+        """Return the unit's files from systemd's directory, and its enablement."""
         place = self.root / "etc/systemd/system" / f"{service.name}.service"
         found = [place, *sorted(place.with_name(f"{place.name}.d").glob("*.conf"))] if place.is_file() else []
         return Unit(tuple(f"/{file.relative_to(self.root)}" for file in found), self.enablement if found else "")
@@ -173,7 +173,7 @@ class MemoryServices:
 
 
 class MemoryHost(Host):
-    """Its program's version is the first word of the text."""
+    """A host whose binary is a text file. The first word of the text is its version."""
 
     def __init__(
         self,
@@ -216,7 +216,7 @@ class MemoryHost(Host):
         return self.memory.running
 
     def runs_program(self, status: Status) -> bool:
-        if self.layout.runs_from:  # a copy of some version: its file does not say which
+        if self.layout.runs_from:  # the process runs a copy, whose file does not show its version
             return bool(self.memory.running)
         return self.memory.running == self.installed()
 
@@ -224,7 +224,7 @@ class MemoryHost(Host):
         return status.active and self.memory.running == self.installed()
 
     def order(self) -> Order:
-        """From the old to the new version."""
+        """Build the plan for an upgrade from the old version to the new one."""
         return Order(
             job="north",
             uid="6b1f",
@@ -237,5 +237,5 @@ class MemoryHost(Host):
         )
 
     def record(self) -> Record:
-        """As the first tool begins with."""
+        """Build the record with which keadm's first run starts."""
         return Record(order=self.order())

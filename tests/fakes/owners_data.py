@@ -1,4 +1,4 @@
-"""The target's data in SQLite, as a killed writer leaves them: part in a log, or with a transaction half written."""
+"""SQLite databases as a killed writer leaves them, with data in the WAL or a half-written transaction."""
 
 import shutil
 import sqlite3
@@ -31,12 +31,12 @@ os.kill(os.getpid(), 9)
 
 
 def files_of(path: Path) -> list[Path]:
-    """The database with what SQLite may keep beside it."""
+    """Return the paths of the database and of SQLite's WAL, shared-memory and journal files."""
     return [path, *(path.with_name(f"{path.name}-{what}") for what in ("wal", "shm", "journal"))]
 
 
 def leave(path: Path, mode: str, hot: bool) -> None:
-    """As `EdgeCore` does when it is killed: `mode` is SQLite's journal mode, `hot` in the middle of a transaction."""
+    """Create a database whose writer was killed. `mode` is the journal mode; `hot` kills it inside a transaction."""
     path.unlink(missing_ok=True)
     what = "hot" if hot else "cold"
     subprocess.run([sys.executable, "-c", _LEAVE, path, mode, str(ROWS), OWNERS, what], check=False)
@@ -45,7 +45,7 @@ def leave(path: Path, mode: str, hot: bool) -> None:
 
 
 def migrate(path: Path, version: str) -> None:
-    """What a new version does to them; of SQLite's it leaves a part in the log, as one that is killed does."""
+    """Change the data as a new version would. For SQLite, leave the change in the WAL, as a killed writer does."""
     if not (path.exists() and is_sqlite(path)):
         path.write_text(f"data of {version}")
         return
@@ -61,7 +61,7 @@ def migrate(path: Path, version: str) -> None:
 
 
 def said(path: Path) -> str:
-    """Whose data they are; anything else when a row is missing, is another's, or the file is damaged."""
+    """Return the value that all rows share, or a diagnostic if a row is missing or different or the file is damaged."""
     if not is_sqlite(path):
         return path.read_text()
     try:

@@ -1,6 +1,6 @@
-"""The cloud's own process with a bug in it: the plan of a job called `trips` raises, in its first generation.
+"""The cloud process with an injected bug: planning a job named `trips` raises while its generation is 1.
 
-Started as `python -m tests.fakes.tripping_cloud`, with the arguments of `beehive`.
+Run it as `python -m tests.fakes.tripping_cloud`, with the arguments of `beehive`.
 """
 
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob

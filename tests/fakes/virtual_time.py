@@ -1,8 +1,8 @@
-"""An event loop that owns time: where it would wait, it leaps to the next timer.
+"""An event loop with virtual time. Instead of waiting, it jumps to the next timer.
 
-An hour passes in a millisecond, and a test may compare times exactly. When every task waits and no timer is set,
-nothing can ever happen again: that is a deadlock, and the test fails. Work in threads started by `run_in_executor` is
-waited for in real time; sockets and processes need the ordinary loop.
+An hour passes in a millisecond, and a test can compare times exactly. If every task is waiting and no timer is set, the
+test fails with a deadlock. The loop waits in real time for threads started by `run_in_executor`. Sockets and processes
+need the ordinary loop.
 """
 
 import asyncio
@@ -13,17 +13,19 @@ from typing import Any, TypeVarTuple, Unpack
 from beehive.environment import Environment
 
 START = 1_767_225_600.0
-"""2026-01-01T00:00:00Z, the wall clock's first moment in virtual time."""
+"""The wall-clock time at which virtual time starts: 2026-01-01T00:00:00Z."""
 
 _REAL_SECONDS_FOR_THREADS = 20.0
 _REAL_SECONDS_BEFORE_DEADLOCK = 1.0
-"""A thread that the loop does not know of (the end of its executor) may still wake it."""
+"""How long to wait before reporting a deadlock, in case an unknown thread, such as an executor's shutdown, wakes the
+loop.
+"""
 
 Ts = TypeVarTuple("Ts")
 
 
-class Deadlock(AssertionError):  # noqa: N818 - it is the field's word
-    """Every task waits, and no timer is set."""
+class Deadlock(AssertionError):  # noqa: N818 - the standard term
+    """Every task is waiting, and no timer is set."""
 
 
 class _Leaping(selectors.DefaultSelector):
@@ -48,7 +50,7 @@ class _Leaping(selectors.DefaultSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """See above; `time()` is virtual and begins at 0."""
+    """An event loop whose `time()` is virtual and starts at 0."""
 
     def __init__(self) -> None:
         self._leaping = _Leaping()
@@ -68,7 +70,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
 
 def virtual_world() -> Environment:
-    """A world whose clock is the loop's, whose ids count, and where chance is always in the middle."""
+    """Return an Environment with the loop's clock, sequential IDs, and a `random` that always returns 0.5."""
     ids = iter(range(1, 1_000_000))
     return Environment(
         now=lambda: START + asyncio.get_running_loop().time(),

@@ -1,6 +1,6 @@
-"""An in-memory wire between one cloud and its edges: KubeEdge's real frames, no sockets; it cuts, delays and repeats.
+"""An in-memory network between one cloud and its nodes. It carries real frames, and can cut, lose or repeat them.
 
-`MemoryHub` stands for cloudhub, `MemoryUplink` for edgehub. The same story runs over real sockets in `tests/real`.
+`MemoryHub` replaces cloudhub and `MemoryUplink` replaces edgehub. `tests/real` covers the same over real sockets.
 """
 
 import asyncio
@@ -18,22 +18,22 @@ from beehive.module import Endpoint
 
 
 class Wire:
-    """Who is connected to whom, and what went over it."""
+    """The connections between the hub and the nodes, and a log of their frames."""
 
     def __init__(self, world: Environment) -> None:
         self.world = world
         self.hub: MemoryHub | None = None
         self.uplinks: dict[str, MemoryUplink] = {}
         self.frames: list[tuple[str, str, bytes]] = []
-        """(direction `down` or `up`, node, frame)."""
+        """The direction (`down` or `up`), node and content of every frame."""
         self.lose: Callable[[str, str], bool] = lambda direction, node: False
-        """Asked for each frame; True loses it."""
+        """A hook that is called for each frame. True drops the frame."""
         self.repeat: Callable[[str, str], bool] = lambda direction, node: False
-        """Asked for each frame; True delivers it twice."""
+        """A hook that is called for each frame. True delivers the frame twice."""
         self._epochs = 0
 
     def connect(self, node: str) -> None:
-        """A new session, if both sides are there."""
+        """Start a new session if both the hub and the node are running."""
         uplink = self.uplinks.get(node)
         if self.hub and uplink:
             self._epochs += 1
@@ -42,7 +42,7 @@ class Wire:
             uplink.opened()
 
     def cut(self, node: str) -> None:
-        """The session ends on both sides."""
+        """End the node's session on both sides."""
         uplink = self.uplinks.get(node)
         if uplink and uplink.epoch:
             if self.hub:
@@ -51,7 +51,7 @@ class Wire:
             uplink.closed()
 
     def copies(self, direction: str, node: str, frame: bytes) -> int:
-        """How many of this frame arrive."""
+        """Log a frame, and return how many copies of it are delivered."""
         self.frames.append((direction, node, frame))
         if self.lose(direction, node):
             return 0
@@ -59,7 +59,7 @@ class Wire:
 
 
 class MemoryHub:
-    """The module `cloudhub` on a `Wire`."""
+    """A fake `cloudhub` module on a `Wire`."""
 
     accepts = (Tell, Answer, ListOnline, LeadershipChanged)
     sends = (NodeOnline, NodeOffline, Heard)
@@ -123,7 +123,7 @@ class MemoryHub:
 
 
 class MemoryUplink:
-    """The module `edgehub` of one node on a `Wire`."""
+    """A fake `edgehub` module for one node on a `Wire`."""
 
     accepts = (Say, LinkState, Lagged)
     sends = (CloudReached, CloudLost, StartTask, CancelTask, SendSnapshot, ReportSeen)

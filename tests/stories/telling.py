@@ -1,4 +1,4 @@
-"""How a message reads in a transcript: one short line that a newcomer understands."""
+"""Format bus messages as short, readable transcript lines."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -26,7 +26,7 @@ _WIDTH = 118
 
 
 def line(side: str, receiver: str, envelope: Envelope) -> str | None:
-    """`cloud   taskmanager -> cloudhub  Tell edge-1: StartTask attempt 1`; None for what no reader needs."""
+    """Format a message like `cloud   taskmanager -> cloudhub  Tell edge-1: …`. Return None to omit it."""
     if isinstance(envelope.body, LeadershipChanged):
         return None
     said = f"{side:<7} {envelope.source} -> {receiver}  {kind(envelope.body)} {brief(envelope.body)}".rstrip()
@@ -34,7 +34,7 @@ def line(side: str, receiver: str, envelope: Envelope) -> str | None:
 
 
 def brief(body: object) -> str:
-    """What matters of it."""
+    """Summarise the relevant fields of a message."""
     told = _OF_THE_WIRE.get(type(body)) or _OF_THE_CLOUD.get(type(body)) or _OF_THE_HOST.get(type(body))
     return told(body) if told else _plain(body)
 
@@ -70,7 +70,7 @@ def _phases(entries: Iterable[Any]) -> list[str]:
 
 
 def _marks(operations: Iterable[PatchOperation]) -> str:
-    """What happens to a Node."""
+    """Summarise the operations of a patch to a Node or a job's metadata."""
     parts = []
     for one in operations:
         name = one.path.rpartition("/")[2].replace("~1", "/")

@@ -1,10 +1,11 @@
-"""The stories: a script of commands, and under each the traffic that followed. A newcomer reads the system here first.
+"""Scenario transcripts: each is a script of commands, with the resulting bus traffic under each command.
 
-    pytest tests/stories --rewrite      writes the traffic anew; the diff is the review
+The transcripts (`*.txt`) are a good introduction to the system. `pytest tests/stories --rewrite` regenerates the
+traffic; review the diff afterwards.
 
-Commands: `host NAME VERSION [crashes=VERSION] [notready]`, `start cloud|NAME`, `kill cloud|NAME`, `job NAME VERSION
-NODE… [key=value…]`, `until NAME ended`, `until NODE PHASE`, `wait SECONDS`, `cut NAME`, `connect NAME`, `status NAME`,
-`swaps`. Everything runs in virtual time over the in-memory wire of tests/fakes/house.py.
+The commands are `host NAME VERSION [crashes=VERSION] [notready]`, `start cloud|NAME`, `kill cloud|NAME`, `job NAME
+VERSION NODE… [key=value…]`, `until NAME ended`, `until NODE PHASE`, `wait SECONDS`, `cut NAME`, `connect NAME`, `status
+NAME` and `swaps`. Everything runs in virtual time on the in-memory system of tests/fakes/house.py.
 """
 
 import asyncio
@@ -25,7 +26,7 @@ _SEPARATOR = "----"
 
 
 class Teller:
-    """Carries out the commands of one story and collects what followed each."""
+    """The runner of one scenario, which executes its commands and collects the traffic after each."""
 
     def __init__(self, world: Environment, directory: Path) -> None:
         self.lines: list[str] = []
@@ -33,7 +34,7 @@ class Teller:
         self._begun = world.now()
 
     async def tell(self, command: str) -> list[str]:
-        """Do it; the lines that followed."""
+        """Execute a command and return the transcript lines that it produced."""
         word, *arguments = command.split()
         do: Callable[..., Coroutine[Any, Any, None]] = getattr(self, f"do_{word}")
         await do(*arguments)
@@ -108,7 +109,7 @@ class Teller:
 
 
 def read(text: str) -> list[tuple[str, list[str]]]:
-    """Commands with the lines that stand under each; `#` begins a comment that belongs to the next command."""
+    """Parse a transcript into (commands, traffic) pairs. A `#` comment belongs to the next command."""
     parts: list[tuple[str, list[str]]] = []
     for block in text.split("\n\n"):
         head, _, traffic = block.strip("\n").partition(f"\n{_SEPARATOR}\n")
@@ -118,17 +119,17 @@ def read(text: str) -> list[tuple[str, list[str]]]:
 
 
 def written(parts: list[tuple[str, list[str]]]) -> str:
-    """The inverse."""
+    """Format (commands, traffic) pairs as a transcript."""
     return "\n\n".join("\n".join((head, _SEPARATOR, *traffic)) for head, traffic in parts) + "\n"
 
 
-def test_there_are_stories() -> None:
+def test_transcripts_exist() -> None:
     assert len(STORIES) >= 3
 
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
-async def test_story(path: Path, world: Environment, tmp_path: Path, pytestconfig: pytest.Config) -> None:
+async def test_transcript_matches(path: Path, world: Environment, tmp_path: Path, pytestconfig: pytest.Config) -> None:
     parts = read(path.read_text(encoding="utf-8"))
     teller = Teller(world, tmp_path)
     told = []
