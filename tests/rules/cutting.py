@@ -1,4 +1,4 @@
-"""Cuts the power of a host at every moment of an attempt, boots it from each state, and looks at it."""
+"""Cut a host's power at every point of an attempt, boot it from each resulting state, and check the outcome."""
 
 import hashlib
 import json
@@ -27,16 +27,16 @@ GOOD, CRASHING, MIGRATING = f"{NEW} good", f"{NEW} crash", f"{NEW} migrates"
 KEY = "6b1f-0"
 LOCK = "etc/kubeedge/idempotency_record"
 NONE, FEW, ALL = 0, 2, 99
-"""So many changes that were not synced may be lost: `FEW` in `make check`, `ALL` in the tests marked long."""
+"""Limits on the unsynced changes that a cut may lose: `FEW` in `make check`, and `ALL` in the tests marked long."""
 LOGGED, HOT = "rows in the log only", "killed in a transaction"
 SQLITE = {LOGGED: ("wal", False), HOT: ("delete", True)}
-"""How the old version left its data."""
+"""The states in which the old version may have left its database, as (journal mode, inside a transaction)."""
 AS_BEFORE = "as before"
-"""How a rollback to the version that was there ends, if it comes back."""
+"""The outcome of a rollback to the already installed version that had to be undone."""
 
 
 class CutServices(MemoryServices):
-    """What the target writes is the target's to make durable."""
+    """Fake services whose own writes count as durable, since syncing them is the target's job."""
 
     def boot(self) -> None:
         super().boot()
@@ -44,7 +44,7 @@ class CutServices(MemoryServices):
 
 
 class CutDisk(RecordingFiles):
-    """SQLite, too, sees to its own files, while we make a copy of them."""
+    """A recording disk on which SQLite's own writes during a backup count as durable."""
 
     database = Path()
 
@@ -54,7 +54,7 @@ class CutDisk(RecordingFiles):
 
 
 class CutHost(MemoryHost):
-    """A host on what lies at `root`, recorded from now on; `starts` counts on, as a service manager's names do."""
+    """A host on the files at `root` that records all further changes. Run IDs continue from `starts`."""
 
     def __init__(self, root: Path, starts: int = 1, target: Target = FILE) -> None:
         disk = CutDisk(root)
@@ -71,13 +71,13 @@ class CutHost(MemoryHost):
         return self.disk  # type: ignore[return-value]
 
 
-# ---- what is cut -------------------------------------------------------------------------------------------------
+# ---- the attempt that is interrupted --------------------------------------------------------------------------------
 
 
 def prepared(root: Path, new: str, target: Target, *, rollback: bool, wanted: str, data: str, failed: bool) -> Order:
-    """A host as an upgrade finds it; for a rollback (to `wanted`), as `new` left it. `data`: one of `SQLITE`.
+    """Prepare a host for an upgrade to `new`, or for a rollback from `new` to `wanted`, and return the plan.
 
-    `failed`: there was a rollback before, which could not give the data back.
+    `data` may be a key of `SQLITE`. `failed` adds an earlier rollback that could not restore the data.
     """
     host = MemoryHost(root, new, target=target)
     if data in SQLITE:
@@ -97,7 +97,7 @@ def prepared(root: Path, new: str, target: Target, *, rollback: bool, wanted: st
 
 
 def leave_copy(host: MemoryHost) -> None:
-    """The owner's data are in the copy that the failed attempt made, and the backup's are older."""
+    """Simulate a failed rollback, whose copy of the database is newer than the backup."""
     assert host.layout.database
     host.files.directory(host.layout.records)
     copy_database(host.files, host.layout.database, host.layout.saved_database("0a-0"))
@@ -114,7 +114,7 @@ def leave_copy(host: MemoryHost) -> None:
 
 
 def carried_out(root: Path, order: Order, target: Target) -> CutHost:
-    """The attempt, recorded, from where it stands to its verdict."""
+    """Run the attempt from its current state to its result, recording all changes."""
     host = CutHost(root, target=target)
     host.memory.running = host.installed()
     with held(host.layout.lock, Holder()):
@@ -124,7 +124,7 @@ def carried_out(root: Path, order: Order, target: Target) -> CutHost:
 
 
 def recovered(host: CutHost, order: Order) -> Verdict:
-    """The boot: the boot unit, the target, the tool's unit. Without any record the agent asks for the step again."""
+    """Simulate a boot: run the boot unit, the target and keadm. Without a record, the step is requested again."""
     recovery.at_boot(host)
     host.memory.boot()
     record = load_record(host.layout, KEY)
@@ -134,16 +134,16 @@ def recovered(host: CutHost, order: Order) -> Verdict:
         assert host.memory.launched[-1:] == [f"beehive-tool@{KEY}"], "somebody is left to act"
     with held(host.layout.lock, Holder()):
         settle(host, but=KEY)
-        # A rollback's request says so each time that the unit is started.
+        # A rollback's request asks for the undo each time that its unit starts.
         undo = order.event == "Rollback" and record is not None
         return conclude(host, UpgradeExecutor(host, KEY, record or Record(order=order)), undo=undo)
 
 
-# ---- what must be true after it ----------------------------------------------------------------------------------
+# ---- invariants after recovery --------------------------------------------------------------------------------------
 
 
 def assert_good(host: CutHost, order: Order, verdict: Verdict) -> str:
-    """Old-good or new-good, whole, running; the record and the report say which; nobody holds the host."""
+    """Check that a complete old or new version runs, that the report agrees, and that the host is not locked."""
     layout = host.layout
     assert verdict.ok, verdict
     ended, came_back = verdict.to_version, order.event == "Rollback" and bool(verdict.reason)
@@ -168,7 +168,7 @@ def assert_good(host: CutHost, order: Order, verdict: Verdict) -> str:
 
 
 def assert_recorded(host: CutHost) -> None:
-    """Nothing but the lock and the log went past the port."""
+    """Check that the recorder saw every change to the disk, except for the lock and the logs."""
     logs = str(host.layout.logs.relative_to(host.layout.root))
     assert _but(read(host.layout.root), logs) == _but(host.record_of_disk.now(), logs)
 
@@ -185,7 +185,7 @@ _TIMES = re.compile(rb'"(began|stopped_at|down)": [0-9.e+-]+')
 
 
 def same_but_for_times(tree: Tree, starts: int) -> bytes:
-    """Two states that differ in the time of day alone are one."""
+    """Hash a state without its timestamps, so that states that differ only in those count as one."""
     digest = hashlib.sha256(str(starts).encode())
     for name in sorted(tree):
         mode, content = tree[name]
@@ -195,7 +195,7 @@ def same_but_for_times(tree: Tree, starts: int) -> bytes:
 
 
 class Sweep:
-    """Recovers from each state once, and counts how it ended."""
+    """A sweep that recovers from each distinct state once and counts the outcomes."""
 
     def __init__(self, place: Path, order: Order, target: Target) -> None:
         self.place, self.order, self.target = place, order, target
@@ -204,7 +204,7 @@ class Sweep:
         self.states = 0
 
     def cuts_of(self, host: CutHost, most: int) -> Iterator[tuple[Cut, int]]:
-        """The states that a cut of what this host did can leave, that were not seen yet."""
+        """Yield the states that a cut of this host's changes can leave and that were not seen before."""
         for cut in host.record_of_disk.cuts(most):
             self.states += 1
             found = same_but_for_times(cut.tree, len(host.memory.starts))
@@ -213,7 +213,7 @@ class Sweep:
                 yield cut, len(host.memory.starts)
 
     def recover(self, cut: Cut, starts: int) -> CutHost:
-        """The host of this state, after its next boot and the tool's end."""
+        """Boot a host from this state, let keadm finish, check the outcome and return the host."""
         lay({**cut.tree, LOCK: (0o600, b'{"pid": 4711')}, self.place)
         host = CutHost(self.place, starts, self.target)
         try:
@@ -236,7 +236,7 @@ def sweep(
     data: str = "any file",
     failed: bool = False,
 ) -> Sweep:
-    """Cut everywhere, and `again` times more in the recovery."""
+    """Cut the power at every point of the attempt, and up to `again` more times during recovery."""
     order = prepared(place / "host", new, target, rollback=rollback, wanted=wanted, data=data, failed=failed)
     host = carried_out(place / "host", order, target)
     assert_recorded(host)

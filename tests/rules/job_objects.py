@@ -1,4 +1,4 @@
-"""Hypothesis strategies for NodeUpgradeJobs of both versions, as the API server would hand them over."""
+"""Hypothesis strategies for NodeUpgradeJobs of both API versions, as the API server would send them."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ ODD = st.sampled_from(["", "Successful", "upgrading", "completed", "Failed", "Ch
 
 
 def some(**fields: st.SearchStrategy[Any]) -> st.SearchStrategy[dict[str, Any]]:
-    """Objects that have any of these fields."""
+    """Generate objects with any subset of these fields."""
     return st.fixed_dictionaries({}, optional=fields)
 
 

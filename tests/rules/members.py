@@ -1,4 +1,4 @@
-"""What the tests of etcdmanager's rules share: members, probes, looks."""
+"""Members, probes and cluster snapshots for the tests of etcdmanager's pure logic."""
 
 from modules.etcdmanager.learners import Clock, Patience
 from modules.etcdmanager.members import Evaluation, Memory, judge
@@ -33,7 +33,7 @@ def seen(
     members: tuple[Member, ...] = THREE, probes: dict[int, Probe] | None = None, nodes: dict[str, str] | None = None,
     **more: object,
 ) -> ClusterSnapshot:  # fmt: skip
-    """A look that a majority confirmed, unless said otherwise."""
+    """Build a cluster snapshot. By default a majority has confirmed it."""
     known = WELL if probes is None else probes
     return ClusterSnapshot(members, known, NODES if nodes is None else nodes, **{"fenced": True, **more})  # type: ignore[arg-type]
 
@@ -43,5 +43,5 @@ def judged(look: ClusterSnapshot, memory: Memory | None = None, now: float = NOW
 
 
 def idle(number: int, seconds: float, *, match: int = 0, applied: int = 0) -> Memory:
-    """The memory of a learner that last moved so long ago."""
+    """Build the state of a learner that last made progress `seconds` ago."""
     return Memory(clocks={number: Clock(f"m-{number}", match, applied, NOW - seconds)})

@@ -1,4 +1,4 @@
-"""Play the plan: what it writes stands at once, and it is asked again until nothing follows."""
+"""Helpers that run the planner, apply its statuses at once, and repeat until nothing changes."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -17,13 +17,13 @@ Said = Mapping[str, TaskReport | Sequence[TaskReport]]
 def planned(
     *jobs: NodeUpgradeJob, nodes: Mapping[str, Node], online: Fleet | None = None, at: float = 0.0, **news: Any
 ) -> Plan:
-    """One look, `at` seconds after START; every node is online unless it says otherwise."""
+    """Plan once, `at` seconds after START. By default every node is online."""
     seen = fleet(*nodes) if online is None else online
     return plan({one.metadata.uid: one for one in jobs}, nodes, seen, PendingUpdates(**news), START + at)
 
 
 def written(job: NodeUpgradeJob, plan_: Plan) -> NodeUpgradeJob:
-    """The job as it stands when its part of the plan was written."""
+    """Return the job with its planned status applied."""
     status = plan_.statuses.get(job.metadata.uid)
     return job if status is None else with_status(job, status)
 
@@ -31,7 +31,7 @@ def written(job: NodeUpgradeJob, plan_: Plan) -> NodeUpgradeJob:
 def settled(
     job: NodeUpgradeJob, *others: NodeUpgradeJob, nodes: Mapping[str, Node], said: Said | None = None, **more: Any
 ) -> NodeUpgradeJob:
-    """The job after all that follows by itself; `said` is heard with the first look."""
+    """Plan and apply until the job stops changing. The reports in `said` are included in the first pass."""
     words: dict[str, Any] = {}
     if said:
         words = {node: (one,) if isinstance(one, TaskReport) else tuple(one) for node, one in said.items()}
@@ -46,12 +46,12 @@ def settled(
 
 
 def begun(job: NodeUpgradeJob, nodes: Mapping[str, Node], **more: Any) -> NodeUpgradeJob:
-    """The job after Init and the first marks."""
+    """Return the job after Init and its first assignments."""
     return settled(job, nodes=nodes, **more)
 
 
 def entry_changed(job: NodeUpgradeJob, node: str, **changes: Any) -> NodeUpgradeJob:
-    """The job with one entry changed by hand."""
+    """Return the job with one entry's fields replaced."""
     status: JobStatus = job.status
     entries = tuple(
         msgspec.structs.replace(one, **changes) if one.node_name == node else one for one in status.node_status or ()

@@ -1,4 +1,4 @@
-"""Plays messages to the rules of a node's task manager, and reads what they decided."""
+"""Helpers that feed messages to the edge task manager's pure logic and inspect its decisions."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ SPEC = TaskSpec(version="v1.23.0", image="a/b")
 
 
 def later(seconds: float, boot: str = "boot-1") -> Moment:
-    """NOW, `seconds` later."""
+    """Return the moment `seconds` after NOW."""
     return Moment(NOW.wall + seconds, boot, NOW.uptime + seconds)
 
 
@@ -33,7 +33,7 @@ def done(step_: str, ok: bool = True, **more: Any) -> StepDone:
 
 
 def play(*messages: Message | None, record: Record | None = None, now: Moment = NOW) -> Decision:
-    """The decision about the last of these messages, after all before it."""
+    """Handle the messages in order, and return the decision for the last one."""
     decision = Decision(record or Record())
     for message in messages:
         decision = step(decision.record, message, now, POLICY)
@@ -41,18 +41,18 @@ def play(*messages: Message | None, record: Record | None = None, now: Moment = 
 
 
 def ran(decision: Decision) -> list[str]:
-    """Actions that are begun."""
+    """Return the actions that the decision starts."""
     return [one.step for one in decision.effects if isinstance(one, RunStep)]
 
 
 def reports(decision: Decision) -> list[TaskReport]:
-    """Reports that are said."""
+    """Return the reports that the decision sends."""
     bodies = [one.body for one in decision.effects if isinstance(one, Say)]
     return [body for body in bodies if isinstance(body, TaskReport)]
 
 
 def report(decision: Decision) -> TaskReport:
-    """The one report."""
+    """Return the decision's only report."""
     (one,) = reports(decision)
     return one
 
@@ -70,5 +70,5 @@ def hellos(decision: Decision) -> int:
 
 
 def start_task_cancel() -> CancelTask:
-    """Stop the first attempt of the first job."""
+    """Build a cancel for the default job's first attempt."""
     return CancelTask(job="job-u1", uid="u1", attempt=1)

@@ -1,4 +1,4 @@
-"""Warnings about new jobs: each for one thing that its author may not have meant, none for a job as it should be."""
+"""Admission warnings for new jobs. Each points out one likely mistake, and a correct job gets none."""
 
 from typing import Any
 
@@ -55,17 +55,17 @@ SAID: list[tuple[dict[str, Any], list[str]]] = [
 
 
 @pytest.mark.parametrize(("fields", "said"), SAID, ids=str)
-def test_what_is_said(fields: dict[str, Any], said: list[str]) -> None:
+def test_warnings_for_each_spec(fields: dict[str, Any], said: list[str]) -> None:
     assert list(advice(spec(**fields), CLUSTER)) == said
 
 
-def test_without_a_look_at_the_cluster_only_spellings_are_told() -> None:
+def test_only_spec_warnings_without_cluster_data() -> None:
     assert advice(spec(nodeNames=["ghost"], timeoutSeconds=0), NOTHING) == (
         "spec.timeoutSeconds: 0 is read as 300; leave it out",
     )
 
 
-def test_the_old_version_of_the_api_is_told() -> None:
+def test_v1alpha1_gets_a_warning() -> None:
     (said,) = advice(spec(), NOTHING, "v1alpha1")
     assert said == (
         "operations.kubeedge.io/v1alpha1 is kept for old clients and knows less; write operations.kubeedge.io/v1alpha2"
@@ -87,7 +87,7 @@ _SHARED = "job north is open and means edge-a too; a node takes one upgrade at a
     ],
     ids=["by name", "by label", "by status"],
 )  # fmt: skip
-def test_a_node_that_an_open_job_means_is_told(other: NodeUpgradeJob) -> None:
+def test_node_of_another_open_job_gets_a_warning(other: NodeUpgradeJob) -> None:
     assert advice(spec(), look(NODES, (other,))) == (_SHARED,)
 
 
@@ -102,7 +102,7 @@ def test_a_node_that_an_open_job_means_is_told(other: NodeUpgradeJob) -> None:
     ],
     ids=["completed", "failed", "deleted", "done with it", "another node"],
 )
-def test_a_node_that_no_open_job_means_is_not(other: NodeUpgradeJob) -> None:
+def test_node_of_no_open_job_gets_no_warning(other: NodeUpgradeJob) -> None:
     assert advice(spec(), look(NODES, (other,))) == ()
 
 
@@ -110,7 +110,7 @@ def test_a_node_that_no_open_job_means_is_not(other: NodeUpgradeJob) -> None:
 @given(
     st.lists(st.text(max_size=260), max_size=5).map(tuple), st.text(max_size=70), st.text(max_size=300), st.booleans()
 )
-def test_no_warning_is_too_long_or_makes_it_fail(names: tuple[str, ...], version: str, image: str, down: bool) -> None:
+def test_warnings_are_bounded_for_any_input(names: tuple[str, ...], version: str, image: str, down: bool) -> None:
     wanted = NodeUpgradeJobSpec(version=version, node_names=names, image=image, allow_downgrade=down)
     known = Known({name: node(name, version) for name in names[1:]}, dict.fromkeys(names[2:], "x" * 250))
     assert all(len(one) <= LONGEST for one in advice(wanted, known, "v1alpha1"))

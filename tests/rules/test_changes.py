@@ -1,4 +1,4 @@
-"""What a job may not be at its creation, how it may change, and how large it may grow."""
+"""Validation of a job's creation, its updates and its size."""
 
 from typing import Any
 
@@ -16,12 +16,12 @@ A, B = "sha256:" + "a" * 64, "sha256:" + "b" * 64
 
 
 def spec(**fields: Any) -> NodeUpgradeJobSpec:
-    """A good job's spec, but for `fields` (JSON names; None takes one away)."""
+    """Build a valid spec with `fields` overridden. They use JSON names, and None removes a field."""
     whole = {"version": "v1.23.1", "nodeNames": ["edge-a"], **fields}
     return msgspec.convert({k: v for k, v in whole.items() if v is not None}, NodeUpgradeJobSpec)
 
 
-def test_a_new_job_was_not_tried_before() -> None:
+def test_new_job_may_not_set_retry() -> None:
     assert creation_problems(spec()) == []
     assert creation_problems(spec(retry=3)) == ["spec.retry: a new job has not been tried; leave it out instead of 3"]
 
@@ -47,11 +47,11 @@ CHANGES: list[tuple[dict[str, Any], dict[str, Any], list[str]]] = [
 
 
 @pytest.mark.parametrize(("old", "new", "said"), CHANGES, ids=str)
-def test_what_may_change(old: dict[str, Any], new: dict[str, Any], said: list[str]) -> None:
+def test_allowed_and_forbidden_updates(old: dict[str, Any], new: dict[str, Any], said: list[str]) -> None:
     assert change_problems(spec(**old), spec(**new)) == said
 
 
-def test_five_thousand_nodes_with_usual_names_fit_and_with_long_ones_do_not() -> None:
+def test_5000_nodes_fit_unless_their_names_are_long() -> None:
     assert problems(spec(nodeNames=[f"edge-{i:05}" for i in range(5000)])) == []
     (said,) = problems(spec(nodeNames=[f"{i:05}-{'x' * 80}" for i in range(5000)]))
     assert said == (
@@ -61,7 +61,7 @@ def test_five_thousand_nodes_with_usual_names_fit_and_with_long_ones_do_not() ->
 
 
 @given(st.integers(1, 5000), st.integers(1, 253), st.integers(200, 400_000))
-def test_what_fits_really_fits(count: int, longest: int, beside: int) -> None:
+def test_accepted_size_stays_within_the_limit(count: int, longest: int, beside: int) -> None:
     names = tuple("x" * longest for _ in range(count))
     if fits(beside, names):
         entry = NodeEntry(

@@ -1,4 +1,4 @@
-"""ConversionReviews: what is no review, what comes back in which order, and sentences for what cannot be converted."""
+"""ConversionReviews: invalid requests, the order of converted objects, and the error messages."""
 
 import json
 from typing import Any
@@ -36,19 +36,19 @@ def review(**asked: Any) -> bytes:
     ],
     ids=lambda one: str(one)[:40],
 )
-def test_a_body_that_is_no_review(body: bytes, sentence: str) -> None:
+def test_invalid_review_gets_400(body: bytes, sentence: str) -> None:
     answer = opened(JSON, body)
     assert isinstance(answer, Reply)
     assert answer.status == 400
     assert answer.body.decode().startswith(sentence)
 
 
-def test_content_type_and_size() -> None:
+def test_wrong_content_type_and_size_are_rejected() -> None:
     assert opened("text/plain", b"{}") == Reply(415, b"send application/json instead of text/plain\n")
     assert opened(JSON, b"x" * (MOST_BYTES + 1)) == Reply(413, b"a review may have 64 MiB\n")
 
 
-def test_objects_come_back_in_order_and_in_the_version_that_is_wanted() -> None:
+def test_objects_are_converted_in_order() -> None:
     asked = opened(JSON, review(uid="u", desiredAPIVersion=V1ALPHA1, objects=[job2(), job1(), job2(abort=True)]))
     assert isinstance(asked, Request)
     done = [one_converted(item, asked.desired_api_version) for item in asked.objects or ()]
@@ -61,7 +61,7 @@ def test_objects_come_back_in_order_and_in_the_version_that_is_wanted() -> None:
     assert "annotations" in response["convertedObjects"][2]["metadata"]
 
 
-def test_no_objects_at_all() -> None:
+def test_review_without_objects_is_accepted() -> None:
     asked = opened(JSON, review(uid="u", desiredAPIVersion=V1ALPHA1, objects=None))
     assert isinstance(asked, Request)
     assert asked.objects is None
@@ -79,13 +79,13 @@ def test_no_objects_at_all() -> None:
     ],
     ids=lambda one: str(one)[:40],
 )
-def test_an_object_that_cannot_be_converted(item: bytes, said: str) -> None:
+def test_invalid_object_is_rejected_with_a_reason(item: bytes, said: str) -> None:
     with pytest.raises(RejectedError) as caught:
         one_converted(Raw(item), V1ALPHA2)
     assert caught.value.reason.startswith(said)
 
 
-def test_a_failure_as_it_stands_on_the_wire() -> None:
+def test_failure_response_format() -> None:
     assert json.loads(failed(Request("u"), "because").body)["response"] == {
         "uid": "u", "convertedObjects": [], "result": {"status": "Failed", "message": "because"},
     }  # fmt: skip
@@ -93,5 +93,5 @@ def test_a_failure_as_it_stands_on_the_wire() -> None:
 
 @settings(max_examples=30)
 @given(st.binary(max_size=200))
-def test_no_body_makes_it_fail(body: bytes) -> None:
+def test_arbitrary_bytes_get_an_error_response(body: bytes) -> None:
     assert isinstance(opened(JSON, body), Reply)

@@ -1,4 +1,4 @@
-"""Conversion between both versions: nothing is lost, whoever wrote the object and whoever changes it in between."""
+"""Conversion between v1alpha1 and v1alpha2 loses nothing, whichever client writes or edits the object."""
 
 import contextlib
 import copy
@@ -32,7 +32,7 @@ def up(item: dict[str, Any]) -> dict[str, Any]:
 
 
 def wired(item: dict[str, Any]) -> dict[str, Any]:
-    """As it comes back from the API server, which sorts the keys."""
+    """Return the object as the API server would, with its keys sorted."""
     back: dict[str, Any] = json.loads(json.dumps(item, sort_keys=True))
     return back
 
@@ -57,26 +57,26 @@ def job1(status: Any = None, **spec: Any) -> dict[str, Any]:
     return item if status is None else {**item, "status": status}
 
 
-# ---- laws ------------------------------------------------------------------------------------------------------------
+# ---- properties -----------------------------------------------------------------------------------------------------
 
 
 @settings(max_examples=35, deadline=None)
 @given(JOBS2)
-def test_there_and_back_is_the_same_from_v1alpha2(item: dict[str, Any]) -> None:
+def test_round_trip_from_v1alpha2(item: dict[str, Any]) -> None:
     before = copy.deepcopy(item)
     assert up(down(item)) == item == before
 
 
 @settings(max_examples=35, deadline=None)
 @given(JOBS1)
-def test_there_and_back_is_the_same_from_v1alpha1(item: dict[str, Any]) -> None:
+def test_round_trip_from_v1alpha1(item: dict[str, Any]) -> None:
     before = copy.deepcopy(item)
     assert down(up(item)) == item == before
 
 
 @settings(max_examples=35, deadline=None)
 @given(JOBS2, STATUS1)
-def test_what_a_v1alpha1_client_wrote_over_the_status_is_what_it_reads(item: dict[str, Any], status: Any) -> None:
+def test_v1alpha1_client_reads_the_status_it_wrote(item: dict[str, Any], status: Any) -> None:
     shown = down(item)
     hidden = {key: one for key, one in shown.get("status", {}).items() if key == "v1alpha2"}
     stored = up(shown | {"status": {**status, **hidden}})
@@ -88,7 +88,7 @@ def test_what_a_v1alpha1_client_wrote_over_the_status_is_what_it_reads(item: dic
 
 @settings(max_examples=25, deadline=None)
 @given(JOBS1, STATUS2)
-def test_what_the_controller_writes_later_is_what_a_v1alpha1_client_reads(item: dict[str, Any], status: Any) -> None:
+def test_v1alpha1_client_reads_later_controller_writes(item: dict[str, Any], status: Any) -> None:
     stored = up(item)
     kept = {key: one for key, one in stored.get("status", {}).items() if key == "v1alpha1"}
     later = stored | {"status": {**status, **kept}}
@@ -118,7 +118,7 @@ def test_what_the_controller_writes_later_is_what_a_v1alpha1_client_reads(item: 
         max_leaves=20,
     ),
 )  # fmt: skip
-def test_no_object_makes_it_fail_but_with_a_sentence(version: str, body: Any) -> None:
+def test_malformed_objects_raise_only_rejected_error(version: str, body: Any) -> None:
     item = (body if isinstance(body, dict) else {"spec": body}) | {"apiVersion": version, "kind": "NodeUpgradeJob"}
     other = V1ALPHA1 if version == V1ALPHA2 else V1ALPHA2
     with contextlib.suppress(RejectedError):
@@ -127,7 +127,7 @@ def test_no_object_makes_it_fail_but_with_a_sentence(version: str, body: Any) ->
 
 @settings(max_examples=25, deadline=None)
 @given(JOBS2, JOBS1)
-def test_what_it_makes_is_of_the_other_versions_shape(two: dict[str, Any], one: dict[str, Any]) -> None:
+def test_result_matches_the_target_version_types(two: dict[str, Any], one: dict[str, Any]) -> None:
     msgspec.convert(converted(two, V1ALPHA1), v1alpha1.NodeUpgradeJob)
     msgspec.convert(converted(one, V1ALPHA2), NodeUpgradeJob)
 
@@ -136,11 +136,11 @@ def test_what_it_makes_is_of_the_other_versions_shape(two: dict[str, Any], one: 
 
 
 @pytest.mark.parametrize("name", ["cr_v1alpha2_nodeupgradejob_failure", "cr_v1alpha2_nodeupgradejob_in_progress"])
-def test_kubeedges_v1alpha2_objects_come_back_unchanged(name: str) -> None:
+def test_kubeedge_v1alpha2_objects_round_trip(name: str) -> None:
     assert up(down(vector(name))) == vector(name)
 
 
-def test_kubeedges_v1alpha1_object_comes_back_unchanged_and_is_understood() -> None:
+def test_kubeedge_v1alpha1_object_converts_and_round_trips() -> None:
     theirs = vector("cr_v1alpha1_nodeupgradejob")
     stored = up(theirs)
     assert down(stored) == theirs
@@ -149,15 +149,15 @@ def test_kubeedges_v1alpha1_object_comes_back_unchanged_and_is_understood() -> N
     assert (entry["nodeName"], entry["phase"], entry["since"]) == ("edge-a", "Successful", "2026-01-01T00:00:05Z")
 
 
-def test_every_state_of_a_job_that_kubeedge_went_through_comes_back_unchanged() -> None:
+def test_recorded_kubeedge_statuses_round_trip() -> None:
     history = vector("captured_nodeupgradejob_status_history")
     assert len(history) == 15
     for _, _, _, _, state in history:
         assert up(down(state)) == state
 
 
-def test_what_a_v1alpha1_client_sees_of_kubeedges_rollback() -> None:
-    """KubeEdge calls a node that was rolled back successful (spec/kubeedge.md R4); v1alpha1 has a word for it."""
+def test_kubeedge_rollback_shows_as_rolled_back_in_v1alpha1() -> None:
+    """KubeEdge marks a rolled-back node as Successful, but v1alpha1 has a distinct result for it."""
     flow = [{"action": "Upgrade", "status": "False"}, {"action": "RollBack", "status": "True"}]
     entries = [
         {"nodeName": "edge-a", "phase": "Successful", "actionFlow": flow},
@@ -226,7 +226,7 @@ ENTRIES: list[tuple[dict[str, Any], dict[str, Any]]] = [
 
 
 @pytest.mark.parametrize(("entry", "told"), ENTRIES, ids=lambda one: str(one)[:40])
-def test_an_entry_in_the_proposals_words(entry: dict[str, Any], told: dict[str, Any]) -> None:
+def test_entry_converts_to_v1alpha1(entry: dict[str, Any], told: dict[str, Any]) -> None:
     item = job2({"phase": "InProgress", "nodeStatus": [{"nodeName": "edge-a", **entry}]})
     assert down(item)["status"]["status"] == [{"nodeName": "edge-a", **told}]
 
@@ -241,31 +241,31 @@ def test_an_entry_in_the_proposals_words(entry: dict[str, Any], told: dict[str, 
         ("Failure", "completed"),
     ],
 )
-def test_a_phase_in_the_proposals_words(phase: str, state: str | None) -> None:
+def test_phase_converts_to_v1alpha1_state(phase: str, state: str | None) -> None:
     assert down(job2({"phase": phase}))["status"].get("state") == state
 
 
-def test_a_v1alpha1_job_gets_the_defaults_of_what_it_does_not_know_and_no_annotation_comes_of_it() -> None:
+def test_v1alpha1_job_gets_defaults_and_no_annotation() -> None:
     stored = up(job1())
     assert stored == job2()
     assert "annotations" not in down(stored)["metadata"]
 
 
-def test_a_pin_by_value_holds_for_amd64_and_arm64_and_for_nobody_else() -> None:
+def test_v1alpha1_pin_applies_to_amd64_and_arm64() -> None:
     stored = up(job1(imageDigestGatter={"value": A}))
     assert stored["spec"]["imageDigestGatter"] == {"amd64": A, "arm64": A}
     assert "annotations" not in stored["metadata"]
     assert down(stored)["spec"]["imageDigestGatter"] == {"value": A}
 
 
-def test_pins_that_differ_travel_in_the_annotation() -> None:
+def test_differing_pins_are_kept_in_the_annotation() -> None:
     item = job2(imageDigestGatter={"amd64": A, "arm64": B, "registryAPI": {"host": "r.io", "token": "t"}})
     told = down(item)
     assert told["spec"]["imageDigestGatter"] == {"registryAPI": {"host": "r.io", "token": "t"}}
     assert json.loads(told["metadata"]["annotations"][ONLY_V1ALPHA2])["imageDigestGatter"]["arm64"] == B
 
 
-def test_a_pin_that_a_v1alpha1_client_writes_over_them_counts_and_is_not_lost_for_the_old_ones() -> None:
+def test_v1alpha1_pin_edit_overrides_the_annotation() -> None:
     told = down(job2(imageDigestGatter={"amd64": A, "arm64": B}))
     told["spec"]["imageDigestGatter"] = {"value": B}
     assert up(told)["spec"]["imageDigestGatter"] == {"amd64": B, "arm64": B}, "the webhook refuses it: pins stay"
@@ -273,10 +273,10 @@ def test_a_pin_that_a_v1alpha1_client_writes_over_them_counts_and_is_not_lost_fo
     assert "imageDigestGatter" not in up(told)["spec"]
 
 
-# ---- a v1alpha1 client changes something -----------------------------------------------------------------------------
+# ---- edits by a v1alpha1 client -------------------------------------------------------------------------------------
 
 
-def test_one_entry_changes_and_all_the_others_stay_to_the_byte() -> None:
+def test_editing_one_entry_leaves_the_others_unchanged() -> None:
     entries = [
         {"nodeName": f"edge-{i}", "phase": "InProgress", "attempt": 1, "revision": 7, "since": "T"} for i in range(3)
     ]
@@ -292,7 +292,7 @@ def test_one_entry_changes_and_all_the_others_stay_to_the_byte() -> None:
     assert stored["total"] == 3
 
 
-def test_one_odd_entry_in_a_job_of_5000_nodes_does_not_double_the_object() -> None:
+def test_one_odd_entry_does_not_double_a_large_job() -> None:
     item = largest()
     told = down(item)
     told["status"]["status"][17]["state"] = "Checking"
@@ -301,7 +301,7 @@ def test_one_odd_entry_in_a_job_of_5000_nodes_does_not_double_the_object() -> No
     assert down(stored)["status"]["status"] == told["status"]["status"]
 
 
-def test_abort_and_retry_cannot_be_lost_by_a_v1alpha1_client_that_knows_nothing_of_them() -> None:
+def test_v1alpha1_edit_preserves_abort_and_retry() -> None:
     told = down(job2(abort=True, retry=2, onOffline="Wait"))
     told["metadata"]["labels"] = {"a": "b"}
     stored = up(told)
@@ -317,7 +317,7 @@ def test_abort_and_retry_cannot_be_lost_by_a_v1alpha1_client_that_knows_nothing_
      '{"imageDigestGatter":{"amd64":5}}', '{"suspend":null}'],
     ids=lambda text: str(text)[:20],
 )  # fmt: skip
-def test_what_is_smuggled_into_the_annotation_is_refused(annotation: Any) -> None:
+def test_invalid_conversion_annotation_is_rejected(annotation: Any) -> None:
     item = job1()
     item["metadata"]["annotations"] = {ONLY_V1ALPHA2: annotation}
     with pytest.raises(RejectedError, match=r"is not what was read: .*; leave it alone"):
@@ -325,14 +325,14 @@ def test_what_is_smuggled_into_the_annotation_is_refused(annotation: Any) -> Non
 
 
 @pytest.mark.parametrize("annotation", ["no json", "[]", '{"imageDigestGatter":{"value":"x"}}', "[" * 10_000])
-def test_a_broken_annotation_of_a_stored_object_hinders_no_reader(annotation: str) -> None:
+def test_broken_stored_annotation_does_not_fail_reads(annotation: str) -> None:
     item = job2(imageDigestGatter={"amd64": A, "arm64": A})
     item["metadata"]["annotations"] = {ONLY_V1ALPHA1: annotation}
     assert down(item)["spec"]["imageDigestGatter"] == {"value": A}
 
 
 @pytest.mark.parametrize("kept", [7, "x", [], {}, {"status": [None]}, {"state": "completed"}])
-def test_a_broken_preserved_field_hinders_nobody(kept: Any) -> None:
+def test_broken_preserved_field_is_ignored(kept: Any) -> None:
     entries = [{"nodeName": "edge-a", "phase": "InProgress", "attempt": 1}]
     plain = down(job2({"phase": "InProgress", "nodeStatus": entries}))["status"]
     told = down(job2({"phase": "InProgress", "nodeStatus": entries, "v1alpha1": kept}))["status"]
@@ -341,7 +341,7 @@ def test_a_broken_preserved_field_hinders_nobody(kept: Any) -> None:
 
 
 @pytest.mark.parametrize("status", [None, {"phase": "Init"}])
-def test_where_the_annotations_have_no_room_the_status_has(status: Any) -> None:
+def test_status_carries_the_spec_when_annotations_are_full(status: Any) -> None:
     item = job2(status, abort=True)
     item["metadata"]["annotations"] = {"mine": "x" * (MOST_ANNOTATIONS - 10)}
     told = down(item)
@@ -353,7 +353,7 @@ def test_where_the_annotations_have_no_room_the_status_has(status: Any) -> None:
         converted(told, V1ALPHA2)
 
 
-def test_a_writer_without_room_for_the_annotation_is_told() -> None:
+def test_v1alpha1_write_fails_when_annotations_are_full() -> None:
     item = job1(imageDigestGatter={"value": ""})
     item["metadata"]["annotations"] = {"mine": "x" * (MOST_ANNOTATIONS - 10)}
     with pytest.raises(RejectedError, match="the annotations leave no room"):
@@ -369,12 +369,12 @@ def test_a_writer_without_room_for_the_annotation_is_told() -> None:
         (job2(), "operations.kubeedge.io/v1", "cannot be converted from .* to operations.kubeedge.io/v1;"),
     ],
 )
-def test_what_cannot_be_converted(item: dict[str, Any], wanted: str, said: str) -> None:
+def test_unknown_kind_or_version_is_rejected(item: dict[str, Any], wanted: str, said: str) -> None:
     with pytest.raises(RejectedError, match=said):
         converted(item, wanted)
 
 
-def test_what_is_in_the_version_already_is_the_very_same() -> None:
+def test_same_version_returns_the_same_object() -> None:
     item = job2()
     assert converted(item, V1ALPHA2) is item
 
@@ -393,8 +393,8 @@ def largest() -> dict[str, Any]:
     return job2({"phase": "InProgress", "total": 5000, "nodeStatus": entries}, nodeNames=names)
 
 
-def test_the_largest_job_is_converted_in_50_ms_each_way() -> None:
-    """Of a machine on which the yardstick takes 12 ms (performance.md: never an absolute time)."""
+def test_largest_job_converts_quickly() -> None:
+    """The limit is relative: 50 ms each way on a machine where the reference workload takes 12 ms."""
     item = largest()
     told = converted(item, V1ALPHA1)
     edited = copy.deepcopy(told)
@@ -410,7 +410,7 @@ def test_the_largest_job_is_converted_in_50_ms_each_way() -> None:
 
 
 @pytest.mark.parametrize("meta", [None, [None], "x", {"annotations": [1]}])
-def test_metadata_that_is_none_makes_nobody_stumble(meta: Any) -> None:
+def test_malformed_metadata_is_tolerated(meta: Any) -> None:
     assert converted(job2(abort=True) | {"metadata": meta}, V1ALPHA1)["metadata"]["annotations"].keys() == {
         ONLY_V1ALPHA2
     }

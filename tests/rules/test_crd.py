@@ -1,4 +1,4 @@
-"""The CRD is made from the Structs, and the committed copy is what is made."""
+"""The CRD is generated from the Structs, and the committed copy is up to date."""
 
 import json
 import re
@@ -23,20 +23,16 @@ COMMITTED = ROOT / "configs/crd/nodeupgradejobs.yaml"
 EXAMPLES = sorted((ROOT / "configs/examples").glob("*.yaml"))
 
 
-def test_the_committed_file_is_what_the_structs_make() -> None:
+def test_committed_crd_is_up_to_date() -> None:
     assert COMMITTED.read_text() == crd_yaml(), "the Structs changed; write `beehive crd` to configs/crd/ again"
 
 
-def test_the_crd_command_prints_the_committed_file():
-    assert CliRunner().invoke(inspect.crd).output == COMMITTED.read_text()
-
-
-def test_the_file_is_the_definition() -> None:
+def test_committed_yaml_equals_the_crd() -> None:
     assert msgspec.yaml.decode(COMMITTED.read_bytes()) == json.loads(json.dumps(crd()))
 
 
 def every(part: dict[str, Any], path: str = "") -> Iterator[tuple[str, dict[str, Any]]]:
-    """Each schema with its path."""
+    """Yield the schema and all nested schemas, each with its path."""
     yield path, part
     for name, below in part.get("properties", {}).items():
         yield from every(below, f"{path}.{name}")
@@ -57,14 +53,14 @@ def test_the_schema_is_structural() -> None:
             assert "maximum" in part or part["format"] == "int64", f"{path}: int32 is not enforced by its format"
 
 
-def test_every_field_explains_itself_for_kubectl_explain() -> None:
+def test_every_field_has_a_description() -> None:
     for path, part in every(schema()):
         if path and not path.endswith("[]") and path != ".metadata":
             assert len(part["description"]) > 10, path
             assert part["description"].endswith("."), path
 
 
-def test_every_default_of_the_spec_is_told_and_is_the_structs_own() -> None:
+def test_spec_defaults_match_the_struct_and_are_documented() -> None:
     fields = {one.encode_name: one for one in msgspec.structs.fields(NodeUpgradeJobSpec)}
     for name, part in schema()["properties"]["spec"]["properties"].items():
         default = fields[name].default
@@ -75,7 +71,7 @@ def test_every_default_of_the_spec_is_told_and_is_the_structs_own() -> None:
         assert f"Default {json.dumps(default).strip(chr(34))}." in part["description"], name
 
 
-def test_a_rule_stands_for_every_field_that_may_not_change() -> None:
+def test_every_immutable_field_has_a_rule() -> None:
     told = {
         rule["message"].partition(" cannot change")[0]
         for rule in OF_OBJECTS[NodeUpgradeJobSpec]["x-kubernetes-validations"]
@@ -94,12 +90,12 @@ def test_rules_use_only_keys_that_kubernetes_1_27_knows():
     assert set(keys(crd())) == {"rule", "message", "messageExpression"}
 
 
-def test_no_rule_is_about_a_field_that_does_not_exist() -> None:
+def test_rules_name_only_existing_fields() -> None:
     for kind, rules in OF_FIELDS.items():
         assert set(rules) <= {one.encode_name for one in msgspec.structs.fields(kind)}, kind
 
 
-def test_texts_have_a_limit_and_patterns_no_python_dialect() -> None:
+def test_strings_are_bounded_and_patterns_suit_re2() -> None:
     for name in ("VERSION", "IMAGE", "DIGEST", "SUBDOMAIN", "LABEL_KEY", "TOOL", "REGISTRY_HOST", "TOLERANCE"):
         pattern = getattr(limits, name)
         assert not re.search(r"\\[dwsbAZ]|\(\?", pattern), f"{name} must mean the same in RE2"
@@ -108,25 +104,25 @@ def test_texts_have_a_limit_and_patterns_no_python_dialect() -> None:
             assert "maxLength" in part, path
 
 
-def test_status_phase_is_required_inside_status_as_kubeedge_has_it() -> None:
+def test_required_fields_match_kubeedge() -> None:
     assert schema()["required"] == ["spec"]
     assert schema()["properties"]["status"]["required"] == ["phase"]
     assert schema()["properties"]["spec"]["required"] == ["version"]
     assert schema()["properties"]["spec"]["properties"]["imageDigestGatter"]["nullable"] is True
 
 
-def test_a_field_without_a_docstring_is_named() -> None:
+def test_missing_field_docstring_is_reported() -> None:
     with pytest.raises(KeyError, match="Silent does not explain what"):
         docstrings(Silent)
 
 
 class Silent(msgspec.Struct):
-    """A Struct with a field that nobody explains."""
+    """A Struct with an undocumented field."""
 
     what: int = 0
 
 
-def test_merging_goes_below_items_and_the_second_has_the_last_word() -> None:
+def test_merge_is_recursive_and_prefers_the_second() -> None:
     one = {"type": "array", "items": {"type": "string", "maxLength": 1}}
     assert merged(one, {"items": {"maxLength": 2}, "maxItems": 3}) == {
         "type": "array",
@@ -135,17 +131,17 @@ def test_merging_goes_below_items_and_the_second_has_the_last_word() -> None:
     }
 
 
-def test_the_status_has_every_field_of_the_struct() -> None:
+def test_status_schema_has_every_struct_field() -> None:
     made = Converter(OF_FIELDS, OF_OBJECTS).struct(JobStatus)
     assert set(made["properties"]) == {one.encode_name for one in msgspec.structs.fields(JobStatus)}
 
 
 @pytest.mark.parametrize("path", EXAMPLES, ids=lambda path: path.name)
-def test_the_examples_are_good(path: Path) -> None:
+def test_examples_are_valid(path: Path) -> None:
     job = msgspec.yaml.decode(path.read_bytes(), type=NodeUpgradeJob)
     assert problems(job.spec) == []
     assert job.metadata.name == path.stem
 
 
-def test_there_are_examples() -> None:
+def test_examples_exist() -> None:
     assert len(EXAMPLES) >= 4

@@ -1,5 +1,8 @@
-"""Promise 1 by enumeration: every state of the disk that a power cut may leave, during an upgrade, a rollback, and the
-recovery from such a cut; each is recovered from, as the host's boot does it, and looked at."""
+"""A power cut at any point leaves a host that recovers to a working old or new version.
+
+The tests enumerate every disk state that a cut can leave during an upgrade, a rollback or the recovery from an earlier
+cut. They boot the host from each state and check the outcome.
+"""
 
 import contextlib
 import tempfile
@@ -20,7 +23,7 @@ from tests.rules.cutting import ALL, AS_BEFORE, CRASHING, FEW, GOOD, HOT, LOGGED
 
 @pytest.fixture
 def place() -> Iterator[Path]:
-    """In memory where there is such a folder: thousands of small hosts are laid out here."""
+    """Provide a temporary directory, in memory if possible, because thousands of small hosts are written to it."""
     memory = Path("/dev/shm")
     with tempfile.TemporaryDirectory(prefix="beehive-cuts-", dir=memory if memory.is_dir() else None) as folder:
         yield Path(folder)
@@ -28,11 +31,11 @@ def place() -> Iterator[Path]:
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
-    """What a cut takes is decided by the recorder; the boot unit finds the same host."""
+    """Disable fsync, since the recorder decides what is durable, and make the boot unit use the test's host."""
     monkeypatch.setattr("os.fsync", lambda _: None)
     for module in (recovery, attempts):
         monkeypatch.setattr(module, "host_of", lambda host, _record: host)
-    monkeypatch.setattr(logfile, "kept", lambda _: contextlib.nullcontext())  # a log is nothing that anybody goes by
+    monkeypatch.setattr(logfile, "kept", lambda _: contextlib.nullcontext())  # recovery does not read the log
     caplog.set_level("CRITICAL", logger="beehive.tool")
 
 
@@ -41,7 +44,7 @@ NAMES = ["upgrade", "upgrade that is rolled back", "rollback"]
 
 
 @pytest.mark.parametrize(("new", "rollback"), CASES, ids=NAMES)
-def test_cut_anywhere_it_ends_old_good_or_new_good(place: Path, new: str, rollback: bool) -> None:
+def test_any_cut_ends_in_a_working_version(place: Path, new: str, rollback: bool) -> None:
     made = sweep(place, new, FEW, rollback=rollback)
     assert made.states > 60
     assert len(made.ends) == 1, "the same version whenever the power went"
@@ -53,21 +56,21 @@ def test_cut_anywhere_it_ends_old_good_or_new_good(place: Path, new: str, rollba
     [(MIGRATING, False, HOT), (CRASHING, False, LOGGED), (GOOD, True, LOGGED)],
     ids=NAMES,
 )
-def test_cut_anywhere_the_rows_of_the_owner_are_there(place: Path, new: str, rollback: bool, data: str) -> None:
+def test_any_cut_preserves_the_database_rows(place: Path, new: str, rollback: bool, data: str) -> None:
     made = sweep(place, new, FEW, rollback=rollback, data=data)
     assert made.states > 60
     assert len(made.ends) == 1
 
 
 @pytest.mark.long
-def test_cut_anywhere_a_rollback_to_what_does_not_start_ends_where_it_began(place: Path) -> None:
+def test_any_cut_in_a_failing_rollback_ends_where_it_began(place: Path) -> None:
     made = sweep(place, GOOD, FEW, rollback=True, wanted=f"{OLD} crash", data=LOGGED)
     assert made.states > 60
     assert set(made.ends) == {NEW}
 
 
 @pytest.mark.long
-def test_cut_anywhere_the_copy_that_a_failed_rollback_left_is_given_back(place: Path) -> None:
+def test_any_cut_restores_the_copy_from_a_failed_rollback(place: Path) -> None:
     made = sweep(place, GOOD, FEW, rollback=True, data=LOGGED, failed=True)
     assert made.states > 60
     assert set(made.ends) == {OLD}
@@ -75,7 +78,7 @@ def test_cut_anywhere_the_copy_that_a_failed_rollback_left_is_given_back(place: 
 
 @pytest.mark.long
 @pytest.mark.parametrize(("wanted", "end"), [(f"{OLD} good", OLD), (f"{OLD} crash", AS_BEFORE)])
-def test_cut_anywhere_a_rollback_to_the_version_that_runs_loses_nothing(place: Path, wanted: str, end: str) -> None:
+def test_any_cut_in_a_same_version_rollback_loses_nothing(place: Path, wanted: str, end: str) -> None:
     made = sweep(place, f"{OLD} good", FEW, rollback=True, wanted=wanted, data=LOGGED)
     assert made.states > 60
     assert set(made.ends) == {end}
@@ -84,7 +87,7 @@ def test_cut_anywhere_a_rollback_to_the_version_that_runs_loses_nothing(place: P
 @pytest.mark.long
 @pytest.mark.timeout(600)  # thousands of hosts
 @pytest.mark.parametrize(("new", "rollback"), CASES, ids=NAMES)
-def test_cut_anywhere_and_anywhere_in_the_recovery_too(place: Path, new: str, rollback: bool) -> None:
+def test_second_cut_during_recovery(place: Path, new: str, rollback: bool) -> None:
     made = sweep(place, new, ALL, rollback=rollback, again=1)
     assert made.states > 1000
     assert len(made.ends) == 1
@@ -94,7 +97,7 @@ def test_cut_anywhere_and_anywhere_in_the_recovery_too(place: Path, new: str, ro
 @pytest.mark.timeout(600)  # thousands of hosts
 @pytest.mark.parametrize("target", [TREE, K3S], ids=["a tree behind a symlink", "K3s' agent"])
 @pytest.mark.parametrize("new", [GOOD, CRASHING], ids=["upgrade", "upgrade that is rolled back"])
-def test_cut_anywhere_with_other_targets(place: Path, new: str, target: Target) -> None:
+def test_any_cut_with_other_targets(place: Path, new: str, target: Target) -> None:
     made = sweep(place, new, ALL, target=target)
     assert made.states > (200 if target is TREE else 100)
     assert set(made.ends) == {NEW if new == GOOD else OLD}
@@ -103,7 +106,7 @@ def test_cut_anywhere_with_other_targets(place: Path, new: str, target: Target) 
 @pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("target", [TREE, K3S], ids=["to a tree", "of K3s' agent"])
-def test_cut_anywhere_in_a_rollback(place: Path, target: Target) -> None:
+def test_any_cut_in_a_rollback_with_other_targets(place: Path, target: Target) -> None:
     made = sweep(place, GOOD, FEW, rollback=True, target=target)
     assert made.states > (100 if target is TREE else 60)
     assert set(made.ends) == {OLD}
@@ -111,13 +114,13 @@ def test_cut_anywhere_in_a_rollback(place: Path, target: Target) -> None:
 
 @pytest.mark.long
 @pytest.mark.timeout(600)  # thousands of hosts
-def test_boot_after_boot_is_cut_until_it_gives_up_and_goes_back(place: Path) -> None:
+def test_repeated_cuts_end_in_a_rollback(place: Path) -> None:
     made = sweep(place, GOOD, NONE, again=3)
     assert set(made.ends) == {OLD, NEW}, "three boots in vain are enough"
 
 
-def test_the_recorder_knows_every_step_of_the_port() -> None:
-    """A new step that it does not know would be a change that no cut is tried for."""
+def test_recorder_covers_every_file_operation() -> None:
+    """No cut would be tried for an operation that the recorder does not override."""
     composed = {"directory", "replace", "discard", "beside", "install", "build"}
     steps = {name for kind in Files.__mro__[:-1] for name in vars(kind) if not name.startswith("_")} - composed
     assert steps == {name for name in vars(RecordingFiles) if not name.startswith("_")} & steps
@@ -126,7 +129,7 @@ def test_the_recorder_knows_every_step_of_the_port() -> None:
 # ---- the journal -------------------------------------------------------------------------------------------------
 
 
-def test_a_record_of_the_journal_is_the_old_or_the_new_one_wherever_it_is_cut(place: Path) -> None:
+def test_journal_record_is_atomic_under_any_cut(place: Path) -> None:
     (place / "disk").mkdir()
     files = RecordingFiles(place / "disk")
     journal = Journal(place / "disk" / "lib" / "journal" / "taskmanager", files)

@@ -1,4 +1,4 @@
-"""A node's action flow, word by word: what is saved, what is done, what the cloud is told."""
+"""A node's action flow, message by message: what is saved, what is run and what is reported."""
 
 import pytest
 
@@ -12,7 +12,7 @@ from modules.taskmanager.edge.state_machine import FLOW
 from tests.rules.playing import NOW, POLICY, TO_UPGRADE, attempt, done, later, play, ran, report, start
 
 
-def test_the_table_is_kubeedges_flow() -> None:
+def test_flow_table_matches_kubeedge() -> None:
     assert FLOW == {
         "Check": ("WaitingConfirmation", None),
         "WaitingConfirmation": ("BackUp", None),
@@ -22,7 +22,7 @@ def test_the_table_is_kubeedges_flow() -> None:
     }
 
 
-def test_an_attempt_that_goes_well_is_told_after_each_action() -> None:
+def test_successful_attempt_reports_after_each_action() -> None:
     heard: list[TaskReport] = []
     decision = Decision(Record())
     actions = []
@@ -40,7 +40,7 @@ def test_an_attempt_that_goes_well_is_told_after_each_action() -> None:
     assert decision.record.attempt is None
 
 
-def test_the_owner_is_asked_only_where_the_job_wants_it() -> None:
+def test_confirmation_is_requested_when_required() -> None:
     asked = play(start(require_confirmation=True), done(CHECK))
     assert ran(asked) == [WAITING_CONFIRMATION]
     word = report(asked)
@@ -58,7 +58,7 @@ def test_a_rejection_is_final() -> None:
     assert word.results[-1].status == "False"
 
 
-def test_a_confirmation_expires_by_the_host_s_clock_whatever_the_wall_clock_says() -> None:
+def test_confirmation_expires_by_the_boot_clock() -> None:
     asked = play(start(require_confirmation=True), done(CHECK))
     assert pause(asked.record, NOW, POLICY) == 3600.0
     jumped = Moment(NOW.wall + 365 * 86400, NOW.boot, NOW.uptime + 10)
@@ -86,7 +86,7 @@ def test_a_failure_before_the_upgrade_ends_the_attempt(failing: str, code: str) 
 
 @pytest.mark.parametrize("ok", [True, False])
 @pytest.mark.parametrize("code", ["AlreadyAtVersion", "Newer"])
-def test_a_node_that_needs_nothing_did_not_fail(code: str, ok: bool) -> None:
+def test_already_at_version_or_newer_is_not_a_failure(code: str, ok: bool) -> None:
     decision = play(start(), done(CHECK, ok=ok, code=code, reason="already at v1.23.0", from_version="v1.23.0"))
     word = report(decision)
     assert (word.reason, word.to_version) == ("already at v1.23.0", "v1.23.0")
@@ -95,8 +95,8 @@ def test_a_node_that_needs_nothing_did_not_fail(code: str, ok: bool) -> None:
 
 
 @pytest.mark.parametrize("step_", [UPGRADE, ROLL_BACK])
-def test_a_rollback_by_the_tool_is_told_with_its_reason(step_: str) -> None:
-    """The tool's verdict names itself either way; it undid the upgrade without being told to."""
+def test_rollback_by_keadm_is_reported_with_its_reason(step_: str) -> None:
+    """keadm rolled back on its own, and its result may name either step."""
     told = done(step_, ok=step_ == ROLL_BACK, code="RolledBack", reason="exited with code 1", from_version="v1.23.0",
                 to_version="v1.22.0")  # fmt: skip
     word = report(play(*TO_UPGRADE, told))
@@ -105,7 +105,7 @@ def test_a_rollback_by_the_tool_is_told_with_its_reason(step_: str) -> None:
     assert (word.from_version, word.to_version) == ("v1.22.0", "v1.22.0"), "from what it was before the job"
 
 
-def test_a_rollback_that_fails_is_told_so() -> None:
+def test_failed_rollback_is_reported() -> None:
     told = done(ROLL_BACK, ok=False, code="RollbackFailed", reason="mend it: keadm rollback edge", to_version="")
     word = report(play(*TO_UPGRADE, told))
     assert (word.code, word.reason) == ("RollbackFailed", "mend it: keadm rollback edge")
@@ -113,7 +113,7 @@ def test_a_rollback_that_fails_is_told_so() -> None:
     assert word.to_version == ""
 
 
-def test_an_upgrade_that_fails_without_being_undone_is_rolled_back_by_us() -> None:
+def test_failed_upgrade_without_rollback_starts_one() -> None:
     failed = play(*TO_UPGRADE, done(UPGRADE, ok=False, code="ToolMissing", reason="no tool"))
     assert ran(failed) == [ROLL_BACK]
     assert report(failed).final is False
@@ -123,28 +123,28 @@ def test_an_upgrade_that_fails_without_being_undone_is_rolled_back_by_us() -> No
     assert (broken.code, broken.reason) == ("RollbackFailed", "disk full")
 
 
-def test_a_success_that_names_another_version_is_none() -> None:
+def test_success_at_another_version_is_rolled_back() -> None:
     decision = play(*TO_UPGRADE, done(UPGRADE, to_version="v1.22.9"))
     assert ran(decision) == [ROLL_BACK]
     assert attempt(decision).results[-1].reason == "v1.22.9 runs instead of v1.23.0"
 
 
-def test_before_the_upgrade_the_source_is_what_runs_whatever_is_wanted() -> None:
+def test_reports_before_the_upgrade_show_the_old_version() -> None:
     failed = report(play(start(), done(CHECK, ok=False, reason="no", from_version="v1.22.0", to_version="v1.23.0")))
     assert (failed.from_version, failed.to_version) == ("v1.22.0", "v1.22.0")
     checked = report(play(start(), done(CHECK, reason="fine", from_version="v1.22.0", to_version="v1.23.0")))
     assert (checked.to_version, checked.results[0].reason) == ("v1.22.0", "")
 
 
-def test_a_rollback_that_finds_the_upgrade_verified_is_a_success() -> None:
-    """Asked to roll back, the host answers with the verdict that the tool had reached already."""
+def test_rollback_that_finds_a_verified_upgrade_succeeds() -> None:
+    """When told to roll back, the upgrader returns the result that keadm had already recorded."""
     failed = play(*TO_UPGRADE, done(UPGRADE, ok=False, reason="the agent lost sight of it"))
     word = report(step(failed.record, done(ROLL_BACK, to_version="v1.23.0", from_version="v1.22.0"), NOW, POLICY))
     assert (word.code, word.to_version) == ("", "v1.23.0")
     assert [(one.action, one.status) for one in word.results[-1:]] == [(UPGRADE, "True")]
 
 
-def test_versions_are_the_same_in_either_spelling() -> None:
+def test_leading_v_is_ignored_in_versions() -> None:
     spelt = (start(version="1.23.0"), *TO_UPGRADE[1:], done(UPGRADE, to_version="v1.23.0"))
     assert report(play(*spelt)).code == ""
 
@@ -160,7 +160,7 @@ def test_versions_are_the_same_in_either_spelling() -> None:
         done("Dance"),
     ],
 )
-def test_a_word_about_something_else_changes_nothing(stray: Message) -> None:
+def test_unrelated_result_is_ignored(stray: Message) -> None:
     begun = play(start())
     assert step(begun.record, stray, NOW, POLICY) == Decision(begun.record)
     assert step(Record(), stray, NOW, POLICY) == Decision(Record())

@@ -1,4 +1,4 @@
-"""Whatever a node hears, in whatever order: what never happens."""
+"""Invariants of the edge state machine that hold for any sequence of messages."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -40,14 +40,14 @@ messages = st.one_of(
 
 
 def in_hand_ends(record: Record, ok: bool) -> StepDone | None:
-    """The action in hand ends, whichever it is."""
+    """Build the result of the record's current action, if there is one."""
     attempt = record.attempt
     return done(attempt.step, ok=ok, uid=attempt.uid, attempt=attempt.attempt) if attempt else None
 
 
 @settings(max_examples=400, deadline=None)
 @given(st.lists(st.tuples(messages, st.floats(0, 100)), max_size=40))
-def test_whatever_is_heard_in_whatever_order(heard: list[tuple[object, float]]) -> None:
+def test_invariants_hold_for_any_message_order(heard: list[tuple[object, float]]) -> None:
     record, uptime = Record(), 0.0
     revisions: dict[tuple[str, int], int] = {}
     ends: dict[tuple[str, int], TaskReport] = {}
@@ -81,7 +81,7 @@ def test_whatever_is_heard_in_whatever_order(heard: list[tuple[object, float]]) 
         record = decision.record
 
 
-def test_the_start_of_another_never_takes_the_place_of_the_first() -> None:
+def test_another_start_never_replaces_the_current_attempt() -> None:
     record = step(Record(), start("u1"), Moment(0, "b", 0), POLICY).record
     for uid, attempt in (("u2", 1), ("u1", 2)):
         other = StartTask(job="x", uid=uid, attempt=attempt, spec=start().spec, lease_seconds=1)

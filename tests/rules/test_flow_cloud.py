@@ -1,4 +1,4 @@
-"""What a node does about each word of the cloud: tasks again and late, cancels, leases, acknowledgements."""
+"""How a node handles the cloud's messages: repeated and late starts, cancels, leases and acknowledgements."""
 
 import msgspec
 import pytest
@@ -13,10 +13,10 @@ from modules.taskmanager.edge.state import MOST_KEPT, Decision, Moment, Record
 from modules.taskmanager.edge.state_machine import LEGACY_ATTEMPT
 from tests.rules.playing import NOW, POLICY, TO_UPGRADE, attempt, done, hellos, later, play, ran, report, reports, start
 
-# ---- the same task again, and another ----------------------------------------------------------------------------
+# ---- repeated and competing starts ----------------------------------------------------------------------------------
 
 
-def test_a_repeated_task_in_flight_renews_the_lease_and_runs_nothing() -> None:
+def test_repeated_start_only_renews_the_lease() -> None:
     decision = play(start(), done(CHECK), start(lease=900.0))
     assert ran(decision) == []
     assert report(decision).revision == 2
@@ -24,7 +24,7 @@ def test_a_repeated_task_in_flight_renews_the_lease_and_runs_nothing() -> None:
     assert attempt(decision).lease.left(NOW) == 900.0  # type: ignore[union-attr]
 
 
-def test_a_repeated_task_is_answered_with_the_kept_result_and_never_runs_again() -> None:
+def test_repeated_start_after_the_end_gets_the_kept_report() -> None:
     ended = play(*TO_UPGRADE, done(UPGRADE))
     first = report(ended)
     record = ended.record
@@ -37,7 +37,7 @@ def test_a_repeated_task_is_answered_with_the_kept_result_and_never_runs_again()
     assert len(one_more.finished) == MOST_KEPT, "the journal does not grow for ever"
 
 
-def test_another_task_while_busy_is_told_who_holds_the_node_and_later_that_it_is_free() -> None:
+def test_competing_start_gets_busy_and_later_free() -> None:
     busy = play(*TO_UPGRADE, start("u2", attempt=3))
     word = report(busy)
     assert (word.uid, word.attempt, word.code, word.final, word.revision) == ("u2", 3, "Busy", False, 1)
@@ -62,7 +62,7 @@ def test_another_task_while_busy_is_told_who_holds_the_node_and_later_that_it_is
     assert report(begun).revision == 4
 
 
-def test_a_host_that_somebody_else_holds_is_busy_not_failed() -> None:
+def test_locked_host_is_reported_as_busy() -> None:
     held = play(start(), done(CHECK, ok=False, code="Busy", reason="busy: keadm upgrade edge, pid 4021"))
     word = report(held)
     assert (word.code, word.final, word.reason) == ("Busy", False, "busy: keadm upgrade edge, pid 4021")
@@ -72,7 +72,7 @@ def test_a_host_that_somebody_else_holds_is_busy_not_failed() -> None:
     assert report(again).revision == word.revision + 1
 
 
-def test_a_host_that_somebody_else_took_before_the_upgrade_is_given_back_and_not_rolled_back() -> None:
+def test_host_locked_before_upgrade_needs_no_rollback() -> None:
     held = play(*TO_UPGRADE, done(UPGRADE, ok=False, code="Busy", reason="somebody on this host, pid 4021"))
     word = report(held)
     assert (word.code, word.final, word.reason) == ("Busy", False, "somebody on this host, pid 4021")
@@ -83,7 +83,7 @@ def test_a_host_that_somebody_else_took_before_the_upgrade_is_given_back_and_not
     assert report(again).revision == word.revision + 1
 
 
-def test_a_rollback_that_finds_the_host_taken_has_not_failed() -> None:
+def test_rollback_on_a_locked_host_stays_pending() -> None:
     undoing = play(*TO_UPGRADE, done(UPGRADE, ok=False))
     assert attempt(undoing).step == ROLL_BACK
     for step_ in (UPGRADE, ROLL_BACK):
@@ -92,7 +92,7 @@ def test_a_rollback_that_finds_the_host_taken_has_not_failed() -> None:
 
 
 @pytest.mark.parametrize("played", [(start(attempt=2),), (start(attempt=2), done(CHECK, ok=False, attempt=2))])
-def test_a_task_that_was_long_under_way_does_not_run_after_its_successor(played: tuple[Message, ...]) -> None:
+def test_delayed_start_of_an_older_attempt_is_ignored(played: tuple[Message, ...]) -> None:
     decision = play(*played)
     assert step(decision.record, start(attempt=1), NOW, POLICY) == Decision(decision.record)
 
@@ -105,7 +105,7 @@ CANCEL = CancelTask(job="job-u1", uid="u1", attempt=1)
 @pytest.mark.parametrize(
     "before", [(start(),), (start(require_confirmation=True), done(CHECK)), (start(), done(CHECK))]
 )
-def test_a_cancel_before_the_upgrade_stops_the_action_and_gives_the_attempt_back(before: tuple[Message, ...]) -> None:
+def test_cancel_before_upgrade_stops_and_frees_the_node(before: tuple[Message, ...]) -> None:
     cancelled = play(*before, CANCEL)
     assert [type(one) for one in cancelled.effects] == [StopStep, Say]
     in_hand = attempt(cancelled).step
@@ -129,7 +129,7 @@ def test_a_cancel_before_the_upgrade_stops_the_action_and_gives_the_attempt_back
 
 
 @pytest.mark.parametrize("more", [(), (done(UPGRADE, ok=False, reason="x"),)])
-def test_a_cancel_after_the_upgrade_has_begun_is_answered_with_a_snapshot(more: tuple[Message, ...]) -> None:
+def test_cancel_during_upgrade_gets_one_snapshot(more: tuple[Message, ...]) -> None:
     upgrading = play(*TO_UPGRADE, *more)
     decision = step(upgrading.record, CANCEL, NOW, POLICY)
     assert (attempt(decision).step, attempt(decision).cancelled) == (attempt(upgrading).step, False)
@@ -137,13 +137,13 @@ def test_a_cancel_after_the_upgrade_has_begun_is_answered_with_a_snapshot(more: 
     assert step(decision.record, CANCEL, NOW, POLICY) == Decision(decision.record), "or the two would go on for ever"
 
 
-def test_a_cancel_of_what_is_not_known_is_answered_that_nothing_runs() -> None:
+def test_cancel_of_an_unknown_attempt_gets_a_free_report() -> None:
     decision = step(Record(), CANCEL, NOW, POLICY)
     assert (report(decision).action, report(decision).revision, report(decision).final) == ("", 1, False)
     assert step(decision.record, CANCEL, NOW, POLICY) == Decision(decision.record, decision.effects)
 
 
-def test_a_cancel_of_what_ended_is_answered_with_its_end() -> None:
+def test_cancel_of_an_ended_attempt_gets_its_final_report() -> None:
     ended = play(*TO_UPGRADE, done(UPGRADE))
     assert step(ended.record, CANCEL, NOW, POLICY) == Decision(ended.record, (Say(body=report(ended)),))
 
@@ -152,7 +152,7 @@ def test_a_cancel_of_what_ended_is_answered_with_its_end() -> None:
 
 
 @pytest.mark.parametrize("now", [later(300), later(10, boot="boot-2"), Moment(0.0, "boot-1", 500.0)])
-def test_no_upgrade_begins_after_the_lease_without_asking(now: Moment) -> None:
+def test_expired_lease_must_be_renewed_before_upgrade(now: Moment) -> None:
     asking = step(play(*TO_UPGRADE[:-1]).record, TO_UPGRADE[-1], now, POLICY)
     assert ran(asking) == []
     assert hellos(asking) == 1
@@ -170,7 +170,7 @@ def test_no_upgrade_begins_after_the_lease_without_asking(now: Moment) -> None:
     assert step(asking.record, done(UPGRADE), now, POLICY) == Decision(asking.record), "it was not begun"
 
 
-def test_the_lease_counts_from_receipt_and_is_renewed_when_a_report_was_seen() -> None:
+def test_lease_counts_from_receipt_and_is_renewed_by_acks() -> None:
     seen = ReportSeen(job="job-u1", uid="u1", attempt=1, revision=1, lease_seconds=300.0)
     record = step(play(start(lease=300.0)).record, seen, later(200), POLICY).record
     record = step(record, done(CHECK), later(400), POLICY).record
@@ -178,16 +178,16 @@ def test_the_lease_counts_from_receipt_and_is_renewed_when_a_report_was_seen() -
     assert ran(step(record, done(BACK_UP), later(500), POLICY)) == []
 
 
-def test_what_a_legacy_cloud_starts_needs_no_leave() -> None:
+def test_task_from_cloudcore_needs_no_lease() -> None:
     told = [msgspec.structs.replace(one, attempt=LEGACY_ATTEMPT) for one in (start(lease=0.0), *TO_UPGRADE[1:])]
     record = play(*told[:-1]).record
     assert ran(step(record, told[-1], later(1, boot="boot-2"), POLICY)) == [UPGRADE]
 
 
-# ---- said again --------------------------------------------------------------------------------------------------
+# ---- resending ------------------------------------------------------------------------------------------------------
 
 
-def test_a_report_is_said_again_until_it_was_seen() -> None:
+def test_report_is_resent_until_acknowledged() -> None:
     ended = play(*TO_UPGRADE, done(UPGRADE))
     reached = CloudReached(url="wss://cloud")
     assert reports(step(ended.record, reached, NOW, POLICY)) == [report(ended)]
@@ -198,7 +198,7 @@ def test_a_report_is_said_again_until_it_was_seen() -> None:
     assert reports(step(seen, start(), NOW, POLICY)) == [report(ended)], "but a repeated task is still answered"
 
 
-def test_the_snapshot_is_said_when_the_cloud_is_reached_or_asks() -> None:
+def test_snapshot_is_sent_on_reconnect_and_on_request() -> None:
     record = play(*TO_UPGRADE).record
     asks = SendSnapshot(job="job-u1", uid="u1", attempt=1)
     for message in (CloudReached(url="x"), asks):
@@ -209,7 +209,7 @@ def test_the_snapshot_is_said_when_the_cloud_is_reached_or_asks() -> None:
     assert (report(unknown).uid, report(unknown).action) == ("other", "")
 
 
-def test_a_reason_from_outside_is_one_line_of_bounded_length() -> None:
+def test_reason_is_reduced_to_one_bounded_line() -> None:
     word = report(play(start(), done(CHECK, ok=False, reason="a\nb\x00" + "c" * 10_000)))
     assert "\n" not in word.reason
     assert len(word.reason) <= 256

@@ -1,7 +1,7 @@
-"""Whatever is unplugged when, an attempt ends, and what it says in the end is true.
+"""Whenever the power is cut or the agent is killed, the attempt ends and its final report is true.
 
-A model of one host: its disk and its tool survive what real ones survive, time passes in ticks, and power is cut or the
-agent killed at moments that Hypothesis chooses: between saving and acting, inside actions, during recovery.
+The tests use a model of one host, whose disk and keadm survive what real ones survive. Time passes in ticks, and
+Hypothesis chooses the moments of interruption: between saving and acting, inside actions and during recovery.
 """
 
 from collections.abc import Iterator
@@ -24,48 +24,48 @@ OLD, NEW = "v1.22.0", "v1.23.0"
 POLICY = Policy()
 
 
-class Unplugged(Exception):  # noqa: N818 - nothing went wrong in the test
-    """The power went, or the agent was killed."""
+class Unplugged(Exception):  # noqa: N818 - a simulated event, not an error
+    """The power was cut, or the agent was killed."""
 
 
 class Ways(Struct):
-    """How this host and its new program behave."""
+    """The behaviour of the host and of the new version."""
 
     good: bool = True
-    """The new program runs; else the tool finds out and rolls back."""
+    """Whether the new version works. If not, keadm detects that and rolls back."""
     undo_works: bool = True
     recovers: bool = True
-    """A unit at boot starts the tool again; else nobody does (no systemd)."""
+    """Whether a boot unit restarts keadm. Without systemd, nothing does."""
     boot_leaves_half: bool = False
-    """Nobody finishes a half swap at boot either."""
+    """Whether a half-replaced binary is also left as it is at boot."""
     crashes_late: bool = False
-    """A program that is not good runs for a while, until the tool finds out."""
+    """Whether a broken version runs for a while before keadm detects the failure."""
 
 
 class Host:
-    """Disk, tool and agent of one node."""
+    """A model of one node's disk, keadm and agent."""
 
     def __init__(self, ways: Ways, cuts: list[tuple[int, bool]]) -> None:
         self.ways = ways
         self._cuts = iter(cuts)
         self._next_cut = next(self._cuts, None)
         self._ticks = 0
-        # what survives everything
+        # State that survives a power cut.
         self.disk = Record()
         self.installed, self.complete = OLD, True
         self.verdict: Verdict | None = None
         self.taken_up = False
         self.boot = 1
-        # what survives the agent
+        # State that survives a restart of the agent.
         self.tool: Iterator[None] | None = None
-        # what survives nothing
+        # State that survives neither.
         self.in_process: StepDone | None = None
         self.watched = False
         self.record = Record()
         self.said: list[TaskReport] = []
         self.runs: list[str] = []
 
-    # -- moments at which something may be unplugged
+    # Points of interruption.
 
     def tick(self) -> None:
         self._ticks += 1
@@ -87,7 +87,7 @@ class Host:
                 self.tool = self._upgrade()
         return Unplugged()
 
-    # -- the tool
+    # The model of keadm.
 
     def _upgrade(self) -> Iterator[None]:
         self.taken_up = True
@@ -114,7 +114,7 @@ class Host:
         yield
         self.verdict = Verdict("RollBack", True, "RolledBack", why, NEW, OLD)
 
-    # -- the agent
+    # The model of the agent.
 
     def now(self) -> Moment:
         return Moment(1e9, f"boot-{self.boot}", 10.0)
@@ -164,7 +164,7 @@ class Host:
             self.watched = True
 
     def work(self) -> StepDone | None:
-        """A word of the upgrader, when it has one."""
+        """Advance one tick, and return the upgrader's result if it has one."""
         self.tick()
         if self.in_process:
             word, self.in_process = self.in_process, None
@@ -181,7 +181,7 @@ class Host:
 
 
 def live(host: Host) -> None:
-    """From a start of the agent until the attempt has ended."""
+    """Start the agent and run it until the attempt has ended."""
     host.record = host.disk
     evidence = host.evidence() if host.record.attempt else None
     host.do(resume(host.record, evidence, host.now(), POLICY))
@@ -191,7 +191,7 @@ def live(host: Host) -> None:
         if host.record.attempt is None:
             return
         if not host.record.attempt.begun:
-            host.do(step(host.record, start(), host.now(), POLICY))  # the cloud answers its Hello
+            host.do(step(host.record, start(), host.now(), POLICY))  # the cloud responds to the Hello
         word = host.work()
         if word is not None:
             host.do(step(host.record, word, host.now(), POLICY))
@@ -205,7 +205,7 @@ cuts = st.lists(st.tuples(st.integers(1, 14), st.booleans()), max_size=8)
 @pytest.mark.long
 @settings(max_examples=1500, deadline=None)
 @given(ways, cuts)
-def test_under_any_eight_cuts_it_ends_and_what_it_says_is_true(how: Ways, when: list[tuple[int, bool]]) -> None:
+def test_final_report_is_true_after_up_to_eight_cuts(how: Ways, when: list[tuple[int, bool]]) -> None:
     host = Host(how, when)
     for _ in range(10):
         try:
@@ -234,7 +234,7 @@ def test_under_any_eight_cuts_it_ends_and_what_it_says_is_true(how: Ways, when: 
 
 
 @given(ways, cuts)
-def test_one_revision_says_one_thing(how: Ways, when: list[tuple[int, bool]]) -> None:
+def test_each_revision_has_one_content(how: Ways, when: list[tuple[int, bool]]) -> None:
     host = Host(how, when)
     for _ in range(10):
         try:
@@ -247,7 +247,7 @@ def test_one_revision_says_one_thing(how: Ways, when: list[tuple[int, bool]]) ->
         assert told.setdefault(one.revision, one) == one
 
 
-def test_without_recovery_three_cuts_in_the_upgrade_are_rolled_back() -> None:
+def test_three_cuts_without_a_boot_unit_cause_a_rollback() -> None:
     host = Host(Ways(recovers=False), [])
     host.do(step(host.record, start(), host.now(), POLICY))
     while not host.tool:

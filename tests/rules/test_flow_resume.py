@@ -1,4 +1,4 @@
-"""How an attempt goes on after a restart: evidence first (architecture.md 6)."""
+"""How an attempt continues after a restart, based on the observed state of the host."""
 
 import msgspec
 import pytest
@@ -28,7 +28,7 @@ _replace = msgspec.structs.replace
 
 
 def after(record: Record, evidence: Evidence | None, restarts: int = 1) -> Decision:
-    """The decision after so many restarts with this evidence."""
+    """Return the decision after this many restarts with the same observed state."""
     decision = Decision(record)
     for _ in range(restarts):
         decision = resume(decision.record, evidence, NOW, POLICY)
@@ -38,11 +38,11 @@ def after(record: Record, evidence: Evidence | None, restarts: int = 1) -> Decis
 UPGRADING = play(*TO_UPGRADE).record
 
 
-def test_nothing_begun_nothing_done() -> None:
+def test_empty_record_needs_no_action() -> None:
     assert resume(Record(), None, NOW, POLICY) == Decision(Record())
 
 
-def test_what_ended_but_was_not_acknowledged_is_said_again() -> None:
+def test_unacknowledged_final_report_is_resent() -> None:
     ended = play(*TO_UPGRADE, done(UPGRADE))
     assert resume(ended.record, None, NOW, POLICY) == Decision(ended.record, ended.effects)
 
@@ -57,29 +57,27 @@ def test_what_ended_but_was_not_acknowledged_is_said_again() -> None:
     ],
 )
 @pytest.mark.parametrize("running", [True, False])
-def test_the_tools_own_verdict_is_its_word_whatever_else_is_seen(
-    verdict: Verdict, code: str, final: bool, running: bool
-) -> None:
+def test_keadm_result_overrides_other_evidence(verdict: Verdict, code: str, final: bool, running: bool) -> None:
     seen = Evidence(installed="", healthy=False, complete=False, unit_runs=running, verdict=verdict)
     decision = after(UPGRADING, seen)
     assert (report(decision).final, report(decision).code) == (final, code)
     assert ran(decision) == []
 
 
-def test_a_unit_that_still_runs_is_watched_and_is_no_interruption() -> None:
+def test_running_unit_is_watched_without_an_interruption() -> None:
     decision = after(UPGRADING, _replace(OLD, unit_runs=True, complete=False), restarts=5)
     assert isinstance(decision.effects[0], WatchStep)
     assert decision.effects[0].step == UPGRADE
     assert attempt(decision).interruptions == 0
 
 
-def test_a_target_that_is_installed_and_healthy_is_a_success() -> None:
+def test_installed_and_healthy_target_is_a_success() -> None:
     decision = after(UPGRADING, Evidence(installed="v1.23.0", healthy=True, complete=True, unit_runs=False))
     assert (report(decision).final, report(decision).code, report(decision).to_version) == (True, "", "v1.23.0")
 
 
-def test_a_target_whose_tool_died_before_its_verdict_is_no_success_yet_and_its_tool_is_started_again() -> None:
-    """Agent and tool died together in the soak: that it runs now says nothing of the next second."""
+def test_unverified_target_restarts_keadm() -> None:
+    """The agent and keadm died during the soak, so the running version may still crash."""
     seen = Evidence(installed="v1.23.0", healthy=True, complete=True, unit_runs=False, undecided=True)
     decision = after(UPGRADING, seen)
     assert ran(decision) == [UPGRADE]
@@ -95,20 +93,20 @@ def test_a_target_whose_tool_died_before_its_verdict_is_no_success_yet_and_its_t
         OLD,
     ],
 )
-def test_less_than_that_is_not_a_success_and_the_upgrade_runs_again(evidence: Evidence) -> None:
+def test_upgrade_is_repeated_without_proof_of_success(evidence: Evidence) -> None:
     decision = after(UPGRADING, evidence)
     assert ran(decision) == [UPGRADE]
     assert attempt(decision).interruptions == 1
     assert report(decision).reason == "was interrupted once"
 
 
-def test_half_a_program_on_disk_is_rolled_back() -> None:
+def test_incomplete_binary_is_rolled_back() -> None:
     decision = after(UPGRADING, Evidence(installed="", healthy=False, complete=False, unit_runs=False))
     assert ran(decision) == [ROLL_BACK]
     assert attempt(decision).results[-1].reason == "interrupted, and neither version is complete on disk"
 
 
-def test_the_third_interruption_of_an_upgrade_is_rolled_back_and_told_as_a_failure() -> None:
+def test_third_interruption_of_upgrade_rolls_back() -> None:
     decision = after(UPGRADING, OLD, restarts=3)
     assert ran(decision) == [ROLL_BACK]
     again = after(decision.record, OLD, restarts=4)
@@ -119,7 +117,7 @@ def test_the_third_interruption_of_an_upgrade_is_rolled_back_and_told_as_a_failu
 
 
 @pytest.mark.parametrize("played", [(start(),), (start(), done(CHECK))])
-def test_before_the_upgrade_the_third_interruption_ends_it_with_nothing_changed(played: tuple[object, ...]) -> None:
+def test_third_interruption_before_upgrade_ends_the_attempt(played: tuple[object, ...]) -> None:
     record = play(*played).record  # type: ignore[arg-type]
     in_hand = attempt(Decision(record)).step
     assert ran(after(record, OLD, restarts=2)) == [in_hand]
@@ -128,8 +126,8 @@ def test_before_the_upgrade_the_third_interruption_ends_it_with_nothing_changed(
     assert word.reason == f"interrupted 3 times in {in_hand}; nothing was changed"
 
 
-def test_a_verdict_of_success_while_rolling_back_is_believed() -> None:
-    """The tool had ended well before the rollback was saved, and nothing has been undone."""
+def test_success_found_during_rollback_is_accepted() -> None:
+    """keadm had succeeded before the rollback was saved, and nothing has been undone yet."""
     rolling = after(UPGRADING, OLD, restarts=3).record
     seen = Evidence("v1.23.0", True, True, False, Verdict("Upgrade", True, to_version="v1.23.0"))
     word = report(after(rolling, seen))
@@ -137,7 +135,7 @@ def test_a_verdict_of_success_while_rolling_back_is_believed() -> None:
     assert [(one.action, one.status) for one in word.results][-1] == (UPGRADE, "True")
 
 
-def test_waiting_for_the_owner_survives_any_number_of_restarts() -> None:
+def test_confirmation_wait_survives_restarts() -> None:
     waiting = play(start(require_confirmation=True), done(CHECK)).record
     decision = after(waiting, OLD, restarts=9)
     assert ran(decision) == [WAITING_CONFIRMATION]
@@ -149,7 +147,7 @@ def test_waiting_for_the_owner_survives_any_number_of_restarts() -> None:
     assert attempt(rebooted).owner.left(later(1000, boot="boot-2")) == 3600.0  # type: ignore[union-attr]
 
 
-def test_an_attempt_that_asks_for_leave_asks_again_and_is_not_interrupted() -> None:
+def test_lease_request_is_repeated_after_a_restart() -> None:
     asking = play(*TO_UPGRADE, now=NOW).record
     asking = _replace(asking, attempt=_replace(asking.attempt, begun=False, lease=None))  # type: ignore[type-var]
     assert ran(after(asking, OLD)) == [UPGRADE], "a legacy cloud gives leave for ever"
@@ -160,7 +158,7 @@ def test_an_attempt_that_asks_for_leave_asks_again_and_is_not_interrupted() -> N
     assert attempt(decision).interruptions == 0
 
 
-def test_a_cancelled_action_does_not_survive_a_restart() -> None:
+def test_cancelled_action_ends_at_a_restart() -> None:
     cancelled = play(start(), start_task_cancel()).record
     decision = after(cancelled, OLD)
     assert isinstance(decision.effects[0], StopStep)
@@ -168,7 +166,7 @@ def test_a_cancelled_action_does_not_survive_a_restart() -> None:
     assert decision.record.attempt is None
 
 
-def test_after_missed_messages_nothing_counts_as_interrupted() -> None:
+def test_missed_events_do_not_count_as_interruptions() -> None:
     for record in (play(start()).record, UPGRADING):
         decision = Decision(record)
         for _ in range(9):
@@ -180,11 +178,11 @@ def test_after_missed_messages_nothing_counts_as_interrupted() -> None:
     assert attempt(cancelled).cancelled
 
 
-def test_a_busy_node_says_so_again_after_a_restart() -> None:
+def test_busy_report_is_resent_after_a_restart() -> None:
     busy = play(*TO_UPGRADE, start("u2")).record
     said = reports(after(busy, _replace(OLD, unit_runs=True)))
     assert [(one.uid, one.code) for one in said] == [("u2", "Busy"), ("u1", "")]
 
 
-def test_a_backup_that_was_cut_off_is_made_again() -> None:
+def test_interrupted_backup_is_repeated() -> None:
     assert ran(after(play(start(), done(CHECK)).record, OLD)) == [BACK_UP]

@@ -1,4 +1,4 @@
-"""What a report changes in an entry: examples, hostile words, and the two laws."""
+"""Merging a report into an entry: examples, hostile input, commutativity and idempotence."""
 
 import itertools
 
@@ -50,11 +50,11 @@ def outcome(entry: NodeEntry, *reports: TaskReport, wanted: str = NEW) -> str:
         ("BackUpFailed", "Failure/BackUpFailed"),
     ],
 )
-def test_last_word_has_the_phase_of_its_code(code: str, expected: str) -> None:
+def test_final_report_sets_the_phase_of_its_code(code: str, expected: str) -> None:
     assert outcome(an_entry(), a_report(3, final=True, code=code, to_version=NEW)) == expected
 
 
-def test_every_code_that_an_edge_can_come_to_is_on_the_list() -> None:
+def test_every_code_of_the_edge_is_accepted() -> None:
     ours = {*_FAILED.values(), ROLLED_BACK, ROLLBACK_FAILED, CONFIRMATION_EXPIRED, INTERRUPTED, "Aborted", "Newer"}
     hosts = {f"{step}Failed" for step in STOPPABLE}
     legacy = {code for pair in CODES.values() for code in pair if code is not None}
@@ -72,7 +72,7 @@ def test_every_code_that_an_edge_can_come_to_is_on_the_list() -> None:
         ("X" * 9999, f"'{'X' * 40}…'"),
     ],
 )
-def test_unknown_word_is_quoted_and_explains_nothing(code: str, shown: str) -> None:
+def test_unknown_code_is_quoted_as_unexplained(code: str, shown: str) -> None:
     entry = fold(an_entry(), a_report(3, final=True, code=code, reason="disk full\n", to_version=NEW))
     assert (entry.phase, entry.reason_code) == ("Failure", "Unexplained")
     assert entry.reason == f"ended with {shown}, which is no code that a node may give; it says: disk full"
@@ -81,7 +81,7 @@ def test_unknown_word_is_quoted_and_explains_nothing(code: str, shown: str) -> N
 
 @pytest.mark.parametrize("code", ["", "AlreadyAtVersion"])
 @pytest.mark.parametrize("said", [OLD, f"{NEW}-rc.1", f"{NEW}0", "V1.23.0", "1.23", f" {NEW}", "x" * 999, f"{NEW}\n"])
-def test_success_at_another_version_is_not_believed(code: str, said: str) -> None:
+def test_success_at_another_version_is_rejected(code: str, said: str) -> None:
     entry = fold(an_entry(), success(4, code=code, to_version=said))
     assert (entry.phase, entry.reason_code) == ("Failure", "Unexplained")
     what = code or "a successful upgrade"
@@ -91,7 +91,7 @@ def test_success_at_another_version_is_not_believed(code: str, said: str) -> Non
     assert len(entry.current_version) <= 63, "what it says is shown"
 
 
-def test_success_that_names_no_version_is_not_believed() -> None:
+def test_success_without_a_version_is_rejected() -> None:
     entry = fold(an_entry(), success(4, to_version="", reason="trust me"))
     assert (entry.phase, entry.reason_code) == ("Failure", "Unexplained")
     assert entry.reason == "reports a successful upgrade but names no version; the job wants v1.23.0; it says: trust me"
@@ -108,7 +108,7 @@ def test_success_that_names_no_version_is_not_believed() -> None:
         ("v1.22.0", "v1.30.4-kubeedge-v1.22.0"),
     ],
 )
-def test_one_version_has_several_spellings(wanted: str, said: str) -> None:
+def test_equivalent_version_spellings_are_accepted(wanted: str, said: str) -> None:
     for code, expected in (("", "Successful"), ("AlreadyAtVersion", "Skipped")):
         assert fold(an_entry(), success(4, code=code, to_version=said), wanted).phase == expected
 
@@ -125,11 +125,11 @@ def test_another_build_is_another_version(said: str) -> None:
         "QuorumAtRisk", "WaitingConfirmation", "Busy", "Cancelling", "lower", "Has Space", "X" * 65, "Zeilen\n", "Ä",
     ],
 )  # fmt: skip
-def test_node_cannot_speak_for_the_controller(code: str) -> None:
+def test_node_cannot_use_controller_codes(code: str) -> None:
     assert outcome(an_entry(), a_report(3, final=True, code=code, to_version=NEW)) == "Failure/Unexplained"
 
 
-def test_success_brings_versions_and_flow() -> None:
+def test_success_stores_versions_and_action_flow() -> None:
     entry = fold(an_entry(historic_version="v1.0.0"), success(4))
     assert (entry.historic_version, entry.current_version, entry.revision) == (OLD, NEW, 4)
     assert [(one.action, one.status) for one in entry.action_flow or ()] == [
@@ -146,18 +146,18 @@ def test_rolled_back_is_a_failure() -> None:
     assert "exited with code 1" in entry.reason
 
 
-def test_waiting_for_the_owner_keeps_the_hosts_limit() -> None:
+def test_confirmation_wait_stores_the_hosts_limit() -> None:
     entry = fold(an_entry(), a_report(2, code="WaitingConfirmation", wait_seconds=1800.7))
     assert (entry.phase, entry.reason_code, entry.wait_seconds) == ("InProgress", "WaitingConfirmation", 1800)
     assert fold(entry, a_report(3, action="BackUp")).wait_seconds == 0
 
 
 @pytest.mark.parametrize(("said", "kept"), [(-5.0, 0), (0.0, 0), (1e300, 7 * 86400), (float("nan"), 0)])
-def test_nobody_waits_for_ever(said: float, kept: int) -> None:
+def test_confirmation_wait_is_clamped(said: float, kept: int) -> None:
     assert fold(an_entry(), a_report(2, code="WaitingConfirmation", wait_seconds=said)).wait_seconds == kept
 
 
-def test_busy_sets_back_and_free_clears() -> None:
+def test_busy_requeues_and_free_clears_the_code() -> None:
     busy = fold(an_entry(), a_report(1, code="Busy", reason="busy with job south, attempt 1"))
     assert (busy.phase, busy.reason_code, busy.reason) == ("Pending", "Busy", "busy with job south, attempt 1")
     free = a_report(2, action="")
@@ -166,7 +166,7 @@ def test_busy_sets_back_and_free_clears() -> None:
     assert outcome(busy, free) == "Pending"
 
 
-def test_progress_does_not_touch_a_closed_entry() -> None:
+def test_progress_does_not_change_a_finished_entry() -> None:
     for closed in (an_entry(phase="Unknown", reason_code="TimedOut", revision=1), fold(an_entry(), success(4))):
         assert fold(closed, a_report(9, action="BackUp")) is closed
 
@@ -182,18 +182,18 @@ def test_progress_does_not_touch_a_closed_entry() -> None:
         an_entry(phase="Pending"),
     ],
 )
-def test_last_word_revises_what_was_closed_without_the_node(closed: NodeEntry) -> None:
+def test_final_report_overrides_the_controllers_result(closed: NodeEntry) -> None:
     assert outcome(closed, success(4)) == "Successful"
 
 
-def test_own_word_stands_against_an_older_one_and_yields_to_a_newer() -> None:
+def test_only_a_newer_final_report_replaces_the_nodes_result() -> None:
     closed = fold(an_entry(), rolled_back(5))
     assert fold(closed, success(4)) is closed
     assert outcome(closed, success(6)) == "Successful"
 
 
-def test_word_without_a_number_counts_only_before_the_nodes_own() -> None:
-    """The tool's POST carries no revision."""
+def test_revision_zero_never_replaces_the_agents_result() -> None:
+    """keadm's POST carries no revision."""
     assert outcome(an_entry(revision=3), success(0)) == "Successful"
     closed = fold(an_entry(), rolled_back(5))
     assert fold(closed, success(0)) is closed
@@ -206,17 +206,17 @@ def test_other_attempts_change_nothing() -> None:
 
 
 @pytest.mark.parametrize("revision", [-1, 2**63])
-def test_revision_that_cannot_be_stored_changes_nothing(revision: int) -> None:
+def test_out_of_range_revision_is_ignored(revision: int) -> None:
     entry = an_entry()
     assert fold(entry, success(revision)) is entry
 
 
-def test_the_zero_time_of_go_stays_a_time() -> None:
+def test_go_zero_time_is_preserved() -> None:
     said = msgspec.structs.replace(result("Check"), time="0001-01-01T00:00:00Z")
     assert rule.flow_of((said,)) == (said,)
 
 
-def test_hostile_words_become_what_the_schema_stores() -> None:
+def test_hostile_text_is_sanitised_to_fit_the_schema() -> None:
     flow = (
         result("Explode"),
         msgspec.structs.replace(result("Check"), status="Maybe", reason="a\nb\x00c" + "ä" * 999, time="yesterday"),
@@ -236,7 +236,7 @@ def test_hostile_words_become_what_the_schema_stores() -> None:
     assert len(first.reason) == LONGEST_REASON
 
 
-# ---- a real EdgeCore ---------------------------------------------------------------------------------------------
+# ---- upstream EdgeCore ----------------------------------------------------------------------------------------------
 
 
 def legacy(action: str, ok: bool = True, code: str | None = None, at: float = START, to: str = NEW) -> TaskReport:
@@ -254,7 +254,7 @@ def legacy(action: str, ok: bool = True, code: str | None = None, at: float = ST
     )
 
 
-def test_edgecore_reports_one_action_each() -> None:
+def test_edgecore_results_are_collected_per_action() -> None:
     entry = an_entry()
     for report in (legacy("Check"), legacy("WaitingConfirmation"), legacy("BackUp")):
         entry = fold(entry, report)
@@ -265,8 +265,8 @@ def test_edgecore_reports_one_action_each() -> None:
     assert [one.action for one in entry.action_flow or ()] == ["Check", "WaitingConfirmation", "BackUp", "Upgrade"]
 
 
-def test_edgecore_that_was_not_restarted_names_no_version_and_is_believed() -> None:
-    """`extend` is `,` then (spec/kubeedge.md 7.3); but a version that it names is compared."""
+def test_edgecore_success_may_omit_the_version() -> None:
+    """An EdgeCore that was not restarted sends `,` as `extend`. A version that it does name is still checked."""
     assert outcome(an_entry(), legacy("Upgrade", code="", to="")) == "Successful"
     assert outcome(an_entry(), legacy("Upgrade", code="", to=OLD)) == "Failure/Unexplained"
 
@@ -279,19 +279,19 @@ def test_edgecore_that_was_not_restarted_names_no_version_and_is_believed() -> N
         ("rollback_failed_final", "Failure/RollbackFailed"),
     ],
 )
-def test_what_a_real_edgecore_says_counts(name: str, expected: str) -> None:
+def test_recorded_edgecore_reports_are_merged(name: str, expected: str) -> None:
     said = from_edge((KUBEEDGE / f"ws_upstream_v1alpha2_{name}.json").read_bytes()).body
     assert isinstance(said, TaskReport)
     assert outcome(an_entry(since=""), said, wanted="v1.23.1") == expected
 
 
-def test_edgecores_rollback_is_a_failure() -> None:
+def test_edgecore_rollback_is_a_failure() -> None:
     assert (
         outcome(an_entry(), legacy("Upgrade", ok=False), legacy("RollBack", code="RolledBack")) == "Failure/RolledBack"
     )
 
 
-def test_edgecore_counts_only_for_an_entry_in_flight_and_after_the_dispatch() -> None:
+def test_edgecore_report_counts_only_after_dispatch() -> None:
     for phase in ("Pending", "Successful", "Skipped", "Failure"):
         entry = an_entry(phase=phase)
         assert fold(entry, legacy("Upgrade", code="")) is entry
@@ -300,7 +300,7 @@ def test_edgecore_counts_only_for_an_entry_in_flight_and_after_the_dispatch() ->
     assert fold(old, legacy("Upgrade", code="", at=START)) is old, "a report of an earlier upgrade under this name"
 
 
-# ---- laws --------------------------------------------------------------------------------------------------------
+# ---- properties -----------------------------------------------------------------------------------------------------
 
 codes = st.sampled_from(
     ["", "RolledBack", "CheckFailed", "Rejected", "Aborted", "AlreadyAtVersion", "TimedOut", "Busy"]
@@ -332,7 +332,7 @@ entries = st.sampled_from(
 
 @given(entry=entries, history=histories, attempt=attempts, data=st.data())
 @example(entry=an_entry(), history=[{"code": "Busy"}, {"action": "BackUp"}], attempt=1, data=None)
-def test_any_order_and_any_repetition_come_to_the_same(
+def test_merge_is_commutative_and_idempotent(
     entry: NodeEntry, history: list[dict[str, object]], attempt: int, data: st.DataObject | None
 ) -> None:
     reports = [a_report(number, **{"attempt": attempt, **one}) for number, one in enumerate(history, 1)]
@@ -354,7 +354,7 @@ def test_any_order_and_any_repetition_come_to_the_same(
 
 @given(entry=entries, report=st.builds(lambda one, number, attempt: a_report(number, **{"attempt": attempt, **one}),
                                        st.one_of(progress, finals), st.integers(-3, 10), attempts))  # fmt: skip
-def test_identity_never_changes(entry: NodeEntry, report: TaskReport) -> None:
+def test_merge_preserves_name_attempt_and_since(entry: NodeEntry, report: TaskReport) -> None:
     found = fold(entry, report)
     assert (found.node_name, found.attempt, found.since) == (entry.node_name, entry.attempt, entry.since)
     assert found.phase in ("Pending", "InProgress", "Successful", "Failure", "Unknown", "Skipped")

@@ -1,4 +1,4 @@
-"""KubeEdge's other tasks: each recorded one is answered with a failed report in its own form."""
+"""KubeEdge's unsupported task kinds: each recorded task gets a failure report in its own format."""
 
 import json
 from typing import Any
@@ -27,7 +27,7 @@ def answered(name: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("kind", ["imageprepulljob", "configupdatejob"])
-def test_second_generation(kind: str) -> None:
+def test_v1alpha2_task_gets_a_failure_report(kind: str) -> None:
     said = answered(f"v1alpha2_{kind}_check")
     assert said["route"]["resource"] == f"operations.kubeedge.io/v1alpha2/{kind}/job-1/node/edge-a"
     assert said["route"]["operation"] == "UpdateNodeActionStatus"
@@ -46,7 +46,7 @@ def test_second_generation(kind: str) -> None:
         ("history_message_for_edge_below_v1_16", "Upgrade"),
     ],
 )
-def test_first_generation_in_the_form_of_a_real_edges_answer(name: str, event: str) -> None:
+def test_v1alpha1_task_gets_a_failure_in_edgecore_format(name: str, event: str) -> None:
     said = answered(f"v1alpha1_{name}")
     recorded = json.loads((KUBEEDGE / "ws_upstream_v1alpha1_task_response.json").read_bytes())
     assert said["route"] == recorded["route"]
@@ -57,12 +57,12 @@ def test_first_generation_in_the_form_of_a_real_edges_answer(name: str, event: s
 
 
 @pytest.mark.parametrize("name", ["v1alpha2_configupdatejob_check", "v1alpha1_upgrade_stage_init"])
-def test_another_nodes_task_is_not_answered(name: str) -> None:
+def test_task_for_another_node_gets_no_response(name: str) -> None:
     assert answer(other(name), "edge-b", "m", NOW) is None
 
 
 @pytest.mark.parametrize("content", [b"null", b"7", b'{"State":7}', b'{"State":"?"}', b"[]"])
-def test_a_task_in_the_wrong_shape_is_answered_too(content: bytes) -> None:
+def test_malformed_task_gets_a_failure_report(content: bytes) -> None:
     frame = wire.Frame(content=msgspec.Raw(content))
     data = answer(wire.Other("upgrade", "upgrade/job-1/node/edge-a", frame), "edge-a", "m", NOW)
     assert data is not None
@@ -81,5 +81,5 @@ def test_a_task_in_the_wrong_shape_is_answered_too(content: bytes) -> None:
         ("UpdateNodeActionStatus", "operations.kubeedge.io/v1alpha2/imageprepulljob/j/node/edge-a"),
     ],
 )
-def test_what_is_no_task_is_not_answered(operation: str, resource: str) -> None:
+def test_non_task_message_gets_no_response(operation: str, resource: str) -> None:
     assert answer(wire.Other(operation, resource, wire.Frame()), "edge-a", "m", NOW) is None

@@ -1,4 +1,4 @@
-"""Who a peer is: only what its certificate says."""
+"""A node's identity comes only from its certificate."""
 
 from typing import Any
 
@@ -9,14 +9,14 @@ from modules.cloudhub.identity import check_claim, common_name, node_of
 
 
 def subject(*pairs: tuple[str, str]) -> dict[str, Any]:
-    """As `ssl` decodes it."""
+    """Build a certificate with this subject, as `ssl` decodes it."""
     return {"subject": tuple((pair,) for pair in pairs)}
 
 
 GOOD = subject(("organizationName", "system:nodes"), ("commonName", "system:node:edge-1"))
 
 
-def test_a_node() -> None:
+def test_node_name_is_read_from_the_subject() -> None:
     assert node_of(GOOD) == "edge-1"
     assert node_of(subject(("countryName", "CN"), *(pair for (pair,) in GOOD["subject"]))) == "edge-1"
 
@@ -38,13 +38,13 @@ def test_a_node() -> None:
         subject(("organizationName", "KubeEdge"), ("commonName", "kubeedge.io")),
     ],
 )
-def test_no_node(certificate: dict[str, Any] | None) -> None:
+def test_certificate_of_a_non_node_is_rejected(certificate: dict[str, Any] | None) -> None:
     with pytest.raises(RejectedError, match="its certificate"):
         node_of(certificate)
 
 
 @pytest.mark.parametrize("claimed", ["", "edge-2", "edge-1 ", "EDGE-1", "edge-1\n", "x" * 10_000])
-def test_what_it_calls_itself_must_agree(claimed: str) -> None:
+def test_claimed_name_must_match_the_certificate(claimed: str) -> None:
     with pytest.raises(RejectedError) as refusal:
         check_claim("edge-1", claimed)
     assert len(refusal.value.reason) < 160
@@ -52,10 +52,10 @@ def test_what_it_calls_itself_must_agree(claimed: str) -> None:
 
 
 @pytest.mark.parametrize("node", ["", "A", "a b", "a/b", "a" * 53, "a" * 254, "..", "a\n", "system:node:x"])
-def test_names_that_no_certificate_can_carry(node: str) -> None:
+def test_invalid_node_name_is_rejected(node: str) -> None:
     with pytest.raises(RejectedError):
         common_name(node)
 
 
-def test_the_longest_name() -> None:
+def test_longest_node_name_fills_the_common_name() -> None:
     assert len(common_name("a" * 52)) == 64

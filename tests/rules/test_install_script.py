@@ -1,5 +1,7 @@
-"""shipping/install.sh on a small tree, below a folder: what it links, and what it leaves alone. On whole hosts:
-tests/real/test_ship_dist.py, tests/hosts/test_shipped.py."""
+"""shipping/install.sh on a minimal tree with `--root`: what it links, and what it leaves alone.
+
+tests/real/test_ship_dist.py and tests/hosts/test_shipped.py run it on whole hosts.
+"""
 
 import hashlib
 import os
@@ -14,12 +16,12 @@ SHIPPING = Path(__file__).resolve().parents[2] / "shipping"
 TARGET = "/usr/local/lib/beehive/current/beehive"
 NAMES = {"beehive", "kubectl-beehive", "kubectl-nuj", "kubectl_complete-beehive", "kubectl_complete-nuj"}
 AS_ROOT = {"id": "echo 0", "chown": "exit 0"}
-"""What only root may, said and left: the folder below belongs to whoever runs the test."""
+"""Stubs for the commands that need root, since the test's user owns the target directory."""
 
 
 @pytest.fixture
 def tree(tmp_path: Path) -> Path:
-    """The unpacked tarball, as small as it can be."""
+    """Build a minimal unpacked tarball."""
     made = tmp_path / "tree"
     (made / "beehive").mkdir(parents=True)
     (made / "units").mkdir()
@@ -40,7 +42,7 @@ def tree(tmp_path: Path) -> Path:
 
 
 def install(tree: Path) -> subprocess.CompletedProcess[str]:
-    """Below `root` beside it."""
+    """Run install.sh with the sibling directory `root` as its root."""
     environment = {"PATH": f"{tree.parent}/bin:{os.environ['PATH']}", "LANG": "C.UTF-8"}
     command: list[str | Path] = [tree / "install.sh", "--root", tree.parent / "root"]
     return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
@@ -51,7 +53,7 @@ def links(tree: Path) -> dict[str, str]:
     return {path.name: str(path.readlink()) for path in found if path.is_symlink()}
 
 
-def test_every_name_is_a_link_to_the_version_that_is_current(tree: Path) -> None:
+def test_every_command_links_to_the_current_version(tree: Path) -> None:
     done = install(tree)
     assert done.returncode == 0, done.stderr
     assert links(tree) == dict.fromkeys(NAMES, TARGET)
@@ -61,7 +63,7 @@ def test_every_name_is_a_link_to_the_version_that_is_current(tree: Path) -> None
 
 
 @pytest.mark.parametrize("name", sorted(NAMES))
-def test_what_somebody_else_put_there_is_left_alone_and_nothing_is_changed(tree: Path, name: str) -> None:
+def test_foreign_link_aborts_the_install_without_changes(tree: Path, name: str) -> None:
     place = tree.parent / "root/usr/local/bin" / name
     place.parent.mkdir(parents=True)
     place.symlink_to("/opt/theirs")
@@ -71,7 +73,7 @@ def test_what_somebody_else_put_there_is_left_alone_and_nothing_is_changed(tree:
     assert not (tree.parent / "root/usr/local/lib").exists()
 
 
-def test_a_damaged_tree_is_refused(tree: Path) -> None:
+def test_damaged_tree_is_rejected(tree: Path) -> None:
     (tree / "beehive/beehive").write_text("#!/bin/sh\necho evil\n")
     done = install(tree)
     assert (done.returncode, "this tarball is damaged" in done.stderr) == (1, True)

@@ -1,4 +1,4 @@
-"""The one rule of cordons, on every end; and what it does to a node's flag and annotations."""
+"""The Node patches for cordoning and uncordoning, and their effect on `unschedulable` and the annotations."""
 
 from typing import Any
 
@@ -27,7 +27,7 @@ WON = Change(OLD, NEW)
 
 
 def patched(node: Node, operations: Patch) -> Node:
-    """As the API server applies it; a flag that is false is not there."""
+    """Apply a patch as the API server would. A false `unschedulable` is absent from the JSON."""
     plain: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(node))
     changed = apply(plain, msgspec.json.decode(msgspec.json.encode(operations)))
     return msgspec.convert(changed, Node)
@@ -41,7 +41,7 @@ def history(node: Node) -> str:
     return (node.metadata.annotations or {}).get(HISTORY, "")
 
 
-def test_node_is_cordoned_with_the_reason_and_the_former_value() -> None:
+def test_cordon_records_the_job_and_previous_state() -> None:
     node = cordoned(a_node("a"))
     assert node.spec.unschedulable
     held = cordon_of(node)
@@ -51,7 +51,7 @@ def test_node_is_cordoned_with_the_reason_and_the_former_value() -> None:
     assert patch_of(node, OWNER, None) == (), "once"
 
 
-def test_undo_brings_back_what_was_and_tells_the_history_in_one_patch() -> None:
+def test_uncordon_restores_and_adds_history_in_one_patch() -> None:
     before = a_node("a", annotations={"kept": "x"})
     node = cordoned(before)
     after = patched(node, patch_of(node, None, WON))
@@ -66,7 +66,7 @@ def test_failure_leaves_no_history() -> None:
     assert (after.spec.unschedulable, history(after), is_ours(after)) == (False, "", False)
 
 
-def test_administrators_cordon_stays() -> None:
+def test_existing_cordon_is_kept() -> None:
     node = cordoned(a_node("a", cordoned=True))
     assert node.spec.unschedulable
     after = patched(node, patch_of(node, None, None))
@@ -81,7 +81,7 @@ def test_uncordon_during_the_job_is_respected() -> None:
     assert not patched(opened, patch_of(opened, None, None)).spec.unschedulable
 
 
-def test_administrators_uncordon_of_his_own_cordon_is_respected() -> None:
+def test_manual_uncordon_of_an_existing_cordon_is_respected() -> None:
     node = cordoned(a_node("a", cordoned=True))
     opened = msgspec.structs.replace(node, spec=msgspec.structs.replace(node.spec, unschedulable=False))
     assert not patched(opened, patch_of(opened, None, None)).spec.unschedulable
@@ -93,7 +93,7 @@ def test_keep_cordoned_is_respected() -> None:
     assert (after.spec.unschedulable, is_ours(after), history(after)) == (True, False, f"{OLD}->{NEW}")
 
 
-def test_node_without_any_annotation() -> None:
+def test_node_without_annotations_can_be_patched() -> None:
     bare = a_node("a", annotations=None)
     node = cordoned(bare)
     assert stands(node, OWNER)
@@ -101,7 +101,7 @@ def test_node_without_any_annotation() -> None:
     assert history(patched(bare, late_history(bare, WON))) == f"{OLD}->{NEW}"
 
 
-def test_next_attempt_takes_the_cordon_over_with_the_first_former_value() -> None:
+def test_next_attempt_inherits_the_original_state() -> None:
     node = cordoned(a_node("a"))
     again = Owner(job="north", uid="uid-north", attempt=2, from_version=OLD)
     taken = patched(node, patch_of(node, again, None))
@@ -109,14 +109,14 @@ def test_next_attempt_takes_the_cordon_over_with_the_first_former_value() -> Non
     assert not patched(taken, patch_of(taken, None, None)).spec.unschedulable
 
 
-def test_next_job_takes_the_cordon_over_and_the_former_success_is_told() -> None:
+def test_next_job_takes_over_and_records_the_success() -> None:
     node = cordoned(a_node("a"))
     taken = patched(node, patch_of(node, SOUTH, WON))
     assert (stands(taken, SOUTH), history(taken)) == (True, f"{OLD}->{NEW}")
     assert not patched(taken, patch_of(taken, None, None)).spec.unschedulable
 
 
-def test_next_job_finds_a_node_that_was_uncordoned_and_cordons_it_anew() -> None:
+def test_next_job_cordons_an_uncordoned_node_again() -> None:
     node = cordoned(a_node("a", cordoned=True))
     opened = msgspec.structs.replace(node, spec=msgspec.structs.replace(node.spec, unschedulable=False))
     taken = cordoned(opened, SOUTH)
@@ -127,7 +127,7 @@ def test_next_job_finds_a_node_that_was_uncordoned_and_cordons_it_anew() -> None
 @pytest.mark.parametrize(
     "text", ["", "{}", "not json", '{"job":1}', "\ud800", '{"uid":"x","attempt":99999999999999999999}']
 )
-def test_annotation_that_cannot_be_read_is_taken_off_and_the_flag_left(text: str) -> None:
+def test_invalid_annotation_is_removed_and_the_flag_kept(text: str) -> None:
     node = a_node("a", cordoned=True, annotations={CORDON: text})
     assert cordon_of(node) is None
     assert is_ours(node)
@@ -139,7 +139,7 @@ def test_deleted_node_has_nothing_to_cordon() -> None:
     assert stands(None, OWNER)
 
 
-def test_history_keeps_ten() -> None:
+def test_history_keeps_ten_items() -> None:
     node = a_node("a", annotations={HISTORY: ";".join(f"v{n}->v{n + 1}" for n in range(12))})
     found = history(patched(node, late_history(node, WON))).split(";")
     assert (len(found), found[-1], found[0]) == (10, f"{OLD}->{NEW}", "v3->v4")
@@ -149,7 +149,7 @@ owners = st.sampled_from([None, OWNER, SOUTH, Owner("north", "uid-north", 2, OLD
 
 
 @given(was=st.booleans(), steps=st.lists(owners, max_size=6))
-def test_flag_ends_as_it_began_after_any_owners(was: bool, steps: list[Owner | None]) -> None:
+def test_unschedulable_is_restored_after_any_owners(was: bool, steps: list[Owner | None]) -> None:
     node = a_node("a", cordoned=was)
     for owner in steps:
         node = patched(node, patch_of(node, owner, None))
@@ -160,7 +160,7 @@ def test_flag_ends_as_it_began_after_any_owners(was: bool, steps: list[Owner | N
     assert (node.spec.unschedulable, is_ours(node)) == (was, False)
 
 
-def test_late_success_from_another_version_is_a_line_of_its_own() -> None:
+def test_late_success_from_another_version_adds_a_line() -> None:
     node = a_node("a", annotations={HISTORY: f"v1.21.0->{NEW}"})
     node = patched(node, late_history(node, WON))
     assert (history(node), late_history(node, WON)) == (f"v1.21.0->{NEW};{OLD}->{NEW}", ())

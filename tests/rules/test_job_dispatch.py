@@ -1,4 +1,4 @@
-"""A real EdgeCore names neither uid nor attempt: its word counts if it is later than the dispatch (product.md 4)."""
+"""An upstream EdgeCore sends no UID or attempt, so its report counts only if it is later than the dispatch."""
 
 import pytest
 
@@ -24,18 +24,18 @@ def counts(job: NodeUpgradeJob, stamped: float) -> bool:
 
 
 @pytest.mark.parametrize("state", STATES)
-def test_a_word_from_before_the_dispatch_is_of_another_job_of_this_name(state: str) -> None:
+def test_report_from_before_the_dispatch_is_ignored(state: str) -> None:
     assert not counts(STATES[state], -1)
 
 
 @pytest.mark.parametrize("state", STATES)
-def test_a_word_from_after_it_counts_however_late_it_is_heard(state: str) -> None:
+def test_report_from_after_the_dispatch_counts_however_late(state: str) -> None:
     assert counts(STATES[state], 100)
 
 
-def test_a_word_from_before_its_own_check_is_of_a_former_attempt() -> None:
+def test_report_from_before_the_check_is_ignored() -> None:
     assert not counts(entry_changed(CHECKED, "a", action_flow=(result("Check", at=START + 150),)), 100)
 
 
-def test_a_clock_that_was_ahead_at_the_check_costs_no_later_word() -> None:
+def test_check_timestamp_in_the_future_loses_no_report() -> None:
     assert counts(entry_changed(CHECKED, "a", action_flow=(result("Check", at=START + 3600),)), 210)

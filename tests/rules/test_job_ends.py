@@ -1,4 +1,4 @@
-"""How nodes and jobs end: deadlines, abort, retry, suspend, late words, conditions."""
+"""How nodes and jobs end: deadlines, abort, retry, suspend, late reports and conditions."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def truth(status: JobStatus, type_: str) -> str:
 
 
 def head(status: JobStatus) -> tuple[object, ...]:
-    """How it ended and since when, without the words about the spec."""
+    """Return a job's result and its timestamps, without the fields that reflect the spec."""
     conditions = [one for one in status.conditions or () if one.type != "Suspended"]
     truths = [(one.type, one.status, one.reason, one.last_transition_time) for one in conditions]
     return status.phase, status.reason, status.completion_time, status.done, truths
@@ -51,25 +51,25 @@ def test_silent_node_ends_at_its_deadline_and_frees_its_slot() -> None:
     assert (after.status.node_status or ())[0].reason == "no word for 60 s"
 
 
-def test_zero_is_read_as_300_seconds() -> None:
+def test_zero_timeout_means_300_seconds() -> None:
     assert planned(begun(a_job("a", timeout_seconds=0), AB), nodes=AB).look_again == START + 300
 
 
-def test_progress_gives_new_time() -> None:
+def test_progress_extends_the_deadline() -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
     heard = settled(job, nodes=AB, said={"a": a_report(2)}, at=50)
     assert settled(heard, nodes=AB, at=109) == heard
     assert phases(settled(heard, nodes=AB, at=110).status) == {"a": "Unknown/TimedOut"}
 
 
-def test_repeated_report_gives_no_time() -> None:
+def test_repeated_report_does_not_extend_the_deadline() -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
     heard = settled(job, nodes=AB, said={"a": a_report(2)}, at=10)
     assert settled(heard, nodes=AB, said={"a": a_report(2)}, at=60) == heard
 
 
 @pytest.mark.parametrize(("limit", "deadline"), [(1800.0, 1860), (0.0, 3660)])
-def test_owner_has_the_hosts_own_time(limit: float, deadline: int) -> None:
+def test_confirmation_wait_extends_the_deadline(limit: float, deadline: int) -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
     asked = a_report(2, code="WaitingConfirmation", wait_seconds=limit)
     waits = settled(job, nodes=AB, said={"a": asked})
@@ -83,7 +83,7 @@ def test_owner_has_the_hosts_own_time(limit: float, deadline: int) -> None:
     ("policy", "expected"),
     [("Skip", "Skipped/NotConnected"), ("Fail", "Failure/NotConnected"), ("Wait", "Pending")],
 )
-def test_node_that_was_never_reached_is_judged_by_on_offline(policy: str, expected: str) -> None:
+def test_unreached_node_follows_on_offline(policy: str, expected: str) -> None:
     job = begun(a_job("a", on_offline=policy, timeout_seconds=60), AB)
     gone = fleet(lost={"a": START - 3000})
     assert phases(settled(job, nodes=AB, online=gone, at=60).status) == {"a": expected}
@@ -95,7 +95,7 @@ def test_node_that_reported_once_and_vanished_is_unknown() -> None:
     assert phases(settled(heard, nodes=AB, online=fleet(), at=60).status) == {"a": "Unknown/TimedOut"}
 
 
-def test_what_became_due_without_a_leader_is_judged_when_the_nodes_could_speak() -> None:
+def test_overdue_nodes_get_time_to_report_to_a_new_leader() -> None:
     job = begun(a_job("a", "b", timeout_seconds=60, failure_tolerate="0"), AB)
     away = 3600.0
     assert settled(job, nodes=AB, online=fleet(open_since=0.0), at=away) == job
@@ -108,7 +108,7 @@ def test_what_became_due_without_a_leader_is_judged_when_the_nodes_could_speak()
     assert phases(silent.status) == {"a": "Skipped/NotConnected", "b": "Skipped/NotConnected"}
 
 
-def test_cordon_that_is_refused_until_the_deadline_is_its_failure() -> None:
+def test_cordon_rejected_until_the_deadline_fails_the_node() -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
     refused = {"a": "admission webhook denied the request"}
     assert settled(job, nodes=AB, cordons=refused, at=59) == job
@@ -117,7 +117,7 @@ def test_cordon_that_is_refused_until_the_deadline_is_its_failure() -> None:
     assert "admission webhook denied" in (after.status.node_status or ())[0].reason
 
 
-def test_edgecore_whose_node_shows_the_version_is_believed() -> None:
+def test_silent_edgecore_at_the_target_version_succeeds() -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
     legacy = fleet()
     legacy = type(legacy)(online={"a": True}, open_since=legacy.open_since)
@@ -127,7 +127,7 @@ def test_edgecore_whose_node_shows_the_version_is_believed() -> None:
     assert phases(settled(job, nodes=AB, online=legacy, at=60).status) == {"a": "Unknown/TimedOut"}
 
 
-def test_time_that_is_no_time_ends_rather_than_hangs() -> None:
+def test_invalid_since_times_out() -> None:
     job = entry_changed(begun(a_job("a"), AB), "a", since="yesterday")
     assert phases(settled(job, nodes=AB).status) == {"a": "Unknown/TimedOut"}
 
@@ -135,7 +135,7 @@ def test_time_that_is_no_time_ends_rather_than_hangs() -> None:
 # ---- the end -----------------------------------------------------------------------------------------------------
 
 
-def test_three_kinds_of_outcome_complete_a_job() -> None:
+def test_job_completes_with_mixed_outcomes() -> None:
     job = begun(a_job("a", "b", "c", concurrency=3, failure_tolerate="0.4"), ABC, online=fleet("a", "b"))
     end = settled(job, nodes=ABC, said={"a": success(), "b": rolled_back()}, at=30)
     assert phases(end.status) == {"a": "Successful", "b": "Failure/RolledBack", "c": "Skipped/NotConnected"}
@@ -165,8 +165,8 @@ def test_transition_times_move_only_when_a_condition_flips() -> None:
     assert moments["Failed"] == rfc3339(START)
 
 
-def test_each_condition_says_which_spec_it_was_judged_on() -> None:
-    """`kubectl wait` believes no condition of an older generation than the object's."""
+def test_conditions_carry_the_observed_generation() -> None:
+    """`kubectl wait` ignores a condition whose generation is older than the object's."""
     job = begun(a_job("a", "b"), AB)
     held = settled(with_spec(job, suspend=True), nodes=AB)
     on = settled(with_spec(held, suspend=False), nodes=AB)
@@ -179,7 +179,7 @@ def test_each_condition_says_which_spec_it_was_judged_on() -> None:
 
 
 @pytest.mark.parametrize("edit", [{"suspend": True}, {"abort": True}, {"retry": 1}, {"retry": 1, "abort": True}])
-def test_spec_that_is_touched_after_the_end_is_observed_and_changes_nothing(edit: dict[str, object]) -> None:
+def test_edit_after_the_end_only_updates_the_generation(edit: dict[str, object]) -> None:
     end = settled(begun(a_job("a"), AB), nodes=AB, said={"a": success()})
     after = settled(with_spec(end, **edit), nodes=AB, at=100)
     assert after.status.observed_generation == 2
@@ -188,23 +188,23 @@ def test_spec_that_is_touched_after_the_end_is_observed_and_changes_nothing(edit
     assert after.status.node_status == end.status.node_status
 
 
-def test_late_word_and_an_edit_after_the_end_are_written_together() -> None:
+def test_late_report_and_edit_share_a_write() -> None:
     end = settled(begun(a_job("a", timeout_seconds=60, failure_tolerate="1"), AB), nodes=AB, at=61)
     found = planned(with_spec(end, suspend=True), nodes=AB, reports={"uid-north": {"a": (success(),)}}, at=100)
     late = found.statuses["uid-north"]
     assert (phases(late), late.observed_generation) == ({"a": "Successful"}, 2)
 
 
-def test_job_that_another_controller_ended_is_left_alone() -> None:
-    """It counts no generations, and where KubeEdge's own definition is installed no count of ours would stay."""
+def test_job_ended_by_another_controller_is_left_alone() -> None:
+    """KubeEdge writes no observedGeneration, and its CRD would drop one that Beehive wrote."""
     end = with_status(a_job("a"), JobStatus(phase="Completed", node_status=(an_entry(phase="Successful"),)))
     assert planned(end, nodes=AB).statuses == {}
 
 
-# ---- late words --------------------------------------------------------------------------------------------------
+# ---- late reports ---------------------------------------------------------------------------------------------------
 
 
-def test_late_word_changes_entry_and_counters_and_nothing_else() -> None:
+def test_late_report_changes_only_entry_and_counters() -> None:
     job = begun(a_job("a", "b", timeout_seconds=60, failure_tolerate="0", concurrency=2), AB)
     end = settled(job, nodes=AB, at=61)
     assert (end.status.phase, end.status.reason) == ("Failure", "BudgetExceeded")
@@ -215,7 +215,7 @@ def test_late_word_changes_entry_and_counters_and_nothing_else() -> None:
     assert all(getattr(late.status, field) == getattr(end.status, field) for field in same)
 
 
-def test_late_word_does_not_reopen_a_budget_that_was_spent() -> None:
+def test_late_report_does_not_restore_an_exceeded_budget() -> None:
     job = begun(a_job("a", "b", "c", timeout_seconds=60, failure_tolerate="0", concurrency=2), ABC)
     spent = settled(job, nodes=ABC, said={"b": a_report(2)}, at=60)
     assert phases(spent.status) == {"a": "Unknown/TimedOut", "b": "InProgress", "c": "Skipped/BudgetExceeded"}
@@ -229,7 +229,7 @@ def test_late_word_does_not_reopen_a_budget_that_was_spent() -> None:
 # ---- abort -------------------------------------------------------------------------------------------------------
 
 
-def test_abort_skips_what_waits_and_lets_the_rest_finish() -> None:
+def test_abort_skips_pending_nodes_and_lets_others_finish() -> None:
     job = begun(a_job("a", "b", "c", concurrency=2), ABC)
     aborted = settled(with_spec(job, abort=True), nodes=ABC)
     assert phases(aborted.status) == {"a": "InProgress", "b": "InProgress", "c": "Skipped/Aborted"}
@@ -242,7 +242,7 @@ def test_abort_skips_what_waits_and_lets_the_rest_finish() -> None:
     assert truth(end.status, "Failed") == "True/Aborted"
 
 
-def test_abort_while_a_node_waits_for_its_owner_ends_at_the_latest_at_its_deadline() -> None:
+def test_abort_during_confirmation_ends_by_the_deadline() -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
     waits = settled(job, nodes=AB, said={"a": a_report(2, code="WaitingConfirmation", wait_seconds=600)})
     aborted = settled(with_spec(waits, abort=True), nodes=AB, at=10)
@@ -266,7 +266,7 @@ def test_abort_of_a_new_job_ends_it_without_a_start() -> None:
 # ---- suspend -----------------------------------------------------------------------------------------------------
 
 
-def test_suspended_job_starts_nobody_and_goes_on_when_resumed() -> None:
+def test_suspended_job_starts_no_node_until_resumed() -> None:
     job = begun(a_job("a", "b"), AB)
     held = settled(with_spec(job, suspend=True), nodes=AB)
     assert truth(held.status, "Suspended") == "True/Suspended"
@@ -281,7 +281,7 @@ def test_suspended_job_starts_nobody_and_goes_on_when_resumed() -> None:
     assert on.status.observed_generation == on.metadata.generation
 
 
-def test_running_job_has_no_condition_suspended() -> None:
+def test_running_job_has_no_suspended_condition() -> None:
     assert truth(begun(a_job("a"), AB).status, "Suspended") == "-"
 
 
@@ -289,7 +289,7 @@ def test_running_job_has_no_condition_suspended() -> None:
 
 
 def ended(tolerate: str = "0.4") -> NodeUpgradeJob:
-    """One of each: upgraded, rolled back, silent, away, cut off."""
+    """Build an ended job with one node each that is upgraded, rolled back, timed out, offline and rejected."""
     five = nodes("a", "b", "c", "d", "e")
     job = begun(
         a_job(*five, concurrency=4, failure_tolerate=tolerate, timeout_seconds=60),
@@ -300,7 +300,7 @@ def ended(tolerate: str = "0.4") -> NodeUpgradeJob:
     return settled(job, nodes=five, online=fleet("a", "b", "c", "e"), said=said, at=60)
 
 
-def test_retry_opens_what_failed_was_silent_or_away() -> None:
+def test_retry_reopens_failed_silent_and_offline_nodes() -> None:
     end = ended()
     assert phases(end.status) == {
         "a": "Successful",
@@ -330,24 +330,24 @@ def test_retry_opens_what_failed_was_silent_or_away() -> None:
     assert again.status.observed_retry == 1
 
 
-def test_job_that_is_opened_again_says_at_once_what_it_waits_for() -> None:
+def test_reopened_job_sets_waiting_at_once() -> None:
     opened = planned(with_spec(ended(), retry=1), nodes=nodes(*"abcde"), at=100).statuses["uid-north"]
     assert (opened.phase, opened.done, opened.waiting) == ("InProgress", "2/5", "3 nodes to start")
 
 
-def test_late_word_of_the_former_attempt_changes_nothing() -> None:
+def test_late_report_of_the_previous_attempt_is_ignored() -> None:
     again = settled(with_spec(ended(), retry=1), nodes=nodes(*"abcde"), at=100)
     assert settled(again, nodes=nodes(*"abcde"), said={"c": success(9, attempt=1)}, at=100) == again
 
 
-def test_token_is_acted_on_once() -> None:
+def test_retry_is_applied_once() -> None:
     again = settled(with_spec(ended(), retry=1), nodes=nodes(*"abcde"), at=100)
     said = {name: rolled_back(attempt=2) for name in "bc"}
     after = settled(again, nodes=nodes(*"abcde"), said=said, at=110)
     assert phases(after.status)["b"] == "Failure/RolledBack"
 
 
-def test_budget_counts_afresh_after_a_retry() -> None:
+def test_retry_resets_the_failure_budget() -> None:
     job = begun(a_job("a", "b", "c", failure_tolerate="0"), ABC)
     end = settled(job, nodes=ABC, said={"a": rolled_back()})
     assert end.status.reason == "BudgetExceeded"
@@ -355,7 +355,7 @@ def test_budget_counts_afresh_after_a_retry() -> None:
     assert phases(again.status) == {"a": "InProgress", "b": "Pending", "c": "Pending"}
 
 
-def test_retry_in_mid_job_leaves_what_is_in_flight_and_does_not_run_it_again() -> None:
+def test_retry_during_a_job_leaves_running_nodes_alone() -> None:
     job = begun(a_job("a", "b", "c", concurrency=2, failure_tolerate="1"), ABC)
     half = settled(job, nodes=ABC, said={"a": rolled_back()})
     again = settled(with_spec(half, retry=1), nodes=ABC)
@@ -380,14 +380,14 @@ def test_aborted_job_is_not_retried() -> None:
     assert (head(after.status), after.status.node_status) == (head(end.status), end.status.node_status)
 
 
-def test_retry_of_a_job_that_went_well_opens_nothing() -> None:
+def test_retry_of_a_successful_job_reopens_nothing() -> None:
     end = settled(begun(a_job("a"), AB), nodes=AB, said={"a": success()})
     after = settled(with_spec(end, retry=1), nodes=AB)
     assert (after.status.phase, after.status.observed_retry) == ("Completed", 1)
     assert after.status.completion_time == end.status.completion_time
 
 
-# ---- what stays out ----------------------------------------------------------------------------------------------
+# ---- deleted jobs and reported versions -----------------------------------------------------------------------------
 
 
 def test_deleted_job_is_not_planned() -> None:
@@ -399,7 +399,7 @@ def test_deleted_job_is_not_planned() -> None:
     assert (found.statuses, found.start) == ({}, ())
 
 
-def test_versions_are_kept_as_the_node_said() -> None:
+def test_reported_versions_are_stored() -> None:
     end = settled(begun(a_job("a"), AB), nodes=AB, said={"a": success()})
     entry = (end.status.node_status or ())[0]
     assert (entry.historic_version, entry.current_version) == (OLD, NEW)

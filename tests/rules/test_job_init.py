@@ -1,4 +1,4 @@
-"""Init: which nodes, and what can be said of each before anything begins."""
+"""A job's Init phase: validation, node selection, and the eligibility of each node."""
 
 from typing import Any
 
@@ -38,7 +38,7 @@ WORLD = {
         ("down", "Pending"),
     ],
 )
-def test_verdict(node: str, verdict: str) -> None:
+def test_node_eligibility(node: str, verdict: str) -> None:
     status = planned(a_job(node), nodes=WORLD).statuses["uid-north"]
     assert status.phase == "Init"
     assert phases(status) == {node: verdict}
@@ -54,7 +54,7 @@ def test_version_without_v_is_the_same_version() -> None:
     assert phases(status) == {"new": "Skipped/AlreadyAtVersion"}
 
 
-def test_init_is_a_write_of_its_own_with_every_verdict() -> None:
+def test_init_is_a_separate_write_with_all_nodes_checked() -> None:
     found = planned(a_job("old", "ghost", "old", "new", "ghost", concurrency=9), nodes=WORLD)
     status = found.statuses["uid-north"]
     assert (status.phase, found.start) == ("Init", ())
@@ -66,14 +66,14 @@ def test_init_is_a_write_of_its_own_with_every_verdict() -> None:
     assert (accepted.status, accepted.reason, accepted.observed_generation) == ("True", "Valid", 1)
 
 
-def test_every_entry_has_what_is_always_there() -> None:
+def test_every_entry_has_its_mandatory_fields() -> None:
     status = planned(a_job("old", "ghost", "new", "newer", "server"), nodes=WORLD).statuses["uid-north"]
     for entry in status.node_status or ():
         assert (entry.attempt, entry.revision, entry.since) == (1, 0, rfc3339(START))
         assert entry.phase == "Pending" or (entry.reason_code and entry.reason)
 
 
-def test_job_that_selects_nothing_completes_and_says_so() -> None:
+def test_job_that_selects_nothing_completes() -> None:
     job = settled(a_job(label_selector=LabelSelector(match_labels={"no": "where"})), nodes=WORLD)
     assert (job.status.phase, job.status.reason, job.status.done) == ("Completed", "NothingSelected", "0/0")
 
@@ -94,7 +94,7 @@ def test_job_that_selects_nothing_completes_and_says_so() -> None:
         ({"timeout_seconds": -1}, "timeoutSeconds"),
     ],
 )
-def test_invalid_job_fails_at_once_and_says_why(spec: dict[str, Any], part: str) -> None:
+def test_invalid_job_fails_at_once_with_a_reason(spec: dict[str, Any], part: str) -> None:
     job = settled(a_job("old", **spec), nodes=WORLD)
     assert (job.status.phase, job.status.reason) == ("Failure", "Invalid")
     assert not job.status.node_status
@@ -107,14 +107,14 @@ def test_invalid_job_fails_at_once_and_says_why(spec: dict[str, Any], part: str)
     assert failed.status == "True", "kubectl wait --for=condition=Failed ends"
 
 
-def test_pins_beside_a_registry_are_what_counts() -> None:
+def test_explicit_digests_override_the_registry() -> None:
     pins = ImageDigests(amd64=f"sha256:{'a' * 64}", registry_api=REGISTRY)
     job = settled(a_job("old", image_digest_gatter=pins), nodes=WORLD)
     assert (job.status.phase, job.status.digests) == ("InProgress", None)
     assert start_task(job, (job.status.node_status or ())[0], START).spec.digests == {"amd64": f"sha256:{'a' * 64}"}
 
 
-def test_job_whose_digests_a_registry_must_tell_waits_for_them() -> None:
+def test_job_waits_for_its_digest_lookup() -> None:
     job = a_job("old", image_digest_gatter=ImageDigests(registry_api=REGISTRY))
     assert registry_to_ask(job) == REGISTRY
     assert planned(job, nodes=WORLD).statuses == {}, "a pin must not become no pin"
@@ -129,7 +129,7 @@ def test_job_whose_digests_a_registry_must_tell_waits_for_them() -> None:
     assert again.status.digests == found, "what was found at the start holds for every node"
 
 
-def test_job_whose_digests_cannot_be_had_fails_and_says_why() -> None:
+def test_failed_digest_lookup_fails_the_job() -> None:
     job = a_job("old", image_digest_gatter=ImageDigests(registry_api=REGISTRY))
     job = settled(job, nodes=WORLD, digests={"uid-north": "registry r.io has no a/b:v1.0.0"})
     assert (job.status.phase, job.status.reason, job.status.node_status) == ("Failure", "Invalid", None)
@@ -147,7 +147,7 @@ def test_job_whose_digests_cannot_be_had_fails_and_says_why() -> None:
         a_job("old", image_digest_gatter=ImageDigests(registry_api=RegistryAPI(host="http://r.io", token="t"))),
     ],
 )
-def test_no_registry_is_asked_for_a_job_that_is_unsound_or_wants_none(job: NodeUpgradeJob) -> None:
+def test_no_lookup_for_an_invalid_or_unpinned_job(job: NodeUpgradeJob) -> None:
     assert registry_to_ask(job) is None
 
 
@@ -155,14 +155,14 @@ def test_job_without_nodes_is_invalid() -> None:
     assert settled(a_job(), nodes=WORLD).status.reason == "Invalid"
 
 
-def test_invalid_job_cannot_be_retried_into_life() -> None:
+def test_retry_does_not_start_an_invalid_job() -> None:
     job = settled(a_job("old", version="latest"), nodes=WORLD)
     again = settled(with_spec(job, retry=1), nodes=WORLD)
     assert (again.status.phase, again.status.reason, again.status.observed_retry) == ("Failure", "Invalid", 1)
     assert again.status.node_status is None
 
 
-def test_selection_whose_status_cannot_fit_is_refused() -> None:
+def test_selection_too_large_for_a_status_is_rejected() -> None:
     fleet = nodes(*(f"{'x' * 230}-{number:05}" for number in range(4000)))
     job = settled(a_job(label_selector=LabelSelector()), nodes=fleet)
     accepted = condition(job.status.conditions or (), "Accepted")
@@ -170,7 +170,7 @@ def test_selection_whose_status_cannot_fit_is_refused() -> None:
     assert "make several jobs" in accepted.message
 
 
-def test_selector_is_evaluated_once_and_in_order_of_names() -> None:
+def test_selector_is_evaluated_once_and_sorted_by_name() -> None:
     some = {name: a_node(name, labels={"region": "north"}) for name in ("c", "a", "b")}
     job = a_job(label_selector=LabelSelector(match_labels={"region": "north"}))
     job = written(job, planned(job, nodes=some))
@@ -195,17 +195,17 @@ REQUIREMENTS = [
 
 
 @pytest.mark.parametrize(("operator", "values", "labels", "holds"), REQUIREMENTS)
-def test_selector(operator: str, values: tuple[str, ...] | None, labels: dict[str, str], holds: bool) -> None:
+def test_selector_operators(operator: str, values: tuple[str, ...] | None, labels: dict[str, str], holds: bool) -> None:
     one = SelectorRequirement(key="k", operator=operator, values=values)
     assert matches(LabelSelector(match_expressions=(one,)), labels) is holds
     assert matches(LabelSelector(match_labels={"other": "x"}, match_expressions=(one,)), labels) is False
 
 
-def test_empty_selector_means_every_node() -> None:
+def test_empty_selector_matches_every_node() -> None:
     assert matches(LabelSelector(), {})
 
 
-def test_verdict_is_made_again_just_before_the_mark() -> None:
+def test_eligibility_is_checked_again_before_assignment() -> None:
     job = written(a_job("a", "b", "c", "d", concurrency=4, failure_tolerate="1"), planned(
         a_job("a", "b", "c", "d", concurrency=4, failure_tolerate="1"), nodes=nodes("a", "b", "c", "d")))  # fmt: skip
     later = {"a": a_node("a", NEW), "b": a_node("b", edge=False), "d": a_node("d", OLD)}

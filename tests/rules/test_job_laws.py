@@ -1,9 +1,9 @@
-"""The laws of the plan, against orders that nobody thought of (architecture.md 6).
+"""The planner's invariants under random sequences of events.
 
-Two jobs want the same nodes. Reports of any attempt come in any order and more than once, sessions come and go, Node
-objects change and vanish, operators suspend, abort, retry and delete, the clock jumps, writes get lost or stand
-unanswered, and the planner restarts with nothing but the statuses. What it knows of its writes is kept by the planner's
-own desks, so that nobody here knows more than it does. After every single write all laws hold.
+Two jobs compete for the same nodes. Reports of any attempt arrive in any order and repeatedly, sessions come and go,
+Nodes change and disappear, operators suspend, abort, retry and delete, the clock jumps, writes are lost or get no
+response, and the controller restarts with only the statuses. The real JobState tracks the writes, so the test knows no
+more about them than the controller does. All invariants must hold after every write.
 """
 
 import re
@@ -28,7 +28,7 @@ from tests.fakes.jobs import NEW, OLD, START, a_job, a_node, a_report, rolled_ba
 
 NAMES = ("a", "b", "c", "d")
 MEMBER = "d"
-"""The one that is an etcd member too."""
+"""The node that is also an etcd member."""
 OPEN = (PENDING, IN_PROGRESS)
 ENDED = (COMPLETED, FAILURE)
 UIDS = ("uid-north", "uid-south")
@@ -52,7 +52,7 @@ def in_flight(status: JobStatus) -> set[str]:
 
 
 def obeys(job: NodeUpgradeJob, after: JobStatus) -> None:
-    """Laws of one write."""
+    """Check the invariants of one status write."""
     before, old, new = job.status, job.status.node_status or (), after.node_status or ()
     retried = after.observed_retry > before.observed_retry
     flying = [entry.node_name for entry in new if entry.phase == IN_PROGRESS]
@@ -95,7 +95,7 @@ def obeys(job: NodeUpgradeJob, after: JobStatus) -> None:
 
 
 def each_mark_is_within_the_budget(job: NodeUpgradeJob, after: JobStatus) -> None:
-    """Also the failures of the same write count, but for verdicts on nodes whose turn comes later."""
+    """Check each assignment against the budget, counting this write's failures except checks of later nodes."""
     entries, marked = after.node_status or (), in_flight(after) - in_flight(job.status)
     verdicts = ("NotFound", "NotAnEdgeNode", "NotReady", "NotConnected")
     for index, entry in enumerate(entries):
@@ -105,7 +105,7 @@ def each_mark_is_within_the_budget(job: NodeUpgradeJob, after: JobStatus) -> Non
 
 
 def tells_what_it_waits_for(status: JobStatus) -> None:
-    """`waiting` names the first nodes in flight, no node that is closed, and is never empty in vain."""
+    """Check that an open job's `waiting` is not empty, names its first running nodes and names no finished node."""
     entries, text = status.node_status or (), status.waiting
     if status.phase in ("Init", *ENDED):
         assert text == ""
@@ -146,13 +146,13 @@ class Laws(RuleBasedStateMachine):
 
     @property
     def jobs(self) -> dict[str, NodeUpgradeJob]:
-        """As the watch showed them last."""
+        """The jobs as the watch last delivered them."""
         return {uid: desk.job for uid, desk in self.desks.items()}
 
     def _edit(self, uid: str, **changes: Any) -> None:
         self.desks[uid].adopt(with_spec(self.desks[uid].job, **changes))
 
-    # ---- the world ---------------------------------------------------------------------------------------------
+    # ---- the environment --------------------------------------------------------------------------------------------
 
     @rule(seconds=st.sampled_from([1.0, 31.0, 61.0, 91.0, 4000.0, -600.0]))
     def time_passes(self, seconds: float) -> None:
@@ -204,7 +204,7 @@ class Laws(RuleBasedStateMachine):
 
     @rule(uid=st.sampled_from(UIDS), well=st.booleans())
     def a_node_in_flight_ends(self, uid: str, well: bool) -> None:
-        """What happens most in life, and too seldom by chance."""
+        """Finish one running node. This is the commonest event in practice, but too rare by chance."""
         self.comes_to_rest()
         for entry in list(self.desks[uid].in_flight())[:1]:
             self.node_speaks(uid, entry.node_name, 0, 6, "success" if well else "rolled back")
@@ -230,14 +230,14 @@ class Laws(RuleBasedStateMachine):
 
     @rule(uid=st.sampled_from(UIDS), sure=st.integers(0, 2))
     def deletes(self, uid: str, sure: int) -> None:
-        """It stays while its finalizer is there; it is planned no more."""
+        """Mark the job as deleted. It remains while it has its finalizer, but is no longer planned."""
         if sure == 0:
             meta = msgspec.structs.replace(self.jobs[uid].metadata, deletion_timestamp=rfc3339(self.now))
             self.desks[uid].adopt(msgspec.structs.replace(self.jobs[uid], metadata=meta))
 
     @rule(uid=st.sampled_from(UIDS))
     def goes_and_is_made_again(self, uid: str) -> None:
-        """Another job: what was said of the old one is not for it (here it has the same uid, for short)."""
+        """Recreate a deleted job and drop the old one's reports. For simplicity it keeps the same UID."""
         if self.jobs[uid].metadata.deletion_timestamp:
             meta = msgspec.structs.replace(
                 self.jobs[uid].metadata, deletion_timestamp=None, creation_timestamp=rfc3339(self.now)
@@ -250,7 +250,7 @@ class Laws(RuleBasedStateMachine):
 
     @rule()
     def restarts(self) -> None:
-        """Nothing is left but what is written. What was said and not written is said again, or not."""
+        """Restart the controller, which loses everything but the stored statuses, including unwritten reports."""
         self.words = {}
         self.desks = {uid: JobState(job, CONFIG, 0.0) for uid, job in self.jobs.items()}
         self.open_since = self.now
@@ -260,7 +260,7 @@ class Laws(RuleBasedStateMachine):
 
     @rule(fates=st.lists(st.sampled_from(["stands", "answer lost", "unanswered", "refused"]), min_size=1, max_size=6))
     def looks(self, fates: list[str]) -> None:
-        """As often as that, and what becomes of the writes of each look."""
+        """Reconcile once for each item of `fates`, which says what happens to that reconcile's writes."""
         for fate in fates:
             found = self._plan()
             for uid, status in found.statuses.items():
@@ -270,7 +270,7 @@ class Laws(RuleBasedStateMachine):
 
     @rule(uid=st.sampled_from(UIDS), which=st.integers(0, 3))
     def watch_shows_a_write_that_was_not_answered(self, uid: str, which: int) -> None:
-        """At most one of them can stand (resourceVersion)."""
+        """Deliver one of the unanswered writes by the watch. The resourceVersion lets at most one be stored."""
         desk = self.desks[uid]
         if desk.unanswered:
             desk.adopt(with_status(desk.job, desk.unanswered[which % len(desk.unanswered)]))
@@ -284,7 +284,7 @@ class Laws(RuleBasedStateMachine):
 
     @rule()
     def comes_to_rest(self) -> None:
-        """Without news the plan has a fixpoint, is there within a few writes, and what is marked is started."""
+        """Check that the plan reaches a fixed point within a few writes, and that all assigned nodes are started."""
         for _ in range(8):
             found = self._plan()
             if not found.statuses:
@@ -308,7 +308,7 @@ class Laws(RuleBasedStateMachine):
         assert marked == {(one.uid, one.node, one.attempt) for one in found.start}
 
     def _write(self, uid: str, status: JobStatus, fate: str) -> None:
-        """A write of the planner, as its shell carries it out."""
+        """Perform a planned write with this outcome, as the controller's I/O layer would."""
         desk = self.desks[uid]
         obeys(desk.job, status)
         desk.begin_write(status)

@@ -1,4 +1,4 @@
-"""Who is started next: slots, the budget, nodes that are away, jobs that want the same node."""
+"""Scheduling: concurrency slots, the failure budget, offline nodes, and jobs that compete for a node."""
 
 from typing import Any
 
@@ -27,13 +27,13 @@ from tests.rules.planning import begun, entry_changed, planned, settled, written
 FIVE = ("a", "b", "c", "d", "e")
 
 
-def test_marks_are_as_many_as_there_are_slots_and_in_order() -> None:
+def test_nodes_are_assigned_in_order_up_to_concurrency() -> None:
     job = begun(a_job(*FIVE, concurrency=2), nodes(*FIVE))
     assert list(phases(job.status).values()) == ["InProgress", "InProgress", "Pending", "Pending", "Pending"]
     assert job.status.waiting == "a (started), b (started)"
 
 
-def test_only_written_marks_are_started() -> None:
+def test_only_stored_assignments_are_started() -> None:
     job = a_job(*FIVE, concurrency=2)
     job = written(job, planned(job, nodes=nodes(*FIVE)))
     found = planned(job, nodes=nodes(*FIVE))
@@ -43,13 +43,13 @@ def test_only_written_marks_are_started() -> None:
     assert not after.statuses
 
 
-def test_mark_remembers_the_version_before() -> None:
+def test_assignment_records_the_previous_version() -> None:
     job = begun(a_job("a"), {"a": a_node("a", "v1.30.7-kubeedge-v1.22.0")})
     entry = (job.status.node_status or ())[0]
     assert (entry.historic_version, entry.since) == ("v1.22.0", rfc3339(START))
 
 
-def test_a_word_frees_the_slot_for_the_next() -> None:
+def test_final_report_frees_the_slot() -> None:
     job = begun(a_job(*FIVE, concurrency=2), nodes(*FIVE))
     after = settled(job, nodes=nodes(*FIVE), said={"b": success()})
     assert list(phases(after.status).values()) == ["InProgress", "Successful", "InProgress", "Pending", "Pending"]
@@ -58,7 +58,7 @@ def test_a_word_frees_the_slot_for_the_next() -> None:
 # ---- the budget --------------------------------------------------------------------------------------------------
 
 
-def test_budget_stops_marks_the_moment_it_is_exceeded() -> None:
+def test_exceeded_budget_stops_assignments_at_once() -> None:
     job = begun(a_job(*FIVE, concurrency=2, failure_tolerate="0.2"), nodes(*FIVE))
     one = settled(job, nodes=nodes(*FIVE), said={"a": rolled_back()})
     assert phases(one.status)["c"] == "InProgress", "one of five is tolerated"
@@ -87,7 +87,7 @@ def test_budget_is_exact(tolerate: str, failed: int, stops: bool) -> None:
     assert any(entry.reason_code == "BudgetExceeded" for entry in after.status.node_status or ()) is stops
 
 
-def test_verdict_before_a_mark_counts_before_the_next_mark() -> None:
+def test_failed_check_counts_before_the_next_assignment() -> None:
     job = a_job(*FIVE, concurrency=5, failure_tolerate="0.2")
     job = written(job, planned(job, nodes=nodes(*FIVE)))
     after = written(job, planned(job, nodes=nodes("a", "d", "e")))
@@ -110,7 +110,7 @@ def test_unknown_counts_as_failed_and_skipped_does_not() -> None:
     assert phases(again.status)["d"] == "Skipped/BudgetExceeded"
 
 
-# ---- nodes that are away -----------------------------------------------------------------------------------------
+# ---- offline nodes --------------------------------------------------------------------------------------------------
 
 AWAY = {"a": a_node("a"), "b": a_node("b"), "c": a_node("c", ready=False)}
 
@@ -123,13 +123,13 @@ AWAY = {"a": a_node("a"), "b": a_node("b"), "c": a_node("c", ready=False)}
         ("Wait", {"a": "Pending", "b": "InProgress", "c": "Pending"}),
     ],
 )
-def test_on_offline(policy: str, expected: dict[str, str]) -> None:
+def test_on_offline_policies(policy: str, expected: dict[str, str]) -> None:
     job = begun(a_job(*AWAY, concurrency=3, on_offline=policy, failure_tolerate="1"), AWAY, online=fleet("b", "c"))
     assert phases(job.status) == expected
 
 
-def test_node_that_is_skipped_is_not_waited_for() -> None:
-    """Not in the very write that skips it either."""
+def test_skipped_node_is_not_listed_as_waiting() -> None:
+    """This holds even in the write that skips the node."""
     job = a_job("a", "b", "c")
     world: dict[str, Any] = {"nodes": nodes("a", "b", "c"), "online": fleet("b", "c")}
     init = written(job, planned(job, **world))
@@ -138,7 +138,7 @@ def test_node_that_is_skipped_is_not_waited_for() -> None:
     assert status.waiting == "b (started)"
 
 
-def test_offline_is_judged_when_the_turn_comes_and_not_before() -> None:
+def test_offline_is_checked_only_when_a_slot_is_free() -> None:
     job = begun(a_job("b", "a", concurrency=1), AWAY, online=fleet("b"))
     assert phases(job.status) == {"b": "InProgress", "a": "Pending"}
     after = settled(job, nodes=AWAY, online=fleet("b"), said={"b": success()})
@@ -146,7 +146,7 @@ def test_offline_is_judged_when_the_turn_comes_and_not_before() -> None:
     assert after.status.phase == "Completed"
 
 
-def test_node_that_was_just_lost_is_waited_for() -> None:
+def test_recently_disconnected_node_gets_a_grace_period() -> None:
     lost = fleet(lost={"a": START - 10})
     job = a_job("a")
     job = written(job, planned(job, nodes=nodes("a"), online=lost))
@@ -158,7 +158,7 @@ def test_node_that_was_just_lost_is_waited_for() -> None:
     assert phases(settled(job, nodes=nodes("a"), online=back, at=60).status) == {"a": "InProgress"}
 
 
-def test_nobody_is_offline_before_the_hub_was_open_for_a_while() -> None:
+def test_no_node_is_offline_right_after_the_hub_opens() -> None:
     job = a_job("a")
     job = written(job, planned(job, nodes=nodes("a")))
     for online, again in ((fleet(open_since=0.0), None), (fleet(open_since=START - 1), START + 89)):
@@ -167,7 +167,7 @@ def test_nobody_is_offline_before_the_hub_was_open_for_a_while() -> None:
         assert found.look_again == again
 
 
-def test_waiting_job_stays_open_and_names_the_nodes_and_since_when() -> None:
+def test_wait_policy_keeps_the_job_open_and_names_the_node() -> None:
     job = begun(a_job("a", on_offline="Wait"), nodes("a"), online=fleet(lost={"a": START - 600}))
     assert job.status.phase == "InProgress"
     assert job.status.waiting == f"a: not connected since {rfc3339(START - 600)}"
@@ -178,7 +178,7 @@ def test_waiting_job_stays_open_and_names_the_nodes_and_since_when() -> None:
 # ---- several jobs ------------------------------------------------------------------------------------------------
 
 
-def test_the_older_job_has_the_node_and_the_younger_says_so() -> None:
+def test_older_job_has_priority_for_a_node() -> None:
     older = a_job("a", "b", name="north", created=START - 10)
     younger = a_job("b", "c", name="south", created=START, version="v1.24.0", concurrency=2)
     fleet_ = nodes("a", "b", "c")
@@ -198,8 +198,8 @@ def test_the_older_job_has_the_node_and_the_younger_says_so() -> None:
         ("v1.23.0", "v1.23.0", "Skipped/AlreadyAtVersion", "Skipped/AlreadyAtVersion"),
     ],
 )
-def test_two_jobs_that_want_one_node_for_different_versions(first: str, second: str, then: str, ends: str) -> None:
-    """One after the other; the younger judges the node as the older has left it."""
+def test_two_jobs_upgrade_one_node_in_turn(first: str, second: str, then: str, ends: str) -> None:
+    """The newer job checks the node in the state in which the older job left it."""
     older = begun(a_job("a", created=START - 10, version=first), nodes("a"))
     younger = a_job("a", name="south", version=second)
     for _ in range(3):
@@ -218,7 +218,7 @@ def test_two_jobs_that_want_one_node_for_different_versions(first: str, second: 
     assert (younger.status.phase, phases(younger.status)) == ("Completed", {"a": ends})
 
 
-def test_of_two_jobs_of_one_second_the_lower_uid_is_older() -> None:
+def test_uid_breaks_a_tie_in_job_age() -> None:
     first, second = a_job("a", name="z", uid="1"), a_job("a", name="a", uid="2")
     for _ in range(3):
         found = planned(second, first, nodes=nodes("a"))
@@ -226,7 +226,7 @@ def test_of_two_jobs_of_one_second_the_lower_uid_is_older() -> None:
     assert (phases(first.status), phases(second.status)) == ({"a": "InProgress"}, {"a": "Pending"})
 
 
-def test_suspended_job_wants_nothing_and_keeps_what_it_has() -> None:
+def test_suspended_job_claims_only_its_running_nodes() -> None:
     older = begun(a_job("a", "b", created=START - 10), nodes("a", "b"))
     older = with_spec(older, suspend=True)
     younger = a_job("a", "b", name="south", concurrency=2)
@@ -237,7 +237,7 @@ def test_suspended_job_wants_nothing_and_keeps_what_it_has() -> None:
     assert "a: in flight for job north" in younger.status.waiting
 
 
-def test_younger_job_does_not_hang_on_an_older_one_that_waits() -> None:
+def test_waiting_older_job_does_not_block_a_newer_one() -> None:
     older = a_job("a", created=START - 10, on_offline="Wait")
     younger = a_job("a", name="south")
     for _ in range(4):
@@ -247,8 +247,8 @@ def test_younger_job_does_not_hang_on_an_older_one_that_waits() -> None:
     assert (younger.status.phase, phases(younger.status)) == ("Completed", {"a": "Skipped/NotConnected"})
 
 
-def test_mark_that_may_have_been_written_takes_the_node() -> None:
-    """Its write was not answered: it stands, or not; nobody else may have the node meanwhile."""
+def test_unanswered_assignment_claims_the_node() -> None:
+    """The write may or may not have been stored, so no other job may take the node meanwhile."""
     older = written(a_job("a", created=START - 10), planned(a_job("a", created=START - 10), nodes=nodes("a")))
     perhaps = planned(older, nodes=nodes("a")).statuses["uid-north"]
     suspended = with_spec(older, suspend=True)
@@ -261,7 +261,7 @@ def test_mark_that_may_have_been_written_takes_the_node() -> None:
     assert phases(written(younger, free).status) == {"a": "InProgress"}
 
 
-def test_mark_that_may_have_been_taken_back_is_not_started() -> None:
+def test_possibly_withdrawn_assignment_is_not_started() -> None:
     job = begun(a_job("a", timeout_seconds=60), nodes("a"))
     over = planned(job, nodes=nodes("a"), at=61)
     assert over.start == ()
@@ -270,7 +270,7 @@ def test_mark_that_may_have_been_taken_back_is_not_started() -> None:
     assert not planned(job, nodes=nodes("a"), at=30, unanswered={"uid-north": (perhaps,)}).start
 
 
-def test_held_job_is_not_planned_but_its_nodes_are_taken() -> None:
+def test_unwritable_job_is_not_planned_but_keeps_its_nodes() -> None:
     job = begun(a_job("a", created=START - 10), nodes("a"))
     other = a_job("a", name="south")
     other = written(other, planned(other, nodes=nodes("a")))
@@ -279,10 +279,10 @@ def test_held_job_is_not_planned_but_its_nodes_are_taken() -> None:
     assert phases(written(other, found).status) == {"a": "Pending"}
 
 
-# ---- set back ----------------------------------------------------------------------------------------------------
+# ---- requeued nodes and etcd members --------------------------------------------------------------------------------
 
 
-def test_busy_node_is_set_back_and_marked_again_when_it_is_free() -> None:
+def test_busy_node_is_requeued_and_reassigned_when_free() -> None:
     job = begun(a_job("a", "b"), nodes("a", "b"))
     busy = settled(job, nodes=nodes("a", "b"), said={"a": a_report(1, code="Busy", reason="busy with keadm, pid 7")})
     assert phases(busy.status) == {"a": "Pending/Busy", "b": "InProgress"}
@@ -296,7 +296,7 @@ def test_busy_node_is_set_back_and_marked_again_when_it_is_free() -> None:
     assert phases(said.status)["a"] == "InProgress"
 
 
-def test_progress_of_a_node_that_was_set_back_is_not_a_mark() -> None:
+def test_progress_does_not_reassign_a_requeued_node() -> None:
     job = begun(a_job("a", on_offline="Wait", timeout_seconds=60), nodes("a"))
     back = settled(job, nodes=nodes("a"), online=fleet(), at=61)
     assert phases(back.status) == {"a": "Pending"}
@@ -309,7 +309,7 @@ def test_progress_of_a_node_that_was_set_back_is_not_a_mark() -> None:
     assert phases(later.status) == {"a": "InProgress"}, "it never answered; to start it again is idempotent"
 
 
-def test_node_that_holds_the_quorum_waits() -> None:
+def test_node_needed_for_quorum_waits() -> None:
     job = begun(a_job("a", "b", concurrency=2), nodes("a", "b"), critical=frozenset({"a"}))
     assert phases(job.status) == {"a": "Pending/QuorumAtRisk", "b": "InProgress"}
     assert "quorum" in job.status.waiting
@@ -317,7 +317,7 @@ def test_node_that_holds_the_quorum_waits() -> None:
 
 
 def etcd_nodes(*names: str) -> dict[str, Node]:
-    """Edge nodes that are etcd members too."""
+    """Build edge nodes that are also etcd members."""
     made = nodes(*names)
     labels = {EDGE_LABEL: "", ETCD_LABEL: "true"}
     return {
@@ -326,7 +326,7 @@ def etcd_nodes(*names: str) -> dict[str, Node]:
     }
 
 
-def test_etcd_nodes_go_one_at_a_time_whatever_the_concurrency_and_across_jobs() -> None:
+def test_etcd_nodes_run_one_at_a_time_across_jobs() -> None:
     members = {**etcd_nodes("a", "b", "c"), **nodes("d")}
     job = begun(a_job("a", "b", "d", concurrency=3), members)
     assert phases(job.status) == {"a": "InProgress", "b": "Pending", "d": "InProgress"}
@@ -338,19 +338,19 @@ def test_etcd_nodes_go_one_at_a_time_whatever_the_concurrency_and_across_jobs() 
     assert phases(after.status) == {"a": "Successful", "b": "InProgress", "d": "InProgress"}
 
 
-def test_clock_that_went_back_marks_all_the_same() -> None:
+def test_node_is_assigned_after_the_clock_goes_back() -> None:
     job = written(a_job("a"), planned(a_job("a"), nodes=nodes("a")))
     job = entry_changed(job, "a", since=rfc3339(START + 7200))
     assert phases(settled(job, nodes=nodes("a")).status) == {"a": "InProgress"}
 
 
-def test_already_at_the_version_is_judged_last_thing() -> None:
+def test_version_is_checked_just_before_assignment() -> None:
     job = begun(a_job("a", "b"), nodes("a", "b"))
     after = settled(job, nodes={"a": a_node("a"), "b": a_node("b", NEW)}, said={"a": success()})
     assert phases(after.status) == {"a": "Successful", "b": "Skipped/AlreadyAtVersion"}
 
 
-def test_waiting_says_since_when_a_node_is_not_ready() -> None:
+def test_waiting_shows_since_when_a_node_is_not_ready() -> None:
     unready = NodeCondition(type="Ready", status="Unknown", last_transition_time="2026-01-02T03:04:05Z")
     node = Node(metadata=a_node("a").metadata, status=NodeStatus(conditions=(unready,)))
     job = begun(a_job("a", on_offline="Wait"), {"a": node})

@@ -1,4 +1,4 @@
-"""What rules remember to be quick must not let one node fill the controller's memory (promise 11)."""
+"""The planner's caches must not let one node fill the controller's memory."""
 
 import sys
 from collections.abc import Callable
@@ -20,7 +20,7 @@ READERS: dict[str, Callable[[str], object]] = {
 
 
 @pytest.mark.parametrize("where", READERS)
-def test_a_long_text_of_a_node_is_not_kept(where: str) -> None:
+def test_long_text_from_a_node_is_not_cached(where: str) -> None:
     text = where * 10_000
     holders = sys.getrefcount(text)
     READERS[where](text)

@@ -1,4 +1,4 @@
-"""The token bucket, the orders, and the story."""
+"""The rate limit on status writes, the commands for nodes, and the Events."""
 
 from typing import Any
 
@@ -29,7 +29,7 @@ from tests.rules.planning import begun, planned, settled, written
 # ---- the bucket --------------------------------------------------------------------------------------------------
 
 
-def test_three_at_once_then_one_a_second() -> None:
+def test_bucket_allows_a_burst_then_one_per_second() -> None:
     bucket = Bucket(3, 1.0, 100.0)
     assert [bucket.take(100.0) for _ in range(4)] == [True, True, True, False]
     assert bucket.next_at(100.0) == 101.0
@@ -41,7 +41,7 @@ def test_three_at_once_then_one_a_second() -> None:
     ]
 
 
-def test_slow_server_is_written_to_more_rarely() -> None:
+def test_slow_server_lowers_the_write_rate() -> None:
     bucket = Bucket(1, 1.0, 0.0)
     assert bucket.take(0.0)
     bucket.wrote(0.5)
@@ -50,7 +50,7 @@ def test_slow_server_is_written_to_more_rarely() -> None:
     assert bucket.next_at(0.0) == 1.0
 
 
-def test_slow_spell_is_not_waited_out_for_minutes() -> None:
+def test_period_is_capped_unless_writes_take_longer() -> None:
     bucket = Bucket(1, 1.0, 0.0)
     assert bucket.take(0.0)
     bucket.wrote(7.0)
@@ -60,7 +60,7 @@ def test_slow_spell_is_not_waited_out_for_minutes() -> None:
 
 
 @given(burst=st.integers(0, 5), pauses=st.lists(st.floats(0, 10), max_size=50), took=st.floats(0, 3))
-def test_never_more_than_the_burst_and_one_a_period(burst: int, pauses: list[float], took: float) -> None:
+def test_rate_never_exceeds_burst_plus_one_per_period(burst: int, pauses: list[float], took: float) -> None:
     bucket, now, taken = Bucket(burst, 1.0, 0.0), 0.0, 0
     bucket.wrote(took)
     for pause in pauses:
@@ -72,10 +72,10 @@ def test_never_more_than_the_burst_and_one_a_period(burst: int, pauses: list[flo
     assert taken <= max(1, burst) + now / max(1.0, min(10.0, 10 * took)) + 0.01
 
 
-# ---- orders ------------------------------------------------------------------------------------------------------
+# ---- commands -------------------------------------------------------------------------------------------------------
 
 
-def test_node_is_told_what_it_must_know_and_no_more() -> None:
+def test_start_contains_no_token_registry_or_other_nodes() -> None:
     pins = ImageDigests(
         amd64="sha256:" + "a" * 64, digests={"riscv64": "sha256:" + "b" * 64},
         registry_api=RegistryAPI(host="registry.example.com", token="s3cret"),
@@ -88,16 +88,16 @@ def test_node_is_told_what_it_must_know_and_no_more() -> None:
     assert not any(word in wire for word in (b"s3cret", b"registry.example.com", b"other-node"))
 
 
-def test_no_pins_are_none() -> None:
+def test_task_spec_defaults() -> None:
     assert task_spec(a_job("a").spec).digests is None
     assert task_spec(a_job("a", image="").spec).image == "kubeedge/installation-package"
 
 
-def test_lease_never_falls_below_nothing() -> None:
+def test_lease_is_never_negative() -> None:
     assert lease(a_job("a"), an_entry(), START + 9999) == 0.0
 
 
-# ---- the story ---------------------------------------------------------------------------------------------------
+# ---- Events and log lines -------------------------------------------------------------------------------------------
 
 
 def told(before: NodeUpgradeJob | JobStatus, after: NodeUpgradeJob, count: int = 9) -> list[str]:
@@ -111,7 +111,7 @@ def a_run(count: int, **spec: Any) -> tuple[NodeUpgradeJob, dict[str, Any]]:
     return a_job(*names, concurrency=count, **spec), {name: a_node(name) for name in names}
 
 
-def test_story_of_a_small_job() -> None:
+def test_events_of_a_small_job() -> None:
     job, world = a_run(3, failure_tolerate="1")
     first = written(job, planned(job, nodes=world))
     assert told(JobStatus(phase=""), first) == ["north Started"]
@@ -132,11 +132,11 @@ def test_story_of_a_small_job() -> None:
     ]
 
 
-def test_invalid_job_warns() -> None:
+def test_invalid_job_emits_a_warning() -> None:
     assert told(JobStatus(phase=""), settled(a_job("n0", version="latest"), nodes=nodes("n0"))) == ["north Invalid!"]
 
 
-def test_retry_is_told() -> None:
+def test_retry_emits_an_event() -> None:
     job, world = a_run(1)
     end = settled(begun(job, world), nodes=world, said={"n0": rolled_back()})
     assert "north BudgetExceeded!" in told(begun(job, world), end)
@@ -145,7 +145,7 @@ def test_retry_is_told() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("word", [success, rolled_back])
-def test_job_has_a_dozen_lines_however_many_nodes(word: Any) -> None:
+def test_large_job_emits_about_a_dozen_events(word: Any) -> None:
     job, world = a_run(1000, failure_tolerate="1")
     job = begun(job, world)
     lines = 0
@@ -159,13 +159,13 @@ def test_job_has_a_dozen_lines_however_many_nodes(word: Any) -> None:
     assert 10 <= lines <= 16
 
 
-def test_same_status_tells_nothing() -> None:
+def test_unchanged_status_emits_nothing() -> None:
     job, world = a_run(3)
     job = begun(job, world)
     assert told(job, with_status(job, job.status)) == []
 
 
-def test_a_late_word_that_makes_one_failure_another_is_told() -> None:
+def test_late_report_with_another_failure_emits_an_event() -> None:
     job, world = a_run(1, on_offline="Fail")
     gone = settled(begun(job, world), nodes=world, online=fleet(), at=4000)
     worse = settled(gone, nodes=world, at=4100, said={"n0": a_report(5, final=True, code="RollbackFailed")})
@@ -177,7 +177,7 @@ def test_a_late_word_that_makes_one_failure_another_is_told() -> None:
     ("answer", "event", "lines"),
     [("down again", "north Invalid!", ["job began", "job ended"]), ({}, "north Started", ["job began"])],
 )
-def test_a_refused_job_that_is_tried_again_is_told_like_a_new_one(answer: object, event: str, lines: list[str]) -> None:
+def test_retried_invalid_job_emits_events_like_a_new_one(answer: object, event: str, lines: list[str]) -> None:
     job, world = a_run(1, image_digest_gatter=ImageDigests(registry_api=RegistryAPI(host="r.io", token="t")))
     refused = with_spec(settled(job, nodes=world, digests={job.metadata.uid: "down"}), retry=1)
     again = written(refused, planned(refused, nodes=world, at=100, digests={job.metadata.uid: answer}))
@@ -187,6 +187,6 @@ def test_a_refused_job_that_is_tried_again_is_told_like_a_new_one(answer: object
         assert (old.last_transition_time == new.last_transition_time) is (old.status == new.status), new
 
 
-def test_a_job_that_was_set_aside_before_init_has_not_started() -> None:
+def test_job_quarantined_before_init_emits_no_start() -> None:
     job, _ = a_run(1)
     assert (told(job, job), list(log_lines(job.status, job))) == ([], [])

@@ -1,4 +1,4 @@
-"""Status patches, applied as a kube-apiserver applies them, make what was planned; and they are small."""
+"""Status patches are small, and produce the planned status when applied as kube-apiserver applies them."""
 
 from typing import Any
 
@@ -31,14 +31,14 @@ def many(count: int, **changed: NodeEntry) -> tuple[NodeEntry, ...]:
     return tuple(changed.get(f"n{number}", an_entry(f"n{number}", "Pending")) for number in range(count))
 
 
-def test_first_status_is_added_whole_but_for_the_zeros_that_the_definition_adds() -> None:
+def test_first_status_is_added_whole_without_zeros() -> None:
     (one,) = status_patch(JobStatus(phase=""), status(an_entry("a", "Pending"), phase="Init"))
     assert (one.op, one.path) == ("add", "/status")
     assert "revision" not in one.value["nodeStatus"][0]
     assert one.value["nodeStatus"][0]["attempt"] == 1
 
 
-def test_nothing_changed_is_no_patch() -> None:
+def test_unchanged_status_gives_an_empty_patch() -> None:
     one = status(*many(3))
     assert status_patch(one, msgspec.structs.replace(one, node_status=many(3))) == ()
 
@@ -52,8 +52,8 @@ def test_few_entries_are_replaced_one_by_one() -> None:
     ]
 
 
-def test_a_status_that_was_never_observed_must_still_be_so() -> None:
-    """Read under another definition it lacks fields that stand, under the same resourceVersion."""
+def test_patch_tests_for_a_missing_observed_generation() -> None:
+    """A status read under another CRD may lack stored fields, although its resourceVersion is the same."""
     before = status(*many(1), observed_generation=0)
     operations = status_patch(before, status(*many(1)))
     assert [(one.op, one.path) for one in operations] == [
@@ -62,19 +62,19 @@ def test_a_status_that_was_never_observed_must_still_be_so() -> None:
     ]
 
 
-def test_bulk_is_one_replace_of_the_list() -> None:
+def test_many_changes_replace_the_whole_list() -> None:
     after = tuple(an_entry(f"n{number}") for number in range(100))
     operations = status_patch(status(*many(100)), status(*after))
     assert [one.path for one in operations] == ["/status/nodeStatus"]
 
 
-def test_patch_never_has_more_operations_than_the_api_server_takes() -> None:
+def test_patch_stays_within_the_operation_limit() -> None:
     names = {f"n{number}": an_entry(f"n{number}") for number in range(0, 5000, 4)}
     operations = status_patch(status(*many(5000)), status(*many(5000, **names)))
     assert len(operations) < 10_000
 
 
-def test_counter_that_falls_to_zero_and_time_that_is_taken_back() -> None:
+def test_patch_resets_and_removes_fields() -> None:
     before = status(*many(1), pending=3, completion_time="2026-01-01T00:00:00Z", reason="Aborted", waiting="x")
     after = status(*many(1))
     assert applied(before, status_patch(before, after)) == after
@@ -106,6 +106,6 @@ statuses = st.builds(
 
 
 @given(before=st.one_of(st.just(JobStatus(phase="")), statuses), after=statuses)
-def test_patch_makes_what_was_planned(before: JobStatus, after: JobStatus) -> None:
+def test_patch_produces_the_planned_status(before: JobStatus, after: JobStatus) -> None:
     found = applied(before, status_patch(before, after))
     assert found == after or msgspec.structs.replace(found, node_status=found.node_status or ()) == after

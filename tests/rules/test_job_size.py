@@ -1,4 +1,4 @@
-"""5,000 nodes stay under 1 MiB at every moment; and an entry keeps what matters longest."""
+"""A job with 5,000 nodes always stays under 1 MiB, and entries lose their least important fields first."""
 
 from bisect import bisect_left
 from collections.abc import Callable
@@ -20,7 +20,7 @@ FLOW = tuple(result(action, reason="r" * 256) for action in ("Check", "BackUp", 
 
 
 def stored(job: NodeUpgradeJob) -> int:
-    """Bytes, with the zeros that the schema adds."""
+    """Return the job's stored size in bytes, including the zeros that the schema adds."""
     entries = job.status.node_status or ()
     return len(msgspec.json.encode(job)) + sum(not entry.revision for entry in entries) * len(',"revision":0')
 
@@ -55,7 +55,7 @@ def test_small_job_keeps_everything() -> None:
     assert fitted(entry, job, 500, share_of(job, 500)) == entry
 
 
-def test_large_job_keeps_the_flow_of_those_that_failed_only() -> None:
+def test_large_job_keeps_the_flow_only_for_failures() -> None:
     job = a_job("a")
     for phase, kept in (("Successful", False), ("InProgress", False), ("Failure", True), ("Unknown", True)):
         entry = an_entry(phase=phase, reason_code="X", action_flow=(result("Check"),))
@@ -77,26 +77,26 @@ FULL = an_entry(
     ("share", "flow", "current", "reason"),
     [(4000, True, True, True), (760, False, True, True), (300, False, False, True)],
 )
-def test_what_is_left_out_first(share: int, flow: bool, current: bool, reason: bool) -> None:
+def test_order_in_which_fields_are_dropped(share: int, flow: bool, current: bool, reason: bool) -> None:
     found = fitted(FULL, a_job("a"), 10, share)
     assert size(found) <= share
     assert (bool(found.action_flow), bool(found.current_version), bool(found.reason)) == (flow, current, reason)
 
 
-def test_sentence_is_cut_between_characters() -> None:
+def test_reason_is_cut_at_a_character_boundary() -> None:
     for share in range(150, 300):
         found = fitted(FULL, a_job("a"), 10, share)
         assert size(found) <= max(share, 140)
         assert found.reason.strip("ä") in ("", "…")
 
 
-def test_letters_that_the_api_server_escapes_count_six_times() -> None:
+def test_escaped_characters_count_six_bytes() -> None:
     plain, marks = (msgspec.structs.replace(FULL, reason=letters * 80) for letters in ("abc", "<>&"))
     kept, escaped = (len(fitted(one, a_job("a"), 10, 300).reason.replace("…", "")) for one in (plain, marks))
     assert 0 < escaped == kept // 6
 
 
-def test_what_counts_is_never_left_out() -> None:
+def test_mandatory_fields_are_never_dropped() -> None:
     found = fitted(FULL, a_job("a"), 10, 1)
     assert found == NodeEntry(
         node_name="edge-1", phase="Failure", reason_code="RolledBack", attempt=FULL.attempt, since=FULL.since
@@ -104,8 +104,8 @@ def test_what_counts_is_never_left_out() -> None:
 
 
 @pytest.mark.long
-def test_job_that_is_accepted_has_room_for_how_long_its_nodes_wait() -> None:
-    """Without it their deadline is an hour. From jobs that just fit to those that are refused."""
+def test_accepted_job_has_room_for_wait_seconds() -> None:
+    """Without the field, the wait would default to an hour. The sizes range from just fitting to rejected."""
     nodes, word = {"a": a_node("a")}, a_report(3, code="WaitingConfirmation", wait_seconds=604800.0)
     waits = set()
     for ballast in range(1_031_500, 1_032_000, 10):
@@ -116,7 +116,7 @@ def test_job_that_is_accepted_has_room_for_how_long_its_nodes_wait() -> None:
     assert waits == {(604800,), ()}
 
 
-def test_annotations_count_as_they_are_stored() -> None:
+def test_annotations_count_with_their_stored_size() -> None:
     def weighed(key: str, value: str) -> int:
         return beside(a_job("a").spec, ObjectMeta(annotations={key: value}))
 
@@ -125,8 +125,8 @@ def test_annotations_count_as_they_are_stored() -> None:
 
 
 @pytest.mark.parametrize("letter", ["x", "<"])
-def test_admission_and_init_draw_the_same_line(letter: str) -> None:
-    """Else a job is let in, and fails a moment later. Its uid, version and finalizer come between both."""
+def test_admission_and_init_use_the_same_size_limit(letter: str) -> None:
+    """Otherwise a job could be admitted and fail at once. It gains a UID, version and finalizer in between."""
 
     def job(ballast: int) -> NodeUpgradeJob:
         return annotated(a_job("a"), {"ballast": letter * ballast})

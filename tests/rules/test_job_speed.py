@@ -1,7 +1,7 @@
-"""No look at a job of 5,000 nodes holds the loop for more than 100 ms of CPU.
+"""Planning a job of 5,000 nodes never blocks the event loop for more than 100 ms of CPU.
 
-An absolute time would blame the planner for a neighbour on the machine, so it is measured beside a yardstick, which
-takes 12 ms where a look takes 60.
+An absolute limit would depend on the machine and its load, so the time is measured relative to a reference workload.
+That takes 12 ms on a machine where planning takes 60 ms.
 """
 
 import time
@@ -18,18 +18,18 @@ NAMES = [f"edge-{number:04}" for number in range(5000)]
 NODES = nodes(*NAMES)
 ONLINE = fleet(*NAMES)
 _LONGEST = 100 / 12
-"""In yardsticks."""
+"""The limit, as a multiple of the reference workload."""
 
 
 def looked_at(job: NodeUpgradeJob, at: float, **news: Any) -> NodeUpgradeJob:
-    """The job after one look, which was quick."""
+    """Plan the job once, check that this was fast enough, and return the updated job."""
     plan, _ = timed(job, at, **news)
     assert min(timed(job, at, **news)[1] / yardstick() for _ in range(5)) <= _LONGEST
     return written(job, plan)
 
 
 def yardstick() -> float:
-    """Seconds of CPU for 20,000 small things."""
+    """Return the CPU seconds of the reference workload: 20,000 small JSON round trips."""
     begun = time.process_time()
     for number in range(20_000):
         msgspec.json.decode(msgspec.json.encode({"a": number, "b": "as long as a name"}))
@@ -42,7 +42,7 @@ def timed(job: NodeUpgradeJob, at: float, **news: Any) -> tuple[Plan, float]:
     return plan, time.process_time() - begun
 
 
-def test_no_look_at_5000_nodes_is_long() -> None:
+def test_planning_5000_nodes_is_fast() -> None:
     job = a_job(*NAMES, concurrency=len(NAMES), failure_tolerate="100%")
     for at in (0, 1, 2):
         job = looked_at(job, at)

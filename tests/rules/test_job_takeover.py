@@ -1,4 +1,4 @@
-"""A job that KubeEdge's own controller left in the middle: it goes on, nothing that ended is started again."""
+"""A job that KubeEdge's controller left unfinished continues, and its finished nodes are not started again."""
 
 import msgspec
 import pytest
@@ -13,13 +13,13 @@ NODES = nodes("edge-a", "edge-b")
 
 
 def left() -> NodeUpgradeJob:
-    """As KubeEdge stored it: edge-a is in flight, edge-b has failed; no attempt, no time, no counter."""
+    """Build the job as KubeEdge stored it: edge-a running, edge-b failed, and no attempts, times or counters."""
     status = vector("cr_v1alpha2_nodeupgradejob_in_progress")["status"]
     job = a_job("edge-a", "edge-b", version="v1.23.1", timeout_seconds=600, concurrency=2, failure_tolerate="0.5")
     return with_status(job, msgspec.convert(status, JobStatus))
 
 
-def test_it_is_taken_over_before_anybody_is_told() -> None:
+def test_entries_are_adopted_before_any_start() -> None:
     job = left()
     first = planned(job, nodes=NODES)
     assert first.start == (), "the mark is not ours yet"
@@ -34,7 +34,7 @@ def test_it_is_taken_over_before_anybody_is_told() -> None:
     assert [(one.node, one.attempt) for one in planned(taken, nodes=NODES).start] == [("edge-a", 1)]
 
 
-def test_the_node_has_its_whole_time_from_the_takeover_on() -> None:
+def test_adopted_node_gets_its_full_timeout() -> None:
     opened = fleet(*NODES, open_since=START)
     job = settled(left(), nodes=NODES, online=opened)
     assert planned(job, nodes=NODES, online=opened).look_again == START + 600
@@ -42,7 +42,7 @@ def test_the_node_has_its_whole_time_from_the_takeover_on() -> None:
     assert phases(settled(job, nodes=NODES, online=opened, at=600).status)["edge-a"] == "Unknown/TimedOut"
 
 
-def test_it_ends_as_its_nodes_say_and_what_ended_is_not_started_again() -> None:
+def test_adopted_job_ends_without_restarting_finished_nodes() -> None:
     job = settled(left(), nodes=NODES)
     end = settled(job, nodes=NODES, said={"edge-a": success(to_version="v1.23.1")})
     assert phases(end.status) == {"edge-a": "Successful", "edge-b": "Failure"}
@@ -50,7 +50,7 @@ def test_it_ends_as_its_nodes_say_and_what_ended_is_not_started_again() -> None:
 
 
 @pytest.mark.parametrize("phase", ["Init", "InProgress"])
-def test_what_it_had_not_begun_gets_an_attempt_of_ours(phase: str) -> None:
+def test_pending_entry_gets_an_attempt(phase: str) -> None:
     status = JobStatus(
         phase=phase, node_status=msgspec.convert([{"nodeName": "edge-a", "phase": "Pending"}], tuple[NodeEntry, ...])
     )
@@ -59,7 +59,7 @@ def test_what_it_had_not_begun_gets_an_attempt_of_ours(phase: str) -> None:
     assert (entry.phase, entry.attempt) == ("InProgress", 1)
 
 
-def test_abort_and_retry_hold_for_it_too() -> None:
+def test_abort_and_retry_apply_to_an_adopted_job() -> None:
     aborted = settled(with_spec(left(), abort=True), nodes=NODES)
     assert phases(aborted.status) == {"edge-a": "InProgress", "edge-b": "Failure"}
     again = settled(with_spec(left(), retry=1), nodes=NODES)
@@ -70,8 +70,8 @@ def test_abort_and_retry_hold_for_it_too() -> None:
 
 
 @pytest.mark.parametrize("ended", ["Completed", "Failure"])
-def test_an_ended_one_that_is_retried_takes_over_what_it_left_open(ended: str) -> None:
-    """KubeEdge ends a job by its own count: a node may be in flight, or not begun, all the same."""
+def test_retry_of_an_ended_job_adopts_its_open_entries(ended: str) -> None:
+    """KubeEdge ends a job by its own count, even if a node is still InProgress or Pending."""
     entries = [
         {"nodeName": "edge-a", "phase": "InProgress"},
         {"nodeName": "edge-b", "phase": "Failure"},

@@ -1,4 +1,4 @@
-"""Who leads, by example."""
+"""Leader election decisions, by example."""
 
 from datetime import UTC, datetime
 
@@ -38,7 +38,7 @@ def held(by: str | None, version: str = "5", seconds: int | None = 15, transitio
     )
 
 
-def test_where_there_is_none_it_is_created() -> None:
+def test_missing_lease_is_created() -> None:
     decision = decide(Standing(), TERMS, 100, WALL)
     assert isinstance(decision, Acquire)
     assert decision.lease.metadata == ObjectMeta(name="beehive", namespace="kubeedge")
@@ -52,14 +52,14 @@ def test_where_there_is_none_it_is_created() -> None:
 
 
 @pytest.mark.parametrize("nobody", [None, ""])
-def test_a_released_one_is_taken_at_once_and_counted(nobody: str | None) -> None:
+def test_released_lease_is_acquired_and_counted(nobody: str | None) -> None:
     decision = decide(Standing(held(nobody), since=100), TERMS, 100, WALL)
     assert isinstance(decision, Acquire)
-    assert decision.lease.metadata == held(nobody).metadata  # with the version, so that only one can take it
+    assert decision.lease.metadata == held(nobody).metadata  # the resourceVersion lets only one candidate win
     assert decision.lease.spec.lease_transitions == 4
 
 
-def test_another_holder_is_left_alone_until_he_was_silent_for_its_duration() -> None:
+def test_lease_is_acquired_only_after_it_expires() -> None:
     standing = Standing(held("other"), since=100)
     assert decide(standing, TERMS, 114.9, WALL) == Wait("other", 115)
     taken = decide(standing, TERMS, 115, WALL)
@@ -68,12 +68,12 @@ def test_another_holder_is_left_alone_until_he_was_silent_for_its_duration() -> 
 
 
 @pytest.mark.parametrize(("seconds", "ends"), [(60, 160), (1, 115), (None, 115), (0, 115)])
-def test_the_longer_of_his_duration_and_ours_counts(seconds: int | None, ends: float) -> None:
+def test_longer_of_both_durations_applies(seconds: int | None, ends: float) -> None:
     assert decide(Standing(held("other", seconds=seconds), since=100), TERMS, 101, WALL) == Wait("other", ends)
 
 
-def test_the_time_in_the_lease_counts_for_nothing() -> None:
-    """His clock may be years off; only what we saw, and when, counts."""
+def test_timestamps_in_the_lease_are_ignored() -> None:
+    """The holder's clock may be years off, so only the local time of each observed change counts."""
     old = held("other")
     fresh = seen(Standing(old, since=0), old, now=100)
     assert fresh.since == 0
@@ -82,7 +82,7 @@ def test_the_time_in_the_lease_counts_for_nothing() -> None:
     assert isinstance(decide(moved, TERMS, 114, WALL), Wait)
 
 
-def test_the_holder_renews_and_keeps_the_rest() -> None:
+def test_renewal_changes_only_the_renew_time() -> None:
     standing = granted(Standing(), held("me"), sent=98, now=99, terms=TERMS)
     assert standing.grant == 108
     decision = decide(standing, TERMS, 100, WALL)
@@ -93,32 +93,32 @@ def test_the_holder_renews_and_keeps_the_rest() -> None:
     assert decision.lease.spec.lease_transitions == 3
 
 
-def test_a_grant_ends_though_nobody_took_the_lease() -> None:
+def test_leadership_ends_at_the_renew_deadline() -> None:
     standing = granted(Standing(), held("me"), sent=98, now=99, terms=TERMS)
     assert isinstance(decide(standing, TERMS, 108, WALL), Lost)
 
 
 @pytest.mark.parametrize("holder", ["other", ""])
-def test_a_leader_that_sees_another_holder_has_lost(holder: str) -> None:
+def test_leader_that_sees_another_holder_has_lost(holder: str) -> None:
     standing = seen(granted(Standing(), held("me"), sent=98, now=99, terms=TERMS), held(holder, "9"), 100)
     assert isinstance(decide(standing, TERMS, 100, WALL), Lost)
 
 
-def test_a_leader_whose_lease_was_deleted_makes_it_again() -> None:
+def test_deleted_lease_is_recreated() -> None:
     standing = seen(granted(Standing(), held("me"), sent=98, now=99, terms=TERMS), None, 100)
     decision = decide(standing, TERMS, 100, WALL)
     assert isinstance(decision, Acquire)
     assert decision.lease.metadata.resource_version == ""
 
 
-def test_after_a_loss_our_own_lease_is_taken_back_without_a_transition() -> None:
+def test_own_lease_is_reacquired_without_a_transition() -> None:
     decision = decide(Standing(held("me"), since=100), TERMS, 100, WALL)
     assert isinstance(decision, Acquire)
     assert decision.lease.spec.lease_transitions == 3
 
 
-def test_after_a_loss_before_its_time_no_grant_begins_before_the_former_one_has_ended() -> None:
-    """Taken by force, and given back at once: who was told "until 108" must not take the next grant for that one."""
+def test_new_term_waits_for_the_end_of_the_lost_one() -> None:
+    """The Lease is stolen and released at once. Modules told "until 108" must not see the next term as the same."""
     stolen = lost(seen(granted(Standing(), held("me"), sent=98, now=99, terms=TERMS), held("thief", "6"), now=100))
     assert (stolen.grant, stolen.told) == (0.0, 108)
     back = seen(stolen, held("", "7"), now=101)
@@ -127,18 +127,18 @@ def test_after_a_loss_before_its_time_no_grant_begins_before_the_former_one_has_
     assert isinstance(decide(back, TERMS, 108, WALL), Acquire)
 
 
-def test_released_leaves_no_holder_and_the_shortest_duration() -> None:
+def test_release_clears_the_holder_and_shortens_the_lease() -> None:
     spec = released(held("me"), WALL).spec
     assert (spec.holder_identity, spec.lease_duration_seconds, spec.lease_transitions) == ("", 1, 3)
 
 
-def test_fractions_of_seconds_are_rounded_up_in_the_lease() -> None:
+def test_lease_duration_is_rounded_up() -> None:
     terms = Terms(name="a", namespace="b", identity="me", duration=1.5, deadline=0.6, retry=0.2)
     decision = decide(Standing(), terms, 0, WALL)
     assert isinstance(decision, Acquire)
     assert decision.lease.spec.lease_duration_seconds == 2
 
 
-def test_times_are_utc_with_six_digits() -> None:
+def test_times_are_utc_with_microseconds() -> None:
     assert micro_time(WALL) == "2026-01-01T00:00:00.250000Z"
     assert datetime.fromisoformat(micro_time(WALL)) == datetime.fromtimestamp(WALL, UTC)

@@ -1,4 +1,4 @@
-"""Several candidates, one store that swaps by version, any pauses, losses and clocks: never two leaders."""
+"""Leader election never yields two leaders, for any pauses, lost responses and clock offsets."""
 
 import msgspec
 from hypothesis import example, given, settings
@@ -9,14 +9,14 @@ from modules.informer.lease import Acquire, Lost, Renew, Standing, Terms, decide
 
 
 class Store:
-    """Compare and swap, as the API server does it."""
+    """A Lease with compare-and-swap, as in the API server."""
 
     def __init__(self) -> None:
         self.lease: Lease | None = None
         self.version = 0
 
     def write(self, lease: Lease) -> Lease | None:
-        """The lease as it stands now; None for a conflict."""
+        """Store the Lease and return it, or return None on a conflict."""
         current = self.lease.metadata.resource_version if self.lease else ""
         if lease.metadata.resource_version != current:
             return None
@@ -27,7 +27,7 @@ class Store:
 
 
 class Candidate:
-    """A process; its clock has an offset of its own, and its calls take as long as the test says."""
+    """A candidate process with its own clock offset. The test decides how long its calls take."""
 
     def __init__(self, number: int, offset: float, terms: Terms) -> None:
         self.offset = offset
@@ -35,13 +35,13 @@ class Candidate:
         self.standing = Standing()
         self.answer: tuple[float, Lease | None] | None = None
         self.ended = 0.0
-        """When the last grant ends that was told, on its own clock."""
+        """The end of the last term that was announced, on the candidate's clock."""
 
     def leads(self, now: float) -> bool:
         return self.standing.grant > now + self.offset
 
     def turn(self, store: Store, sent: float) -> None:
-        """Look and act; the answer is under way until `hear`, and lost with the next turn."""
+        """Read the Lease and act. The response is pending until `hear`, and the next write discards it."""
         if not self.standing.grant:
             self.standing = seen(self.standing, store.lease, sent + self.offset)
         decision = decide(self.standing, self.terms, sent + self.offset, sent)
@@ -52,7 +52,7 @@ class Candidate:
         self.answer = sent, store.write(decision.lease)
 
     def hear(self, store: Store, heard: float) -> None:
-        """The answer to the last write comes."""
+        """Deliver the response to the last write."""
         answer, self.answer = self.answer, None
         if answer is None:
             return
@@ -92,7 +92,7 @@ turns = st.tuples(
 @settings(max_examples=500, deadline=None)
 @given(st.lists(turns, max_size=40), st.lists(st.floats(0, 1e6), min_size=3, max_size=3), st.floats(0.1, 14.9))
 def test_never_two_leaders(happenings: list[tuple[str, int, float]], offsets: list[float], deadline: float) -> None:
-    """Writes are applied when they are sent and heard of any time later, or never; everybody looks in between."""
+    """Writes are applied when sent, and their responses arrive later or never. Other candidates act in between."""
     terms = Terms(name="l", namespace="n", identity="", duration=15, deadline=deadline, retry=deadline / 2)
     store, now = Store(), 0.0
     candidates = [Candidate(number, offset, terms) for number, offset in enumerate(offsets)]
@@ -104,14 +104,14 @@ def test_never_two_leaders(happenings: list[tuple[str, int, float]], offsets: li
             candidates[which].turn(store, now)
         if "hear" in what:
             candidates[which].hear(store, now)
-        # Times are large numbers with offsets: allow what a float loses.
+        # The times are large numbers with offsets, so allow for floating-point error.
         leaders = [one for one in candidates if one.leads(now + 1e-6)]
         assert len(leaders) <= 1, f"{[one.terms.identity for one in leaders]} lead at {now}"
 
 
 @given(st.integers(0, 2), st.floats(0, 1))
-def test_somebody_leads_again_after_a_death(dead: int, phase: float) -> None:
-    """Within duration + one period after the last renewal, whoever has died."""
+def test_new_leader_is_elected_after_a_crash(dead: int, phase: float) -> None:
+    """A successor leads within the lease duration plus one retry period, whichever candidate died."""
     terms = Terms(name="l", namespace="n", identity="", duration=15, deadline=10, retry=2)
     store = Store()
     candidates = [Candidate(number, 0, terms) for number in range(3)]
@@ -128,7 +128,7 @@ def test_somebody_leads_again_after_a_death(dead: int, phase: float) -> None:
     assert now >= terms.deadline
 
 
-def test_a_release_is_taken_over_at_the_next_look() -> None:
+def test_released_lease_is_acquired_at_the_next_poll() -> None:
     terms = Terms(name="l", namespace="n", identity="")
     store = Store()
     first, second = Candidate(0, 0, terms), Candidate(1, 0, terms)

@@ -1,4 +1,4 @@
-"""Who is received next: fair between addresses."""
+"""The hub's connection queue is fair between source addresses."""
 
 from collections import Counter
 
@@ -14,7 +14,7 @@ STEPS = st.lists(st.sampled_from(["a", "b", "c", "next", "leave"]), max_size=60)
 
 @settings(max_examples=100)
 @given(STEPS)
-def test_laws(steps: list[str]) -> None:
+def test_queue_invariants(steps: list[str]) -> None:
     line: FairQueue[int] = FairQueue(ROOM)
     waiting: dict[str, list[int]] = {"a": [], "b": [], "c": []}
     served: list[str] = []
@@ -56,7 +56,7 @@ def test_addresses_take_turns() -> None:
     assert line.next() is None
 
 
-def test_an_address_that_holds_all_its_places_does_not_hold_up_the_others() -> None:
+def test_address_at_its_limit_does_not_block_others() -> None:
     line: FairQueue[int] = FairQueue(Room(places=10, places_each=1))
     for address in ("a", "a", "b"):
         line.arrive(address, 0)
@@ -67,7 +67,7 @@ def test_an_address_that_holds_all_its_places_does_not_hold_up_the_others() -> N
     assert line.next() == ("a", 0)
 
 
-def test_clear_gives_back_who_waits() -> None:
+def test_clear_returns_the_waiting_items() -> None:
     line: FairQueue[int] = FairQueue(ROOM)
     line.arrive("a", 1)
     line.arrive("b", 2)
@@ -83,7 +83,7 @@ def test_clear_gives_back_who_waits() -> None:
         ("::ffff:192.0.2.1", "192.0.2.1"),
     ],
 )
-def test_what_one_host_can_choose_from_counts_as_one_address(one: str, other: str) -> None:
+def test_addresses_of_one_host_share_a_key(one: str, other: str) -> None:
     assert origin(one) == origin(other)
 
 
@@ -91,11 +91,11 @@ def test_what_one_host_can_choose_from_counts_as_one_address(one: str, other: st
     ("one", "other"),
     [("2001:db8:1:2::1", "2001:db8:1:3::1"), ("192.0.2.1", "192.0.2.2"), ("::ffff:192.0.2.1", "::ffff:192.0.2.2")],
 )
-def test_others_do_not(one: str, other: str) -> None:
+def test_addresses_of_different_hosts_have_different_keys(one: str, other: str) -> None:
     assert origin(one) != origin(other)
 
 
-def test_two_addresses_that_fill_the_queue_do_not_shut_the_port_for_all() -> None:
+def test_full_queue_still_admits_a_new_address() -> None:
     line: FairQueue[int] = FairQueue(Room(256, 64))
     for number in range(5000):
         line.arrive("ab"[number % 2], number)
@@ -104,7 +104,7 @@ def test_two_addresses_that_fill_the_queue_do_not_shut_the_port_for_all() -> Non
     assert line.next() == ("c", -1)
 
 
-def test_who_can_be_served_at_once_gets_in_though_no_queue_is_longer_than_its_own() -> None:
+def test_tie_favours_an_item_that_can_be_served_at_once() -> None:
     line: FairQueue[int] = FairQueue(Room(3, 1, queue=2))
     for number, address in enumerate("aabb"):
         line.arrive(address, number)
