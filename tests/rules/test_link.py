@@ -1,4 +1,4 @@
-"""When to dial: the laws of `modules/edgehub/reconnect.py`."""
+"""The reconnect timing of `modules/edgehub/reconnect.py`."""
 
 import pytest
 from hypothesis import given
@@ -21,14 +21,14 @@ from modules.edgehub.reconnect import (
 )
 
 LONGEST = Delays(lambda: 1.0)
-"""Chance at its worst: every delay is its ceiling."""
+"""Delays with the worst possible jitter, so that every delay equals its ceiling."""
 
 
-def test_the_first_dial_is_at_once() -> None:
+def test_first_dial_is_immediate() -> None:
     assert step(begin(100.0), Alarm(), 100.0, LONGEST) == (Dialling(0, None), True)
 
 
-def test_nothing_is_dialled_before_its_time() -> None:
+def test_no_dial_before_the_delay_ends() -> None:
     assert step(Waiting(100.0), Alarm(), 99.9, LONGEST) == (Waiting(100.0), False)
 
 
@@ -43,25 +43,25 @@ def test_delays_double_up_to_the_cap() -> None:
 
 
 @pytest.mark.parametrize("chance", [0.0, 0.25, 0.5])
-def test_a_delay_is_anything_up_to_its_ceiling(chance: float) -> None:
-    """Or a fleet that lost its cloud comes back all at the same moment."""
+def test_delay_has_full_jitter(chance: float) -> None:
+    """Without jitter, a fleet that lost its cloud would reconnect all at once."""
     waiting, _ = step(Dialling(3, None), Failed(), 0.0, Delays(lambda: chance))
     assert isinstance(waiting, Waiting)
     assert waiting.until == 4.0 * chance
 
 
-def test_a_link_that_held_begins_anew() -> None:
+def test_stable_connection_resets_the_backoff() -> None:
     waiting, _ = step(Connected(0.0, 7), Lost(), 60.0, LONGEST)
     assert waiting == Waiting(60.5, 1, 60.0)
 
 
-def test_a_link_that_did_not_hold_does_not() -> None:
+def test_short_connection_does_not_reset_the_backoff() -> None:
     waiting, _ = step(Connected(0.0, 7), Lost(), 59.9, LONGEST)
     assert waiting == Waiting(59.9 + 2.5, 8, 59.9), "a short cut all the same: the cloud was there until just now"
 
 
-def test_a_link_that_ends_at_once_is_a_dial_that_failed() -> None:
-    """Else who is refused after the upgrade, being revoked, dials every 2.5 s for ever."""
+def test_immediate_close_counts_as_a_failed_dial() -> None:
+    """Otherwise a revoked node that is closed right after the upgrade would dial every 2.5 s forever."""
     state, now, waits = step(Connected(0.0, 0), Lost(), 1000.0, LONGEST)[0], 1000.0, []
     for _ in range(9):
         assert isinstance(state, Waiting)
@@ -73,18 +73,18 @@ def test_a_link_that_ends_at_once_is_a_dial_that_failed() -> None:
     assert waits == pytest.approx([0.5, 1.0, 2.0, 2.5, 2.5, 2.5, 30.0, 30.0, 30.0])
 
 
-def test_a_named_spread_is_obeyed() -> None:
+def test_spread_from_the_cloud_is_respected() -> None:
     half = Delays(lambda: 0.5)
     waiting, _ = step(Connected(0.0, 0), Lost(20.0), 100.0, half)
     assert waiting == Waiting(110.0, 0, 100.0)
 
 
-def test_a_change_of_routes_dials_at_once() -> None:
+def test_route_change_dials_at_once() -> None:
     assert step(Waiting(1000.0, 5, 3.0), Nudge(), 10.0, LONGEST) == (Dialling(5, 3.0), True)
 
 
-def test_an_outage_under_ten_seconds_is_over_within_three() -> None:
-    """At any moment of the first 10 s the next dial is at most 2.5 s away, however unlucky chance is."""
+def test_short_outage_reconnects_within_three_seconds() -> None:
+    """During the first 10 s, the next dial is at most 2.5 s away, even with the worst jitter."""
     state: State = Connected(0.0, 0)
     state, _ = step(state, Lost(), 1000.0, LONGEST)
     now = 1000.0
@@ -108,7 +108,7 @@ def is_dialling(state: State) -> bool:
 
 
 @given(st.lists(st.tuples(INPUTS, st.floats(0, 100)), max_size=60), st.floats(0, 0.999))
-def test_one_dial_at_a_time_and_never_a_wait_beyond_the_cap(news: list[tuple[Input, float]], chance: float) -> None:
+def test_one_dial_at_a_time_and_waits_are_capped(news: list[tuple[Input, float]], chance: float) -> None:
     state: State = begin(0.0)
     delays = Delays(lambda: chance)
     now = 0.0
@@ -123,7 +123,7 @@ def test_one_dial_at_a_time_and_never_a_wait_beyond_the_cap(news: list[tuple[Inp
 
 @pytest.mark.parametrize("state", [Waiting(5.0), Dialling(0, None), Connected(0.0, 0)])
 @given(news=INPUTS)
-def test_an_input_that_does_not_fit_changes_nothing(state: State, news: Input) -> None:
+def test_unexpected_input_is_ignored(state: State, news: Input) -> None:
     fitting: dict[type, tuple[type, ...]] = {
         Waiting: (Alarm, Nudge),
         Dialling: (Opened, Failed),

@@ -1,4 +1,4 @@
-"""Errors of etcd, as the laboratory recorded them (spec/k3s-etcd.md 12, 12b)."""
+"""The classification of error responses that were recorded from real etcd servers."""
 
 import pytest
 
@@ -32,15 +32,15 @@ TABLE = [
 
 
 @pytest.mark.parametrize(("code", "details", "means"), TABLE)
-def test_text_first_then_code(code: str, details: str, means: str) -> None:
+def test_error_is_classified_by_text_then_code(code: str, details: str, means: str) -> None:
     assert meaning(code, details) == means
 
 
-def test_whatever_is_not_known_to_be_refused_may_have_been_done() -> None:
+def test_unrecognised_error_has_an_unknown_outcome() -> None:
     assert {meaning(code, "no such text") for code in ("OK", "UNAVAILABLE", "ABORTED", "")} == {UNKNOWN}
 
 
-def test_words_have_no_ports_that_differ_and_no_line_breaks() -> None:
+def test_error_text_is_stable_and_one_short_line() -> None:
     assert in_words("UNAVAILABLE", TABLE[19][1]) == "connection refused"
     assert "https://" in in_words("UNAVAILABLE", "Socket closed")
     assert in_words("INTERNAL", "a\n b" + "x" * 900).startswith("internal: a bxxx")

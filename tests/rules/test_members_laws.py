@@ -1,4 +1,4 @@
-"""Laws of `judge`, under whatever a cluster may show, pass after pass."""
+"""Invariants of etcdmanager's `judge` for any sequence of cluster snapshots."""
 
 from typing import Any
 
@@ -33,7 +33,7 @@ FAULTS = (
 
 @st.composite
 def looks(draw: st.DrawFn) -> ClusterSnapshot:
-    """A healthy cluster of up to five voters and two learners, and up to four things that are wrong with it."""
+    """Generate a cluster of up to five voters and two learners, with up to four faults."""
     voters = draw(st.integers(1, 5))
     numbers = range(1, voters + draw(st.integers(0, 2)) + 1)
     members = {n: Member(n, f"m-{n}", ("https://x:1",), n > voters) for n in numbers}
@@ -108,7 +108,7 @@ def check_every_node_has_one_standing_and_unknown_means_no_order(
 
 
 def check_nobody_is_called_a_voter_who_is_not_one(found: list[tuple[ClusterSnapshot, Evaluation]]) -> None:
-    """True only for a voter of the list that answers, is busy, or was silent for the first time in a row."""
+    """Check that only a listed voter is True, and only if it responds, is busy or has failed just one probe."""
     before: frozenset[int] = frozenset()
     for look, verdict in found:
         if verdict.rebuilt:
@@ -167,7 +167,9 @@ CHECKS = (
 
 @EXAMPLES
 @given(several, st.frozensets(st.integers(1, 6), max_size=1))
-def test_all_laws_hold_pass_after_pass(draws: list[tuple[ClusterSnapshot, float]], leaving: frozenset[int]) -> None:
+def test_invariants_hold_over_successive_probes(
+    draws: list[tuple[ClusterSnapshot, float]], leaving: frozenset[int]
+) -> None:
     found = passes(draws, leaving)
     for check in CHECKS:
         check(found)
@@ -175,7 +177,7 @@ def test_all_laws_hold_pass_after_pass(draws: list[tuple[ClusterSnapshot, float]
 
 @EXAMPLES
 @given(looks())
-def test_a_cluster_that_stands_still_is_judged_the_same_and_can_be_reported(look: ClusterSnapshot) -> None:
+def test_unchanged_cluster_gives_a_stable_report(look: ClusterSnapshot) -> None:
     first = judged(look)
     second = judged(look, first.memory, NOW + 15)
     third = judged(look, second.memory, NOW + 30)

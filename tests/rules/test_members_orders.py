@@ -1,4 +1,4 @@
-"""Promotion, eviction, removal: what may be ordered, and above all what must not."""
+"""Promotion, eviction and removal of etcd members: when each is allowed, and especially when it is not."""
 
 from typing import Any
 
@@ -21,7 +21,7 @@ def learning(probe: Probe | None = None, *, progress: Any = None, **others: Any)
 
 
 class TestPromotion:
-    def test_a_learner_that_caught_up_is_promoted(self) -> None:
+    def test_caught_up_learner_is_promoted(self) -> None:
         assert judged(learning()).order == PROMOTE
 
     @pytest.mark.parametrize(
@@ -41,52 +41,52 @@ class TestPromotion:
             pytest.param(learning(**{f"m{n}": answer(n, leads=0) for n in (1, 2, 3)}), id="no leader"),
         ],
     )
-    def test_not_while(self, look: ClusterSnapshot) -> None:
+    def test_no_promotion_when_unsafe(self, look: ClusterSnapshot) -> None:
         assert judged(look).order is None
 
-    def test_beside_one_dead_voter_it_still_helps(self) -> None:
+    def test_promotion_proceeds_with_one_dead_voter(self) -> None:
         assert judged(learning(m3=DEAD)).order == PROMOTE
 
-    def test_the_bound_itself_still_passes(self) -> None:
+    def test_lag_exactly_at_the_limit_is_promoted(self) -> None:
         assert judged(learning(progress=Progress({1: 5_000, 4: 4_000}))).order == PROMOTE
 
-    def test_one_at_a_time(self) -> None:
+    def test_one_promotion_at_a_time(self) -> None:
         two = seen((*FOUR, member(5, learner=True)), {**LEARNING, 5: answer(5, learner=True)})
         assert judged(two).order == PROMOTE
 
-    def test_nothing_while_the_outcome_of_a_removal_is_open(self) -> None:
+    def test_no_promotion_while_a_removal_is_unconfirmed(self) -> None:
         open_ = Memory(leaving=frozenset({3}))
         look = seen(FOUR, LEARNING, fenced=False)
         assert judged(look, open_).order is None
         assert judged(look, open_).memory.leaving == {3}
 
-    def test_a_list_that_a_majority_confirmed_closes_it(self) -> None:
+    def test_confirmed_member_list_settles_a_removal(self) -> None:
         verdict = judged(learning(), Memory(leaving=frozenset({3})))
         assert verdict.memory.leaving == frozenset()
         assert verdict.order == PROMOTE
 
 
 class TestEviction:
-    def test_after_more_than_five_minutes_without_progress(self) -> None:
+    def test_learner_is_evicted_after_five_idle_minutes(self) -> None:
         assert judged(learning(DEAD), idle(4, 300)).order is None
         assert judged(learning(DEAD), idle(4, 301)).order == EVICT
 
-    def test_never_below_a_live_majority(self) -> None:
+    def test_no_eviction_without_a_live_majority(self) -> None:
         assert judged(learning(DEAD, m2=DEAD, m3=HUNG), idle(4, 9_999)).order is None
 
-    def test_one_that_hangs_is_evicted_by_the_leaders_word(self) -> None:
+    def test_hung_learner_is_evicted_by_leader_progress(self) -> None:
         still = Progress({1: 500, 4: 40})
         assert judged(learning(HUNG, progress=still), idle(4, 301, match=40)).order == EVICT
 
-    def test_not_without_the_leaders_word_for_it_may_receive_a_snapshot(self) -> None:
+    def test_hung_learner_stays_without_leader_progress(self) -> None:
         assert judged(learning(HUNG), idle(4, 9_999)).order is None
 
-    def test_not_while_the_leader_sees_it_grow(self) -> None:
+    def test_no_eviction_while_the_learner_advances(self) -> None:
         verdict = judged(learning(HUNG, progress=Progress({1: 500, 4: 41})), idle(4, 301, match=40))
         assert verdict.order is None
         assert verdict.memory.clocks[4].since == NOW
 
-    def test_not_while_a_snapshot_is_on_its_way_but_not_for_ever(self) -> None:
+    def test_snapshot_delays_eviction_for_a_limited_time(self) -> None:
         look = learning(HUNG, progress=Progress({1: 500, 4: 0}, frozenset({4})))
         memory, now = Memory(), NOW
         while now < NOW + LONGEST_SNAPSHOT:
@@ -95,17 +95,17 @@ class TestEviction:
             memory, now = verdict.memory, now + 15
         assert judged(look, memory, now + 301).order == EVICT
 
-    def test_not_while_it_is_busy(self) -> None:
+    def test_busy_learner_is_not_evicted(self) -> None:
         assert judged(learning(Probe(trouble="busy", state=BUSY)), idle(4, 301)).order is None
 
-    def test_one_that_never_started_is_evicted_too(self) -> None:
+    def test_unstarted_learner_is_evicted(self) -> None:
         look = seen((*THREE, member(4, name="", urls=(), learner=True)), WELL)
         memory = judged(look).memory
         assert judged(look, memory, NOW + 300).order is None
         assert judged(look, memory, NOW + 301).order == Evict(4, "4 (never started)")
 
     def test_each_learner_has_its_own_clock(self) -> None:
-        """K3s' one record ping-pongs between two learners, so that neither is ever evicted."""
+        """K3s' single record alternates between two learners, so neither is ever evicted."""
         look = seen((*FOUR, member(5, learner=True)), {**WELL, 4: DEAD, 5: DEAD})
         memory, now = judged(look).memory, NOW
         while now < NOW + 300:
@@ -113,12 +113,12 @@ class TestEviction:
             memory = judged(look, memory, now).memory
         assert judged(look, memory, now + 15).order == EVICT
 
-    def test_a_clock_that_was_set_back_does_not_evict(self) -> None:
+    def test_clock_set_back_does_not_evict(self) -> None:
         verdict = judged(learning(DEAD), idle(4, -5_000))
         assert verdict.order is None
         assert verdict.memory.clocks[4].since == NOW
 
-    def test_a_learner_that_became_a_voter_has_no_clock_any_more(self) -> None:
+    def test_promoted_learner_loses_its_clock(self) -> None:
         look = seen((*THREE, member(4)), {**WELL, 4: answer(4)})
         assert judged(look, idle(4, 10)).memory.clocks == {}
 
@@ -131,13 +131,13 @@ def removal(node: str, members: tuple[Member, ...] = THREE, **probes: Probe) -> 
 
 
 class TestRemoval:
-    def test_a_follower_of_three_is_removed(self) -> None:
+    def test_follower_of_three_is_removed(self) -> None:
         assert judged(removal("server-3")).order == Remove(3, "m-3", "server-3")
 
-    def test_the_dead_one_of_three_is_removed(self) -> None:
+    def test_dead_member_of_three_is_removed(self) -> None:
         assert judged(removal("server-3", m3=DEAD)).order == Remove(3, "m-3", "server-3")
 
-    def test_the_leader_hands_over_first_to_the_best_that_answers(self) -> None:
+    def test_leader_first_hands_over_to_the_best_follower(self) -> None:
         look = removal("server-1", m2=answer(2, index=100), m3=answer(3, index=101))
         assert judged(look).order == MoveLeader(3, "m-3")
         assert judged(removal("server-1", m3=Probe(trouble="busy", state=BUSY))).order == MoveLeader(2, "m-2")
@@ -151,27 +151,27 @@ class TestRemoval:
             (removal("server-2", m1=DEAD, m3=DEAD), "the cluster has no live majority"),
         ],
     )
-    def test_refused_with_the_reason(self, look: ClusterSnapshot, why: str) -> None:
+    def test_unsafe_removal_is_refused_with_a_reason(self, look: ClusterSnapshot, why: str) -> None:
         verdict = judged(look)
         assert verdict.order is None
         assert verdict.wishes.refused == {next(iter(look.wishes)): why}
 
     @pytest.mark.parametrize("node", ["server-1", "server-2"])
-    def test_of_two_voters_with_one_dead_neither_is_removed(self, node: str) -> None:
-        """Removing the dead one hangs, and is carried out when it comes back (spec/k3s-etcd.md 12b.3)."""
+    def test_no_removal_with_one_of_two_voters_dead(self, node: str) -> None:
+        """Removing the dead voter hangs, and takes effect when that voter comes back."""
         verdict = judged(removal(node, THREE[:2], m2=DEAD))
         assert verdict.order is None
         assert verdict.wishes.refused[node].startswith("of two voters one is dead: neither can be removed safely")
 
-    def test_two_living_voters_can_become_one(self) -> None:
+    def test_two_healthy_voters_can_become_one(self) -> None:
         assert judged(removal("server-2", THREE[:2])).order == Remove(2, "m-2", "server-2")
 
-    def test_a_ghost_counts_as_unhealthy(self) -> None:
+    def test_orphan_member_counts_as_unhealthy(self) -> None:
         look = seen(nodes={"server-1": "m-1", "server-3": "m-3"}, wishes=frozenset({"server-3"}))
         assert judged(look).order is None
         assert "1 are healthy" in judged(look).wishes.refused["server-3"]
 
-    def test_a_member_that_is_gone_fulfils_the_wish_only_by_a_confirmed_list(self) -> None:
+    def test_removal_completes_only_with_a_confirmed_list(self) -> None:
         nodes = {**NODES, "server-9": "m-9"}
         assert judged(seen(nodes=nodes, wishes=frozenset({"server-9"}))).wishes.fulfilled == {"server-9": "m-9"}
         old = seen(nodes=nodes, wishes=frozenset({"server-9"}), fenced=False)
@@ -184,15 +184,15 @@ class TestRemoval:
             ({"a": "m-3", "b": "m-3"}, "m-3 is not one Node and one member: a, b claim it"),
         ],
     )
-    def test_what_it_means_must_be_clear(self, nodes: dict[str, str], why: str) -> None:
+    def test_ambiguous_removal_request_is_refused(self, nodes: dict[str, str], why: str) -> None:
         verdict = judged(seen(nodes=nodes, wishes=frozenset({"a"})))
         assert (verdict.order, verdict.wishes.refused) == (None, {"a": why})
 
-    def test_one_of_two_wishes_at_a_time(self) -> None:
+    def test_one_removal_at_a_time(self) -> None:
         look = removal("server-3", tuple(member(n) for n in range(1, 6)))
         both = seen(look.members, dict(look.probes), dict(look.nodes), wishes=frozenset({"server-3", "server-4"}))
         assert judged(both).order == Remove(3, "m-3", "server-3")
 
-    def test_a_learner_can_be_removed_beside_a_dead_voter(self) -> None:
-        look = removal("server-4", FOUR, m3=DEAD)  # and is not promoted first
+    def test_learner_is_removed_despite_a_dead_voter(self) -> None:
+        look = removal("server-4", FOUR, m3=DEAD)  # the learner is not promoted first
         assert judged(look).order == Remove(4, "m-4", "server-4")

@@ -1,4 +1,4 @@
-"""May a member be added, may a node go down: the verdict and its words."""
+"""The quorum evaluation: whether a member may be added, which nodes are critical, and the messages."""
 
 import pytest
 
@@ -38,7 +38,7 @@ def test_critical_nodes(look: ClusterSnapshot, critical: tuple[str, ...]) -> Non
     assert judged(look).quorum.critical == critical
 
 
-def test_the_sentence_names_the_silent_ones() -> None:
+def test_reason_names_the_unresponsive_members() -> None:
     assert judged(seen(probes={**WELL, 3: DEAD})).quorum.reason == (
         "2 of 3 voters answer, 2 are needed (silent: m-3): losing another one would lose the quorum"
     )
@@ -63,15 +63,15 @@ def test_the_sentence_names_the_silent_ones() -> None:
         (seen(probes={n: answer(n, leads=0) for n in (1, 2, 3)}), Memory(), "the cluster has no live majority"),
     ],
 )  # fmt: skip
-def test_may_a_member_be_added(look: ClusterSnapshot, memory: Memory, why: str) -> None:
+def test_when_a_member_may_be_added(look: ClusterSnapshot, memory: Memory, why: str) -> None:
     assert judged(look, memory).quorum.why_not_add == why
 
 
-def test_ghosts_are_members_that_no_node_claims() -> None:
+def test_orphans_are_members_that_no_node_claims() -> None:
     assert [one.name for one in ghosts(seen(nodes={"server-1": "m-1"}))] == ["m-2", "m-3"]
 
 
-def test_alarms_are_told_once_and_those_of_gone_members_too() -> None:
+def test_alarms_are_deduplicated_and_include_removed_members() -> None:
     texts = ("memberID:3 alarm:NOSPACE ", "memberID:77 alarm:NOSPACE", "alarm:CORRUPT ", "etcdserver: no leader")
     look = seen(probes={number: answer(number, errors=texts) for number in (1, 2, 3)})
     assert alarms(look) == (Alarm("CORRUPT", 0), Alarm("NOSPACE", 3), Alarm("NOSPACE", 77))

@@ -1,4 +1,4 @@
-"""Defaults that the mutating webhook adds: those of the schema, to new jobs, and nothing else."""
+"""The mutating webhook adds the schema's defaults to new jobs, and changes nothing else."""
 
 import base64
 import json
@@ -27,7 +27,7 @@ def asked(body: dict[str, Any]) -> Request:
 
 
 def added(body: dict[str, Any]) -> dict[str, Any]:
-    """What it would add to the spec; it must be allowed."""
+    """Check that the request is allowed, and return the fields that the webhook adds to its spec."""
     response = mutated(asked(body))
     assert response.allowed
     if not response.patch:
@@ -44,19 +44,19 @@ def in_v1alpha1(body: dict[str, Any]) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(("version", "whole"), [("v1alpha2", schema()), ("v1alpha1", schema_v1alpha1())])
-def test_it_adds_what_the_schema_adds(version: str, whole: dict[str, Any]) -> None:
+def test_webhook_adds_the_schema_defaults(version: str, whole: dict[str, Any]) -> None:
     body = request(new=job()) | {"resource": request()["resource"] | {"version": version}}
     fields = whole["properties"]["spec"]["properties"]
     assert added(body) == {name: part["default"] for name, part in fields.items() if "default" in part}
 
 
-def test_what_is_written_stays_even_where_it_is_wrong_or_only_means_a_default() -> None:
+def test_explicit_values_are_never_changed() -> None:
     written = {"concurrency": 0, "timeoutSeconds": 0, "failureTolerate": "", "image": "", "version": "1.23.1"}
     assert added(request(new=job(**written))).keys().isdisjoint(written)
     assert "concurrency" not in added(request(new=job(concurrency="x")))
 
 
-def test_a_null_is_as_if_left_out() -> None:
+def test_null_gets_the_default() -> None:
     spec = {"version": "v1.23.1", "concurrency": None}
     assert added(request(new={"spec": spec}))["concurrency"] == 1
 
@@ -77,7 +77,7 @@ def test_a_null_is_as_if_left_out() -> None:
     ],
     ids=str,
 )
-def test_nothing_else_is_touched_or_refused(body: dict[str, Any]) -> None:
+def test_other_requests_are_allowed_unchanged(body: dict[str, Any]) -> None:
     assert added(body) == {}
 
 
@@ -91,7 +91,7 @@ THEIRS_AND_OURS: dict[str, str] = {
 
 
 @pytest.mark.parametrize("name", THEIRS_AND_OURS)
-def test_what_was_asked_of_kubeedges_mutating_webhook(name: str) -> None:
+def test_recorded_kubeedge_mutations_are_included(name: str) -> None:
     case = vector("admission_reviews_from_real_server")[name]
     theirs = {
         one["path"].removeprefix("/spec/"): one["value"]
@@ -112,7 +112,7 @@ def test_what_was_asked_of_kubeedges_mutating_webhook(name: str) -> None:
     assert case["response"]["response"]["allowed"] is (name != "mutate_wrong_type")
 
 
-def test_a_patch_as_it_stands_on_the_wire() -> None:
+def test_patch_response_format() -> None:
     whole = json.loads(closed(mutated(asked(in_v1alpha1(request(new=job()))))).body)
     assert set(whole["response"]) == {"uid", "allowed", "patchType", "patch"}
 
@@ -128,5 +128,5 @@ def test_a_patch_as_it_stands_on_the_wire() -> None:
         max_leaves=6,
     )
 )
-def test_no_object_makes_it_fail(new: Any) -> None:
+def test_any_object_is_allowed(new: Any) -> None:
     added(request(new=new))

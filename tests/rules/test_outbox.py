@@ -1,4 +1,4 @@
-"""What the cloud has not yet seen."""
+"""EdgeHub's outbox of reports that the cloud has not acknowledged."""
 
 from typing import Any
 
@@ -20,7 +20,7 @@ def seen(revision: int, uid: str = "u", attempt: int = 0) -> ReportSeen:
     return ReportSeen(job="j", uid=uid, attempt=attempt, revision=revision)
 
 
-def test_a_later_snapshot_replaces_an_earlier_one_and_never_the_other_way() -> None:
+def test_only_a_later_revision_replaces_a_report() -> None:
     box = Outbox()
     assert box.put(report(2)) == Kept(report(2))
     assert box.put(report(1)) is None
@@ -29,7 +29,7 @@ def test_a_later_snapshot_replaces_an_earlier_one_and_never_the_other_way() -> N
     assert box.all() == (report(3),)
 
 
-def test_it_leaves_when_its_revision_or_a_later_one_was_seen() -> None:
+def test_ack_of_the_same_or_a_later_revision_removes_it() -> None:
     box = Outbox([Kept(report(3))])
     assert not box.seen(seen(2))
     assert not box.seen(seen(3, uid="other"))
@@ -40,7 +40,7 @@ def test_it_leaves_when_its_revision_or_a_later_one_was_seen() -> None:
     assert len(box) == 0
 
 
-def test_attempts_are_apart() -> None:
+def test_attempts_are_independent() -> None:
     box = Outbox()
     box.put(report(9, attempt=0))
     box.put(report(1, attempt=1))
@@ -48,7 +48,7 @@ def test_attempts_are_apart() -> None:
     assert box.all() == (report(1, attempt=1),)
 
 
-def test_its_record() -> None:
+def test_journal_key_format() -> None:
     assert record(key(report(1, uid="11111111-1111-4111-8111-111111111111"))) == (
         "report-11111111-1111-4111-8111-111111111111-0"
     )
@@ -56,7 +56,7 @@ def test_its_record() -> None:
 
 
 def tell_all(box: Outbox, attempt: int = 0) -> list[str]:
-    """What a cloud that acknowledges nothing is told now."""
+    """Send all unsent results as to an upstream CloudCore, which acknowledges nothing, and return them."""
     told = []
     while unsaid := box.unsaid(("u", attempt)):
         told.append(f"{unsaid[1].action} {unsaid[1].status}")
@@ -65,18 +65,18 @@ def tell_all(box: Outbox, attempt: int = 0) -> list[str]:
 
 
 def after(revision: int, *results: str, **changed: Any) -> TaskReport:
-    """A snapshot with these results, each an action and how it went."""
+    """Build a report with these results, each given as "ACTION STATUS"."""
     done = (result.split() for result in results)
     return replace(report(revision), results=tuple(ActionResult(action=a, status=b) for a, b in done), **changed)
 
 
-def test_to_a_cloud_that_acknowledges_nothing_each_result_goes_once() -> None:
+def test_cloudcore_gets_each_result_once() -> None:
     box = Outbox()
     box.put(after(1, "Check True"))
     assert tell_all(box) == ["Check True"]
     assert box.over(("u", 0)) is None
     assert box.put(after(2, "Check True", "BackUp True")) == Kept(after(2, "Check True", "BackUp True"), 1)
-    box = Outbox(Kept(one, 1) for one in box.all())  # another process
+    box = Outbox(Kept(one, 1) for one in box.all())  # simulates a restart
     last = after(3, "Check True", "BackUp True", "Upgrade True", final=True)
     assert box.put(last) == Kept(last, 1)
     assert box.over(("u", 0)) is None, "not all was told"
@@ -84,8 +84,8 @@ def test_to_a_cloud_that_acknowledges_nothing_each_result_goes_once() -> None:
     assert box.over(("u", 0)) == seen(3)
 
 
-def test_a_result_that_became_another_is_told_again() -> None:
-    """An upgrade that stands after all, when its rollback had begun."""
+def test_changed_result_is_sent_again() -> None:
+    """This happens when an upgrade proves to have succeeded after its rollback had begun."""
     box = Outbox()
     box.put(after(1, "Check True", "BackUp True", "Upgrade False"))
     assert len(tell_all(box)) == 3
@@ -93,7 +93,7 @@ def test_a_result_that_became_another_is_told_again() -> None:
     assert tell_all(box) == ["Upgrade True"]
 
 
-def test_a_node_that_is_busy_says_so_once_and_not_that_it_is_free() -> None:
+def test_cloudcore_gets_busy_once_and_never_free() -> None:
     box = Outbox()
     box.put(after(1, "Check True"))
     tell_all(box)
@@ -106,7 +106,7 @@ def test_a_node_that_is_busy_says_so_once_and_not_that_it_is_free() -> None:
 
 
 @given(st.lists(st.tuples(st.booleans(), st.integers(1, 9)), max_size=40))
-def test_what_is_kept_is_the_newest_that_was_not_seen(events: list[tuple[bool, int]]) -> None:
+def test_outbox_keeps_the_newest_unacknowledged_report(events: list[tuple[bool, int]]) -> None:
     box = Outbox()
     newest: int | None = None
     for puts, revision in events:

@@ -1,4 +1,4 @@
-"""What a host's tool says by HTTP: KubeEdge's recorded bodies, read as they are meant."""
+"""Decoding the reports that keadm sends by HTTP POST, using KubeEdge's recorded request bodies."""
 
 import contextlib
 import json
@@ -34,7 +34,7 @@ def verdict(name: str, **changed: Any) -> wire.Post:
 
 
 VERDICTS = {
-    # name: (what KubeEdge makes of it, our code, our actions, what runs now)
+    # By vector name: KubeEdge's reading, then Beehive's reason code, action results and running version.
     "1_upgrade_success": (("Upgrade", "Success"), "", [("Upgrade", "True")], "v1.16.0"),
     "2_upgrade_failed_rollback_success": (
         ("Rollback", "Failure"), "RolledBack", [("Upgrade", "False"), ("RollBack", "True")], "v1.15.0",
@@ -46,8 +46,8 @@ VERDICTS = {
 
 
 @pytest.mark.parametrize("name", VERDICTS)
-def test_a_verdict_means_what_it_says(name: str) -> None:
-    """Theirs: the ids are lost and the results of a rollback swapped. Ours: both are right."""
+def test_each_status_is_decoded_correctly(name: str) -> None:
+    """KubeEdge loses the job and node names and swaps the two rollback results. Beehive gets both right."""
     theirs, code, actions, runs = VERDICTS[name]
     forwarded = vector(f"nodeupgrade_{name}")["message_forwarded_to_taskmanager"]
     assert (forwarded["content"]["Event"], forwarded["content"]["Action"]) == theirs
@@ -57,11 +57,11 @@ def test_a_verdict_means_what_it_says(name: str) -> None:
     assert (post.report.final, post.report.code, post.report.to_version) == (True, code, runs)
     assert [(one.action, one.status) for one in post.report.results] == actions
     assert {one.reason for one in post.report.results if one.status == "False"} <= {"exit status 1"}
-    assert wire.is_legacy(post.report)  # its HistoryID is a bare uuid
+    assert wire.is_legacy(post.report)  # its HistoryID is a bare UUID
 
 
-def test_an_unknown_status_is_refused() -> None:
-    """Theirs: 200, and the upgrade counts as a success."""
+def test_unknown_status_is_rejected() -> None:
+    """KubeEdge responds with 200 and counts the upgrade as a success."""
     recorded = vector("nodeupgrade_4_anything-else")
     assert recorded["message_forwarded_to_taskmanager"]["content"]["Action"] == "Success"
     assert recorded["response"]["status"] == 200
@@ -69,18 +69,18 @@ def test_an_unknown_status_is_refused() -> None:
         verdict("4_anything-else")
 
 
-def test_our_own_tool_names_uid_and_attempt() -> None:
+def test_history_id_carries_uid_and_attempt() -> None:
     report = verdict("1_upgrade_success", HistoryID=f"{UID}.2").report
     assert (report.uid, report.attempt, report.revision, report.final) == (UID, 2, 0, True)
     assert not wire.is_legacy(report)
 
 
 @pytest.mark.parametrize("history", ["", "x", f"{UID}.", f"{UID}.-1", f"{UID}.1.2", ".1", f"../{UID}.1", f"{UID}.1\n"])
-def test_any_other_history_is_a_legacy_word(history: str) -> None:
+def test_other_history_ids_give_a_legacy_report(history: str) -> None:
     assert wire.is_legacy(verdict("1_upgrade_success", HistoryID=history).report)
 
 
-def test_the_status_of_a_task_is_one_action() -> None:
+def test_task_status_reports_one_action() -> None:
     post = wire.task_status("upgrade", "job-1", "edge-a", body("task_status_keadm_report"), NOW)
     assert vector("task_status_keadm_report")["message_forwarded_to_taskmanager"]["route"]["resource"] == (
         f"task/{post.report.job}/node/{post.node}"
@@ -104,7 +104,7 @@ def test_the_status_of_a_task_is_one_action() -> None:
         ("Rollback", "Failure", True, "RollbackFailed"),
     ],
 )
-def test_each_event(event: str, action: str, final: bool, code: str) -> None:
+def test_each_event_maps_to_its_code(event: str, action: str, final: bool, code: str) -> None:
     data = body("task_status_keadm_report", Event=event, Action=action, Reason="why", Time="")
     report = wire.task_status("upgrade", "job-1", "edge-a", data, NOW).report
     assert (report.final, report.code) == (final, code)
@@ -122,12 +122,12 @@ def test_each_event(event: str, action: str, final: bool, code: str) -> None:
         (("upgrade", "job-1", "edge-a"), {"Action": "success"}, "Action 'success' is no result"),
     ],
 )
-def test_what_no_status_can_be(path: tuple[str, str, str], changed: dict[str, str], text: str) -> None:
+def test_invalid_task_status_is_rejected(path: tuple[str, str, str], changed: dict[str, str], text: str) -> None:
     with pytest.raises(RejectedError, match=text):
         wire.task_status(*path, body("task_status_keadm_report", **changed), NOW)
 
 
-def test_bad_json_is_refused_as_kubeedge_does() -> None:
+def test_bad_json_error_matches_kubeedge() -> None:
     recorded = vector("task_status_bad_json")
     beginning, _, _ = recorded["body"].rpartition("unexpected end of JSON input")
     assert (recorded["status"], beginning) == (400, "failed to unmarshal task info: ")
@@ -137,8 +137,8 @@ def test_bad_json_is_refused_as_kubeedge_does() -> None:
         wire.verdict(b"{", NOW)
 
 
-def test_too_large_says_what_kubeedge_says() -> None:
-    """Theirs: 400 above 3 MiB. Ours: 413 above 1 MiB, with the same words."""
+def test_too_large_message_matches_kubeedge() -> None:
+    """KubeEdge responds with 400 above 3 MiB. Beehive responds with 413 above 1 MiB, with the same text."""
     recorded = vector("nodeupgrade_too_large")
     assert (recorded["body"], recorded["status"], recorded["request_body_bytes"]) == (
         http_reports.TOO_LARGE,
@@ -158,7 +158,7 @@ BODIES = st.binary(max_size=64) | st.dictionaries(st.sampled_from(KEYS), JSON).m
 
 @settings(max_examples=50)
 @given(BODIES, st.text(max_size=12))
-def test_nothing_but_a_report_or_a_refusal_comes_of_any_body(data: bytes, word: str) -> None:
+def test_any_body_is_decoded_or_rejected(data: bytes, word: str) -> None:
     said: list[wire.Post] = []
     with contextlib.suppress(RejectedError):
         said.append(wire.verdict(data, NOW))
@@ -168,12 +168,12 @@ def test_nothing_but_a_report_or_a_refusal_comes_of_any_body(data: bytes, word: 
 
 
 @pytest.mark.parametrize("key", ["UpgradeID", "Status"])
-def test_a_refusal_does_not_repeat_what_is_long(key: str) -> None:
+def test_error_does_not_echo_long_input(key: str) -> None:
     with pytest.raises(RejectedError) as refused:
         verdict("1_upgrade_success", **{key: "x" * 100_000})
     assert len(refused.value.reason) < 250
 
 
-def test_a_body_nested_without_end_is_refused() -> None:
+def test_deeply_nested_body_is_rejected() -> None:
     with pytest.raises(RejectedError):
         wire.verdict(b"[" * 100_000, NOW)

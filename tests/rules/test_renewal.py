@@ -1,4 +1,4 @@
-"""When a node's certificate is renewed."""
+"""The timing of a node's certificate renewal."""
 
 import pytest
 from hypothesis import given, settings
@@ -29,13 +29,13 @@ def about(begins: float = 100 * DAY, ends: float = 200 * DAY) -> About:
         (9e9, 0.5, What.JOIN),
     ],
 )
-def test_table(now: float, draw: float, what: What) -> None:
+def test_renewal_decision_examples(now: float, draw: float, what: What) -> None:
     assert decide(about(), now, draw) is what
 
 
 @settings(max_examples=100)
 @given(MOMENTS, MOMENTS, MOMENTS, DRAWS)
-def test_laws(one: float, other: float, now: float, draw: float) -> None:
+def test_renewal_is_due_between_70_and_90_percent(one: float, other: float, now: float, draw: float) -> None:
     begins, ends = sorted((one, other))
     ours, life = about(begins, ends), ends - begins
     what = decide(ours, now, draw)
@@ -49,17 +49,17 @@ def test_laws(one: float, other: float, now: float, draw: float) -> None:
 
 @settings(max_examples=100)
 @given(DRAWS, st.floats(100 * DAY, 200 * DAY))
-def test_another_ca_is_fetched_within_ten_minutes_and_never_later_than_it_was_due(draw: float, since: float) -> None:
+def test_new_ca_triggers_renewal_within_ten_minutes(draw: float, since: float) -> None:
     at = due(about(), draw, OtherCa("another", since))
     assert at <= max(since + 600, 190 * DAY)
     assert at <= due(about(), draw)
     assert due(about(), draw, OtherCa("our-ca", since)) == due(about(), draw)
 
 
-def test_an_identity_that_says_nothing_of_its_end_is_left_alone() -> None:
+def test_identity_without_an_expiry_is_not_renewed() -> None:
     assert decide(About("edge-a"), 9e9, 0.0, OtherCa("another", 0.0)) is What.WAIT
 
 
-def test_each_replica_is_asked_once_at_the_port_that_is_known() -> None:
+def test_each_replica_is_tried_once_on_the_known_port() -> None:
     found = places("https://b:30002/", ("a:30000", "b:30000", "[fd00::1]:30000"))
     assert found == ["https://b:30002", "https://a:30002", "https://[fd00::1]:30002"]

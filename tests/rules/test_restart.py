@@ -1,4 +1,4 @@
-"""Restart or give up: examples, and the law."""
+"""The restart policy for failed modules, and the backoff sequences."""
 
 import pytest
 from hypothesis import given
@@ -18,7 +18,7 @@ from beehive.restart import Again, GiveUp, Policy, decide
         ([10.0, 20.0, 30.0, 100.0], Again(0.5)),
     ],
 )
-def test_examples(failures: list[float], decision: Again | GiveUp) -> None:
+def test_restart_decision_examples(failures: list[float], decision: Again | GiveUp) -> None:
     assert decide(Policy(), failures, now=100.0) == decision
 
 
@@ -26,7 +26,7 @@ def test_examples(failures: list[float], decision: Again | GiveUp) -> None:
     most=st.integers(0, 8),
     ages=st.lists(st.floats(0, 200), min_size=1, max_size=20),
 )
-def test_gives_up_iff_more_than_the_most_lie_within_the_period(most: int, ages: list[float]) -> None:
+def test_gives_up_only_after_too_many_recent_failures(most: int, ages: list[float]) -> None:
     policy = Policy(most=most, period=60)
     decision = decide(policy, [1000 - age for age in ages], now=1000)
     recent = sum(1000 - (1000 - age) < 60 for age in ages)
@@ -41,6 +41,6 @@ def test_delays_double_up_to_the_cap() -> None:
 
 
 @given(st.floats(0, 1, exclude_max=True))
-def test_full_jitter_lies_between_nothing_and_the_doubling_delay(chance: float) -> None:
+def test_full_jitter_scales_the_doubling_delay(chance: float) -> None:
     delays = full_jitter(1, 30, lambda: chance)
     assert all(next(delays) == pytest.approx(ceiling * chance) for ceiling in (1, 2, 4, 8, 16, 30, 30))

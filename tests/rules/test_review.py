@@ -1,4 +1,4 @@
-"""Verdicts on AdmissionReviews: KubeEdge's vectors with theirs and ours, bad bodies, and what no schema can say."""
+"""The validating webhook: KubeEdge's recorded reviews, invalid bodies, and rules that the schema cannot express."""
 
 import json
 import time
@@ -18,7 +18,7 @@ UID = "705ab4f5-6393-11e8-b7cc-42010a800002"
 
 
 def job(**fields: Any) -> dict[str, Any]:
-    """A good object, but for `fields` of its spec (None takes one away)."""
+    """Build a valid job with `fields` overridden in its spec. None removes a field."""
     spec = {"version": "v1.23.1", "nodeNames": ["edge-a"], **fields}
     return {"metadata": {"name": "j"}, "spec": {key: value for key, value in spec.items() if value is not None}}
 
@@ -35,7 +35,7 @@ def request(operation: str = "CREATE", new: Any = None, old: Any = None, **more:
 
 
 def reply(content_type: str, body: bytes) -> Reply:
-    """What the server answers."""
+    """Return the webhook's HTTP response to a request body."""
     asked = opened(content_type, body)
     return asked if isinstance(asked, Reply) else closed(judge(asked))
 
@@ -45,7 +45,7 @@ def review(asked: dict[str, Any]) -> bytes:
 
 
 def verdict(asked: dict[str, Any]) -> Response:
-    """The answer's response; it must be a proper one."""
+    """Submit an admission request, check the reply's envelope, and return its response."""
     answer = reply(JSON, review(asked))
     assert answer.status == 200, answer.body
     whole = msgspec.json.decode(answer.body, type=Answered)
@@ -58,7 +58,7 @@ def verdict(asked: dict[str, Any]) -> Response:
 
 
 def said(asked: dict[str, Any]) -> str:
-    """Why it is denied."""
+    """Check that the request is denied, and return the message."""
     response = verdict(asked)
     assert not response.allowed
     assert response.status is not None
@@ -76,14 +76,15 @@ OURS: dict[str, str | bool | None] = {
     "validate_create_bad_image": SAME,
     "validate_create_no_selector": SAME,
     "validate_create_both_selectors": SAME,
-    "validate_update_spec_changed": "spec fields are not allowed to update once it's created: version",  # and which
+    # also names the field
+    "validate_update_spec_changed": "spec fields are not allowed to update once it's created: version",
     "validate_update_only_metadata": SAME,
-    "validate_update_digest_amd64_changed_via_v1alpha2_is_allowed": (  # theirs compares in v1alpha1 and misses it
+    "validate_update_digest_amd64_changed_via_v1alpha2_is_allowed": (  # KubeEdge compares in v1alpha1 and misses it
         "spec fields are not allowed to update once it's created: imageDigestGatter"
     ),
     "validate_delete": SAME,
     "validate_connect_unsupported": SAME,
-    # asked of their mutating webhook; here our validating one answers (see test_mutation for the other)
+    # These were sent to KubeEdge's mutating webhook. Here the validating one gets them; see also test_mutation.py.
     "mutate_create_defaults": True,
     "mutate_create_nothing_to_do": True,
     "mutate_create_timeout_zero_stays_zero": True,
@@ -93,7 +94,7 @@ OURS: dict[str, str | bool | None] = {
 
 
 @pytest.mark.parametrize("name", OURS)
-def test_what_was_asked_of_kubeedges_webhook(name: str) -> None:
+def test_recorded_kubeedge_reviews(name: str) -> None:
     case = vector("admission_reviews_from_real_server")[name]
     response = verdict(case["request"]["request"])
     theirs = case["response"]["response"]
@@ -109,11 +110,11 @@ def test_what_was_asked_of_kubeedges_webhook(name: str) -> None:
         assert response.status.message == ours
 
 
-def test_every_review_of_the_vectors_is_used() -> None:
+def test_every_recorded_review_is_covered() -> None:
     assert set(vector("admission_reviews_from_real_server")) == {*OURS, "wrong_content_type_empty_200", "not_json"}
 
 
-def test_a_wrong_content_type_gets_a_sentence_where_theirs_is_an_empty_200() -> None:
+def test_wrong_content_type_gets_415() -> None:
     case = vector("admission_reviews_from_real_server")["wrong_content_type_empty_200"]
     assert (case["http_status"], case["response"]) == (200, "")
     body = json.dumps(case["request"]).encode()
@@ -122,7 +123,7 @@ def test_a_wrong_content_type_gets_a_sentence_where_theirs_is_an_empty_200() -> 
     assert reply("Application/JSON; charset=utf-8", body).status == 200
 
 
-def test_what_is_no_json_gets_400_where_theirs_denies_nobody() -> None:
+def test_non_json_body_gets_400() -> None:
     case = vector("admission_reviews_from_real_server")["not_json"]
     assert case["response"]["response"]["uid"] == ""
     assert reply(JSON, case["request"].encode()).status == 400
@@ -151,20 +152,20 @@ def test_what_is_no_json_gets_400_where_theirs_denies_nobody() -> None:
     ],
     ids=str,
 )
-def test_a_body_that_is_no_review(body: bytes, sentence: str) -> None:
+def test_invalid_review_gets_400(body: bytes, sentence: str) -> None:
     answer = reply(JSON, body)
     assert answer.status == 400
     assert answer.body.decode().startswith(sentence)
     assert answer.body.endswith(b"\n")
 
 
-def test_a_body_that_is_too_large_is_not_even_read() -> None:
+def test_oversized_body_gets_413() -> None:
     assert reply(JSON, b"x" * (MOST_BYTES + 1)) == Reply(413, b"a review may have 3 MiB\n")
 
 
 @settings(max_examples=30)
 @given(st.binary(max_size=200))
-def test_no_body_makes_it_fail(body: bytes) -> None:
+def test_arbitrary_bytes_get_400(body: bytes) -> None:
     assert reply(JSON, body).status == 400
 
 
@@ -187,14 +188,14 @@ def test_no_body_makes_it_fail(body: bytes) -> None:
         max_leaves=5,
     ),
 )
-def test_no_object_makes_it_fail(operation: str, new: Any, old: Any) -> None:
+def test_any_object_gets_a_valid_response(operation: str, new: Any, old: Any) -> None:
     verdict(request(operation, new, old))
 
 
-# ---- verdicts ----------------------------------------------------------------------------------------------------
+# ---- validation -----------------------------------------------------------------------------------------------------
 
 
-def test_a_denial_and_an_approval_as_they_stand_on_the_wire() -> None:
+def test_denial_and_approval_format() -> None:
     denied = json.loads(reply(JSON, review(request(new=job(version="latest")))).body)
     assert denied == {
         "kind": "AdmissionReview",
@@ -208,7 +209,7 @@ def test_a_denial_and_an_approval_as_they_stand_on_the_wire() -> None:
     assert json.loads(reply(JSON, review(request(new=job()))).body)["response"] == {"uid": UID, "allowed": True}
 
 
-def test_all_problems_are_told_at_once() -> None:
+def test_all_errors_are_reported_together() -> None:
     message = said(request(new=job(version="latest", concurrency=0, failureTolerate="10")))
     assert message == (
         "invalid version latest; spec.concurrency: 0 is out of range; give 1 to 2147483647; "
@@ -216,7 +217,7 @@ def test_all_problems_are_told_at_once() -> None:
     )
 
 
-def test_what_the_schema_cannot_say() -> None:
+def test_rules_beyond_the_schema_are_enforced() -> None:
     assert "cannot be the key of a label" in said(
         request(new=job(nodeNames=None, labelSelector={"matchLabels": {"a b": "c"}}))
     )
@@ -225,18 +226,18 @@ def test_what_the_schema_cannot_say() -> None:
     )
 
 
-def test_a_users_first_try_with_an_image_alone() -> None:
+def test_job_without_a_version_is_denied() -> None:
     message = said(request(new={"spec": {"image": "kubeedge/installation-package:v1.23.1"}}))
     assert message == "validation failed with error: spec: Object missing required field `version`"
     assert said(request(new={"metadata": {}})) == message
     assert said(request()) == "validation failed with error: the request has no object"
 
 
-def test_a_new_job_was_not_tried_before() -> None:
+def test_new_job_may_not_set_retry() -> None:
     assert said(request(new=job(retry=3))) == "spec.retry: a new job has not been tried; leave it out instead of 3"
 
 
-def test_the_name_must_leave_room_for_its_events() -> None:
+def test_job_name_is_limited_to_200_characters() -> None:
     assert verdict(request(new=job() | {"metadata": {"name": "x" * 200}})).allowed
     for asked in (request(new=job() | {"metadata": {"name": "x" * 201}}), request(new=job(), name="x" * 201)):
         assert said(asked) == (
@@ -244,7 +245,7 @@ def test_the_name_must_leave_room_for_its_events() -> None:
         )
 
 
-def test_annotations_count_where_the_status_must_fit() -> None:
+def test_annotations_count_towards_the_size_limit() -> None:
     wanted = job(nodeNames=[f"edge-{i:05}" for i in range(5000)])
     assert verdict(request(new=wanted)).allowed
     wanted["metadata"]["annotations"] = {"mine": "x" * 260_000}
@@ -264,7 +265,7 @@ def test_annotations_count_where_the_status_must_fit() -> None:
     ],
     ids=str,
 )
-def test_an_update_that_changes_nothing_that_is_judged_is_never_refused(old: Any, new: Any) -> None:
+def test_update_without_immutable_changes_is_allowed(old: Any, new: Any) -> None:
     assert verdict(request("UPDATE", new, old)).allowed
 
 
@@ -280,7 +281,7 @@ def test_an_update_that_changes_nothing_that_is_judged_is_never_refused(old: Any
     ],
     ids=str,
 )
-def test_an_update_that_is_refused(old: Any, new: Any, message: str) -> None:
+def test_invalid_update_is_denied(old: Any, new: Any, message: str) -> None:
     assert said(request("UPDATE", new, old)) == message
 
 
@@ -293,11 +294,11 @@ def test_an_update_that_is_refused(old: Any, new: Any, message: str) -> None:
     ],
     ids=str,
 )
-def test_what_is_always_allowed(asked: dict[str, Any]) -> None:
+def test_delete_status_update_and_dry_run_are_allowed(asked: dict[str, Any]) -> None:
     assert verdict(asked) == Response(UID, True)
 
 
-def test_another_kind_is_let_through_with_a_warning_about_the_registration() -> None:
+def test_other_kind_is_allowed_with_a_warning() -> None:
     pod = request(new={"spec": {}}) | {"resource": {"group": "", "version": "v1", "resource": "pods"}}
     response = verdict(pod)
     assert response.allowed
@@ -306,7 +307,7 @@ def test_another_kind_is_let_through_with_a_warning_about_the_registration() -> 
     )
 
 
-def test_the_largest_job_is_judged_in_a_tenth_of_a_second() -> None:
+def test_largest_job_is_validated_quickly() -> None:
     body = review(request(new=job(nodeNames=[f"edge-{i:05}" for i in range(5000)])))
     began = time.process_time()
     assert reply(JSON, body).status == 200

@@ -1,4 +1,4 @@
-"""Reviews of v1alpha1, as a registration of KubeEdge's asks them: judged in v1alpha2, nothing slips past."""
+"""Reviews in v1alpha1, as KubeEdge's webhook registration sends them, are converted and validated as v1alpha2."""
 
 import json
 from typing import Any
@@ -22,7 +22,7 @@ def only_v1alpha2(**fields: Any) -> dict[str, Any]:
     return job() | {"metadata": {"name": "j", "annotations": annotations}}
 
 
-def test_an_abort_cannot_be_taken_back_through_v1alpha1() -> None:
+def test_abort_cannot_be_undone_through_v1alpha1() -> None:
     back = "spec.abort: an abort cannot be taken back; make a new job"
     assert said(in_v1alpha1("UPDATE", only_v1alpha2(abort=False), only_v1alpha2(abort=True))) == back
     assert said(in_v1alpha1("UPDATE", job(), only_v1alpha2(abort=True))) == back, "by leaving the annotation out"
@@ -45,17 +45,17 @@ def test_an_abort_cannot_be_taken_back_through_v1alpha1() -> None:
          'spec.imageDigestGatter: "x" for arm64 is no digest; write sha256: and 64 digits of 0-9 and a-f'),
     ],
 )  # fmt: skip
-def test_what_v1alpha1_cannot_smuggle_past(operation: str, new: Any, old: Any, message: str) -> None:
+def test_v1alpha1_cannot_bypass_validation(operation: str, new: Any, old: Any, message: str) -> None:
     assert said(in_v1alpha1(operation, new, old)) == message
 
 
-def test_a_v1alpha1_object_that_is_being_deleted_loses_its_finalizer_whatever_it_holds() -> None:
+def test_update_of_a_deleted_v1alpha1_job_is_allowed() -> None:
     going = only_v1alpha2(more=1)
     going["metadata"]["deletionTimestamp"] = "2026-11-29T20:31:07Z"
     assert verdict(in_v1alpha1("UPDATE", going, only_v1alpha2(more=2))).allowed
 
 
-def test_a_client_of_v1alpha1_is_told_whichever_version_we_are_asked_in() -> None:
+def test_v1alpha1_client_gets_a_warning() -> None:
     converted = request(new=job()) | {"requestKind": {"group": "", "version": "v1alpha1", "kind": "NodeUpgradeJob"}}
     for asked in (converted, in_v1alpha1("CREATE", job())):
         assert "v1alpha1 is kept for old clients" in verdict(asked).warnings[0]

@@ -1,4 +1,4 @@
-"""Which certificates count no more."""
+"""The list of revoked node certificates."""
 
 import pytest
 from hypothesis import given, settings
@@ -21,11 +21,11 @@ def refused(list_: Revocations, node: str, begins: float) -> bool:
     return False
 
 
-def test_what_a_node_has_is_refused_and_what_it_gets_afterwards_is_not() -> None:
+def test_revocation_rejects_only_earlier_certificates() -> None:
     revoked = Revocations().revoke("edge-a", NOW, "stolen")
     with pytest.raises(RejectedError, match="its certificate was revoked: stolen"):
         revoked.check("edge-a", NOW - 3600)
-    assert refused(revoked, "edge-a", NOW)  # also what was given in this very second
+    assert refused(revoked, "edge-a", NOW)  # including one issued in the same second
     revoked.check("edge-a", revoked.not_before("edge-a"))
     revoked.check("edge-b", NOW - 3600)
     assert (revoked.not_before("edge-b"), len(revoked)) == (0.0, 1)
@@ -33,9 +33,7 @@ def test_what_a_node_has_is_refused_and_what_it_gets_afterwards_is_not() -> None
 
 @settings(max_examples=50)
 @given(st.lists(st.tuples(NODES, MOMENTS), max_size=10), NODES, MOMENTS)
-def test_the_latest_revocation_of_a_node_counts_in_any_order(
-    entries: list[tuple[str, int]], node: str, begins: int
-) -> None:
+def test_latest_revocation_applies_in_any_order(entries: list[tuple[str, int]], node: str, begins: int) -> None:
     made = Revocations(tuple(Revocation(*entry) for entry in entries))
     again = revocations.read(revocations.write(Revocations(tuple(Revocation(*entry) for entry in reversed(entries)))))
     latest = max((before for name, before in entries if name == node), default=0)
@@ -43,15 +41,15 @@ def test_the_latest_revocation_of_a_node_counts_in_any_order(
     assert [one.before for one in made.all()] == [one.before for one in again.all()]
 
 
-def test_no_secret_revokes_nothing() -> None:
+def test_missing_secret_revokes_nothing() -> None:
     assert revocations.read({}).all() == ()
 
 
 @pytest.mark.parametrize("data", [b"", b"{", b"null", b'[{"node": 1}]', b'[{"node":"a"}]', b"[" * 100_000, b"\xff"])
-def test_a_damaged_list_is_not_an_empty_one(data: bytes) -> None:
+def test_damaged_list_is_an_error(data: bytes) -> None:
     with pytest.raises(RejectedError, match="the list of revoked certificates cannot be read"):
         revocations.read({REVOKED: data})
 
 
-def test_a_reason_is_short_for_all_share_one_secret() -> None:
+def test_reason_is_truncated() -> None:
     assert len(Revocations().revoke("edge-a", NOW, "x" * 100_000).all()[0].reason) == 200

@@ -1,4 +1,4 @@
-"""Who is connected: the laws of `modules/cloudhub/sessions.py`."""
+"""Session tracking in `modules/cloudhub/sessions.py`, and the hub's message IDs."""
 
 import uuid
 
@@ -9,7 +9,7 @@ from modules.cloudhub.node_registry import message_ids
 from modules.cloudhub.sessions import BLOCK, Sessions, first_epoch
 
 
-def test_the_newest_wins_and_the_end_of_the_old_changes_nothing() -> None:
+def test_newest_session_wins_and_outlives_the_old() -> None:
     sessions = Sessions(10)
     old, replaced = sessions.begin("n1", 1.0, legacy=False)
     assert replaced is None
@@ -24,7 +24,7 @@ def test_the_newest_wins_and_the_end_of_the_old_changes_nothing() -> None:
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.booleans(), st.integers(0, 30)), max_size=80))
-def test_at_most_one_session_a_node_and_epochs_only_grow(events: list[tuple[str, bool, int]]) -> None:
+def test_one_session_per_node_and_epochs_increase(events: list[tuple[str, bool, int]]) -> None:
     sessions = Sessions(0)
     newest: dict[str, int] = {}
     last = 0
@@ -42,17 +42,17 @@ def test_at_most_one_session_a_node_and_epochs_only_grow(events: list[tuple[str,
 
 
 @given(st.floats(0, 4e9), st.integers(0, 10**13), st.integers(0, BLOCK))
-def test_a_later_process_begins_after_everything_that_was_given_out(now: float, reserved: int, given_out: int) -> None:
-    """Also when its clock was set back: an earlier process notes a block before it uses it."""
+def test_epochs_increase_across_restarts(now: float, reserved: int, given_out: int) -> None:
+    """This holds even if the clock was set back, because a process reserves a block before it uses it."""
     assert first_epoch(now, reserved) >= reserved
     assert Sessions(first_epoch(now, reserved)).begin("n", now, legacy=False)[0].epoch > reserved - BLOCK + given_out
 
 
-def test_without_a_note_the_clock_decides() -> None:
+def test_clock_sets_the_epoch_without_a_journal_record() -> None:
     assert first_epoch(1767225600.5, 0) == 1767225600500
 
 
-def test_ids_of_messages_look_like_uuids_and_are_never_given_twice() -> None:
+def test_message_ids_are_unique_uuids() -> None:
     one, other = (message_ids(str(uuid.uuid4())) for _ in range(2))
     made = [make() for make in (one, other) for _ in range(1000)]
     assert len(set(made)) == 2000

@@ -1,4 +1,4 @@
-"""What is shipped, by rule: a frozen executable as a Python, the inventory, licences, the library floor."""
+"""Packaging rules: the frozen executable as an interpreter, the SBOM, licences, versions and the minimum glibc."""
 
 import importlib.metadata
 import json
@@ -36,9 +36,7 @@ TOP = Path(__file__).resolve().parents[2]
         ([], None),
     ],
 )
-def test_a_frozen_executable_runs_the_modules_of_ours_that_children_ask_for_and_no_other(
-    arguments: list[str], means: object
-) -> None:
+def test_frozen_executable_runs_only_beehive_modules(arguments: list[str], means: object) -> None:
     assert module_asked(arguments) == means
 
 
@@ -51,7 +49,7 @@ def test_a_frozen_executable_runs_the_modules_of_ours_that_children_ask_for_and_
         ({}, {}),
     ],
 )  # fmt: skip
-def test_children_inherit_nothing_of_the_bootloader(before: dict[str, str], after: dict[str, str]) -> None:
+def test_children_do_not_inherit_bootloader_variables(before: dict[str, str], after: dict[str, str]) -> None:
     clean(before)
     assert before == after
 
@@ -72,7 +70,7 @@ def package(name: str, told: str = "", *classifiers: str, text: str = "") -> dic
         (package("a"), ""),
     ],
 )
-def test_a_licence_is_what_the_package_tells(one: dict[str, Any], expression: str) -> None:
+def test_licence_is_read_from_package_metadata(one: dict[str, Any], expression: str) -> None:
     assert licence(one) == expression
 
 
@@ -84,16 +82,16 @@ def test_a_licence_is_what_the_package_tells(one: dict[str, Any], expression: st
      ("GPL-3.0-or-later WITH GCC-exception-3.1 AND GPL-3.0-only", False),
      ("GPL-2.0-only WITH Font-exception-2.0", False), ("GPL-3.0-or-later WITH GCC-exception-3.1x", False)],
 )  # fmt: skip
-def test_no_copyleft_that_reaches_us_is_shipped(expression: str, may: bool) -> None:
+def test_only_compatible_licences_may_be_shipped(expression: str, may: bool) -> None:
     assert may_be_shipped(expression) is may
 
 
-def test_a_package_that_may_not_be_shipped_ends_the_build_by_name() -> None:
+def test_forbidden_licence_fails_the_build() -> None:
     with pytest.raises(SystemExit, match=r"These may not be shipped: evil \(AGPL-3\.0\), mute \(no licence told\)"):
         inventory("1", [package("evil", "AGPL-3.0"), package("fine", "MIT"), package("mute")])
 
 
-def test_the_inventory_is_the_same_for_the_same_packages_and_has_no_build_tools() -> None:
+def test_sbom_is_deterministic_and_omits_build_tools() -> None:
     packages = [package("b", "MIT"), package("a", "ISC"), package("PyInstaller", "GPL-2.0")]
     made = inventory("0.1.0", packages)
     assert made == inventory("0.1.0", packages[::-1])
@@ -103,7 +101,7 @@ def test_the_inventory_is_the_same_for_the_same_packages_and_has_no_build_tools(
 
 
 @pytest.mark.long
-def test_system_libraries_are_named_by_project_and_an_unknown_one_ends_the_build(tmp_path: Path) -> None:
+def test_system_libraries_are_identified_or_fail_the_build(tmp_path: Path) -> None:
     (tmp_path / "sub").mkdir()
     names = "libssl.so.3 libcrypto.so.3 libstdc++.so.6 libbz2.so.1.0 libpython3.11.so.1.0 sub/libz.so.1 lib.txt"
     for name in names.split():
@@ -118,7 +116,7 @@ def test_system_libraries_are_named_by_project_and_an_unknown_one_ends_the_build
         libraries(tmp_path)
 
 
-def test_the_version_stands_in_one_place_and_the_others_agree() -> None:
+def test_version_is_the_same_everywhere() -> None:
     version = tomllib.loads((TOP / "pyproject.toml").read_text())["project"]["version"]
     chart = yaml.safe_load((TOP / "configs/helm/beehive/Chart.yaml").read_text())
     assert (chart["version"], chart["appVersion"]) == (version, version)
@@ -129,8 +127,8 @@ def test_the_version_stands_in_one_place_and_the_others_agree() -> None:
     assert importlib.metadata.version("beehive") == version
 
 
-def test_every_value_of_the_chart_is_explained_and_in_its_schema() -> None:
-    """By a comment above it or beside it."""
+def test_chart_values_are_documented_and_in_the_schema() -> None:
+    """A value counts as documented if it has a comment above it or on its line."""
     chart = TOP / "configs/helm/beehive"
     schema = json.loads((chart / "values.schema.json").read_text())
     bare, explained = [], False
@@ -155,13 +153,13 @@ def _look_up(value: object, schema: dict[str, Any], path: str, missing: list[str
             _look_up(inner, schema["properties"][key], f"{path}.{key}", missing)
 
 
-def test_artefacts_are_named_by_gos_word_for_the_machine() -> None:
+def test_artefact_names_use_go_architectures() -> None:
     assert artefact("1.2.3", "x86_64") == "beehive-1.2.3-linux-amd64"
     assert artefact("1.2.3", "aarch64") == "beehive-1.2.3-linux-arm64"
     assert artefact("1.2.3", "riscv64", "keadm") == "keadm-1.2.3-linux-riscv64"
 
 
-def test_the_floor_is_the_newest_symbol_of_any_executable(tmp_path: Path) -> None:
+def test_minimum_glibc_is_the_newest_required_symbol(tmp_path: Path) -> None:
     (tmp_path / "old.so").write_bytes(b"\x7fELF..GLIBC_2.4\0GLIBC_2.28\0")
     (tmp_path / "new.so").write_bytes(b"\x7fELF..GLIBC_2.9\0GLIBC_2.34\0GLIBC_PRIVATE\0")
     (tmp_path / "text").write_bytes(b"GLIBC_2.99")

@@ -44,7 +44,7 @@ def test_both_ends_of_a_long_error_are_kept(place):
     assert len(short) <= limit
 
 
-def test_a_secret_is_removed_before_the_cut_can_separate_it_from_its_name():
+def test_secret_is_redacted_before_shortening():
     text = f"{'x ' * 100}password={'s3cr3t' * 60} {CAUSE}"
     for short in (redaction.reason(text), redaction.with_last_words("exited", [text])):
         assert "s3cr3t" not in short
@@ -52,7 +52,7 @@ def test_a_secret_is_removed_before_the_cut_can_separate_it_from_its_name():
 
 
 @given(st.text(), st.integers(-5, 60), st.sampled_from([len, utf8_size]))
-def test_the_limit_holds_and_what_fits_is_unchanged(text, limit, size):
+def test_limit_holds_and_short_text_is_unchanged(text, limit, size):
     short = shortened(text, limit, size)
     assert size(short) <= max(0, limit)
     assert short == text or size(text) > limit

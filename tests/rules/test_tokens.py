@@ -1,4 +1,4 @@
-"""Join tokens: wrong, expired, revoked, foreign, used up; and what costs nothing."""
+"""Join tokens: validation, expiry, revocation, use limits and the size of their Secret."""
 
 import base64
 import bisect
@@ -22,7 +22,7 @@ SOON = NOW + 3600
 
 
 def made(token: Token, key: bytes = KEY) -> tuple[TokenList, str]:
-    """A book with this token, and its JWT."""
+    """Create a token, and return the token list and the token's JWT."""
     book, text = create(TokenList(key), token, CA)
     head, _, rest = text.partition(".")
     assert head == hashlib.sha256(CA).hexdigest()
@@ -30,7 +30,7 @@ def made(token: Token, key: bytes = KEY) -> tuple[TokenList, str]:
     return book, rest
 
 
-def test_a_token_is_good_for_its_uses() -> None:
+def test_token_is_limited_to_its_uses() -> None:
     book, text = made(Token("t1", SOON, uses=2))
     book = redeem(book, text, Use("n1", "k1"), NOW)
     book = redeem(book, text, Use("n2", "k2"), NOW)
@@ -38,7 +38,7 @@ def test_a_token_is_good_for_its_uses() -> None:
         redeem(book, text, Use("n3", "k3"), NOW)
 
 
-def test_the_same_node_with_the_same_key_is_free() -> None:
+def test_same_node_and_key_is_not_another_use() -> None:
     book, text = made(Token("t1", SOON, uses=1))
     book = redeem(book, text, Use("n1", "k1"), NOW)
     assert redeem(book, text, Use("n1", "k1"), NOW) is book
@@ -47,14 +47,14 @@ def test_the_same_node_with_the_same_key_is_free() -> None:
             redeem(book, text, other, NOW)
 
 
-def test_a_token_for_any_number_of_nodes_counts_none() -> None:
-    """Or the Secret grows with the fleet, is written at each join, and ends at 1 MiB."""
+def test_unlimited_token_records_no_uses() -> None:
+    """Otherwise the Secret would grow with the fleet, be written at every join, and reach its 1 MiB limit."""
     book, text = made(Token("t1", SOON, uses=0))
     for number in range(50):
         assert redeem(book, text, Use(f"n{number}", "k"), NOW) is book
 
 
-def test_a_token_that_is_used_up_fits_into_its_secret() -> None:
+def test_fully_used_token_fits_into_the_secret() -> None:
     uses = tuple(Use(f"{number:05}".ljust(52, "n"), "f" * 32) for number in range(MOST_USES))
     book, _ = made(Token("t1", SOON, uses=MOST_USES))
     full = replace(book, tokens=(replace(book.tokens[0], used=uses),))
@@ -64,8 +64,8 @@ def test_a_token_that_is_used_up_fits_into_its_secret() -> None:
 
 
 @pytest.mark.parametrize(("number", "uses", "node"), [(9_000, 1, "edge-shanghai-{:05}"), (20, 1000, "")])
-def test_no_more_are_made_than_fit_into_the_secret_once_they_are_used(number: int, uses: int, node: str) -> None:
-    """Or the joins would fill it, and then nobody could join any more."""
+def test_outstanding_uses_must_fit_into_the_secret(number: int, uses: int, node: str) -> None:
+    """Otherwise joins would fill the Secret, and no further node could join."""
     every = [Token(f"{nth:036}", SOON + 0.5, node.format(nth), uses, made=NOW) for nth in range(number)]
 
     def fits(count: int) -> bool:
@@ -81,11 +81,11 @@ def test_no_more_are_made_than_fit_into_the_secret_once_they_are_used(number: in
     sizes = [sum(map(len, write(TokenList(KEY, tuple(used[:count])), NOW).values())) for count in (most, most + 1)]
     assert sizes[0] <= 1 << 20 < sizes[1]
     gone = tuple(replace(one, expires=NOW - 1) for one in every[:most])
-    create(TokenList(KEY, gone), every[most], CA)  # an open use of a token that has expired is none
+    create(TokenList(KEY, gone), every[most], CA)  # unused uses of expired tokens do not count
 
 
-def test_a_full_book_still_takes_the_token_that_its_refusal_recommends() -> None:
-    """One of before the room was counted: twelve open tokens of 1,000 uses."""
+def test_full_list_still_accepts_an_unlimited_token() -> None:
+    """The list predates the size check, and holds twelve unused tokens of 1,000 uses each."""
     full = TokenList(KEY, tuple(Token(f"{nth:036}", SOON, uses=MOST_USES, made=NOW) for nth in range(12)))
     with pytest.raises(RejectedError, match="--uses 0"):
         create(full, Token("t1", SOON, uses=1, made=NOW), CA)
@@ -93,25 +93,25 @@ def test_a_full_book_still_takes_the_token_that_its_refusal_recommends() -> None
     assert book.tokens[-1].id == "t2"
 
 
-def test_a_token_lets_no_node_in_that_was_revoked_after_it_was_made() -> None:
+def test_token_does_not_admit_a_node_revoked_later() -> None:
     book, text = made(Token("t1", SOON, uses=2, made=NOW))
     book = redeem(book, text, Use("n1", "k1"), NOW)
     for key in ("k1", "k2"):
         with pytest.raises(RejectedError, match="older than the revocation of n1"):
             redeem(book, text, Use("n1", key), NOW, revoked=NOW + 2)
-    for moment in (0.0, NOW - 3600, NOW + 1):  # a revocation is written down as the end of its second
+    for moment in (0.0, NOW - 3600, NOW + 1):  # a revocation's time is rounded up to the next second
         assert redeem(book, text, Use("n1", "k1"), NOW, revoked=moment) is book
 
 
 @pytest.mark.parametrize("now", [SOON, SOON + 1, SOON + 1e9])
-def test_expired(now: float) -> None:
+def test_expired_token_is_rejected(now: float) -> None:
     book, text = made(Token("t1", SOON))
     with pytest.raises(RejectedError, match="expired"):
         redeem(book, text, Use("n1", "k1"), now)
 
 
 def test_the_signature_is_compared_in_constant_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """By the library: nobody finds a signature out byte by byte from how long a refusal takes."""
+    """The JWT library does this, so that a signature cannot be guessed byte by byte from response times."""
     compared: list[tuple[bytes, bytes]] = []
 
     def compare(one: bytes, other: bytes) -> bool:
@@ -129,14 +129,14 @@ def test_the_signature_is_compared_in_constant_time(monkeypatch: pytest.MonkeyPa
     assert compared == [(signature, signatures[1]) for signature in signatures]
 
 
-def test_bound_to_a_node() -> None:
+def test_node_bound_token_rejects_other_nodes() -> None:
     book, text = made(Token("t1", SOON, node="n1"))
     with pytest.raises(RejectedError, match="another node"):
         redeem(book, text, Use("n2", "k1"), NOW)
     assert redeem(book, text, Use("n1", "k1"), NOW) is not book
 
 
-def test_revoked() -> None:
+def test_revoked_token_is_rejected() -> None:
     book, text = made(Token("t1", SOON))
     with pytest.raises(RejectedError, match="revoked"):
         redeem(revoke(book, "t1"), text, Use("n1", "k1"), NOW)
@@ -144,14 +144,14 @@ def test_revoked() -> None:
         revoke(book, "t2")
 
 
-def test_of_another_cloud() -> None:
+def test_token_of_another_cloud_is_rejected() -> None:
     book, _ = made(Token("t1", SOON))
     _, foreign = made(Token("t1", SOON), key=bytes(32))
     with pytest.raises(RejectedError, match="not made by this cloud"):
         redeem(book, foreign, Use("n1", "k1"), NOW)
 
 
-def test_when_none_was_ever_made() -> None:
+def test_token_is_rejected_without_a_token_list() -> None:
     _, text = made(Token("t1", SOON))
     with pytest.raises(RejectedError, match="no token was ever made"):
         redeem(None, text, Use("n1", "k1"), NOW)
@@ -178,14 +178,14 @@ def unsigned(claims: dict[str, object]) -> str:
     ],
     ids=lambda text: text[:16] or "empty",
 )  # fmt: skip
-def test_what_is_no_token_of_ours(text: str) -> None:
+def test_malformed_or_forged_token_is_rejected(text: str) -> None:
     book, _ = made(Token("t1", SOON))
     with pytest.raises(RejectedError, match=r"^token validation failure, err: "):
         redeem(book, text, Use("n1", "k1"), NOW)
 
 
 @given(st.text(max_size=80))
-def test_no_text_passes(text: str) -> None:
+def test_arbitrary_text_is_rejected(text: str) -> None:
     book, _ = made(Token("t1", SOON))
     with pytest.raises(RejectedError):
         redeem(book, text, Use("n1", "k1"), NOW)
@@ -199,13 +199,13 @@ def test_no_text_passes(text: str) -> None:
         ("Bearer a b", "token validation failure, token cannot be split"),
     ],
 )
-def test_kubeedges_texts(header: str, text: str) -> None:
+def test_header_errors_match_kubeedge(header: str, text: str) -> None:
     with pytest.raises(RejectedError) as refusal:
         bearer(header)
     assert refusal.value.reason == text
 
 
-def test_the_book_in_its_secret() -> None:
+def test_token_list_round_trips_without_the_token_text() -> None:
     book, text = made(Token("t1", SOON, node="n1", uses=3))
     book = redeem(book, text, Use("n1", "k1"), NOW)
     data = write(book, NOW)
@@ -214,7 +214,7 @@ def test_the_book_in_its_secret() -> None:
     assert read({}) is None
 
 
-def test_tokens_that_ended_are_forgotten_after_a_day() -> None:
+def test_expired_tokens_are_dropped_after_a_day() -> None:
     book, _ = made(Token("t1", NOW))
     again = read(write(book, NOW + 86399))
     gone = read(write(book, NOW + 86401))
@@ -224,6 +224,6 @@ def test_tokens_that_ended_are_forgotten_after_a_day() -> None:
 
 
 @pytest.mark.parametrize("data", [{"key": b"short"}, {"key": KEY, "tokens": b"{"}, {"key": KEY, "tokens": b"[7]"}])
-def test_a_damaged_secret_says_what_to_do(data: dict[str, bytes]) -> None:
+def test_damaged_secret_error_gives_a_remedy(data: dict[str, bytes]) -> None:
     with pytest.raises(RejectedError, match="delete the Secret"):
         read(data)

@@ -1,4 +1,4 @@
-"""How many nodes of a job may fail: exact, and where it differs from KubeEdge's rounding."""
+"""The failure tolerance is exact, and differs from KubeEdge's rounding only in the listed cases."""
 
 import re
 from decimal import Decimal
@@ -14,7 +14,7 @@ from tests.vectors import vector
 
 
 def _kubeedge_phase(total: int, proc: int, fail: int, tolerate: str) -> str:
-    """Their calculation (spec/kubeedge.md 3.4), to show that the difference lies in our exactness alone."""
+    """Model KubeEdge's calculation, to show that the differences come only from Beehive's exact arithmetic."""
     if total == 0:
         return "Failure"
     if proc > 0:
@@ -42,12 +42,12 @@ OURS_DIFFER_PHASE = {
 
 
 @pytest.mark.parametrize("case", vector("rule_job_phase_from_counts"), ids=str)
-def test_phases_from_counts_as_kubeedge_but_where_we_say_why(case: dict[str, Any]) -> None:
+def test_job_phase_matches_kubeedge_except_as_listed(case: dict[str, Any]) -> None:
     total, proc, fail, tolerate, theirs = case.values()
     if not theirs.startswith("PANIC"):
         assert _kubeedge_phase(total, proc, fail, tolerate) == theirs
     if total == 0 or proc:
-        return  # nothing to tolerate yet: the budget is not asked
+        return  # the budget is not evaluated yet
     try:
         ours = "Failure" if tolerance(tolerate).exceeded(fail, total) else "Completed"
     except ValueError:
@@ -66,7 +66,7 @@ def test_tolerance_is_exact(digits: int, places: int, failed: int, total: int) -
 
 
 @given(st.text(max_size=20))
-def test_no_text_gives_a_share_outside_0_to_1(text: str) -> None:
+def test_tolerance_is_always_between_0_and_1(text: str) -> None:
     try:
         share = tolerance(text)
     except ValueError:

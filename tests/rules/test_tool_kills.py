@@ -1,4 +1,4 @@
-"""The tool killed before each single change that it makes to the disk or to the service, and taken up again."""
+"""keadm is killed before each change that it makes to the disk or the service, and then resumed."""
 
 from pathlib import Path
 
@@ -17,13 +17,13 @@ GOOD, CRASHING, MIGRATING = f"{NEW} good", f"{NEW} crash", f"{NEW} migrates"
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
-    """A killed process, unlike a power cut, loses nothing that it wrote: no need to wait for a disk."""
+    """Disable fsync. Unlike a power cut, killing a process loses nothing that it has written."""
     monkeypatch.setattr("os.fsync", lambda _: None)
     caplog.set_level("CRITICAL", logger="beehive.tool")
 
 
 def lives(host: MemoryHost, record: Record, kills: list[int], *, reboots: bool) -> Verdict:
-    """One attempt, killed before the steps named, each counted from the start of that run."""
+    """Run one attempt to its end, killing keadm before each step in `kills`, counted from the start of its run."""
     host.disk.steps = []
     pending = list(kills)
     while True:
@@ -43,7 +43,7 @@ def steps_of(host: MemoryHost) -> int:
 
 
 def assert_good(host: MemoryHost, verdict: Verdict, new: str) -> None:
-    """Old-good or new-good, whole, running, and the verdict says which."""
+    """Check that a complete old or new version is running, and that the result says which."""
     layout = host.layout
     assert layout.config
     assert layout.database
@@ -64,7 +64,7 @@ def assert_good(host: MemoryHost, verdict: Verdict, new: str) -> None:
 
 @pytest.mark.parametrize("reboots", [False, True], ids=["killed", "power cut"])
 @pytest.mark.parametrize(("new", "ends"), [(GOOD, "Upgrade"), (MIGRATING, "Upgrade"), (CRASHING, "RollBack")])
-def test_killed_once_before_every_step(tmp_path: Path, new: str, ends: str, reboots: bool) -> None:
+def test_kill_before_any_step_is_recovered(tmp_path: Path, new: str, ends: str, reboots: bool) -> None:
     count = steps_of(MemoryHost(tmp_path / "measured", new))
     assert count > 30
     for point in range(count):
@@ -77,7 +77,7 @@ def test_killed_once_before_every_step(tmp_path: Path, new: str, ends: str, rebo
         assert host.memory.starts.count(NEW) <= (2 if reboots else 1), "never started again but by the host's own boot"
 
 
-def test_each_phase_begins_with_a_record_that_was_replaced_whole(tmp_path: Path) -> None:
+def test_record_is_replaced_before_each_phase(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     lives(host, host.record(), [], reboots=False)
     steps = host.disk.steps
@@ -87,7 +87,7 @@ def test_each_phase_begins_with_a_record_that_was_replaced_whole(tmp_path: Path)
         assert written[after] < steps.index(what) < written[after + 1]
 
 
-def test_killed_again_and_again_it_goes_back_after_the_third_time(tmp_path: Path) -> None:
+def test_third_kill_causes_a_rollback(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     verdict = lives(host, host.record(), [25, 6, 6], reboots=False)
     assert verdict.code == "RolledBack"
@@ -97,13 +97,13 @@ def test_killed_again_and_again_it_goes_back_after_the_third_time(tmp_path: Path
 
 @pytest.mark.parametrize("first", [8, 25, 33])
 @pytest.mark.parametrize("new", [GOOD, CRASHING])
-def test_killed_twice_also_while_it_takes_the_attempt_up_again(tmp_path: Path, first: int, new: str) -> None:
+def test_second_kill_during_recovery(tmp_path: Path, first: int, new: str) -> None:
     for second in range(0, 40, 2):
         host = MemoryHost(tmp_path / f"host-{second}", new)
         assert_good(host, lives(host, host.record(), [first, second], reboots=True), new)
 
 
-def test_an_attempt_with_a_verdict_is_never_run_again(tmp_path: Path) -> None:
+def test_finished_attempt_is_never_run_again(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     first = lives(host, host.record(), [], reboots=False)
     before = list(host.memory.starts)
@@ -112,10 +112,8 @@ def test_an_attempt_with_a_verdict_is_never_run_again(tmp_path: Path) -> None:
     assert host.memory.starts == before
 
 
-def test_a_verdict_survives_a_full_disk_in_the_middle_by_going_back(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The record cannot be written when `verify` is to begin: the old version is brought back, unrecorded."""
+def test_full_disk_during_the_upgrade_rolls_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The record cannot be written before `verify`, so the old version is restored without recording the phases."""
     host = MemoryHost(tmp_path)
     tool = UpgradeExecutor(host, "6b1f-0", host.record())
     saved = tool.save
@@ -132,7 +130,7 @@ def test_a_verdict_survives_a_full_disk_in_the_middle_by_going_back(
     assert_good(host, verdict, GOOD)
 
 
-def test_a_damaged_backup_is_made_again_before_anything_is_touched(tmp_path: Path) -> None:
+def test_damaged_backup_is_recreated_first(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path, CRASHING)
     lives(host, host.record(), [3], reboots=False)
     host = MemoryHost(tmp_path / "second", CRASHING)
@@ -143,7 +141,7 @@ def test_a_damaged_backup_is_made_again_before_anything_is_touched(tmp_path: Pat
     assert_good(host, verdict, CRASHING)
 
 
-def test_the_artefact_is_checked_again_just_before_the_swap(tmp_path: Path) -> None:
+def test_binary_is_verified_again_before_the_swap(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     record = host.record()
     host.layout.artefact(NEW).write_text(f"{NEW} somebody else's bytes")
@@ -154,7 +152,7 @@ def test_the_artefact_is_checked_again_just_before_the_swap(tmp_path: Path) -> N
     assert host.layout.executable.read_text() == f"{OLD} good"
 
 
-def test_a_host_without_a_database_has_none_after_a_rollback(tmp_path: Path) -> None:
+def test_rollback_removes_a_database_that_did_not_exist(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path, CRASHING, database=None)
     verdict = lives(host, host.record(), [], reboots=False)
     assert verdict.code == "RolledBack"
@@ -165,9 +163,7 @@ def test_a_host_without_a_database_has_none_after_a_rollback(tmp_path: Path) -> 
     )
 
 
-def test_a_rollback_that_fails_says_what_is_there_and_what_to_type(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_failed_rollback_reports_state_and_remedy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     host = MemoryHost(tmp_path, CRASHING)
     tool = UpgradeExecutor(host, "6b1f-0", host.record())
 

@@ -1,4 +1,4 @@
-"""What an ended attempt leaves on the disk: two programs, two backups, and whatever somebody still needs."""
+"""A finished attempt keeps two binaries, two backups and whatever another attempt still needs."""
 
 import os
 from pathlib import Path
@@ -20,7 +20,7 @@ versions = st.lists(st.sampled_from([f"v1.{n}.0" for n in range(8)]), unique=Tru
 
 
 @given(there=versions, needed=st.sets(st.sampled_from([f"v1.{n}.0" for n in range(8)])))
-def test_the_needed_and_the_newest_stay(there: list[str], needed: set[str]) -> None:
+def test_needed_and_newest_versions_are_kept(there: list[str], needed: set[str]) -> None:
     gone = outdated(there, needed)
     stays = [version for version in there if version not in gone]
     assert not needed & set(gone)
@@ -32,7 +32,7 @@ def test_the_needed_and_the_newest_stay(there: list[str], needed: set[str]) -> N
 
 
 def history(host: MemoryHost, older: int) -> None:
-    """Backups and programs of earlier versions, the newest last."""
+    """Create backups and binaries for this many earlier versions, oldest first."""
     for number in range(older):
         version = f"v1.{number}.0"
         make_backup(host.disk, host.layout, version)
@@ -49,10 +49,10 @@ def folders(place: Path) -> list[str]:
     return sorted(path.name for path in place.iterdir())
 
 
-def test_an_ended_attempt_keeps_two_and_can_still_be_undone(tmp_path: Path) -> None:
+def test_finished_attempt_keeps_two_and_its_backup(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     history(host, 5)
-    (host.layout.backups / "v1.9.9").mkdir()  # keadm's own, without a manifest
+    (host.layout.backups / "v1.9.9").mkdir()  # made by KubeEdge's keadm, without a manifest
     verdict = conclude(host, UpgradeExecutor(host, "6b1f-0", host.record()))
     assert verdict.step == "Upgrade"
     assert folders(host.layout.backups) == [OLD, "v1.4.0", "v1.9.9"]
@@ -60,7 +60,7 @@ def test_an_ended_attempt_keeps_two_and_can_still_be_undone(tmp_path: Path) -> N
     assert load_backup(host.layout, OLD).version == OLD
 
 
-def test_what_an_attempt_without_a_verdict_needs_stays(tmp_path: Path) -> None:
+def test_files_of_an_unfinished_attempt_are_kept(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     history(host, 5)
     other = replace(host.order(), uid="other", from_version="v1.0.0", to_version="v1.1.0", backup="v1.0.0")
@@ -70,7 +70,7 @@ def test_what_an_attempt_without_a_verdict_needs_stays(tmp_path: Path) -> None:
     assert {NEW, "v1.0.0", "v1.1.0"} == set(folders(host.layout.upgrades))
 
 
-def test_a_disk_that_refuses_does_not_cost_the_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_pruning_does_not_affect_the_result(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     host = MemoryHost(tmp_path)
     history(host, 5)
 

@@ -1,4 +1,4 @@
-"""The tool's phase table: wherever it is killed, it ends old-good or new-good."""
+"""keadm's phase table: wherever keadm is killed, the host ends with a working old or new version."""
 
 from dataclasses import dataclass, field
 
@@ -9,14 +9,14 @@ from hypothesis import strategies as st
 from modules.upgrader.tool.phases import ENDS, NEXT, UNDO, Found, Phase, Standing, after, resume
 
 
-def test_every_phase_that_is_no_end_has_a_way_on_after_success_and_after_failure() -> None:
+def test_every_non_final_phase_has_both_transitions() -> None:
     assert set(NEXT) == set(Phase) - ENDS
     for success, failure in NEXT.values():
         assert success in Phase
         assert failure in Phase
 
 
-def test_the_way_forward_swaps_only_a_stopped_program_whose_data_are_saved() -> None:
+def test_swap_follows_stop_and_save() -> None:
     way, phase = [], Phase.PREPARE
     while phase not in ENDS:
         way.append(phase)
@@ -26,7 +26,7 @@ def test_the_way_forward_swaps_only_a_stopped_program_whose_data_are_saved() -> 
 
 
 @pytest.mark.parametrize("phase", [phase for phase in Phase if phase not in ENDS | UNDO])
-def test_a_failure_on_the_way_forward_leads_to_the_old_version(phase: Phase) -> None:
+def test_any_failure_leads_to_the_old_version(phase: Phase) -> None:
     following = after(phase, ok=False)
     seen = []
     while following not in ENDS:
@@ -37,7 +37,7 @@ def test_a_failure_on_the_way_forward_leads_to_the_old_version(phase: Phase) -> 
     assert (Phase.UNDO_RESTORE in seen) == changed, "before the swap there is nothing to restore"
 
 
-def test_a_rollback_that_could_not_restore_is_never_called_rolled_back() -> None:
+def test_failed_restore_ends_as_rollback_failed() -> None:
     assert after(Phase.UNDO_VERIFY, ok=True) is Phase.ROLLED_BACK
     assert after(Phase.UNDO_VERIFY, ok=True, undo_failed=True) is Phase.ROLLBACK_FAILED
 
@@ -55,8 +55,8 @@ OLD_ONLY, NEW_ONLY, NEITHER, SAME = (
     [
         (Phase.PREPARE, OLD_ONLY, Phase.PREPARE),
         (Phase.STOP, OLD_ONLY, Phase.STOP),
-        (Phase.SAVE, OLD_ONLY, Phase.STOP),  # the boot may have started it: its data moved on
-        (Phase.SAVE, NEW_ONLY, Phase.UNDO_STOP),  # not our swap
+        (Phase.SAVE, OLD_ONLY, Phase.STOP),  # a boot may have started it, so its data may have changed
+        (Phase.SAVE, NEW_ONLY, Phase.UNDO_STOP),  # keadm did not make this swap
         (Phase.SAVE, NEITHER, Phase.UNDO_STOP),
         (Phase.SWAP, OLD_ONLY, Phase.STOP),
         (Phase.SWAP, NEW_ONLY, Phase.START),
@@ -65,11 +65,12 @@ OLD_ONLY, NEW_ONLY, NEITHER, SAME = (
         (Phase.START, NEW_ONLY, Phase.START),
         (Phase.START, OLD_ONLY, Phase.UNDO_STOP),
         (Phase.VERIFY, NEW_ONLY, Phase.START),
-        (Phase.VERIFY, Found(old=False, new=True, ended=True), Phase.VERIFY),  # a crash is not tried twice
-        (Phase.START, Found(old=False, new=True, ended=True), Phase.START),  # it may be the old one that ended
-        (Phase.START, Found(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # it is the new one
-        (Phase.SWAP, Found(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # the boot has started it
-        (Phase.START, Found(old=False, new=True, started=True), Phase.START),  # it runs: nothing is to be started
+        (Phase.VERIFY, Found(old=False, new=True, ended=True), Phase.VERIFY),  # a crashed version is not restarted
+        (Phase.START, Found(old=False, new=True, ended=True), Phase.START),  # the old version may be what ended
+        (Phase.START, Found(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # the new version ended
+        (Phase.SWAP, Found(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # a boot started it
+        # it is running, so the start does nothing
+        (Phase.START, Found(old=False, new=True, started=True), Phase.START),
         (Phase.START, Found(old=True, new=False, ended=True, started=True), Phase.UNDO_STOP),
         (Phase.VERIFY, NEITHER, Phase.UNDO_STOP),
         (Phase.UNDO_STOP, NEW_ONLY, Phase.UNDO_STOP),
@@ -80,7 +81,7 @@ OLD_ONLY, NEW_ONLY, NEITHER, SAME = (
         (Phase.DONE, OLD_ONLY, Phase.DONE),
     ],
 )
-def test_resume_goes_by_what_lies_on_the_disk(phase: Phase, disk: Found, expected: Phase) -> None:
+def test_resume_depends_on_the_disk_state(phase: Phase, disk: Found, expected: Phase) -> None:
     assert resume(Standing(phase, starts=2), disk) is expected
 
 
@@ -93,17 +94,17 @@ def test_resume_goes_by_what_lies_on_the_disk(phase: Phase, disk: Found, expecte
         (Phase.VERIFY, NEW_ONLY, Phase.UNDO_STOP),
     ],
 )
-def test_the_fourth_start_rolls_back(phase: Phase, disk: Found, expected: Phase) -> None:
+def test_fourth_start_rolls_back(phase: Phase, disk: Found, expected: Phase) -> None:
     assert resume(Standing(phase, starts=3), disk) not in UNDO
     assert resume(Standing(phase, starts=4), disk) is expected
 
 
-# ---- the law --------------------------------------------------------------------------------------------------------
+# ---- properties -----------------------------------------------------------------------------------------------------
 
 
 @dataclass
 class Model:
-    """A host as small as it can be: each change is one step, and a kill may come before any of them."""
+    """A minimal host model. Each change is one step, and a kill can come before any step."""
 
     new_is_good: bool
     kills: list[int]
@@ -121,7 +122,7 @@ class Model:
     boots: int = 0
 
     def step(self) -> None:
-        """A kill may come here."""
+        """Take one step, or raise KilledError if the kill is due."""
         if self.until_kill == 0:
             raise KilledError
         self.until_kill -= 1
@@ -130,7 +131,7 @@ class Model:
         self.running = self.disk
         self.runs.append(self.disk)
         if self.disk == "new":
-            self.data = "new"  # it may migrate what it finds
+            self.data = "new"  # the new version may migrate the data
             if not self.new_is_good:
                 self.running = ""
 
@@ -200,7 +201,7 @@ class KilledError(Exception):
     kills=st.lists(st.integers(0, 40), max_size=8),
     reboots=st.booleans(),
 )
-def test_under_any_eight_kills_it_ends_old_good_or_new_good(new_is_good: bool, kills: list[int], reboots: bool) -> None:
+def test_up_to_eight_kills_end_in_a_working_version(new_is_good: bool, kills: list[int], reboots: bool) -> None:
     many = len(kills)
     model = Model(new_is_good, kills, reboots)
     model.life()
@@ -217,7 +218,7 @@ def test_under_any_eight_kills_it_ends_old_good_or_new_good(new_is_good: bool, k
 
 
 @given(kills=st.lists(st.integers(0, 40), max_size=2), reboots=st.booleans())
-def test_fewer_than_three_interruptions_never_cost_a_good_version(kills: list[int], reboots: bool) -> None:
+def test_two_kills_never_roll_back_a_good_version(kills: list[int], reboots: bool) -> None:
     model = Model(new_is_good=True, kills=kills, reboots=reboots)
     model.life()
     assert model.phase is Phase.DONE

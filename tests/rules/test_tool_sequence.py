@@ -1,4 +1,4 @@
-"""What was made last is told by a number: this host's clock may be set back, or begin in 1970."""
+"""Backups and records are ordered by sequence number, because a host's clock may be set back or start in 1970."""
 
 import json
 import os
@@ -19,7 +19,7 @@ from tests.fakes.memory_host import NEW, OLD, MemoryHost
 
 
 def back_up(host: MemoryHost, version: str, written: int) -> None:
-    """Saved when the clock showed `written`."""
+    """Create a backup whose modification time is `written`."""
     host.layout.executable.write_text(f"{version} good")
     made = make_backup(host.disk, host.layout, version)
     assert made.version == version
@@ -27,7 +27,7 @@ def back_up(host: MemoryHost, version: str, written: int) -> None:
 
 
 def without_number(host: MemoryHost, version: str, written: int) -> None:
-    """As a build before this one left it."""
+    """Create a backup without a sequence number, as earlier builds did."""
     back_up(host, version, written)
     manifest = host.layout.backup(version) / "manifest.json"
     said = json.loads(manifest.read_bytes())
@@ -44,7 +44,7 @@ def without_number(host: MemoryHost, version: str, written: int) -> None:
     ],
     ids=["though the clock fell back to 1970", "and those without a number, by their time, come before all others"],
 )
-def test_the_last_backup_is_the_one_made_last(
+def test_last_backup_is_the_one_made_last(
     tmp_path: Path,
     save: Callable[[MemoryHost, str, int], None],
     first: tuple[str, int],
@@ -60,14 +60,14 @@ def test_the_last_backup_is_the_one_made_last(
     assert plan.last_backup(host, OLD) == then[0], "saved anew, it is the newest"
 
 
-def test_a_program_is_as_saved_only_by_the_backup_made_last(tmp_path: Path) -> None:
+def test_binary_is_compared_with_the_latest_backup(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     back_up(host, "v1.20.0", 1_700_000_000)
     back_up(host, "v1.21.0", 60)
     assert plan.is_as_saved(host, "v1.21.0")
 
 
-def test_the_oldest_backups_and_programs_go_though_the_clock_fell_back(tmp_path: Path) -> None:
+def test_pruning_ignores_a_clock_set_back(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     for number in range(4):
         version, written = f"v1.{number}.0", 1_700_000_000 - 1000 * number
@@ -85,8 +85,8 @@ def test_the_oldest_backups_and_programs_go_though_the_clock_fell_back(tmp_path:
     assert sorted(path.name for path in host.layout.upgrades.iterdir()) == [NEW, "v1.3.0"]
 
 
-def test_the_attempt_that_just_ended_is_remembered_though_the_clock_fell_back(tmp_path: Path) -> None:
-    """Its agent has not read the verdict yet: a record that is pruned is a report that is lost."""
+def test_latest_record_is_kept_after_a_clock_set_back(tmp_path: Path) -> None:
+    """The agent has not read the result yet, so pruning its record would lose the report."""
     host = MemoryHost(tmp_path)
     for number, now in enumerate((2e9, 1.9e9, 60.0)):
         host.layout.executable.write_text(f"{OLD} good")
@@ -99,7 +99,7 @@ def test_the_attempt_that_just_ended_is_remembered_though_the_clock_fell_back(tm
     assert list(all_records(host.layout)) == ["u2-0"]
 
 
-def test_an_attempt_keeps_its_number_when_its_tool_is_started_again(tmp_path: Path) -> None:
+def test_attempt_keeps_its_number_when_keadm_restarts(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     save_record(host.disk, host.layout, "before-0", replace(host.record(), number=4))
     tool = UpgradeExecutor(host, "6b1f-0", host.record())
@@ -111,7 +111,7 @@ def test_an_attempt_keeps_its_number_when_its_tool_is_started_again(tmp_path: Pa
 
 
 @pytest.mark.parametrize("content", [b"", b"{", b'{"number": "many"}', b"[]"])
-def test_what_cannot_be_read_counts_as_made_before_all_others(tmp_path: Path, content: bytes) -> None:
+def test_unreadable_file_counts_as_oldest(tmp_path: Path, content: bytes) -> None:
     bad, good = tmp_path / "bad", tmp_path / "good"
     bad.write_bytes(content)
     good.write_text('{"number": 1}')

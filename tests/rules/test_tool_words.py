@@ -1,4 +1,4 @@
-"""What the tool and the check say: report file, verdict, reasons, sentences."""
+"""The output of keadm and of the pre-upgrade check: the report file, results and error messages."""
 
 import msgspec
 import pytest
@@ -39,7 +39,7 @@ from tests.vectors import KUBEEDGE
         ),
     ],
 )
-def test_the_report_file_is_kubeedges_byte_for_byte(vector: str, ours: object) -> None:
+def test_report_file_matches_kubeedge_exactly(vector: str, ours: object) -> None:
     theirs = (KUBEEDGE / vector).read_bytes()
     assert msgspec.json.encode(ours) == theirs
 
@@ -54,14 +54,14 @@ ORDER = Order(
 )
 
 
-def test_an_upgrade_that_went_well_is_reported_as_kubeedge_does() -> None:
+def test_successful_upgrade_is_reported_like_kubeedge() -> None:
     verdict = verdict_of(Record(order=ORDER, phase=Phase.DONE), "v1.23.1")
     assert verdict == Verdict("Upgrade", True, "", "", "v1.22.1", "v1.23.1")
     assert encode(of_verdict(ORDER, verdict)) == (KUBEEDGE / "file_upgrade_report_upgrade_ok.json").read_bytes()
 
 
-def test_a_rolled_back_upgrade_is_reported_as_the_rollback_that_it_was() -> None:
-    """A failed `Upgrade` would make a real EdgeCore start a second rollback (spec/kubeedge.md 7.7)."""
+def test_rolled_back_upgrade_is_reported_as_a_rollback() -> None:
+    """A failed `Upgrade` would make an upstream EdgeCore start a second rollback."""
     verdict = verdict_of(Record(order=ORDER, phase=Phase.ROLLED_BACK, reason="it crashed"), "v1.22.1")
     assert (verdict.step, verdict.ok, verdict.code) == ("RollBack", True, "RolledBack")
     assert (verdict.from_version, verdict.to_version) == ("v1.22.1", "v1.22.1"), "what was there, what is there"
@@ -74,7 +74,7 @@ def test_a_rolled_back_upgrade_is_reported_as_the_rollback_that_it_was() -> None
     }
 
 
-def test_a_failed_rollback_explains_itself_within_256_characters() -> None:
+def test_failed_rollback_reason_fits_256_characters() -> None:
     record = Record(order=ORDER, phase=Phase.ROLLBACK_FAILED, reason="x" * 300, undo_problem="y" * 300)
     verdict = verdict_of(record, "")
     assert len(verdict.reason) <= LONGEST
@@ -87,7 +87,7 @@ def test_a_failed_rollback_explains_itself_within_256_characters() -> None:
 # ---- reasons --------------------------------------------------------------------------------------------------------
 
 
-def test_a_crash_is_told_in_one_sentence() -> None:
+def test_crash_reason_includes_the_last_log_line() -> None:
     status = Status(exit_code=1, lasted=0.3)
     log = ["starting", "panic: x", "cannot open database: schema 9", ""]
     said = with_last_words(f"v1.23.0 {ended(status)}", log)
@@ -110,7 +110,7 @@ def test_a_crash_is_told_in_one_sentence() -> None:
         ("-----BEGIN PRIVATE KEY----- MIIEvQ", "MIIEvQ", ""),
     ],
 )
-def test_secrets_do_not_leave_the_host(text: str, gone: str, stays: str) -> None:
+def test_secrets_are_redacted(text: str, gone: str, stays: str) -> None:
     cleaned = without_secrets(text)
     assert gone not in cleaned
     assert stays in cleaned
@@ -119,12 +119,12 @@ def test_secrets_do_not_leave_the_host(text: str, gone: str, stays: str) -> None
 @pytest.mark.parametrize(
     "text", ["cannot open database: schema 9", "disk: 91 % used", "token bucket is empty", "v1.23.0"]
 )
-def test_ordinary_words_stay(text: str) -> None:
+def test_ordinary_text_is_not_redacted(text: str) -> None:
     assert reason(text) == text
 
 
 @given(st.text(max_size=600), st.lists(st.text(max_size=300), max_size=4))
-def test_a_reason_is_one_short_printable_line(text: str, log: list[str]) -> None:
+def test_reason_is_one_short_printable_line(text: str, log: list[str]) -> None:
     for said in (reason(text), with_last_words(text, log)):
         assert len(said) <= LONGEST
         assert "\n" not in said
@@ -143,22 +143,22 @@ def test_a_reason_is_one_short_printable_line(text: str, log: list[str]) -> None
         ("v1.23.0", "1.23.0", True, "AlreadyAtVersion"),
         ("v1.24.0", "v1.23.0", False, "Newer"),
         ("v1.24.0", "v1.23.0", True, None),
-        ("v1.23.0-acme.5", "v1.23.0", False, None),  # vendors' suffixes have no order that one may trust
+        ("v1.23.0-acme.5", "v1.23.0", False, None),  # vendor suffixes have no reliable order
     ],
 )
-def test_versions_are_judged(installed: str, wanted: str, downgrade: bool, code: str | None) -> None:
+def test_version_check(installed: str, wanted: str, downgrade: bool, code: str | None) -> None:
     objection = judge_version(installed, wanted, allow_downgrade=downgrade)
     assert (objection.code if objection else None) == code
 
 
-def test_only_what_is_more_than_the_limit_fails_and_is_told_with_numbers() -> None:
+def test_only_usage_above_the_limit_fails() -> None:
     assert judge_load({"cpu": 80.0, "mem": 79.9}, Limits()) is None
     objection = judge_load({"cpu": 91.04, "mem": 10.0, "disk /var": 99.0}, Limits())
     assert objection
     assert objection.reason == "cpu: 91.0 % used, 80 % allowed; disk /var: 99.0 % used, 80 % allowed"
 
 
-def test_an_unknown_item_or_tool_never_passes() -> None:
+def test_unknown_check_item_or_tool_fails() -> None:
     assert unknown_items(("cpu", "gpu"))
     assert unknown_items(("cpu", "mem", "disk")) is None
     assert judge_tool("keadm") is None
@@ -166,7 +166,7 @@ def test_an_unknown_item_or_tool_never_passes() -> None:
     assert "'rm -rf'" in (judge_tool("rm -rf") or pytest.fail("taken")).reason
 
 
-def test_too_little_room_is_told_with_its_parts() -> None:
+def test_disk_space_error_lists_what_is_needed() -> None:
     gib = 1024**3
     needs = {"image": int(0.4 * gib), "backup": int(0.9 * gib), "program": int(0.1 * gib), "reserve": int(0.6 * gib)}
     objection = judge_room([Room("/etc/kubeedge", int(1.2 * gib), needs)])
@@ -181,12 +181,12 @@ def test_too_little_room_is_told_with_its_parts() -> None:
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a/b", "a\0b", "-rf", ".hidden", "a..b", "a b", "a\n", "ä", "a" * 101])
-def test_names_that_are_no_part_of_a_path_are_refused(name: str) -> None:
+def test_unsafe_file_names_are_rejected(name: str) -> None:
     with pytest.raises(RejectedError, match="cannot be the name of a file"):
         checked_name(name)
 
 
-def test_an_attempt_has_a_full_key_and_a_short_unit() -> None:
+def test_attempt_has_a_full_key_and_a_short_unit_name() -> None:
     uid = "6b1f2c34-0000-4000-8000-000000000000"
     assert attempt_key(uid, 2) == f"{uid}-2"
     assert unit_key(uid, 2) == "6b1f2c34-2"
@@ -194,12 +194,12 @@ def test_an_attempt_has_a_full_key_and_a_short_unit() -> None:
         unit_key("../../x", 0)
 
 
-def test_settings_travel_in_a_request_unchanged() -> None:
+def test_settings_round_trip_through_a_request() -> None:
     config = Config(root="/srv/host", tool=("keadm",))
     assert from_json(to_json(config)) == config
 
 
-def test_a_holder_is_a_phrase() -> None:
+def test_lock_holder_description() -> None:
     assert (
         Holder(step="Upgrade", pid=7, since=10.0).phrase(15.0)
         == "somebody on this host, pid 7, step Upgrade, since 5 s"
@@ -233,17 +233,17 @@ InvocationID=3f2a
             SHOWN.format(active="failed", sub="failed", pid=0, restarts=2, code=2, status=9, end=7000000),
             Status(restarts=2, signal=9, lasted=2.0, run="3f2a"),
         ),
-        (  # it pauses before its next run: how the last one ended is known
+        (  # waiting to restart, so the last exit status applies
             SHOWN.format(active="activating", sub="auto-restart", pid=0, restarts=3, code=1, status=1, end=5100000),
             Status(active=True, restarts=3, exit_code=1, lasted=0.1, run="3f2a"),
         ),
-        (  # the same, from systemd 254 on, while the start waits in the queue
+        (  # the same from systemd 254 on, while the start is queued
             SHOWN.format(
                 active="activating", sub="auto-restart-queued", pid=0, restarts=3, code=2, status=9, end=5100000
             ),
             Status(active=True, restarts=3, signal=9, lasted=0.1, run="3f2a"),
         ),
-        (  # its next run is under way: how the one before ended says nothing about this one
+        (  # the next run has started, so the previous exit status does not apply
             SHOWN.format(active="activating", sub="start", pid=813, restarts=3, code=1, status=1, end=5100000),
             Status(active=True, pid=813, restarts=3, lasted=0.1, run="3f2a"),
         ),
@@ -251,5 +251,5 @@ InvocationID=3f2a
         ("", Status()),
     ],
 )
-def test_what_systemctl_shows_is_read(text: str, status: Status) -> None:
+def test_systemctl_show_output_is_parsed(text: str, status: Status) -> None:
     assert read_status(text) == status

@@ -1,4 +1,4 @@
-"""Which jobs are refused, with which words; and KubeEdge's own verdicts beside ours."""
+"""Validation of a job's spec: the error messages, and the comparison with KubeEdge's results."""
 
 import time
 from typing import Any
@@ -17,7 +17,7 @@ A, B = "sha256:" + "a" * 64, "sha256:" + "b" * 64
 
 
 def spec(**fields: Any) -> NodeUpgradeJobSpec:
-    """A good job's spec, but for `fields` (JSON names; None takes one away)."""
+    """Build a valid spec with `fields` overridden. They use JSON names, and None removes a field."""
     whole = {"version": "v1.23.1", "nodeNames": ["edge-a"], **fields}
     return msgspec.convert({k: v for k, v in whole.items() if v is not None}, NodeUpgradeJobSpec)
 
@@ -50,7 +50,7 @@ GOOD: list[dict[str, Any]] = [
 
 
 @pytest.mark.parametrize("fields", GOOD, ids=str)
-def test_a_good_job_has_no_problems(fields: dict[str, Any]) -> None:
+def test_valid_spec_has_no_errors(fields: dict[str, Any]) -> None:
     assert problems(spec(**fields)) == []
 
 
@@ -116,39 +116,39 @@ BAD: list[tuple[dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(("fields", "problem"), BAD, ids=[problem[:60] for _, problem in BAD])
-def test_a_bad_job_is_told_what_is_wrong(fields: dict[str, Any], problem: str) -> None:
+def test_invalid_spec_gets_its_error_message(fields: dict[str, Any], problem: str) -> None:
     found = problems(spec(**fields))
     assert found == [problem]
     assert found[0].isprintable()
 
 
-def test_all_problems_are_told_at_once_kubeedges_first_and_in_its_order() -> None:
+def test_all_errors_are_reported_with_kubeedge_checks_first() -> None:
     bad = spec(version="x", image="y", nodeNames=["a"], labelSelector={}, concurrency=0, failureTolerate="10")
     found = problems(bad)
     assert found[:3] == ["invalid version x", "invalid image repo y", "both NodeNames and LabelSelector are specified"]
     assert [one.partition(":")[0] for one in found[3:]] == ["spec.concurrency", "spec.failureTolerate"]
 
 
-def test_a_thousand_wrong_names_make_a_short_answer() -> None:
+def test_many_invalid_names_give_a_short_error_list() -> None:
     found = problems(spec(nodeNames=[f"_{i}" for i in range(1000)]))
     assert len(found) == 4
     assert found[-1] == "spec.nodeNames: 997 more cannot be names of nodes"
 
 
-def test_a_real_users_first_try_an_image_alone() -> None:
+def test_spec_without_a_version_fails_to_decode() -> None:
     with pytest.raises(msgspec.ValidationError, match="missing required field `version`"):
         msgspec.convert({"image": "kubeedge/installation-package:v1.23.1"}, NodeUpgradeJobSpec)
 
 
 @pytest.mark.parametrize("name", ["a" * 253, "a." * 126 + "a", "a" * 252 + "-", "." * 253, "a-" * 126 + "-"])
-def test_five_thousand_hostile_names_are_judged_in_time(name: str) -> None:
+def test_hostile_node_names_are_validated_quickly(name: str) -> None:
     job = spec(nodeNames=[name] * 5000)
     began = time.process_time()
     assert problems(job)
     assert time.process_time() - began < 1.0
 
 
-# ---- KubeEdge's vectors, theirs and ours -------------------------------------------------------------------------
+# ---- KubeEdge's vectors ---------------------------------------------------------------------------------------------
 
 OURS_DIFFER_VERSION = {
     "1.0.0": "read as v1.0.0 (product.md 3.1)",
@@ -158,7 +158,7 @@ OURS_DIFFER_VERSION = {
 
 
 @pytest.mark.parametrize(("version", "theirs"), vector("rule_version_regex").items())
-def test_versions_as_kubeedge_but_where_we_say_why(version: str, theirs: bool) -> None:
+def test_versions_match_kubeedge_except_as_listed(version: str, theirs: bool) -> None:
     ours = f"invalid version {version}".rstrip("\n") not in (
         one.replace(r"\n", "") for one in problems(spec(version=version))
     )
@@ -172,7 +172,7 @@ OURS_DIFFER_IMAGE = {
 
 
 @pytest.mark.parametrize(("image", "theirs"), vector("rule_image_repo_regex").items())
-def test_images_as_kubeedge_but_where_we_say_why(image: str, theirs: bool) -> None:
+def test_images_match_kubeedge_except_as_listed(image: str, theirs: bool) -> None:
     if image == "":
         assert theirs is False
         assert problems(spec(image="")) == [], "like KubeEdge's webhook, which does not apply its pattern to no image"
@@ -182,22 +182,22 @@ def test_images_as_kubeedge_but_where_we_say_why(image: str, theirs: bool) -> No
 
 
 @pytest.mark.parametrize("name", ["cr_v1alpha2_nodeupgradejob_failure", "cr_v1alpha2_nodeupgradejob_in_progress"])
-def test_kubeedges_own_objects_are_good(name: str) -> None:
+def test_kubeedge_objects_are_valid(name: str) -> None:
     job = msgspec.convert(vector(name), NodeUpgradeJob)
     assert problems(job.spec) == []
     assert job.status.node_status
     assert len(job.status.node_status) == 2
 
 
-def test_kubeedges_own_history_of_a_job_is_good() -> None:
+def test_recorded_kubeedge_job_history_is_valid() -> None:
     for _, _, _, _, stored in vector("captured_nodeupgradejob_status_history"):
         assert problems(msgspec.convert(stored, NodeUpgradeJob).spec) == []
 
 
 @given(st.text(min_size=0, max_size=40))
-def test_no_version_makes_the_comparison_fail(text: str) -> None:
+def test_version_parsing_never_raises(text: str) -> None:
     assert numbers(text) is None or len(numbers(text) or ()) == 3
 
 
-def test_a_version_of_a_million_digits_has_no_numbers() -> None:
+def test_huge_version_number_is_not_parsed() -> None:
     assert numbers("v" + "9" * 10**6 + ".1.1") is None

@@ -1,4 +1,4 @@
-"""`docs/vectors.md`: every KubeEdge vector, theirs and ours, and a reason for each difference."""
+"""`docs/vectors.md` compares KubeEdge and Beehive on every recorded vector, and explains each difference."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -12,7 +12,7 @@ DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "vectors.md"
 
 
 @pytest.mark.parametrize("rows", [rows for _, _, rows in TABLES], ids=lambda rows: rows.__name__)
-def test_each_difference_has_a_reason_and_no_reason_stands_without_one(rows: Callable[[], list[Row]]) -> None:
+def test_exactly_the_differences_have_a_reason(rows: Callable[[], list[Row]]) -> None:
     for row in rows():
         if rows is objects:
             assert row.theirs.startswith("wrote")
@@ -21,7 +21,7 @@ def test_each_difference_has_a_reason_and_no_reason_stands_without_one(rows: Cal
             assert bool(row.why) is (row.ours != row.theirs), row
 
 
-def test_the_page_is_what_the_product_does(request: pytest.FixtureRequest) -> None:
+def test_vectors_page_is_up_to_date(request: pytest.FixtureRequest) -> None:
     if request.config.getoption("--rewrite"):
         DOCUMENT.write_text(page(), encoding="utf-8")
     assert DOCUMENT.read_text(encoding="utf-8") == page(), "pytest tests/rules/test_verdicts.py --rewrite, and look"

@@ -1,4 +1,4 @@
-"""The watch machine, by example: every place where it can go wrong, and where it then goes."""
+"""The informer's list-and-watch state machine, by example, including each way in which it can fail."""
 
 import pytest
 
@@ -46,12 +46,12 @@ DELAYS = Delays(first=1.0, cap=8.0, quiet=5.0, stubborn=3)
         (Watching("7", 95.0, failures=4), Ended(), Listed("7"), (Watch("7"),)),
     ],
 )
-def test_the_good_way(state: State, given: Input, after: State, effects: tuple[Effect, ...]) -> None:
+def test_normal_transitions(state: State, given: Input, after: State, effects: tuple[Effect, ...]) -> None:
     assert step(state, given, NOW, DELAYS) == (after, effects)
 
 
 @pytest.mark.parametrize("state", [Listing(), Listing("7"), Listed("7"), Watching("7", 1.0), Watching("7", 99.0)])
-def test_410_in_all_three_places_reads_the_list_anew_after_a_wait(state: State) -> None:
+def test_410_relists_after_a_wait(state: State) -> None:
     after, effects = step(state, Expired(), NOW, DELAYS)
     assert isinstance(after, Waiting)
     assert after.version == ""
@@ -62,27 +62,27 @@ def test_410_in_all_three_places_reads_the_list_anew_after_a_wait(state: State) 
     assert effects == (List(paged=again.paged),)
 
 
-def test_a_token_that_expires_is_answered_by_a_list_in_one_piece() -> None:
+def test_expired_continue_token_relists_without_paging() -> None:
     waiting, _ = step(Listing("7"), Expired(), NOW, DELAYS)
     _, effects = step(waiting, Due(), NOW + 60, DELAYS)
     assert effects == (List("", paged=False),)
 
 
-def test_a_watch_that_breaks_goes_on_from_its_last_version() -> None:
+def test_broken_watch_resumes_from_its_last_version() -> None:
     waiting, _ = step(Watching("9", 1.0), Failed("cut"), NOW, DELAYS)
     assert isinstance(waiting, Waiting)
     assert waiting.reason == "cut"
     assert step(waiting, Due(), NOW + 60, DELAYS) == (Listed("9", 1), (Watch("9"),))
 
 
-def test_a_server_that_was_away_is_asked_for_a_list_and_one_that_only_cut_the_watch_is_not() -> None:
-    """It may be back on a restored store, and would take a watch from a version to come without a word."""
+def test_unreachable_server_causes_a_relist() -> None:
+    """The server may come back with a restored etcd, and would silently accept a watch from a future version."""
     for state, effect in ((Listed("9"), List()), (Watching("9", 1.0), Watch("9"))):
         waiting, _ = step(state, Failed("no answer", unanswered=True), NOW, DELAYS)
         assert step(waiting, Due(), NOW + 60, DELAYS)[1] == (effect,)
 
 
-def test_after_three_failures_in_a_row_the_version_is_given_up() -> None:
+def test_three_failures_cause_a_relist() -> None:
     state: State = Listed("9")
     for _ in range(2):
         state, _ = step(state, Failed("refused"), NOW, DELAYS)
@@ -93,14 +93,14 @@ def test_after_three_failures_in_a_row_the_version_is_given_up() -> None:
     assert effects == (List(),)
 
 
-def test_a_watch_that_ends_at_once_waits_like_an_error() -> None:
+def test_watch_that_ends_at_once_backs_off() -> None:
     after, effects = step(Watching("7", 99.0), Ended(), NOW, DELAYS)
     assert isinstance(after, Waiting)
     assert (after.version, after.failures) == ("7", 1)
     assert effects == (Sleep(after.until),)
 
 
-def test_a_quiet_life_forgives_and_a_short_one_does_not() -> None:
+def test_only_a_long_watch_resets_the_backoff() -> None:
     forgiven, _ = step(Watching("7", 1.0, failures=5), Failed("cut"), NOW, DELAYS)
     counted, _ = step(Watching("7", 99.0, failures=5), Failed("cut"), NOW, DELAYS)
     assert isinstance(forgiven, Waiting)
@@ -108,8 +108,8 @@ def test_a_quiet_life_forgives_and_a_short_one_does_not() -> None:
     assert (forgiven.failures, counted.failures) == (1, 6)
 
 
-def test_a_good_list_alone_does_not_forgive() -> None:
-    """Else a server that lists well and expires every watch would be asked in a hot loop."""
+def test_successful_list_does_not_reset_the_backoff() -> None:
+    """Otherwise a server that serves lists but expires every watch would cause a hot loop."""
     listed, _ = step(Listing(failures=4), Page("7"), NOW, DELAYS)
     assert listed == Listed("7", 4)
 
@@ -129,7 +129,7 @@ def test_retry_after_is_honoured_beyond_the_cap() -> None:
     assert after.until == NOW + 30.0
 
 
-def test_it_is_not_due_before_its_time() -> None:
+def test_early_wakeup_sleeps_again() -> None:
     waiting = Waiting(until=NOW + 1, reason="down")
     assert step(waiting, Due(), NOW, DELAYS) == (waiting, (Sleep(NOW + 1),))
 
@@ -150,5 +150,5 @@ def test_it_is_not_due_before_its_time() -> None:
         (Listing(), Begin()),
     ],
 )
-def test_what_does_not_fit_changes_nothing(state: State, given: Input) -> None:
+def test_unexpected_input_is_ignored(state: State, given: Input) -> None:
     assert step(state, given, NOW, DELAYS) == (state, ())

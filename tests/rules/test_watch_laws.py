@@ -1,4 +1,4 @@
-"""The watch machine against servers that answer anything, at once: laws of architecture.md 6."""
+"""Invariants of the list-and-watch state machine against a server that gives arbitrary responses instantly."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -47,14 +47,14 @@ anything = st.one_of(
 
 
 class Run:
-    """The machine with a server that answers as it is told, in no time at all; sleeping is what passes time."""
+    """The state machine with a scripted server. Responses take no time, so the clock advances only while waiting."""
 
     def __init__(self) -> None:
         self.now = 0.0
         self.state: State = Empty()
         self.requests: list[tuple[float, Effect]] = []
         self.known: set[str] = set()
-        """Versions that the server has named since the last complete list began."""
+        """The resource versions that the server has returned so far."""
         self.pending: tuple[Effect, ...] = ()
         self.say(Begin())
 
@@ -93,7 +93,7 @@ class Run:
             self.say(Due())
 
     def serve(self, draw: st.DrawFn) -> None:
-        """One more thing happens that may happen in this state; it costs no time but for the life of a watch."""
+        """Apply one random input that is possible in this state. Only sleeping and watching take time."""
         if isinstance(self.state, Waiting):
             self.sleep()
         elif isinstance(self.state, Watching):
@@ -107,7 +107,7 @@ class Run:
 
 @settings(max_examples=60, deadline=None)
 @given(st.data())
-def test_every_error_waits_and_410_lists_anew(data: st.DataObject) -> None:
+def test_every_error_waits_and_410_relists(data: st.DataObject) -> None:
     run = Run()
     for _ in range(30):
         run.serve(data.draw)  # type: ignore[arg-type]
@@ -115,8 +115,8 @@ def test_every_error_waits_and_410_lists_anew(data: st.DataObject) -> None:
 
 @settings(max_examples=60, deadline=None)
 @given(st.data())
-def test_no_server_can_make_it_a_hot_loop(data: st.DataObject) -> None:
-    """After each error at least half of `first` passes, and there are never more than two requests between waits."""
+def test_no_server_can_cause_a_hot_loop(data: st.DataObject) -> None:
+    """Each error is followed by a wait of at least half of `first`, with at most two requests between waits."""
     run = Run()
     for _ in range(30):
         run.serve(data.draw)  # type: ignore[arg-type]
@@ -125,7 +125,7 @@ def test_no_server_can_make_it_a_hot_loop(data: st.DataObject) -> None:
 
 
 @given(st.lists(errors, min_size=8, max_size=20))
-def test_a_server_that_only_fails_is_asked_ever_less_often(given_errors: list[Input]) -> None:
+def test_failing_server_causes_exponential_backoff(given_errors: list[Input]) -> None:
     run = Run()
     pauses = []
     for error in given_errors:
@@ -139,7 +139,7 @@ def test_a_server_that_only_fails_is_asked_ever_less_often(given_errors: list[In
 
 
 @given(st.lists(anything, max_size=40), st.floats(0, 1e6))
-def test_it_is_total_and_never_asks_two_things_at_once(inputs: list[Input], start: float) -> None:
+def test_any_input_gives_at_most_one_request(inputs: list[Input], start: float) -> None:
     state: State = Empty()
     for count, what in enumerate(inputs):
         state, effects = step(state, what, start + count, DELAYS)
@@ -149,7 +149,7 @@ def test_it_is_total_and_never_asks_two_things_at_once(inputs: list[Input], star
 
 
 @given(st.lists(st.tuples(versions, st.booleans()), min_size=1, max_size=10))
-def test_a_list_is_swapped_in_once_with_the_version_of_its_first_page(pages: list[tuple[str, bool]]) -> None:
+def test_list_is_applied_once_at_its_first_page_version(pages: list[tuple[str, bool]]) -> None:
     run = Run()
     swaps = []
     for index, (version, _) in enumerate(pages):

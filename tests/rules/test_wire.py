@@ -1,4 +1,4 @@
-"""The wire: every recorded frame of KubeEdge is understood, our own go there and back, nothing else can hurt."""
+"""The wire codec: KubeEdge's recorded frames decode, Beehive's frames round-trip, and bad input is rejected."""
 
 import json
 import math
@@ -70,12 +70,12 @@ def test_all_vectors_are_covered() -> None:
 
 
 @pytest.mark.parametrize("name", ALL)
-def test_writing_what_was_read_gives_the_recorded_bytes(name: str) -> None:
+def test_recorded_frame_round_trips_exactly(name: str) -> None:
     assert wire.encode(msgspec.json.decode(frame(name), type=wire.Frame)) == frame(name)
 
 
 @pytest.mark.parametrize("name", sorted(LEGACY_REPORTS))
-def test_a_report_of_a_real_edgecore(name: str) -> None:
+def test_edgecore_report_is_decoded(name: str) -> None:
     action, status, final, code, before, after = LEGACY_REPORTS[name]
     read = wire.from_edge(frame(f"ws_upstream_v1alpha2_{name}"))
     body = read.body
@@ -91,7 +91,7 @@ def test_a_report_of_a_real_edgecore(name: str) -> None:
     assert body.reason == json.loads(frame(f"ws_upstream_v1alpha2_{name}"))["content"]["reason"] == result.reason
 
 
-def test_a_task_of_a_real_cloudcore() -> None:
+def test_cloudcore_task_is_decoded() -> None:
     read = wire.from_cloud(frame(TASKS[0]))
     task = read.body
     assert isinstance(task, StartTask)
@@ -108,14 +108,14 @@ def test_a_task_of_a_real_cloudcore() -> None:
     )
 
 
-def test_a_minimal_task_of_a_real_cloudcore_gets_the_documented_defaults() -> None:
+def test_minimal_cloudcore_task_gets_the_defaults() -> None:
     task = wire.from_cloud(frame(TASKS[1])).body
     assert isinstance(task, StartTask)
     assert task.spec == TaskSpec(version="v1.23.1", image="kubeedge/installation-package", timeout_seconds=300)
 
 
 @pytest.mark.parametrize("name", OTHERS)
-def test_everything_else_is_other(name: str) -> None:
+def test_non_task_frames_decode_as_other(name: str) -> None:
     route = json.loads(frame(name))["route"]
     for read in (wire.from_edge(frame(name)), wire.from_cloud(frame(name))):
         assert isinstance(read.body, wire.Other)
@@ -123,22 +123,22 @@ def test_everything_else_is_other(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", [f"ws_upstream_v1alpha2_{one}" for one in LEGACY_REPORTS])
-def test_a_report_that_comes_down_is_not_believed(name: str) -> None:
+def test_report_from_the_cloud_decodes_as_other(name: str) -> None:
     assert isinstance(wire.from_cloud(frame(name)).body, wire.Other)
 
 
 @pytest.mark.parametrize("name", TASKS)
-def test_a_task_that_comes_up_is_not_believed(name: str) -> None:
+def test_task_from_a_node_decodes_as_other(name: str) -> None:
     assert isinstance(wire.from_edge(frame(name)).body, wire.Other)
 
 
-def test_the_all_empty_message_at_edgecores_shutdown() -> None:
+def test_empty_frame_at_edgecore_shutdown_is_accepted() -> None:
     read = wire.from_edge(b'{"header":{"msg_id":"","timestamp":0},"route":{},"content":null}')
     assert isinstance(read.body, wire.Other)
     assert read.body.operation == ""
 
 
-# ---- our own form ------------------------------------------------------------------------------------------------
+# ---- Beehive's frames -----------------------------------------------------------------------------------------------
 
 FULL = report(
     revision=5,
@@ -169,19 +169,19 @@ UP: list[Upstream] = [report(), FULL, Hello(job="job-1", uid=UID, attempt=1, act
 
 
 @pytest.mark.parametrize("body", DOWN, ids=lambda body: type(body).__name__)
-def test_down_and_read_again(body: Downstream) -> None:
+def test_downstream_message_round_trips(body: Downstream) -> None:
     read = wire.from_cloud(wire.to_edge(body, "edge-a", "m-1", NOW, answers="m-0"))
     assert read == wire.Read("m-1", "m-0", "edge-a", body)
 
 
 @pytest.mark.parametrize("body", UP, ids=lambda body: type(body).__name__)
-def test_up_and_read_again(body: Upstream) -> None:
+def test_upstream_message_round_trips(body: Upstream) -> None:
     read = wire.from_edge(wire.to_cloud(body, "edge-a", "m-1", NOW))
     assert read == wire.Read("m-1", "", "edge-a", body)
 
 
-def test_a_task_is_what_cloudcore_would_have_sent_without_what_no_node_may_know() -> None:
-    """Theirs holds every node's name; ours never does (spec/kubeedge.md S12)."""
+def test_task_matches_cloudcore_without_job_wide_fields() -> None:
+    """CloudCore's task includes every node's name, and Beehive's never does."""
     theirs = json.loads(frame(TASKS[0]))
     task = wire.from_cloud(frame(TASKS[0])).body
     assert isinstance(task, StartTask)
@@ -191,7 +191,7 @@ def test_a_task_is_what_cloudcore_would_have_sent_without_what_no_node_may_know(
     assert data == msgspec.json.encode(theirs) + b"\n"
 
 
-def test_a_report_for_a_real_cloudcore_is_byte_for_byte_a_real_edgecores() -> None:
+def test_report_for_cloudcore_matches_edgecore_exactly() -> None:
     up = msgspec.structs.replace(FULL, from_version="v1.22.1", to_version="v1.23.1")
     done = ActionResult(
         action="Upgrade", status="True", time="2026-01-01T00:00:05Z", reason="not said when it went well"
@@ -202,8 +202,8 @@ def test_a_report_for_a_real_cloudcore_is_byte_for_byte_a_real_edgecores() -> No
 
 @pytest.mark.parametrize("code", ["", *sorted(REASONS)])
 @pytest.mark.parametrize("last", ["", *kubeedge.CODES])
-def test_whatever_ends_an_attempt_ends_it_for_a_real_cloudcore(code: str, last: str) -> None:
-    """By its own rule (spec/kubeedge.md 4.5), or its place there would never be free again."""
+def test_every_ending_also_ends_the_flow_for_cloudcore(code: str, last: str) -> None:
+    """CloudCore frees the node's slot only on a result that ends its own flow."""
     results = (ActionResult(action=last, status="True"),) if last else ()
     told = wire.legacy_results(msgspec.structs.replace(FULL, results=results, final=code != "Busy", code=code))
     assert told[: len(results)] == results
@@ -213,8 +213,8 @@ def test_whatever_ends_an_attempt_ends_it_for_a_real_cloudcore(code: str, last: 
 
 
 @pytest.mark.parametrize("operation", ["config", "nonsense", wire.REPORT])
-def test_an_answer_does_not_grow_with_the_question(operation: str) -> None:
-    """Or a mebibyte lies here for each node that asks and does not read."""
+def test_response_size_is_bounded(operation: str) -> None:
+    """Otherwise the hub would buffer 1 MiB for each node that sends a request and does not read."""
     resource = "operations.kubeedge.io/v1alpha2/nodeupgradejob/job-1/node/edge-a"
     route = {"source": "x", "group": "g" * 90_000, "operation": operation, "resource": resource}
     if operation != wire.REPORT:
@@ -225,18 +225,18 @@ def test_an_answer_does_not_grow_with_the_question(operation: str) -> None:
         assert len(read.message_id) < 1000, "it is remembered until the report is in the API server"
 
 
-def test_a_result_without_a_time_gets_one() -> None:
-    """A real CloudCore that finds none looks at the job's timeout no more (spec/kubeedge.md 3.7)."""
+def test_missing_finish_time_is_filled_in() -> None:
+    """Without a finish time, an upstream CloudCore stops checking the job's timeout."""
     data = wire.to_legacy_cloud(FULL, ActionResult(action="Check", status="False"), "edge-a", "m", 1767225600.0)
     assert json.loads(data)["content"]["finishTime"] == "2026-01-01T00:00:00Z"
 
 
-def test_the_keepalive_is_byte_for_byte_a_real_edgecores() -> None:
+def test_keepalive_matches_edgecore_exactly() -> None:
     data = wire.keepalive("00000000-0000-4000-8000-000000000040", 1767225600.04)
     assert data == frame("ws_keepalive_edge_to_cloud")
 
 
-def test_our_report_carries_kubeedges_five_keys_of_the_last_action() -> None:
+def test_report_content_describes_the_last_action() -> None:
     content = json.loads(wire.to_cloud(FULL, "edge-a", "m", NOW))["content"]
     assert content == {
         "action": "RollBack", "succ": True, "finishTime": "2026-01-01T00:00:05Z", "reason": "",
@@ -244,31 +244,31 @@ def test_our_report_carries_kubeedges_five_keys_of_the_last_action() -> None:
     }  # fmt: skip
 
 
-def test_extend_has_one_comma_whatever_a_host_calls_its_version() -> None:
+def test_extend_has_exactly_one_comma() -> None:
     odd = msgspec.structs.replace(FULL, from_version="1,2,3", to_version=",")
     assert json.loads(wire.to_cloud(odd, "edge-a", "m", NOW))["content"]["extend"].count(",") == 1
 
 
-def test_the_acknowledgement_is_kubeedges() -> None:
+def test_ack_uses_the_kubeedge_format() -> None:
     data = json.loads(wire.to_edge(DOWN[-1], "edge-a", "m-1", NOW, answers="m-0"))
     assert data["content"] == "OK"
     assert data["route"]["operation"] == "response"
     assert data["header"]["parent_msg_id"] == "m-0"
 
 
-def test_an_image_is_never_empty() -> None:
+def test_empty_image_is_replaced_by_the_default() -> None:
     task = StartTask(job="j", uid=UID, attempt=0, spec=TaskSpec(version="v1", image=""), lease_seconds=1.0)
     for data in (wire.to_edge(task, "n", "m", NOW), wire.to_legacy_edge(task, "n", "m", NOW)):
         assert json.loads(data)["content"]["image"] == "kubeedge/installation-package"
         assert json.loads(data)["content"]["imageDigestGatter"] is None
 
 
-def test_pins_for_no_architecture_that_kubeedge_knows_are_not_null() -> None:
-    """Null would mean: not checked."""
+def test_pins_for_other_architectures_are_not_null() -> None:
+    """Null would disable the digest check."""
     assert json.loads(wire.to_edge(DOWN[1], "n", "m", NOW))["content"]["imageDigestGatter"] == {}
 
 
-def test_a_spec_with_empty_pins_stays_pinned() -> None:
+def test_empty_pins_stay_pinned() -> None:
     data = frame(TASKS[1]).replace(b'"imageDigestGatter":null', b'"imageDigestGatter":{}')
     task = wire.from_cloud(data).body
     assert isinstance(task, StartTask)
@@ -282,7 +282,7 @@ def test_go_escapes_are_written_and_read() -> None:
     assert b"\\u003ca\\u003e \\u0026 \\u2028" in data
 
 
-def test_an_error_names_what_it_answers() -> None:
+def test_error_names_the_message_it_answers() -> None:
     read = wire.from_edge(frame("ws_upstream_v1alpha1_task_response"))
     data = json.loads(wire.answer(read, wire.ERROR, "nobody knows upgrade", "m-9", NOW))
     assert data["header"]["parent_msg_id"] == "00000000-0000-4000-8000-000000000030"
@@ -292,7 +292,7 @@ def test_an_error_names_what_it_answers() -> None:
     assert data["content"] == "nobody knows upgrade"
 
 
-# ---- what cannot be used -----------------------------------------------------------------------------------------
+# ---- invalid frames -------------------------------------------------------------------------------------------------
 
 TASK_RESOURCE = b"operations.kubeedge.io/v1alpha2/nodeupgradejob/job-1/node/edge-a"
 
@@ -314,7 +314,7 @@ def broken(change: tuple[bytes, bytes], body: Upstream = FULL) -> bytes:
     ],
     ids=lambda data: repr(data[:24]),
 )  # fmt: skip
-def test_what_is_not_a_message_is_refused_with_a_sentence(data: bytes) -> None:
+def test_invalid_frame_is_rejected_with_a_reason(data: bytes) -> None:
     for read in (wire.from_edge, wire.from_cloud):
         with pytest.raises(RejectedError, match=r"^a frame .{5,300}$"):
             read(data)
@@ -345,19 +345,19 @@ def test_what_is_not_a_message_is_refused_with_a_sentence(data: bytes) -> None:
         (b'"wait_seconds":0.0', b'"wait_seconds":1e999'),
     ],
 )
-def test_a_message_of_ours_in_the_wrong_shape_is_refused(change: tuple[bytes, bytes]) -> None:
+def test_malformed_beehive_message_is_rejected(change: tuple[bytes, bytes]) -> None:
     with pytest.raises(RejectedError):
         wire.from_edge(broken(change))
 
 
-def test_too_many_results_are_refused() -> None:
+def test_too_many_results_are_rejected() -> None:
     flood = report(results=tuple(ActionResult(action="Check", status="True") for _ in range(65)))
     with pytest.raises(RejectedError, match="more than 64 results"):
         wire.from_edge(wire.to_cloud(flood, "edge-a", "m", NOW))
 
 
 @pytest.mark.parametrize("action", ["", "Pull", "check", "Upgrade\n", "x" * 10_000])
-def test_a_legacy_report_of_an_unknown_action_is_refused(action: str) -> None:
+def test_legacy_report_with_an_unknown_action_is_rejected(action: str) -> None:
     content = json.loads(frame("ws_upstream_v1alpha2_check_ok"))
     content["content"]["action"] = action
     with pytest.raises(RejectedError, match="which no upgrade has") as refusal:
@@ -366,27 +366,27 @@ def test_a_legacy_report_of_an_unknown_action_is_refused(action: str) -> None:
 
 
 @pytest.mark.parametrize("content", [b"null", b"7", b"{}", b'{"version":7}', b'{"version":"v1","imageDigestGatter":7}'])
-def test_a_legacy_task_without_a_usable_spec_is_refused(content: bytes) -> None:
+def test_legacy_task_with_an_invalid_spec_is_rejected(content: bytes) -> None:
     data = json.loads(frame(TASKS[1]))
     data["content"] = json.loads(content)
     with pytest.raises(RejectedError, match="the spec of a Check"):
         wire.from_cloud(msgspec.json.encode(data))
 
 
-def test_a_legacy_task_without_an_id_is_refused() -> None:
-    """Its id is the only name that such a task has."""
+def test_legacy_task_without_an_id_is_rejected() -> None:
+    """The message ID is the only identity that such a task has."""
     with pytest.raises(RejectedError, match="a uid"):
         wire.from_cloud(frame(TASKS[1]).replace(b"00000000-0000-4000-8000-000000000002", b""))
 
 
-def test_a_message_of_our_own_cloud_without_a_uid_is_refused() -> None:
+def test_beehive_task_without_a_uid_is_rejected() -> None:
     data = wire.to_edge(DOWN[0], "n", "m", NOW).replace(UID.encode(), b"").replace(b'"attempt":2', b'"attempt":-1')
     with pytest.raises(RejectedError, match="a uid"):
         wire.from_cloud(data)
 
 
-def test_a_job_named_node_is_read_right() -> None:
-    """KubeEdge sends its message to the node `node` (spec/kubeedge.md R13)."""
+def test_job_named_node_is_parsed_correctly() -> None:
+    """KubeEdge sends such a job's messages to a node named `node`."""
     read = wire.from_edge(wire.to_cloud(report(job="node"), "edge-a", "m", NOW))
     assert (read.node, read.body) == ("edge-a", report(job="node"))
 
@@ -395,7 +395,7 @@ def test_a_job_named_node_is_read_right() -> None:
     "resource",
     ["", "/", "node", "a/b/c/d/e/f", f"{wire.RESOURCE}/j/node", f"{wire.RESOURCE}/j/node/n/x", f"/{wire.RESOURCE}/j/n"],
 )
-def test_only_six_segments_are_a_task(resource: str) -> None:
+def test_only_a_six_segment_resource_is_a_task(resource: str) -> None:
     assert wire.task_of(resource) is None
 
 
@@ -407,11 +407,11 @@ def test_only_six_segments_are_a_task(resource: str) -> None:
         (".", False), ("..", False), ("a/b", False), ("a\n", False), ("a b", False), ("ä", False), ("a\x00", False),
     ],
 )  # fmt: skip
-def test_names(text: str, good: bool) -> None:
+def test_name_validation(text: str, good: bool) -> None:
     assert wire.is_name(text) is good
 
 
-# ---- laws --------------------------------------------------------------------------------------------------------
+# ---- properties -----------------------------------------------------------------------------------------------------
 
 NAMES = st.from_regex(r"[a-z0-9]([-a-z0-9]{0,20}[a-z0-9])?", fullmatch=True)
 UIDS = st.from_regex(r"[A-Za-z0-9][A-Za-z0-9-]{0,63}", fullmatch=True)
@@ -440,33 +440,33 @@ def refusal_of(data: bytes) -> str:
 
 
 @given(REPORTS, NAMES)
-def test_any_report_survives_the_way(body: TaskReport, node: str) -> None:
+def test_any_report_round_trips(body: TaskReport, node: str) -> None:
     read = wire.from_edge(wire.to_cloud(body, node, "m", NOW))
     assert (read.node, read.body) == (node, body)
 
 
 @given(st.builds(TaskSpec, version=TEXTS, image=TEXTS, digests=st.none() | st.dictionaries(TEXTS, TEXTS, max_size=4)),
        UIDS, st.floats(0, math.pow(10, 9)))  # fmt: skip
-def test_any_task_survives_the_way(spec: TaskSpec, uid: str, lease: float) -> None:
+def test_any_task_round_trips(spec: TaskSpec, uid: str, lease: float) -> None:
     task = StartTask(job="j", uid=uid, attempt=0, spec=spec, lease_seconds=lease)
     assert wire.from_cloud(wire.to_edge(task, "n", "m", NOW)).body == task
 
 
 @given(st.binary(max_size=300))
 @example(b'{"route":{"operation":"Hello","resource":"' + TASK_RESOURCE + b'"}}')
-def test_no_bytes_do_anything_but_be_read_or_refused(data: bytes) -> None:
+def test_any_bytes_are_decoded_or_rejected(data: bytes) -> None:
     assert len(refusal_of(data)) < 1000
 
 
 @given(JSON, JSON, st.sampled_from(["Check", "UpdateNodeActionStatus", "Hello", "CancelTask", "response", "x"]))
-def test_no_json_does_anything_but_be_read_or_refused(content: Any, own: Any, operation: str) -> None:
+def test_any_json_is_decoded_or_rejected(content: Any, own: Any, operation: str) -> None:
     route = {"operation": operation, "resource": TASK_RESOURCE.decode()}
     data = msgspec.json.encode({"header": {"msg_id": "m"}, "route": route, "content": content, "beehive": own})
     assert len(refusal_of(data)) < 2000
 
 
 @pytest.mark.parametrize(("content", "digest"), [(b'"ab12"', "ab12"), (b"null", ""), (b"{}", ""), (b"7", "")])
-def test_news_of_another_ca(content: bytes, digest: str) -> None:
+def test_ca_changed_carries_the_digest(content: bytes, digest: str) -> None:
     said = wire.ca_changed("ab12", "m-1", 1.0)
     assert said.count(b'"ab12"') == 1
     news = wire.from_cloud(said.replace(b'"ab12"', content)).body
@@ -475,7 +475,7 @@ def test_news_of_another_ca(content: bytes, digest: str) -> None:
 
 
 @pytest.mark.parametrize(("seconds", "text"), [(0.0, "spread=0ms x"), (16.7, "spread=16700ms x")])
-def test_the_spread_of_a_close(seconds: float, text: str) -> None:
+def test_close_reason_carries_the_spread(seconds: float, text: str) -> None:
     assert wire.spread_reason(seconds, "x") == text
     assert wire.spread_of(text) == seconds
 
@@ -483,19 +483,19 @@ def test_the_spread_of_a_close(seconds: float, text: str) -> None:
 @pytest.mark.parametrize(
     "reason", ["", "spread=ms", "spread=-1ms", "spread=9999999ms", "bye spread=1ms", "spread=1e9ms"]
 )
-def test_another_reason_of_a_close_has_no_spread(reason: str) -> None:
+def test_other_close_reasons_have_no_spread(reason: str) -> None:
     assert wire.spread_of(reason) is None
 
 
 @pytest.mark.parametrize("letter", ["x", "ä", "盗", "🐝", "\udc80"])
 @pytest.mark.parametrize("ahead", ["", "-", "--", "---"])
-def test_the_reason_of_a_close_fits_its_frame_and_ends_with_a_whole_character(ahead: str, letter: str) -> None:
+def test_close_reason_is_cut_at_a_character_boundary(ahead: str, letter: str) -> None:
     reason = wire.close_reason(wire.spread_reason(1.0, ahead + letter * 500))
     assert 120 <= len(reason) <= 123
     assert wire.spread_of(reason.decode()) == 1.0
 
 
-def test_what_a_peer_makes_us_remember_has_an_end() -> None:
+def test_decoder_cache_is_bounded() -> None:
     def says(job: str) -> None:
         report = TaskReport(job=job, uid=UID, attempt=1, revision=1, action="Check")
         wire.from_edge(wire.to_cloud(report, "edge", "m", NOW), "edge")

@@ -1,4 +1,4 @@
-"""What the wire does more quickly for our own ends says exactly what the long way says."""
+"""The codec's fast paths for Beehive peers give exactly the same results as the general path."""
 
 from collections.abc import Callable
 
@@ -22,7 +22,7 @@ PARTS = (
     b'"revision":-5', b'"attempt":0', b'"attempt":-1', UID.encode(), b"", b"-x", b"a" * 64, b"a" * 65, b"job-1",
     b"job-2", b"edge-a", b"Edge_A", TASK_RESOURCE, b"}", b"}}", b"{", b"\xff",
 )  # fmt: skip
-"""What is put in the place of one another."""
+"""Fragments that are substituted for one another to damage a frame."""
 REPORT = next(body for body in UP if isinstance(body, TaskReport))
 FRAMES = [wire.to_cloud(body, "edge-a", "m", NOW) for body in UP] + [frame(name) for name in ALL]
 
@@ -38,7 +38,7 @@ def of_edge_a(data: bytes) -> wire.FromEdge:
     return wire.from_edge(data, "edge-a")
 
 
-def test_a_report_of_our_own_edge_is_read_in_one_pass(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_agent_report_takes_the_fast_path(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(decode, "in_parts")
     assert of_edge_a(wire.to_cloud(REPORT, "edge-a", "m", NOW)).body == REPORT
 
@@ -50,13 +50,13 @@ def test_a_report_of_our_own_edge_is_read_in_one_pass(monkeypatch: pytest.Monkey
         {"wait_seconds": -1.0}, {"results": (ActionResult(action="Check", status="True"),) * 65},
     ],
 )  # fmt: skip
-def test_what_cannot_be_is_refused_in_one_pass_too(wrong: dict[str, object]) -> None:
+def test_fast_path_rejects_invalid_reports(wrong: dict[str, object]) -> None:
     with pytest.raises(RejectedError):
         of_edge_a(wire.to_cloud(msgspec.structs.replace(REPORT, **wrong), "edge-a", "m", NOW))
 
 
-def test_a_fleet_of_any_size_is_checked_once_for_each_job() -> None:
-    """What was remembered for each node was forgotten before its next report where there were more than 4,096."""
+def test_attempt_is_validated_once_for_the_whole_fleet() -> None:
+    """A cache entry per node would be evicted before its next report in a fleet of more than 4,096 nodes."""
     decode._resource_before_node.cache_clear()
     for node in map("edge-{}".format, range(5000)):
         assert wire.from_edge(wire.to_cloud(REPORT, node, "m", NOW), node).node == node
@@ -64,12 +64,12 @@ def test_a_fleet_of_any_size_is_checked_once_for_each_job() -> None:
 
 
 @pytest.mark.parametrize("data", FRAMES)
-def test_a_recorded_frame_is_read_alike(data: bytes) -> None:
+def test_both_paths_agree_on_recorded_frames(data: bytes) -> None:
     assert said(of_edge_a, data) == said(decode.in_parts, data)
 
 
 @pytest.mark.parametrize("data", FRAMES)
-def test_a_damaged_frame_is_read_alike_or_refused_alike(data: bytes) -> None:
+def test_both_paths_agree_on_damaged_frames(data: bytes) -> None:
     for there in filter(None, PARTS):
         for instead in PARTS if there in data else ():
             damaged = data.replace(there, instead, 1)
@@ -77,12 +77,12 @@ def test_a_damaged_frame_is_read_alike_or_refused_alike(data: bytes) -> None:
 
 
 @given(REPORTS, NAMES | st.just("edge-a"))
-def test_a_report_is_read_alike(body: TaskReport, node: str) -> None:
+def test_both_paths_agree_on_any_report(body: TaskReport, node: str) -> None:
     data = wire.to_cloud(body, node, "m", NOW)
     assert said(of_edge_a, data) == said(decode.in_parts, data)
 
 
-def test_a_frame_beyond_a_mebibyte_is_refused_whatever_is_in_it() -> None:
+def test_fast_path_rejects_frames_over_1_mib() -> None:
     data = FRAMES[0].replace(b'"action":"Check"', b'"action":"' + b"x" * wire.MOST_BYTES + b'"')
     assert said(of_edge_a, data) == f"a frame of {len(data)} bytes is larger than {wire.MOST_BYTES}"
 
@@ -94,8 +94,8 @@ TASKS = st.builds(
 
 
 @given(st.lists(TASKS, min_size=1, max_size=3), st.lists(st.integers(0, 2), max_size=8))
-def test_each_node_is_told_its_own_task_in_whatever_order(tasks: list[StartTask], order: list[int]) -> None:
-    """What is kept of the last one must not be said of another."""
+def test_encoded_task_cache_never_mixes_tasks(tasks: list[StartTask], order: list[int]) -> None:
+    """The cached encoding of the last task must not be sent for a different one."""
     for index in order:
         task = tasks[index % len(tasks)]
         told = wire.from_cloud(wire.to_edge(task, "n", "m", NOW))

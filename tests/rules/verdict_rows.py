@@ -1,19 +1,19 @@
-"""A row of `docs/vectors.md`."""
+"""The row type of the tables in `docs/vectors.md`."""
 
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 
 class Row(NamedTuple):
-    """One case."""
+    """One test vector with KubeEdge's result and Beehive's."""
 
     case: str
     theirs: str
     ours: str
     why: str = ""
-    """Why ours is another; empty where it is the same."""
+    """Why the results differ, or an empty string if they are the same."""
 
 
 def with_reasons(cases: Iterable[tuple[str, str, str]], why: Mapping[str, str]) -> list[Row]:
-    """A row for each case, theirs and ours; `why` by the case."""
+    """Build a row from each (case, theirs, ours), taking its reason from `why`."""
     return [Row(case, theirs, ours, why.get(case, "")) for case, theirs, ours in cases]

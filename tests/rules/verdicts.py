@@ -1,7 +1,7 @@
-"""Each KubeEdge vector beside our verdict on it: the rows of `docs/vectors.md`.
+"""Generate `docs/vectors.md`, which shows KubeEdge's and Beehive's result for each recorded vector.
 
-Ours is asked of the product's own rules each time; only the reasons for a difference are written down here, or beside
-the tests that look into one vector more closely.
+Beehive's results are computed by the product's own code on every run. Only the reasons for differences are written
+down, here or in the tests that examine a vector more closely.
 """
 
 import json
@@ -136,7 +136,7 @@ def _object(name: str) -> Row:
 
 
 def _read(theirs: dict[str, Any]) -> str:
-    """A good job that the other version can hold without loss."""
+    """Describe whether a KubeEdge job is valid and survives a round trip through the other API version."""
     here = theirs["apiVersion"].rpartition("/")[2]
     there = V1ALPHA1 if here.endswith("2") else V1ALPHA2
     back = converted(converted(theirs, there), theirs["apiVersion"])
@@ -151,7 +151,7 @@ def _read(theirs: dict[str, Any]) -> str:
 
 
 def reviews() -> list[Row]:
-    """Each as it was asked, of the webhook of the same kind."""
+    """Compare the recorded reviews, sending each to Beehive's webhook of the same kind."""
     cases = vector("admission_reviews_from_real_server")
     rows = ((name, _said(case["response"], case["http_status"]), _answer(name, case)) for name, case in cases.items())
     schema = "the others of the schema are filled in, too; what is written stays"
@@ -240,7 +240,7 @@ TABLES = (
 
 
 def page() -> str:
-    """The whole document."""
+    """Render the whole document."""
     text = [
         "# What KubeEdge decides about a NodeUpgradeJob and says on its channel, and what Beehive does",
         "",

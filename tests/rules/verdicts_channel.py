@@ -1,7 +1,7 @@
-"""Each KubeEdge vector of the channel beside what our ends do with it: rows of `docs/vectors.md`.
+"""The rows of `docs/vectors.md` for KubeEdge's recorded websocket frames and HTTP requests.
 
-Theirs is read from the vector itself, ours is asked of the product's rules. How the frames pass over real sockets:
-`tests/real/test_channel_frames.py`; and the requests: `tests/modules/cloudhub/test_reports_by_post.py`.
+KubeEdge's result is read from the vector, and Beehive's is computed by the product's code. The same frames go over real
+sockets in `tests/real/test_channel_frames.py`, and the requests in `tests/modules/cloudhub/test_reports_by_post.py`.
 """
 
 import json
@@ -16,13 +16,13 @@ from tests.vectors import KUBEEDGE, vector
 
 NODE, NOW = "edge-a", 1767225600.0
 _ENDS = {("Upgrade", True), ("RollBack", True), ("RollBack", False), ("Check", False)}
-"""After which of a node's words its upgrade is over (spec/kubeedge.md 4.5)."""
+"""The (action, success) results that end a node's upgrade in KubeEdge's flow."""
 _ACTIONS = {"Upgrade": "Upgrade", "Rollback": "RollBack"}
-"""What the first generation's events are called in the second."""
+"""The v1alpha2 action for each v1alpha1 event."""
 
 
 def down() -> list[Row]:
-    """What a cloud says: what the edge is told by it, and what we send as the cloud."""
+    """Compare the frames from a cloud: how the agent handles each, and what Beehive's cloud sends in its place."""
     names = sorted(path.stem for path in KUBEEDGE.glob("ws_downstream_*.json"))
     theirs = {name: _asked(vector(name)) for name in names}
     no_job = "this node does NodeUpgradeJobs of v1alpha2 only, and says so instead of being silent"
@@ -58,7 +58,7 @@ def _done(name: str) -> str:
 
 
 def up() -> list[Row]:
-    """What an edge says, as our cloud understands it."""
+    """Compare the frames from a node with how Beehive's cloud interprets them."""
     names = sorted(path.stem for path in KUBEEDGE.glob("ws_*.json") if "downstream" not in path.stem)
     life = "a sign of life and nothing else: Beehive gives no such task"
     reasons = {name: life for name in names if "v1alpha2" not in name or "configupdate" in name or "prepull" in name}
@@ -86,7 +86,7 @@ def _word(action: str, good: bool, ends: bool) -> str:
 
 
 def posts() -> list[Row]:
-    """What a host's tool posts, and the answer when the report is in the API server."""
+    """Compare keadm's POST requests, and the responses once the report is stored."""
     names = sorted(path.stem for path in KUBEEDGE.glob("http_*.json"))
     swapped = "KubeEdge takes each of the two for the other"
     return with_reasons(((name, *_answers(vector(name))) for name in names), {
