@@ -11,7 +11,7 @@ How it is measured:
 * `push + answer`: a task of its own for each node, to all at once; each answers with a report (some 650 bytes).
 * `report in`: one report from every node in turn, 20 times, so nearly each is a TCP segment, a wake-up of the loop and
   a TLS record by itself. `20 at once`: the nodes say their 20 one after another, so that what waits in a socket is
-  read together: a flood, from which performance.md 3 has its figures and its goal.
+  read together: a flood, which is what the goal refers to.
 * A figure is the least of several tries, as `timeit` advises: a neighbour on the machine, which takes cache
   and clock, can only add to what the code costs, and on shared machines it doubled single tries.
 * `picows alone` is no peer but the limit: the library under the hub, counting frames and no more.

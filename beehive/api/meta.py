@@ -48,7 +48,7 @@ class Status(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
 
 
 class StatusDetails(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
-    """More about a refusal; a schema violation has causes, a failed JSON Patch test has none (libraries.md trap 23)."""
+    """More about a refusal; a schema violation has causes, a failed JSON Patch test has none."""
 
     name: str = ""
     """Of the object that it is about."""

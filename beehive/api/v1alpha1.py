@@ -99,7 +99,7 @@ class NodeState(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
 
 
 class KubeEdgeNodeState(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """One node, as KubeEdge's v1alpha1 controller writes it (spec/kubeedge.md 1.4)."""
+    """One node, as KubeEdge's v1alpha1 controller writes it."""
 
     node_name: str
     """Name of the node."""

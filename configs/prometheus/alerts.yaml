@@ -178,5 +178,5 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The etcd members have not been seen for two minutes; what Nodes say about voters is old.
-      action: "The endpoints and the client certificate in etcdmanager; beehive etcd status says the last error."
+      action: "Check the endpoints and the client certificate in the etcdmanager settings. The log and /readyz?verbose show the last error."
       runbook: docs/operations.md#beehiveetcdblind

@@ -287,6 +287,6 @@ def test_digests_are_resolved_from_real_registry_without_leaking_token(field: Fi
     assert [one.digests for one in saw.starts()] == [expected, expected]
     assert {one.node for one in saw.orders} == set(NODES[:2]), "nothing was started without a pin"
     assert tokens.token()[-40:] not in json.dumps([field.status(name) for name in ("north", *bad)])
-    assert host not in cloud.log.read_text() or tokens.token()[-40:] not in cloud.log.read_text()
+    assert tokens.token()[-40:] not in cloud.log.read_text()
     for name in ("north", *bad):
         field.server.kubectl("delete", "nuj", name, "--timeout=30s")

@@ -27,6 +27,10 @@ def test_committed_crd_is_up_to_date() -> None:
     assert COMMITTED.read_text() == crd_yaml(), "the Structs changed; write `beehive crd` to configs/crd/ again"
 
 
+def test_the_crd_command_prints_the_committed_file():
+    assert CliRunner().invoke(inspect.crd).output == COMMITTED.read_text()
+
+
 def test_committed_yaml_equals_the_crd() -> None:
     assert msgspec.yaml.decode(COMMITTED.read_bytes()) == json.loads(json.dumps(crd()))
 

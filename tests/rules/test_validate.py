@@ -151,8 +151,8 @@ def test_hostile_node_names_are_validated_quickly(name: str) -> None:
 # ---- KubeEdge's vectors ---------------------------------------------------------------------------------------------
 
 OURS_DIFFER_VERSION = {
-    "1.0.0": "read as v1.0.0 (product.md 3.1)",
-    "v1.23.1+build": "K3s' versions have a build (product.md 3.1)",
+    "1.0.0": "read as v1.0.0",
+    "v1.23.1+build": "K3s' versions have a build",
     "v1.23.1-12+abc": "as git describe writes them",
 }
 

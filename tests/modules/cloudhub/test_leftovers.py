@@ -22,7 +22,7 @@ def no_collector() -> Iterator[None]:
 
 def kept() -> Counter[str]:
     """Count the live objects of the types that make up a session in the hub."""
-    kinds = ("Peer", "WSTransport", "WSProtocol", "_Websocket", "WSUpgradeRequest")
+    kinds = ("NodeConnection", "WSTransport", "WSProtocol", "_Websocket", "WSUpgradeRequest")
     return Counter(type(one).__name__ for one in gc.get_objects() if type(one).__name__ in kinds)
 
 
