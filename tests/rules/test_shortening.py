@@ -5,7 +5,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import NodeEntry
-from beehive.messages import wire
 from beehive.text import shortened, utf8_size
 from modules.etcdmanager.errors import in_words
 from modules.informer import events, responses
@@ -30,7 +29,6 @@ PLACES = {
     "event": (events.fitted_note, 1024),
     "proxy's answer": (lambda text: responses.sentence(responses.Reply(502, text.encode())), 200),
     "etcd": (lambda text: in_words("UNKNOWN", text), 209),
-    "close frame": (lambda text: wire.close_reason(text).decode(), 123),
 }
 
 

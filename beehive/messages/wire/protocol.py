@@ -2,8 +2,6 @@
 
 import re
 
-from beehive.text import shortened, utf8_size
-
 PROTOCOL_HEADER = "Beehive-Protocol"
 PROTOCOL = "1"
 """The value of `PROTOCOL_HEADER`, which Beehive peers send in the upgrade request and in its response."""
@@ -18,10 +16,8 @@ _SPREAD = re.compile(r"spread=([0-9]{1,6})ms(?: .*)?", re.DOTALL)
 
 
 def close_reason(text: str) -> bytes:
-    """Encode a close reason, shortening it at a character boundary if it is too long."""
-    spread = text[: text.find(" ") + 1] if _SPREAD.fullmatch(text) else ""  # the node parses this prefix
-    why = shortened(text[len(spread) :], _MOST_REASON - len(spread), utf8_size)
-    return f"{spread}{why}".encode(errors="replace")
+    """Encode a close reason, cut at a character boundary if it is too long. It states its cause first."""
+    return text.encode(errors="replace")[:_MOST_REASON].decode(errors="ignore").encode()
 
 
 def spread_reason(seconds: float, why: str) -> str:
