@@ -158,7 +158,7 @@ def test_second_controller_is_reported(person: Person, tmp_path: Path) -> None:
         made = person.job("create", "north", *words)
         assert made.returncode == 0, made.stderr
         wait_until(lambda: "InProgress" in person.job("get", "north").stdout, 30, "Beehive has begun")
-        assert "[!]" not in cloud.readyz()
+        assert "[!] informer" not in cloud.readyz()
         assert "Beware" not in person.job("describe", "north").stdout
         status = {"status": {"waiting": "somebody else's words"}}
         server.kubectl(

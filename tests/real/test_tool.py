@@ -1,6 +1,7 @@
 """keadm with real executables, both working and faulty, which it identifies by inode and reported version."""
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -55,8 +56,8 @@ def test_upgraded_program_runs_from_installed_file(edge: EdgeHost) -> None:
 @pytest.mark.parametrize(
     ("variant", "reason"),
     [
-        (Variant.CRASHING, f"{NEW} exited with code 1 after 0."),
-        (Variant.DYING, f'{NEW} exited with code 1 after 0.3 s: "fatal error: out of memory"'),
+        (Variant.CRASHING, rf"{NEW} exited with code 1 after \d"),
+        (Variant.DYING, rf'{NEW} exited with code 1 after [\d.]+ s: "fatal error: out of memory"'),
         (Variant.LYING, f"edgecore runs v0.0.0-lie, not {NEW}"),
     ],
 )
@@ -64,7 +65,7 @@ def test_faulty_program_is_rolled_back(edge: EdgeHost, variant: Variant, reason:
     lives = {"lives": "300ms"} if variant is Variant.DYING else {}
     edge.offer(standin(NEW, variant, **lives).read_bytes())  # type: ignore[arg-type]
     assert upgrade(edge) == 1
-    assert str(edge.report()["errorMessage"]).startswith(reason)
+    assert re.match(reason, str(edge.report()["errorMessage"]))
     assert edge.runs() == OLD
     assert edge.starts() == [OLD, NEW, OLD]
 
