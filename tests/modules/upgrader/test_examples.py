@@ -1,4 +1,4 @@
-"""Tests that the example settings in docs/host.md and docs/install.md load and match what other tests use."""
+"""Tests that the example settings in docs/host.md and docs/upgrading-beehive.md load and match what other tests use."""
 
 import re
 from pathlib import Path
@@ -14,7 +14,9 @@ from tests.real.test_tool_k3s import TARGET
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 BLOCKS = [
     *re.findall(r"```yaml\n(.*?)```", (DOCS / "host.md").read_text(encoding="utf-8"), re.DOTALL),
-    *re.findall(r"^    upgrader:\n(?:     .*\n)+", (DOCS / "install.md").read_text(encoding="utf-8"), re.MULTILINE),
+    *re.findall(
+        r"^    upgrader:\n(?:     .*\n)+", (DOCS / "upgrading-beehive.md").read_text(encoding="utf-8"), re.MULTILINE
+    ),
 ]
 
 
@@ -33,9 +35,9 @@ def test_k3s_example_matches_the_tested_target() -> None:
         assert getattr(shown, name) == getattr(TARGET, name), name
 
 
-def test_self_upgrade_examples_set_the_control_socket() -> None:
+def test_self_upgrade_example_sets_the_control_socket() -> None:
     shown = [loaded(block).target for block in BLOCKS if "beehive-edge" in block]
-    assert [target.control for target in shown] == ["/var/lib/beehive/control.sock"] * 2
+    assert [target.control for target in shown] == ["/var/lib/beehive/control.sock"]
 
 
 def test_provider_example_uses_an_absolute_path() -> None:
