@@ -25,7 +25,7 @@ from beehive.gc_scheduler import GcScheduler
 from beehive.journal import Journal
 from beehive.message import Lagged
 from beehive.messages import wire
-from beehive.messages.fleet import Answer, Heard, ListOnline, NodeOffline, NodeOnline, Tell
+from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline, PostResult, SendToNode
 from beehive.messages.kubernetes import (
     GetSecret,
     LeadershipChanged,
@@ -83,8 +83,8 @@ class Ours:
         still = Duration(3600)  # the simulated nodes send no keepalives
         config = Config(websocket=Websocket(**here), https=Https(**here), keepalive=still)  # type: ignore[arg-type]
         self.hub = CloudHub(config, Environment(), Journal(directory / "journal"))
-        said = (Heard, NodeOnline, NodeOffline, GetSecret, PutSecret, ListNodes, Lagged)
-        sends = (Tell, Answer, LeadershipChanged, SecretChanged, Draining)
+        said = (NodeMessage, NodeOnline, NodeOffline, GetSecret, PutSecret, ListNodes, Lagged)
+        sends = (SendToNode, PostResult, LeadershipChanged, SecretChanged, Draining)
         declared = (
             Declaration("cloudhub", self.hub.accepts, self.hub.sends, self.hub.asks),
             Declaration("others", said, sends, (ListOnline,)),
@@ -107,7 +107,7 @@ class Ours:
         async for batch in self._others.batches():
             for envelope in batch:
                 body = envelope.body
-                if isinstance(body, Heard):
+                if isinstance(body, NodeMessage):
                     self.received += 1
                 elif isinstance(body, NodeOnline):
                     self._online.add(body.node)
@@ -121,7 +121,7 @@ class Ours:
 
     async def push(self) -> None:
         for node in self._online:
-            await self._others.send(Tell(node=node, body=TASK))
+            await self._others.send(SendToNode(node=node, body=TASK))
 
 
 class Least:

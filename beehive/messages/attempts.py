@@ -5,7 +5,7 @@ from msgspec import Struct
 from beehive.message import Request
 
 
-class InHand(Struct, frozen=True, gc=False, omit_defaults=True):
+class CurrentAttempt(Struct, frozen=True, gc=False, omit_defaults=True):
     """The attempt that the node is running."""
 
     job: str
@@ -25,7 +25,7 @@ class InHand(Struct, frozen=True, gc=False, omit_defaults=True):
 class Attempts(Struct, frozen=True, gc=False, omit_defaults=True):
     """A summary of the attempts in the node's journal."""
 
-    in_hand: InHand | None = None
+    in_hand: CurrentAttempt | None = None
     unacknowledged: int = 0
     """The number of reports on finished or refused attempts that the cloud has not acknowledged."""
     fault: str = ""

@@ -3,7 +3,7 @@
 from beehive.message import Event
 
 
-class MembershipJudged(Event, frozen=True, kw_only=True, gc=False, tag="etcd.membership-judged"):
+class QuorumEvaluated(Event, frozen=True, kw_only=True, gc=False, tag="etcd.membership-judged"):
     """Published by etcdmanager after each probe cycle, the first of which runs when the Lease is acquired.
 
     With no etcd endpoints configured, it is published at each Lease renewal. If it is lost, the next one replaces it.

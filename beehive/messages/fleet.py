@@ -23,7 +23,7 @@ class NodeOffline(Event, frozen=True, kw_only=True, gc=False, tag="fleet.node-of
     epoch: int
 
 
-class Tell(Command, frozen=True, kw_only=True, gc=False, tag="fleet.tell"):
+class SendToNode(Command, frozen=True, kw_only=True, gc=False, tag="fleet.tell"):
     """A message from taskmanager for cloudhub to send to a node.
 
     If it is lost or the node has no session, a later reconcile sends it again.
@@ -35,7 +35,7 @@ class Tell(Command, frozen=True, kw_only=True, gc=False, tag="fleet.tell"):
     """The ID of the node's message that this one responds to. It is sent as `parent_msg_id`."""
 
 
-class Answer(Command, frozen=True, kw_only=True, gc=False, tag="fleet.answer"):
+class PostResult(Command, frozen=True, kw_only=True, gc=False, tag="fleet.answer"):
     """Sent by taskmanager with the outcome of a POSTed report. If it is lost, the POST gets a 503 after 10 s."""
 
     ticket: int
@@ -43,7 +43,7 @@ class Answer(Command, frozen=True, kw_only=True, gc=False, tag="fleet.answer"):
     """One of `seen`, `unknown` and `not-yet`."""
 
 
-class Heard(Command, frozen=True, kw_only=True, gc=False, tag="fleet.heard"):
+class NodeMessage(Command, frozen=True, kw_only=True, gc=False, tag="fleet.heard"):
     """A message from a node, which cloudhub passes to taskmanager.
 
     It is a command, so that a full inbox pauses reading from the socket and nothing is lost. `node` comes from the
@@ -56,7 +56,7 @@ class Heard(Command, frozen=True, kw_only=True, gc=False, tag="fleet.heard"):
     message_id: str = ""
     """The ID that the acknowledgement must refer to."""
     ticket: int = 0
-    """Nonzero if the message came by HTTP POST and the request is waiting for an `Answer`."""
+    """Nonzero if the message came by HTTP POST and the request is waiting for an `PostResult`."""
 
 
 class Session(Struct, frozen=True, gc=False):

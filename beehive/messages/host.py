@@ -57,7 +57,7 @@ class StepDone(Event, frozen=True, kw_only=True, gc=False, tag="host.step-done")
     to_version: str = ""
 
 
-class OwnerSaid(Event, frozen=True, kw_only=True, gc=False, tag="host.owner-said"):
+class ConfirmationGiven(Event, frozen=True, kw_only=True, gc=False, tag="host.owner-said"):
     """Published by upgrader when the host administrator confirms or rejects an upgrade.
 
     If it is lost, the administrator repeats the command.
@@ -69,7 +69,7 @@ class OwnerSaid(Event, frozen=True, kw_only=True, gc=False, tag="host.owner-said
     reason: str = ""
 
 
-class Verdict(Struct, frozen=True, gc=False, omit_defaults=True):
+class AttemptResult(Struct, frozen=True, gc=False, omit_defaults=True):
     """The result of an attempt according to keadm's record."""
 
     step: str
@@ -80,7 +80,7 @@ class Verdict(Struct, frozen=True, gc=False, omit_defaults=True):
     to_version: str = ""
 
 
-class Evidence(Struct, frozen=True, gc=False):
+class ObservedState(Struct, frozen=True, gc=False):
     """The observed state of the host for one attempt, independent of the task manager's journal."""
 
     installed: str
@@ -91,7 +91,7 @@ class Evidence(Struct, frozen=True, gc=False):
     """Whether the binary on disk is a complete copy of either the old or the new version."""
     unit_runs: bool
     """Whether keadm is still running for this attempt."""
-    verdict: Verdict | None = None
+    verdict: AttemptResult | None = None
     """The result that keadm recorded for this attempt, if any."""
     undecided: bool = False
     """Whether keadm started this attempt but recorded no result, so the running version is unverified."""
@@ -99,7 +99,7 @@ class Evidence(Struct, frozen=True, gc=False):
     """A description of any other operation that holds the host. It is empty if there is none."""
 
 
-class Inspect(Request[Evidence], frozen=True, kw_only=True, gc=False, tag="host.inspect"):
+class Inspect(Request[ObservedState], frozen=True, kw_only=True, gc=False, tag="host.inspect"):
     """A request from the edge task manager for the host's state, before it resumes an attempt."""
 
     uid: str
@@ -119,7 +119,7 @@ class Waiting(Struct, frozen=True, kw_only=True, gc=False):
     """When the wait began, in seconds since the epoch."""
 
 
-class Ended(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
+class LastAttempt(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     """The last attempt that keadm finished on this host."""
 
     job: str = ""
@@ -151,10 +151,10 @@ class HostState(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True)
     waiting: Waiting | None = None
     holder: str = ""
     """A description of the operation that holds the host, if any."""
-    last: Ended | None = None
+    last: LastAttempt | None = None
 
 
-class LookAtHost(Request[HostState], frozen=True, kw_only=True, gc=False, tag="host.look-at-host"):
+class GetHostState(Request[HostState], frozen=True, kw_only=True, gc=False, tag="host.look-at-host"):
     """A request from control for the host's state, for `beehive edge status`."""
 
 
@@ -170,7 +170,7 @@ class ReadLogs(Request[LogLines], frozen=True, kw_only=True, gc=False, tag="host
     lines: int
 
 
-class Decided(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
+class ConfirmationResult(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     """The outcome of the host administrator's confirmation or rejection."""
 
     job: str = ""
@@ -181,7 +181,7 @@ class Decided(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     """Why the request had no effect, or an empty string if it succeeded."""
 
 
-class OwnerDecides(Request[Decided], frozen=True, kw_only=True, gc=False, tag="host.owner-decides"):
+class GiveConfirmation(Request[ConfirmationResult], frozen=True, kw_only=True, gc=False, tag="host.owner-decides"):
     """A request from control with the host administrator's decision, which is saved before the response is sent."""
 
     confirmed: bool

@@ -23,10 +23,10 @@ class NoDigests(Struct, frozen=True, gc=False):
     """Whether the error is transient, so that a retry may succeed."""
 
 
-DigestsAnswer: TypeAlias = Digests | NoDigests
+DigestsResult: TypeAlias = Digests | NoDigests
 
 
-class LookUpDigests(Request[DigestsAnswer], frozen=True, kw_only=True, gc=False, tag="images.look-up-digests"):
+class LookUpDigests(Request[DigestsResult], frozen=True, kw_only=True, gc=False, tag="images.look-up-digests"):
     """A request from taskmanager before it starts a job that names a registry but no digests."""
 
     host: str

@@ -39,11 +39,11 @@ class NodeGone(Event, frozen=True, kw_only=True, gc=False, tag="objects.node-gon
     uid: str
 
 
-class StoreSetBack(Event, frozen=True, kw_only=True, gc=False, tag="objects.store-set-back"):
+class StoreRestored(Event, frozen=True, kw_only=True, gc=False, tag="objects.store-set-back"):
     """Published by the informer when a list of jobs or Nodes is older than its cache, so etcd was restored.
 
     Earlier resource versions are now meaningless, so subscribers must request ListJobs and ListNodes. If the event is
-    lost, their writes return Stale.
+    lost, their writes return `Conflict`.
     """
 
 
@@ -100,17 +100,17 @@ class Patched(Struct, frozen=True, gc=False, tag="patched"):
     """The server's latency in seconds, without time spent queued or in backoff. It is 0.0 if not measured."""
 
 
-class Stale(Struct, frozen=True, gc=False, tag="stale"):
+class Conflict(Struct, frozen=True, gc=False, tag="stale"):
     """A write conflict (a 409 or a failed UID test). `object` is the current version, which was read again."""
 
     object: NodeUpgradeJob | Node | None = None
 
 
-class Missing(Struct, frozen=True, gc=False, tag="missing"):
+class NotFound(Struct, frozen=True, gc=False, tag="missing"):
     """A write to an object that does not exist, or whose name now belongs to an object with another UID."""
 
 
-class Denied(Struct, frozen=True, gc=False, tag="denied"):
+class Rejected(Struct, frozen=True, gc=False, tag="denied"):
     """A write that the API server rejected, such as with 413 or a field's 422. Repeat it only if `may_pass`."""
 
     reason: str
@@ -118,13 +118,13 @@ class Denied(Struct, frozen=True, gc=False, tag="denied"):
     """Whether the rejection may be transient, as when permissions, a webhook or a policy can change."""
 
 
-class Away(Struct, frozen=True, gc=False, tag="away"):
+class Unreachable(Struct, frozen=True, gc=False, tag="away"):
     """A request that got no response, or that was made without the lease. Its outcome is unknown; retry later."""
 
     reason: str
 
 
-WriteAnswer: TypeAlias = Patched | Stale | Missing | Denied | Away
+WriteResult: TypeAlias = Patched | Conflict | NotFound | Rejected | Unreachable
 
 
 class PatchOperation(Struct, frozen=True, gc=False, omit_defaults=True):
@@ -151,7 +151,7 @@ class ListNodes(Request[Nodes], frozen=True, kw_only=True, gc=False, tag="object
     """A request for all Nodes, after a start, a restart or missed events."""
 
 
-class PatchJobStatus(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.patch-job-status"):
+class PatchJobStatus(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-job-status"):
     """A request from taskmanager to patch a job's status. The informer prepends tests of UID and resourceVersion."""
 
     name: str
@@ -160,7 +160,7 @@ class PatchJobStatus(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, 
     operations: tuple[PatchOperation, ...]
 
 
-class PatchJob(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.patch-job"):
+class PatchJob(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-job"):
     """A request from taskmanager to patch a job's finalizer or hold, with the same tests as PatchJobStatus."""
 
     name: str
@@ -169,7 +169,7 @@ class PatchJob(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="o
     operations: tuple[PatchOperation, ...]
 
 
-class PatchNode(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.patch-node"):
+class PatchNode(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-node"):
     """A request from taskmanager to cordon or uncordon a Node or to update its history annotation.
 
     The informer prepends tests of UID and resourceVersion. The response Missing means that nothing is left to do.
@@ -181,14 +181,14 @@ class PatchNode(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="
     operations: tuple[PatchOperation, ...]
 
 
-class PatchNodeCondition(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.patch-node-condition"):
+class PatchNodeCondition(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-node-condition"):
     """A request from etcdmanager to write one Node condition, as a strategic merge patch of `/status`."""
 
     name: str
     condition: NodeCondition
 
 
-class PatchObject(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.patch-object"):
+class PatchObject(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-object"):
     """A request to merge-patch an uncached object: the webhook's caBundle, a ConfigMap or this Pod's label."""
 
     path: str
@@ -203,16 +203,17 @@ class Secret(Struct, frozen=True, gc=False):
     resource_version: str
 
 
-class GetSecret(Request[Secret | Away], frozen=True, kw_only=True, gc=False, tag="objects.get-secret"):
+class GetSecret(Request[Secret | Unreachable], frozen=True, kw_only=True, gc=False, tag="objects.get-secret"):
     """A request from cloudhub or admission to read a Secret in Beehive's namespace."""
 
     name: str
 
 
-class PutSecret(Request[WriteAnswer], frozen=True, kw_only=True, gc=False, tag="objects.put-secret"):
+class PutSecret(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.put-secret"):
     """A request from cloudhub or admission to compare and swap a Secret.
 
-    `resource_version` is the version that was read, or empty to create the Secret. On Stale, read the Secret again.
+    `resource_version` is the version that was read, or empty to create the Secret. On `Conflict`, read the Secret
+    again.
     """
 
     name: str

@@ -1,6 +1,6 @@
 """Topic `tasks`: the messages that the cloud's task manager and a node's task manager exchange over the network.
 
-On the edge they travel on the bus as commands. In the cloud they are the bodies of `Heard` and `Tell`.
+On the edge they travel on the bus as commands. In the cloud they are the bodies of `NodeMessage` and `SendToNode`.
 """
 
 from typing import TypeAlias
@@ -28,9 +28,9 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
 class StartTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.start-task"):
     """Sent by the cloud to start an attempt, once the node's assignment is stored in the API server.
 
-    A new leader sends it again, and it is also the positive response to Hello. It is idempotent by (uid, attempt). If
-    it is lost, a later reconcile sends it again or the deadline ends the attempt. For a task from an upstream
-    CloudCore, `uid` is the message's ID and `attempt` is -1.
+    A new leader sends it again, and it is also the positive response to `LeaseRequest`. It is idempotent by (uid,
+    attempt). If it is lost, a later reconcile sends it again or the deadline ends the attempt. For a task from an
+    upstream CloudCore, `uid` is the message's ID and `attempt` is -1.
     """
 
     job: str
@@ -44,7 +44,7 @@ class StartTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.start-t
 class CancelTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.cancel-task"):
     """Sent by the cloud to stop an attempt unless `Upgrade` has begun.
 
-    If it is lost, the lease expires and the node's next Hello gets a CancelTask in response.
+    If it is lost, the lease expires and the node's next `LeaseRequest` gets a CancelTask in response.
     """
 
     job: str
@@ -64,7 +64,7 @@ class SendSnapshot(Command, frozen=True, kw_only=True, gc=False, tag="tasks.send
     attempt: int
 
 
-class ReportSeen(Command, frozen=True, kw_only=True, gc=False, tag="tasks.report-seen"):
+class ReportAck(Command, frozen=True, kw_only=True, gc=False, tag="tasks.report-seen"):
     """Sent by the cloud when a report is stored or no longer relevant. If it is lost, the node repeats the report."""
 
     job: str
@@ -76,7 +76,7 @@ class ReportSeen(Command, frozen=True, kw_only=True, gc=False, tag="tasks.report
 
 
 class TaskReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.task-report"):
-    """A node's full snapshot of one attempt, sent after each step and each reconnect until `ReportSeen` arrives.
+    """A node's full snapshot of one attempt, sent after each step and each reconnect until `ReportAck` arrives.
 
     A later revision contains everything in an earlier one. If a report is lost, it is sent again. A report from an
     upstream EdgeCore covers only one action, and has uid "", attempt -1 and revision 0.
@@ -106,7 +106,7 @@ class TaskReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.task-r
     """With `WaitingConfirmation`, how long the node will wait for the host administrator."""
 
 
-class Hello(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hello"):
+class LeaseRequest(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hello"):
     """Sent by a node whose lease has expired, to ask whether it may begin the upgrade.
 
     The cloud responds with StartTask or CancelTask. If it is lost, the node repeats it.
@@ -118,5 +118,5 @@ class Hello(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hello"):
     action: str
 
 
-Upstream: TypeAlias = TaskReport | Hello
-Downstream: TypeAlias = StartTask | CancelTask | SendSnapshot | ReportSeen
+Upstream: TypeAlias = TaskReport | LeaseRequest
+Downstream: TypeAlias = StartTask | CancelTask | SendSnapshot | ReportAck

@@ -18,12 +18,12 @@ class CloudLost(Event, frozen=True, kw_only=True, gc=False, tag="uplink.cloud-lo
     reason: str
 
 
-class Say(Command, frozen=True, kw_only=True, gc=False, tag="uplink.say"):
+class SendToCloud(Command, frozen=True, kw_only=True, gc=False, tag="uplink.say"):
     """A message from the edge task manager for edgehub to send to the cloud.
 
     edgehub keeps the newest report of each (uid, attempt) on disk, and resends it after each reconnect until
-    `ReportSeen` arrives. It does not keep a `Hello`. The task manager itself keeps the last 20 results, to respond to a
-    repeated StartTask. If this command is lost, the task manager sends it again from its journal.
+    `ReportAck` arrives. It does not keep a `LeaseRequest`. The task manager itself keeps the last 20 results, to
+    respond to a repeated StartTask. If this command is lost, the task manager sends it again from its journal.
     """
 
     body: Upstream

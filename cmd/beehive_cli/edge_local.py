@@ -12,7 +12,7 @@ from beehive.config import load
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
 from beehive.journal import Journal
-from beehive.messages.host import Decided, OwnerDecides
+from beehive.messages.host import ConfirmationResult, GiveConfirmation
 from beehive.runtime import sections
 from beehive_cli.serve import read
 from modules import control, edgehub, taskmanager, upgrader
@@ -85,12 +85,12 @@ def decide(file: str | None, socket: Path | None, *, confirmed: bool, job: str, 
     desk = AgentAddress.of(file, socket)
     try:
         answer = desk.ask(Decide(confirmed=confirmed, job=job, reason=reason))
-        decided, note = answer.decided or Decided(problem=answer.problem), ""
+        decided, note = answer.decided or ConfirmationResult(problem=answer.problem), ""
     except UnavailableError:
         if desk.settings is None:
             raise
         decided = upgrader.decide_on(
-            desk.settings["upgrader"], OwnerDecides(confirmed=confirmed, job=job, reason=reason)
+            desk.settings["upgrader"], GiveConfirmation(confirmed=confirmed, job=job, reason=reason)
         )
         note = " The agent does not run now; it acts when it does."
     if decided.problem:

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Request
-from beehive.messages.kubernetes import Away, Denied, GetSecret, Missing, Patched, PutSecret
+from beehive.messages.kubernetes import GetSecret, NotFound, Patched, PutSecret, Rejected, Unreachable
 from modules.admission.certificates import Pair, is_ca, is_good, make_ca, make_server
 from modules.admission.config import Config, Files
 from modules.admission.registration import service_names
@@ -50,7 +50,7 @@ async def _from_secret(config: Config, ask: Ask, now: float) -> Keys:
     names = (*config.names, *service_names(config.register))
     for _ in range(_MOST_RACES):
         found = await asked(ask, GetSecret(name=config.secret))
-        if isinstance(found, Away):
+        if isinstance(found, Unreachable):
             raise UnavailableError(found.reason)
         ca = Pair(found.data.get("ca.crt", b""), found.data.get("ca.key", b""))
         server = Pair(found.data.get("tls.crt", b""), found.data.get("tls.key", b""))
@@ -63,10 +63,10 @@ async def _from_secret(config: Config, ask: Ask, now: float) -> Keys:
         answer = await asked(ask, put)
         if isinstance(answer, Patched):
             return Keys(server, ca.certificate)
-        if isinstance(answer, Away):
+        if isinstance(answer, Unreachable):
             raise UnavailableError(answer.reason)
-        if isinstance(answer, Denied | Missing):
-            reason = answer.reason if isinstance(answer, Denied) else "its namespace is missing"
+        if isinstance(answer, Rejected | NotFound):
+            reason = answer.reason if isinstance(answer, Rejected) else "its namespace is missing"
             raise RejectedError(f"the Secret {config.secret} cannot be written: {reason}")
     raise UnavailableError(f"the Secret {config.secret} changes too often")
 

@@ -13,7 +13,16 @@ import socket
 from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
-from beehive.messages.kubernetes import Away, Denied, GetSecret, ListJobs, ListNodes, Missing, PatchObject, PutSecret
+from beehive.messages.kubernetes import (
+    GetSecret,
+    ListJobs,
+    ListNodes,
+    NotFound,
+    PatchObject,
+    PutSecret,
+    Rejected,
+    Unreachable,
+)
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, Labels, ModuleMetrics
@@ -170,8 +179,8 @@ class Admission:
             try:
                 answer = await asked(endpoint.ask, request)
             except UnavailableError as problem:
-                answer = Away(problem.reason)
-            if not isinstance(answer, Away):
+                answer = Unreachable(problem.reason)
+            if not isinstance(answer, Unreachable):
                 self._tell(request.path, answer)
                 return
             await asyncio.sleep(pause)
@@ -179,9 +188,9 @@ class Admission:
     def _tell(self, path: str, answer: object) -> None:
         """Log a warning if a registration is missing or its patch was rejected. Do not repeat the same warning."""
         said = ""
-        if isinstance(answer, Missing):
+        if isinstance(answer, NotFound):
             said = f"there is no {path}: the API server does not ask this webhook there; apply configs/webhooks.yaml"
-        elif isinstance(answer, Denied):
+        elif isinstance(answer, Rejected):
             said = f"the registration {path} cannot be kept right: {answer.reason}"
         if said and self._told.get(path) != said:
             log.warning("%s", said)

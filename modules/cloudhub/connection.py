@@ -21,7 +21,7 @@ from typing import Any, Protocol
 from picows import WSCloseCode, WSFrame, WSListener, WSMsgType, WSTransport, WSUpgradeRequest
 
 from beehive.messages import wire
-from beehive.messages.fleet import Heard
+from beehive.messages.fleet import NodeMessage
 
 MOST_UNSENT = 192 * 1024
 """A node is disconnected when more than this many bytes are buffered for it. The TCP transport underneath (uvloop or
@@ -48,7 +48,7 @@ class Fleet(Protocol):
     def gone(self, peer: "NodeConnection") -> None:
         """Handle the end of a connection."""
 
-    def take_in(self, heard: Heard) -> Awaitable[None] | None:
+    def take_in(self, heard: NodeMessage) -> Awaitable[None] | None:
         """Forward a message. Return None if that is done, or else an awaitable that completes when it is."""
 
     def start(self, work: Any) -> None:
@@ -99,7 +99,7 @@ class NodeConnection(WSListener):
         self._fleet = fleet
         self._transport: WSTransport | None = None
         self._parts: list[bytes] = []
-        self._backlog: deque[Heard] = deque()
+        self._backlog: deque[NodeMessage] = deque()
         self._pumping = False
         self._throttled = False
 
@@ -202,7 +202,7 @@ class NodeConnection(WSListener):
 
     # ---- back-pressure -----------------------------------------------------------------------------------------
 
-    def hand_on(self, heard: Heard) -> None:
+    def hand_on(self, heard: NodeMessage) -> None:
         """Forward a message in order. While the receiver's inbox is full, stop reading from this socket."""
         if self._pumping:
             self._backlog.append(heard)

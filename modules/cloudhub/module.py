@@ -10,7 +10,7 @@ from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, RuntimeFailedError
 from beehive.journal import Journal
 from beehive.message import Envelope, Lagged
-from beehive.messages.fleet import Answer, Heard, ListOnline, NodeOffline, NodeOnline, Online, Tell
+from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline, Online, PostResult, SendToNode
 from beehive.messages.kubernetes import GetSecret, LeadershipChanged, ListNodes, PutSecret, SecretChanged
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
@@ -45,8 +45,8 @@ class Epochs(Struct, frozen=True):
 class CloudHub:
     """The module that owns the websocket and HTTPS ports for nodes."""
 
-    accepts = (Tell, Answer, ListOnline, LeadershipChanged, SecretChanged, Lagged, Draining)
-    sends = (Heard, NodeOnline, NodeOffline)
+    accepts = (SendToNode, PostResult, ListOnline, LeadershipChanged, SecretChanged, Lagged, Draining)
+    sends = (NodeMessage, NodeOnline, NodeOffline)
     asks = (GetSecret, PutSecret, ListNodes)
 
     def __init__(self, config: Config, world: Environment, journal: Journal) -> None:
@@ -162,9 +162,9 @@ class _Running:
 
     def _take(self, envelope: Envelope) -> None:
         match envelope.body:
-            case Tell() as tell:
+            case SendToNode() as tell:
                 self._fleet.tell(tell)
-            case Answer() as answer:
+            case PostResult() as answer:
                 self._tickets.answer(answer)
             case ListOnline():
                 self._endpoint.reply(envelope, Online(self._fleet.sessions.all(), self._open_since))

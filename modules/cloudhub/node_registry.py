@@ -15,7 +15,7 @@ from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, RejectedError, UndeliverableError
 from beehive.messages import wire
-from beehive.messages.fleet import Heard, NodeOffline, NodeOnline, Tell
+from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode
 from beehive.messages.tasks import StartTask
 from beehive.module import Endpoint
 from modules.cloudhub import identity
@@ -200,7 +200,7 @@ class NodeRegistry:
             elif self._clock() >= self.until:
                 self.counters["without_leadership"] += 1
             else:
-                peer.hand_on(Heard(node=node, epoch=peer.epoch, body=body, message_id=read.message_id))
+                peer.hand_on(NodeMessage(node=node, epoch=peer.epoch, body=body, message_id=read.message_id))
         except RejectedError as refusal:
             self._set_aside(peer, None, "refused_frames", refusal.reason)
         except Exception as error:  # a `with` block would add a tenth to the cost of a message
@@ -239,7 +239,7 @@ class NodeRegistry:
         elif peer.write(data):
             self.frames_out += 1
 
-    def take_in(self, heard: Heard) -> Awaitable[None] | None:
+    def take_in(self, heard: NodeMessage) -> Awaitable[None] | None:
         """Forward a message to the task manager. Return an awaitable if its inbox is full, and None otherwise."""
         try:
             sent = self._endpoint.send(heard)
@@ -248,7 +248,7 @@ class NodeRegistry:
             return None
         return None if sent.done() else self._patiently(sent, heard)
 
-    async def _patiently(self, sent: Awaitable[None], heard: Heard) -> None:
+    async def _patiently(self, sent: Awaitable[None], heard: NodeMessage) -> None:
         self.counters["paused"] += 1
         while True:
             try:
@@ -267,7 +267,7 @@ class NodeRegistry:
 
     # ---- messages to nodes ------------------------------------------------------------------------------------------
 
-    def tell(self, tell: Tell) -> None:
+    def tell(self, tell: SendToNode) -> None:
         """Send a message to the node's newest session. Without a session, drop it; a later reconcile resends it."""
         peer = self._peers.get(tell.node)
         if not self.leads():
@@ -295,7 +295,7 @@ class NodeRegistry:
             if nth % TURN == 0:
                 await asyncio.sleep(0)
 
-    def _tell_legacy(self, peer: NodeConnection, tell: Tell) -> None:
+    def _tell_legacy(self, peer: NodeConnection, tell: SendToNode) -> None:
         if not isinstance(tell.body, StartTask) or self._told.get(tell.node) == (tell.body.uid, tell.body.attempt):
             self.counters["kept_from_legacy"] += 1
             return

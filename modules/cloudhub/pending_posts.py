@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 
 from beehive.errors import InboxFullError, UndeliverableError
-from beehive.messages.fleet import Answer, Heard
+from beehive.messages.fleet import NodeMessage, PostResult
 from beehive.messages.tasks import TaskReport
 from beehive.module import Endpoint
 
@@ -36,7 +36,7 @@ class PendingPosts:
         self._waiting[ticket] = answer
         try:
             async with asyncio.timeout(PATIENCE):
-                heard = Heard(node=node, epoch=0, body=report, ticket=ticket)
+                heard = NodeMessage(node=node, epoch=0, body=report, ticket=ticket)
                 await self._endpoint.send(heard, patience=PATIENCE)
                 return await answer
         except (TimeoutError, InboxFullError, UndeliverableError):
@@ -45,7 +45,7 @@ class PendingPosts:
         finally:
             del self._waiting[ticket]
 
-    def answer(self, answer: Answer) -> None:
+    def answer(self, answer: PostResult) -> None:
         """Complete a waiting POST with the task manager's response. A late response is only counted."""
         waiting = self._waiting.get(answer.ticket)
         if waiting is None or waiting.done():

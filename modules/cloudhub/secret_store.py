@@ -5,7 +5,7 @@ from typing import Any
 
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Request
-from beehive.messages.kubernetes import Away, Denied, GetSecret, Patched, PutSecret
+from beehive.messages.kubernetes import GetSecret, Patched, PutSecret, Rejected, Unreachable
 from modules.cloudhub import pki, revocations
 from modules.cloudhub.config import Secrets
 from modules.cloudhub.pki import Authority, Pair
@@ -82,7 +82,7 @@ class SecretStore:
         """Apply `change` to a Secret, retrying on conflicts, and return the data that is stored in the end."""
         for _ in range(_MOST_RACES):
             found = await self._asked(GetSecret(name=name))
-            if isinstance(found, Away):
+            if isinstance(found, Unreachable):
                 raise UnavailableError(found.reason)
             wanted = change(found.data)
             if wanted is None:
@@ -91,9 +91,9 @@ class SecretStore:
             answer = await self._asked(PutSecret(name=name, data=wanted, resource_version=found.resource_version))
             if isinstance(answer, Patched):
                 return wanted
-            if isinstance(answer, Away):
+            if isinstance(answer, Unreachable):
                 raise UnavailableError(answer.reason)
-            if isinstance(answer, Denied):
+            if isinstance(answer, Rejected):
                 raise RejectedError(f"the API server refuses to write the Secret {name}: {answer.reason}")
         raise UnavailableError(f"the Secret {name} changes too often")
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from msgspec import Struct
 
 from beehive.environment import rfc3339
-from beehive.messages.attempts import Attempts, InHand
-from beehive.messages.host import Ended, HostState
+from beehive.messages.attempts import Attempts, CurrentAttempt
+from beehive.messages.host import HostState, LastAttempt
 from beehive.messages.uplink import Link
 from modules.console.times import spoken
 
@@ -100,14 +100,14 @@ def _upgrade(seen: Seen, now: float) -> Iterator[str]:
         yield _row("upgrade", "none")
 
 
-def _in_hand(one: InHand) -> str:
+def _in_hand(one: CurrentAttempt) -> str:
     step = f"{'in' if one.begun else 'before'} {one.step}"
     before = f"{one.from_version} → " if one.from_version else ""
     reason = f"; {one.reason}" if one.reason else ""
     return f"job {one.job}, attempt {one.attempt}: {before}{one.version}, {step}{reason}"
 
 
-def _last(last: Ended) -> str:
+def _last(last: LastAttempt) -> str:
     when = rfc3339(last.at)
     reason = f": {last.reason}" if last.reason else ""
     return (

@@ -13,7 +13,7 @@ from typing import TypeVar
 from beehive.errors import BeehiveError, RuntimeFailedError
 from beehive.message import Request
 from beehive.messages.attempts import ListAttempts
-from beehive.messages.host import Decided, LookAtHost, OwnerDecides, ReadLogs
+from beehive.messages.host import ConfirmationResult, GetHostState, GiveConfirmation, ReadLogs
 from beehive.messages.uplink import LinkState
 from beehive.module import Endpoint
 from beehive.unix_socket import listen, peer_of
@@ -43,7 +43,7 @@ class Control:
 
     accepts = ()
     sends = ()
-    asks = (ListAttempts, LookAtHost, OwnerDecides, ReadLogs, LinkState)
+    asks = (ListAttempts, GetHostState, GiveConfirmation, ReadLogs, LinkState)
 
     def __init__(self, config: Config, place: Path) -> None:
         self._config, self._place = config, place
@@ -149,7 +149,7 @@ class Control:
                 return Answer(decided=decided, problem=decided.problem)
 
     async def _status(self, endpoint: Endpoint) -> Answer:
-        looks = self._ask(endpoint, LookAtHost(), "this host")
+        looks = self._ask(endpoint, GetHostState(), "this host")
         lists = self._ask(endpoint, ListAttempts(), "its attempts")
         links = self._ask(endpoint, LinkState(), "the link to the cloud")
         node, attempts, link = await asyncio.gather(looks, lists, links)
@@ -161,12 +161,12 @@ class Control:
             problem="; ".join(one for one in (node, attempts, link) if isinstance(one, str)),
         )
 
-    async def _decide(self, endpoint: Endpoint, asked: Decide) -> Decided:
-        word = OwnerDecides(confirmed=asked.confirmed, job=asked.job, reason=asked.reason)
+    async def _decide(self, endpoint: Endpoint, asked: Decide) -> ConfirmationResult:
+        word = GiveConfirmation(confirmed=asked.confirmed, job=asked.job, reason=asked.reason)
         decided = await self._ask(endpoint, word, "the upgrade")
-        return Decided(problem=decided) if isinstance(decided, str) else decided
+        return ConfirmationResult(problem=decided) if isinstance(decided, str) else decided
 
-    def _confirm_by(self, endpoint: Endpoint) -> Callable[[], Awaitable[Decided]]:
+    def _confirm_by(self, endpoint: Endpoint) -> Callable[[], Awaitable[ConfirmationResult]]:
         return lambda: self._decide(endpoint, Decide(confirmed=True))
 
     async def _ask(self, endpoint: Endpoint, request: Request[R], whom: str) -> R | str:

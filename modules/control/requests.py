@@ -6,7 +6,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.messages.attempts import Attempts
-from beehive.messages.host import Decided, HostState
+from beehive.messages.host import ConfirmationResult, HostState
 from beehive.messages.uplink import Link
 
 LONGEST = 8 * 1024
@@ -53,7 +53,7 @@ class Answer(Struct, frozen=True, kw_only=True, omit_defaults=True):
     node: HostState | None = None
     attempts: Attempts | None = None
     link: Link | None = None
-    decided: Decided | None = None
+    decided: ConfirmationResult | None = None
     lines: tuple[str, ...] = ()
 
 

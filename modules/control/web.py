@@ -11,7 +11,7 @@ import re
 from collections.abc import Awaitable, Callable
 
 from beehive.errors import ConfigError, Problem
-from beehive.messages.host import Decided
+from beehive.messages.host import ConfirmationResult
 from beehive.module import Endpoint
 
 NOTHING_WAITS = "there are no valid upgrade tasks to execute"
@@ -24,7 +24,7 @@ _log = logging.getLogger(__name__)
 class Web:
     """The HTTP server for the confirmation endpoint. `serve` runs until it is cancelled."""
 
-    def __init__(self, address: str, confirm: Callable[[], Awaitable[Decided]]) -> None:
+    def __init__(self, address: str, confirm: Callable[[], Awaitable[ConfirmationResult]]) -> None:
         self._host, self._port = loopback(address)
         self._confirm = confirm
 

@@ -5,7 +5,7 @@ import asyncio
 from beehive.errors import RejectedError, UnavailableError
 from beehive.inbox import fail
 from beehive.message import Envelope
-from beehive.messages.images import DigestsAnswer, LookUpDigests, NoDigests
+from beehive.messages.images import DigestsResult, LookUpDigests, NoDigests
 from beehive.module import Endpoint
 from beehive.router import Kinds
 from modules.digests.config import Config, checked
@@ -46,7 +46,7 @@ class DigestsModule:
         finally:
             fail(envelope, f"{endpoint.name} stopped before it had an answer")
 
-    async def _looked_up(self, asked: LookUpDigests) -> DigestsAnswer:
+    async def _looked_up(self, asked: LookUpDigests) -> DigestsResult:
         host, config = address(asked.host), self._config
         if not config.allows(host):
             return NoDigests(f"registry {host} may not be asked; who runs the cloud lists it under digests.hosts")

@@ -6,7 +6,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.limits import MOST_ARCHITECTURES
-from beehive.messages.images import Digests, DigestsAnswer, NoDigests
+from beehive.messages.images import Digests, DigestsResult, NoDigests
 
 MOST_BYTES = 4 * 1024 * 1024
 """The maximum size of a manifest, following the OCI distribution specification."""
@@ -47,7 +47,7 @@ class _Document(Struct, frozen=True, rename="camel"):
 _document = msgspec.json.Decoder(_Document).decode
 
 
-def judged(answer: Answer, host: str, image: str) -> DigestsAnswer:
+def judged(answer: Answer, host: str, image: str) -> DigestsResult:
     """Return the digests by architecture, or the reason there are none. `host` and `image` are used in messages."""
     if answer.status != 200:
         return _refused(answer.status, host, image)
@@ -66,7 +66,7 @@ def judged(answer: Answer, host: str, image: str) -> DigestsAnswer:
     return NoDigests(f"registry {host} answers with something that is no manifest of an image")
 
 
-def _of_index(entries: tuple[_Entry, ...], digest: str, host: str, image: str) -> DigestsAnswer:
+def _of_index(entries: tuple[_Entry, ...], digest: str, host: str, image: str) -> DigestsResult:
     platforms = [one.platform for one in entries if one.platform is not None and one.platform.os == "linux"]
     names = sorted({_name(one) for one in platforms if one.architecture.isascii() and one.architecture.isalnum()})
     if not names:

@@ -12,8 +12,8 @@ from beehive.error_boundary import ErrorBoundary
 from beehive.errors import UnavailableError
 from beehive.journal import Journal
 from beehive.messages import wire
-from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask, TaskReport
-from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, Say
+from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, SendToCloud
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, Labels, ModuleMetrics
 from modules.edgehub import identity, reconnect
@@ -38,8 +38,8 @@ _log = logging.getLogger("beehive.edgehub")
 class EdgeHub:
     """The module that connects this host to the cloud. Tests can replace the network through `dialling`."""
 
-    accepts = (Say, LinkState)
-    sends = (StartTask, CancelTask, SendSnapshot, ReportSeen, CloudReached, CloudLost)
+    accepts = (SendToCloud, LinkState)
+    sends = (StartTask, CancelTask, SendSnapshot, ReportAck, CloudReached, CloudLost)
     asks = ()
 
     def __init__(
@@ -79,14 +79,14 @@ class EdgeHub:
 
     async def _listen(self, endpoint: Endpoint) -> None:
         async for envelope in endpoint.messages():
-            if isinstance(envelope.body, Say):
+            if isinstance(envelope.body, SendToCloud):
                 await self._say(envelope.body)
             elif isinstance(envelope.body, LinkState):
                 endpoint.reply(envelope, self._state())
         if self._session is not None:
             await self._session.end()
 
-    async def _say(self, say: Say) -> None:
+    async def _say(self, say: SendToCloud) -> None:
         """Send a message to the cloud if connected. Reports are persisted first; lease requests are not stored."""
         with self._seam.guarding(job=say.body.job) as guard:
             wire.to_cloud(say.body, "", "", 0.0)

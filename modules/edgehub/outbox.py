@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import ActionResult
 from beehive.messages import wire
-from beehive.messages.tasks import ReportSeen, TaskReport
+from beehive.messages.tasks import ReportAck, TaskReport
 
 Key = tuple[str, int]
 
@@ -25,7 +25,7 @@ class Kept(Struct, frozen=True, omit_defaults=True):
     """The number of its results already sent to a KubeEdge CloudCore, which does not acknowledge them."""
 
 
-def key(message: TaskReport | ReportSeen) -> Key:
+def key(message: TaskReport | ReportAck) -> Key:
     """Return the (uid, attempt) that a report or acknowledgement refers to."""
     return message.uid, message.attempt
 
@@ -53,7 +53,7 @@ class Outbox:
         self._kept[key(report)] = made
         return made
 
-    def seen(self, seen: ReportSeen) -> bool:
+    def seen(self, seen: ReportAck) -> bool:
         """Apply an acknowledgement, and return whether it removed the report."""
         kept = self._kept.get(key(seen))
         if kept is None or kept.report.revision > seen.revision:
@@ -79,13 +79,13 @@ class Outbox:
         told = self._kept[of] = replace(kept, said=kept.said + 1)
         return told
 
-    def over(self, of: Key) -> ReportSeen | None:
+    def over(self, of: Key) -> ReportAck | None:
         """Return a synthetic acknowledgement once all results were sent and the attempt is no longer running."""
         kept = self._kept.get(of)
         if kept is None or self.unsaid(of) or not (kept.report.final or not kept.report.action):
             return None
         report = kept.report
-        return ReportSeen(job=report.job, uid=report.uid, attempt=report.attempt, revision=report.revision)
+        return ReportAck(job=report.job, uid=report.uid, attempt=report.attempt, revision=report.revision)
 
 
 def _still_said(former: Kept | None, report: TaskReport) -> int:

@@ -16,7 +16,7 @@ from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, RejectedError, UnavailableError, UndeliverableError
 from beehive.messages import wire
-from beehive.messages.tasks import Downstream, ReportSeen, Upstream
+from beehive.messages.tasks import Downstream, ReportAck, Upstream
 from beehive.module import Endpoint
 from modules.edgehub import outbox, unsupported_tasks
 from modules.edgehub.client import Connection
@@ -192,12 +192,12 @@ class Session:
             await self._other(read, read.body)
         elif read.node != self._node:
             await self._set_aside("about_another_node", f"this is {self._node}, not {read.node}", read)
-        elif isinstance(read.body, ReportSeen):
+        elif isinstance(read.body, ReportAck):
             await self._seen(endpoint, read.body)
         else:
             await self._hand_on(endpoint, read.body)
 
-    async def _seen(self, endpoint: Endpoint, seen: ReportSeen) -> None:
+    async def _seen(self, endpoint: Endpoint, seen: ReportAck) -> None:
         """Pass an acknowledgement to taskmanager before deleting the report, or taskmanager would submit it again."""
         await self._hand_on(endpoint, seen)
         if self._outbox.seen(seen):

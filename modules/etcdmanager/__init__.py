@@ -1,7 +1,7 @@
 """Publish the state of etcd members on their Node objects, in the condition `EtcdIsVoter` as K3s defines it.
 
 This module probes the members, evaluates their state and the quorum, and changes the membership. It takes no part in
-upgrades. A module that needs to know whether a node may go down subscribes to `MembershipJudged`.
+upgrades. A module that needs to know whether a node may go down subscribes to `QuorumEvaluated`.
 """
 
 from beehive.environment import Environment

@@ -1,7 +1,7 @@
 """The etcdmanager for a configuration without endpoints. It declares the same messages but never imports gRPC."""
 
 from beehive.message import Lagged
-from beehive.messages.etcd import MembershipJudged
+from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import (
     LeadershipChanged,
     ListNodes,
@@ -13,7 +13,7 @@ from beehive.messages.kubernetes import (
 from beehive.module import Endpoint
 
 ACCEPTS = (LeadershipChanged, Lagged)
-SENDS = (MembershipJudged, RecordEvent)
+SENDS = (QuorumEvaluated, RecordEvent)
 ASKS = (ListNodes, PatchNodeCondition, PatchNode, PatchObject)
 
 
@@ -29,4 +29,4 @@ class Resting:
         endpoint.ready()
         async for envelope in endpoint.messages():
             if isinstance(envelope.body, LeadershipChanged) and envelope.body.until:
-                endpoint.publish(MembershipJudged(critical_nodes=(), reason="no etcd endpoint is configured"))
+                endpoint.publish(QuorumEvaluated(critical_nodes=(), reason="no etcd endpoint is configured"))

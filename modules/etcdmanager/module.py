@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from beehive.api.node import ETCD_LABEL, Node
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, UnavailableError
-from beehive.messages.etcd import MembershipJudged
+from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import (
     LeadershipChanged,
     ListNodes,
@@ -121,7 +121,7 @@ class EtcdManager:
         if self._may_write(seen) and (not self.config.local_endpoint or self._is_old(seen)):
             await self._writer.conditions(endpoint, nodes.values(), dict.fromkeys(nodes, OBSERVER_STALE))
         sentence = f"nobody has seen the etcd cluster for {age:.0f} s: {error}"
-        endpoint.publish(MembershipJudged(critical_nodes=tuple(sorted(nodes)), reason=sentence))
+        endpoint.publish(QuorumEvaluated(critical_nodes=tuple(sorted(nodes)), reason=sentence))
 
     # ---- one cycle --------------------------------------------------------------------------------------------------
 
@@ -188,7 +188,7 @@ class EtcdManager:
     async def _tell(self, endpoint: Endpoint, nodes: Mapping[str, Node], result: Result) -> None:
         endpoint.ready()
         quorum = result.verdict.quorum
-        endpoint.publish(MembershipJudged(critical_nodes=quorum.critical, reason=quorum.reason))
+        endpoint.publish(QuorumEvaluated(critical_nodes=quorum.critical, reason=quorum.reason))
         now, config = self._world.now(), self.config
         troubles = (*result.troubles, *((self._writer.trouble,) if self._writer.trouble else ()))
         remarks = Remarks(

@@ -9,7 +9,7 @@ import msgspec
 from beehive.api.node import Node, NodeCondition
 from beehive.environment import Environment
 from beehive.messages.kubernetes import (
-    Missing,
+    NotFound,
     Patched,
     PatchNode,
     PatchNodeCondition,
@@ -90,7 +90,7 @@ class Writer:
         answer = await endpoint.ask(
             PatchNode(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
         )
-        if not isinstance(answer, Patched | Missing):
+        if not isinstance(answer, Patched | NotFound):
             _log.warning("annotations not written", extra={"node": meta.name, "reason": str(answer)})
 
     async def report(self, endpoint: Endpoint, report: Report) -> None:
@@ -108,7 +108,7 @@ class Writer:
             self._counters["reports_written"] += 1
             return
         missing = f"there is no ConfigMap {self._config.report}; kubectl apply -f configs/rbac.yaml makes it"
-        self.trouble = missing if isinstance(answer, Missing) else f"ConfigMap {self._config.report}: {answer}"
+        self.trouble = missing if isinstance(answer, NotFound) else f"ConfigMap {self._config.report}: {answer}"
 
     @staticmethod
     async def _event(endpoint: Endpoint, node: Node, reason: str, note: str, *, warning: bool = False) -> None:

@@ -7,7 +7,7 @@ another CRD rejects the whole write. With Beehive's CRD, the extra operation has
 """
 
 from beehive.api.crd import NAME
-from beehive.messages.kubernetes import Denied, PatchJob, PatchJobStatus, PatchNode, PatchOperation
+from beehive.messages.kubernetes import PatchJob, PatchJobStatus, PatchNode, PatchOperation, Rejected
 
 PATH = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{NAME}"
 STRICT = {"fieldValidation": "Strict"}
@@ -16,7 +16,7 @@ REFUSED = "strict decoding error"
 _OF_A_STATUS = PatchOperation("add", "/spec/onOffline", "Skip")
 _OF_THE_REST = PatchOperation("add", "/status", {"observedGeneration": 0})
 
-OTHER = Denied(
+OTHER = Rejected(
     "the installed CustomResourceDefinition is another one than Beehive's and would drop fields of the job; "
     "put Beehive's in its place: beehive crd | kubectl apply --server-side --force-conflicts -f -",
     may_pass=True,

@@ -31,7 +31,7 @@ from beehive.messages.kubernetes import (
     PutSecret,
     RecordEvent,
     SecretChanged,
-    StoreSetBack,
+    StoreRestored,
 )
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
@@ -72,7 +72,7 @@ class Informer:
         RecordEvent,
         Draining,
     )
-    sends = (JobChanged, JobGone, NodeChanged, NodeGone, StoreSetBack, SecretChanged, LeadershipChanged)
+    sends = (JobChanged, JobGone, NodeChanged, NodeGone, StoreRestored, SecretChanged, LeadershipChanged)
     asks = ()
 
     def __init__(
@@ -251,7 +251,7 @@ class _Work:
         self._publish(changes, lambda node: NodeChanged(node=node), NodeGone)
 
     def _tell_set_back(self) -> None:
-        self._endpoint.publish(StoreSetBack())
+        self._endpoint.publish(StoreRestored())
         for reflector in (self._jobs, self._nodes, self._secrets):
             reflector.start_over()
 

@@ -16,16 +16,16 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import (
-    Away,
-    Missing,
+    Conflict,
+    NotFound,
     Patched,
     PatchJob,
     PatchJobStatus,
     PatchNode,
     PatchNodeCondition,
     PatchOperation,
-    Stale,
-    WriteAnswer,
+    Unreachable,
+    WriteResult,
 )
 from modules.informer.cache import Cache, Change
 from modules.informer.client import JSON_PATCH, STRATEGIC_PATCH, Client
@@ -72,11 +72,11 @@ class Writer(Generic[T]):
         """Return whether more than a quarter of the concurrent write slots are in use."""
         return self._under_way > self._most / 4
 
-    async def patch(self, request: Guarded, subresource: str, wanted: Callable[[], bool]) -> WriteAnswer:
+    async def patch(self, request: Guarded, subresource: str, wanted: Callable[[], bool]) -> WriteResult:
         """Wait for a write slot, then apply the patch if `wanted` still returns True."""
         async with self._lane:
             if not wanted():
-                return Away("nobody waits for this write any more")
+                return Unreachable("nobody waits for this write any more")
             self._under_way += 1
             try:
                 answer = await self._guarded(request, subresource)
@@ -84,28 +84,28 @@ class Writer(Generic[T]):
                 return answer
             except UnavailableError as error:
                 self._patience[request.name] = min(_MOST_PATIENCE, self._patience.get(request.name, 1.0) + 1.0)
-                return Away(error.reason)
+                return Unreachable(error.reason)
             finally:
                 self._under_way -= 1
 
-    async def condition(self, request: PatchNodeCondition, wanted: Callable[[], bool]) -> WriteAnswer:
+    async def condition(self, request: PatchNodeCondition, wanted: Callable[[], bool]) -> WriteResult:
         """Write one condition of a Node and leave its other conditions unchanged."""
         body = msgspec.json.encode({"status": {"conditions": [request.condition]}})
         async with self._lane:
             if not wanted():
-                return Away("nobody waits for this write any more")
+                return Unreachable("nobody waits for this write any more")
             try:
                 reply = await self._client.patch(
                     f"{self._address(request.name)}/status", body, STRATEGIC_PATCH, self._grant
                 )
                 refused = refusal(reply)
-                if isinstance(refused, Stale):
+                if isinstance(refused, Conflict):
                     return await self._as_it_is(request.name, "")
                 return refused or self._stands(reply)
             except UnavailableError as error:
-                return Away(error.reason)
+                return Unreachable(error.reason)
 
-    async def _guarded(self, request: Guarded, subresource: str) -> WriteAnswer:
+    async def _guarded(self, request: Guarded, subresource: str) -> WriteResult:
         name, uid, decided = request.name, request.uid, request.resource_version
         version = self._cache.guard(name, uid, decided)
         known = self._cache.get(name)
@@ -116,19 +116,19 @@ class Writer(Generic[T]):
         # The CRD check overwrites part of the object, so the request's leading tests must run before it.
         tests: tuple[PatchOperation, ...] = tuple(takewhile(lambda one: one.op == "test", request.operations))
         operations = (*tests, *asked, *request.operations[len(tests) :])
-        answer: WriteAnswer = Stale()
+        answer: WriteResult = Conflict()
         for _ in range(_TRIES):
             body = guarded(operations, uid, version)
             patience = self._patience.get(name, 1.0)
             reply = await self._client.patch(address, body, JSON_PATCH, self._grant, patience, query)
             if reply.status == 404 and not isinstance(request, PatchNode):
-                return Missing() if await self._is_job_gone(name, uid) else Away(sentence(reply))
+                return NotFound() if await self._is_job_gone(name, uid) else Unreachable(sentence(reply))
             refused = refusal(reply)
-            if not isinstance(refused, Stale):
+            if not isinstance(refused, Conflict):
                 return refused or self._stands(reply)
             answer = await self._as_it_is(name, uid)
             newer = self._cache.guard(name, uid, decided)
-            if not isinstance(answer, Stale) or reply.status != 409 or newer == version:
+            if not isinstance(answer, Conflict) or reply.status != 409 or newer == version:
                 return answer
             version = newer  # only a heartbeat changed the object, so the decision is still valid
         return answer
@@ -139,20 +139,20 @@ class Writer(Generic[T]):
         A 404 also names the job when only the status subresource is missing, and names no object after CRD deletion.
         """
         now = await self._as_it_is(name, uid)
-        return is_missing(await self._client.get(PATH)) if isinstance(now, Away) else isinstance(now, Missing)
+        return is_missing(await self._client.get(PATH)) if isinstance(now, Unreachable) else isinstance(now, NotFound)
 
-    async def _as_it_is(self, name: str, uid: str) -> WriteAnswer:
+    async def _as_it_is(self, name: str, uid: str) -> WriteResult:
         """Read the object from the API server and return it as Stale. Return Missing if it is gone or was recreated."""
         known = self._cache.get(name)
         reply = await self._client.get(self._address(name))
         if is_missing(reply):
-            return Missing()
+            return NotFound()
         if not succeeded(reply):
-            return Away(sentence(reply))
+            return Unreachable(sentence(reply))
         now = self._learn(reply)
         if known and int(now.metadata.resource_version) < int(known.metadata.resource_version):
             self._start_over()  # etcd was restored, and only a list may move the cache to older versions
-        return Missing() if uid and now.metadata.uid != uid else Stale(now)
+        return NotFound() if uid and now.metadata.uid != uid else Conflict(now)
 
     def _stands(self, reply: Reply) -> Patched:
         return Patched(self._learn(reply), reply.took)

@@ -7,7 +7,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.meta import Status
-from beehive.messages.kubernetes import Away, Denied, Missing, Stale
+from beehive.messages.kubernetes import Conflict, NotFound, Rejected, Unreachable
 from beehive.text import shortened
 from modules.informer import crd_check
 
@@ -40,21 +40,21 @@ def is_missing(reply: Reply) -> bool:
     return told.reason == "NotFound" and bool(told.details and told.details.name)
 
 
-def refusal(reply: Reply) -> Stale | Missing | Denied | Away | None:
+def refusal(reply: Reply) -> Conflict | NotFound | Rejected | Unreachable | None:
     """Return the result of a failed write, or None if the write succeeded."""
     if succeeded(reply):
         return None
     if reply.status == 409:
-        return Stale()
+        return Conflict()
     if is_missing(reply):
-        return Missing()
+        return NotFound()
     if reply.status == 422 and crd_check.REFUSED in status_of(reply.body).message:
         return crd_check.OTHER
     if reply.status == 422:
         return _invalid(reply)
     if reply.status in {401, 404, 429} or reply.status >= 500 or reply.status < 400:
-        return Away(sentence(reply))
-    return Denied(sentence(reply), may_pass=reply.status != 413)
+        return Unreachable(sentence(reply))
+    return Rejected(sentence(reply), may_pass=reply.status != 413)
 
 
 def sentence(reply: Reply) -> str:
@@ -73,7 +73,7 @@ def status_of(body: bytes) -> Status:
         return _UNTOLD
 
 
-def _invalid(reply: Reply) -> Stale | Denied:
+def _invalid(reply: Reply) -> Conflict | Rejected:
     """Classify a 422 response by its causes.
 
     A failed JSON Patch test has no causes and is a conflict. A schema violation names a field and is permanent. An
@@ -81,8 +81,8 @@ def _invalid(reply: Reply) -> Stale | Denied:
     """
     details = status_of(reply.body).details
     if not details or not details.causes:
-        return Stale()
-    return Denied(sentence(reply), may_pass=not any(cause.field for cause in details.causes))
+        return Conflict()
+    return Rejected(sentence(reply), may_pass=not any(cause.field for cause in details.causes))
 
 
 def retry_after(header: str | None, now: datetime) -> float | None:

@@ -10,15 +10,15 @@ from msgspec import Struct
 from beehive.api.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import (
-    Away,
-    Denied,
     GetSecret,
     Patched,
     PatchObject,
     PatchOperation,
     PutSecret,
+    Rejected,
     Secret,
-    WriteAnswer,
+    Unreachable,
+    WriteResult,
 )
 from modules.informer.client import JSON_PATCH, MERGE_PATCH, Client
 from modules.informer.responses import is_missing, refusal, sentence, succeeded
@@ -40,7 +40,7 @@ class Others:
         self._namespace = namespace
         self._secrets = f"/api/v1/namespaces/{namespace}/secrets"
 
-    async def get_secret(self, request: GetSecret) -> Secret | Away:
+    async def get_secret(self, request: GetSecret) -> Secret | Unreachable:
         """Read a Secret. A Secret that does not exist is returned with no data and no version."""
         try:
             reply = await self._client.get(f"{self._secrets}/{quote(request.name, safe='')}")
@@ -48,25 +48,25 @@ class Others:
                 return Secret({}, "")
             if not succeeded(reply):
                 hint = "; apply configs/rbac.yaml" if reply.status == 403 else ""
-                return Away(f"Secret {self._namespace}/{request.name}: {sentence(reply)}{hint}")
+                return Unreachable(f"Secret {self._namespace}/{request.name}: {sentence(reply)}{hint}")
             body = _read_secret(reply.body)
             data = {key: base64.b64decode(value, validate=True) for key, value in (body.data or {}).items()}
             return Secret(data, body.metadata.resource_version)
         except UnavailableError as error:
-            return Away(error.reason)
+            return Unreachable(error.reason)
         except (msgspec.MsgspecError, binascii.Error) as error:
-            return Away(f"Secret {self._namespace}/{request.name} cannot be read: {error}")
+            return Unreachable(f"Secret {self._namespace}/{request.name} cannot be read: {error}")
 
-    async def put_secret(self, request: PutSecret) -> WriteAnswer:
+    async def put_secret(self, request: PutSecret) -> WriteResult:
         """Create a Secret, or replace its data if the version still matches. Its labels and type are preserved."""
         try:
             if request.resource_version:
                 return await self._replace(request)
             return await self._create(request)
         except UnavailableError as error:
-            return Away(error.reason)
+            return Unreachable(error.reason)
 
-    async def _create(self, request: PutSecret) -> WriteAnswer:
+    async def _create(self, request: PutSecret) -> WriteResult:
         body = {
             "apiVersion": "v1",
             "kind": "Secret",
@@ -76,10 +76,10 @@ class Others:
         }
         reply = await self._client.create(self._secrets, msgspec.json.encode(body))
         if reply.status == 404:
-            return Away(f"there is no namespace {self._namespace}: kubectl create namespace {self._namespace}")
+            return Unreachable(f"there is no namespace {self._namespace}: kubectl create namespace {self._namespace}")
         return refusal(reply) or Patched()
 
-    async def _replace(self, request: PutSecret) -> WriteAnswer:
+    async def _replace(self, request: PutSecret) -> WriteResult:
         operations = [
             PatchOperation("replace", "/metadata/resourceVersion", request.resource_version),
             PatchOperation("add", "/data", _encoded(request.data)),
@@ -88,14 +88,14 @@ class Others:
         reply = await self._client.patch(path, msgspec.json.encode(operations), JSON_PATCH)
         return refusal(reply) or Patched()
 
-    async def patch_object(self, request: PatchObject) -> WriteAnswer:
+    async def patch_object(self, request: PatchObject) -> WriteResult:
         """Apply a merge patch to the object at the request's path."""
         if not is_api_path(request.path):
-            return Denied(f"{request.path!r} is no path of an object in the API")
+            return Rejected(f"{request.path!r} is no path of an object in the API")
         try:
             reply = await self._client.patch(request.path, msgspec.json.encode(request.patch), MERGE_PATCH)
         except UnavailableError as error:
-            return Away(error.reason)
+            return Unreachable(error.reason)
         return refusal(reply) or Patched()
 
 

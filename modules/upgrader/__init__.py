@@ -7,7 +7,7 @@ The taskmanager module orders and journals the steps, and the edgehub module con
 
 from beehive.environment import Environment
 from beehive.journal import Journal
-from beehive.messages.host import Decided, HostState, LogLines, OwnerDecides
+from beehive.messages.host import ConfirmationResult, GiveConfirmation, HostState, LogLines
 from beehive.module import Module
 from modules.upgrader.config import Config
 
@@ -32,7 +32,7 @@ def state_on(config: Config, now: float) -> HostState:
     return status.state_of(Host(config), now)
 
 
-def decide_on(config: Config, word: OwnerDecides) -> Decided:
+def decide_on(config: Config, word: GiveConfirmation) -> ConfirmationResult:
     """Persist the host administrator's confirmation or rejection for the agent to read later. Raises OSError."""
     from modules.upgrader import status  # noqa: PLC0415
     from modules.upgrader.host.host import Host  # noqa: PLC0415

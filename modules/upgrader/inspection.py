@@ -3,7 +3,7 @@
 import contextlib
 
 from beehive.errors import RejectedError, UnavailableError
-from beehive.messages.host import Evidence
+from beehive.messages.host import ObservedState
 from modules.upgrader.host.backup import backup_digests
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, who_holds
@@ -11,10 +11,10 @@ from modules.upgrader.host.names import attempt_key
 from modules.upgrader.tool.record import Record, load_record
 
 
-def look(host: Host, uid: str, attempt: int, now: float) -> Evidence:
+def look(host: Host, uid: str, attempt: int, now: float) -> ObservedState:
     """Return the observed state of an attempt. Blocks while it queries the binary and the service manager."""
     record = record_of(host, uid, attempt)
-    return Evidence(
+    return ObservedState(
         installed=host.installed_or_none(),
         healthy=is_healthy(host),
         complete=is_complete(host, record),

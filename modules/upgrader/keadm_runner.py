@@ -7,7 +7,7 @@ import anyio.to_thread
 
 from beehive.api.version import same
 from beehive.errors import EXIT_BUSY, UnavailableError
-from beehive.messages.host import RunStep, Verdict, WatchStep
+from beehive.messages.host import AttemptResult, RunStep, WatchStep
 from modules.upgrader import inspection, staging
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, who_holds
@@ -46,7 +46,7 @@ class KeadmRunner:
         self._refusal = ""
         """The error from the last start of the unit, or empty if it started."""
 
-    async def upgrade(self) -> Verdict:
+    async def upgrade(self) -> AttemptResult:
         """Run or resume the upgrade and return keadm's result. Raises Busy, UnavailableError or RejectedError."""
         record = self._record()
         if record and record.verdict:
@@ -57,7 +57,7 @@ class KeadmRunner:
                 return refusal
         return await self._watched()
 
-    async def roll_back(self) -> Verdict:
+    async def roll_back(self) -> AttemptResult:
         """Return the attempt's recorded result if there is one. Otherwise roll back and return that result."""
         record = self._record()
         if record and record.verdict:
@@ -81,31 +81,31 @@ class KeadmRunner:
 
     # ---- Starting keadm ---------------------------------------------------------------------------------------------
 
-    def _ask_for_upgrade(self) -> Verdict | None:
+    def _ask_for_upgrade(self) -> AttemptResult | None:
         """Write the request and start the unit. Return a result instead if the upgrade is unnecessary or impossible."""
         record = self._record()
         if record is None:
             installed = self._host.installed_or_none()
             if same(installed, self._version) and inspection.is_healthy(self._host):
-                return Verdict("Upgrade", True, "", "", "", installed)
+                return AttemptResult("Upgrade", True, "", "", "", installed)
             extracted = staging.load_extracted(self._host.layout, self._version)
             is_there = extracted is not None or not needs_image(self._host, self._task.spec.upgrade_tool)
             if not is_there or not installed:
                 lacks = "the installed program answers no version" if is_there else "the new program is not there whole"
                 reason = f"{lacks} (run the check again); nothing was changed"
-                return Verdict("RollBack", True, ROLLED_BACK, reason, installed, installed)
+                return AttemptResult("RollBack", True, ROLLED_BACK, reason, installed, installed)
             self._write(installed, extracted.program if extracted else "", undo=False)
         else:
             self._write(record.order.from_version, record.order.new_digest, undo=False)
         self._start()
         return None
 
-    def _ask_for_rollback(self) -> Verdict | None:
+    def _ask_for_rollback(self) -> AttemptResult | None:
         record = self._record()
         installed = self._host.installed_or_none()
         if record is None:
             if installed and not same(installed, self._version) and self._is_good(record):
-                return Verdict("RollBack", True, ROLLED_BACK, "nothing was changed", installed, installed)
+                return AttemptResult("RollBack", True, ROLLED_BACK, "nothing was changed", installed, installed)
             self._write(last_backup(self._host, self._version), "", undo=True)
         else:
             self._write(record.order.from_version, record.order.new_digest, undo=True)
@@ -140,7 +140,7 @@ class KeadmRunner:
 
     # ---- Waiting for the result -------------------------------------------------------------------------------------
 
-    async def _watched(self) -> Verdict:
+    async def _watched(self) -> AttemptResult:
         """Return the upgrade's result. If keadm keeps exiting without one, request a rollback and return its result."""
         verdict, status = await self._watch()
         if verdict is None and self._record():
@@ -148,7 +148,7 @@ class KeadmRunner:
             verdict, status = await self._watch()
         return await self._or_gave_up(verdict, status)
 
-    async def _watch(self, *, changed: bool = False) -> tuple[Verdict | None, Status]:
+    async def _watch(self, *, changed: bool = False) -> tuple[AttemptResult | None, Status]:
         """Wait for the result, restarting keadm as needed, and return it with the unit's last status.
 
         The result is None if keadm exited too often without one. Raises Busy.
@@ -194,12 +194,12 @@ class KeadmRunner:
         self._write(record.order.from_version, record.order.new_digest, undo=True)
         self._start()
 
-    async def _or_gave_up(self, verdict: Verdict | None, status: Status) -> Verdict:
+    async def _or_gave_up(self, verdict: AttemptResult | None, status: Status) -> AttemptResult:
         if verdict:
             return verdict
         return await anyio.to_thread.run_sync(self._gave_up, status)
 
-    def _gave_up(self, status: Status) -> Verdict:
+    def _gave_up(self, status: Status) -> AttemptResult:
         """Build the result for an attempt whose keadm repeatedly exited without writing one."""
         record = self._record()
         try:
@@ -210,7 +210,7 @@ class KeadmRunner:
         how = f"could not be started: {self._refusal}" if self._refusal else f"{ended(status)}, {_MOST_STARTS} times"
         reason = with_last_words(f"the tool {how}", log)
         if record is None and self._is_good(None):
-            return Verdict("RollBack", True, ROLLED_BACK, reason, installed, installed)
+            return AttemptResult("RollBack", True, ROLLED_BACK, reason, installed, installed)
         if record:  # Any other manual command would also have to finish the started attempt first.
             mend = f"{KEADM_COMMAND} recover edge"
         elif installed and not same(installed, self._version):  # Nothing was changed, so no backup should be restored.
@@ -218,7 +218,7 @@ class KeadmRunner:
         else:
             mend = how_to_mend(self._host, "")
         explained = with_mend(reason, installed, self._host.running_or_none(), mend)
-        return Verdict(
+        return AttemptResult(
             "RollBack", False, ROLLBACK_FAILED, explained, record.order.from_version if record else "", installed
         )
 

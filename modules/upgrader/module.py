@@ -11,11 +11,11 @@ from beehive.api.nodeupgradejob import ROLL_BACK
 from beehive.environment import Environment
 from beehive.message import Envelope
 from beehive.messages.host import (
-    Decided,
+    ConfirmationGiven,
+    ConfirmationResult,
+    GetHostState,
+    GiveConfirmation,
     Inspect,
-    LookAtHost,
-    OwnerDecides,
-    OwnerSaid,
     ReadLogs,
     RunStep,
     StepDone,
@@ -32,8 +32,8 @@ from modules.upgrader.steps import STOPPABLE, Steps, Task
 class Upgrader:
     """The module that runs the steps requested by taskmanager and reports the observed state of this host."""
 
-    accepts = (RunStep, WatchStep, StopStep, Inspect, LookAtHost, ReadLogs, OwnerDecides)
-    sends = (StepDone, OwnerSaid)
+    accepts = (RunStep, WatchStep, StopStep, Inspect, GetHostState, ReadLogs, GiveConfirmation)
+    sends = (StepDone, ConfirmationGiven)
     asks = ()
 
     def __init__(self, config: Config, world: Environment, host: Host | None = None) -> None:
@@ -58,12 +58,12 @@ class Upgrader:
                     case Inspect() as question:
                         look = functools.partial(inspection.look, self._host, question.uid, question.attempt)
                         group.create_task(_answer(endpoint, envelope, look, self._world.now()))
-                    case LookAtHost():
+                    case GetHostState():
                         look_around = functools.partial(status.state_of, self._host)
                         group.create_task(_answer(endpoint, envelope, look_around, self._world.now()))
                     case ReadLogs() as question:
                         group.create_task(_answer(endpoint, envelope, status.logs_of, self._host, question.lines))
-                    case OwnerDecides() as word:
+                    case GiveConfirmation() as word:
                         group.create_task(self._decide(endpoint, envelope, steps, word))
             if self._scope:
                 self._scope.cancel()  # A keadm process that was already started keeps running.
@@ -106,11 +106,11 @@ class Upgrader:
         if same and self._scope and now and now.step in STOPPABLE:
             self._scope.cancel()
 
-    async def _decide(self, endpoint: Endpoint, envelope: Envelope, steps: Steps, word: OwnerDecides) -> None:
+    async def _decide(self, endpoint: Endpoint, envelope: Envelope, steps: Steps, word: GiveConfirmation) -> None:
         try:
             decided = await anyio.to_thread.run_sync(status.decide, self._host, word)
         except OSError as error:
-            decided = Decided(problem=f"it cannot be written down: {error.strerror or error}")
+            decided = ConfirmationResult(problem=f"it cannot be written down: {error.strerror or error}")
         steps.owner_spoke()
         endpoint.reply(envelope, decided)
 

@@ -3,7 +3,7 @@
 import contextlib
 
 from beehive.errors import BeehiveError
-from beehive.messages.host import Decided, Ended, HostState, LogLines, OwnerDecides
+from beehive.messages.host import ConfirmationResult, GiveConfirmation, HostState, LastAttempt, LogLines
 from modules.upgrader import confirmation
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import who_holds
@@ -33,19 +33,19 @@ def state_of(host: Host, now: float) -> HostState:
     )
 
 
-def decide(host: Host, word: OwnerDecides) -> Decided:
+def decide(host: Host, word: GiveConfirmation) -> ConfirmationResult:
     """Persist the administrator's decision on the waiting upgrade. Raises OSError if it could not be stored."""
     asked = confirmation.waiting(host.layout)
     if asked is None:
-        return Decided(problem=_NOBODY_WAITS)
+        return ConfirmationResult(problem=_NOBODY_WAITS)
     if word.job and word.job != asked.job:
-        return Decided(problem=f"job {one_line(word.job)[:64]} does not wait here; job {asked.job} does")
+        return ConfirmationResult(problem=f"job {one_line(word.job)[:64]} does not wait here; job {asked.job} does")
     stands = confirmation.say(host.files, host.layout, asked, confirmed=word.confirmed, reason=word.reason)
     if stands.confirmed != word.confirmed:
         before = "confirmed" if stands.confirmed else "rejected"
         problem = f"job {asked.job} was {before} before, and the first word stands"
-        return Decided(job=asked.job, version=asked.version, confirmed=stands.confirmed, problem=problem)
-    return Decided(job=asked.job, version=asked.version, confirmed=stands.confirmed)
+        return ConfirmationResult(job=asked.job, version=asked.version, confirmed=stands.confirmed, problem=problem)
+    return ConfirmationResult(job=asked.job, version=asked.version, confirmed=stands.confirmed)
 
 
 def logs_of(host: Host, lines: int) -> LogLines:
@@ -69,7 +69,7 @@ def _tail(host: Host, service: Service, lines: int) -> list[str]:
         return [f"its log cannot be read: {error}"]
 
 
-def _last(host: Host) -> Ended | None:
+def _last(host: Host) -> LastAttempt | None:
     ended = [(key, record) for key, record in all_records(host.layout).items() if record.verdict]
     if not ended:
         return None
@@ -78,7 +78,7 @@ def _last(host: Host) -> Ended | None:
     at = record.ended
     with contextlib.suppress(OSError):
         at = at or host.layout.record(key).stat().st_mtime
-    return Ended(
+    return LastAttempt(
         job=record.order.job,
         event=record.order.event,
         from_version=record.order.from_version,

@@ -16,7 +16,7 @@ from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITI
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import RejectedError, UnavailableError
-from beehive.messages.host import OwnerSaid, RunStep, StepDone, Verdict, Waiting, WatchStep
+from beehive.messages.host import AttemptResult, ConfirmationGiven, RunStep, StepDone, Waiting, WatchStep
 from beehive.observe import describe
 from beehive.text import shortened
 from modules.upgrader import checks, confirmation, inspection, staging
@@ -55,7 +55,9 @@ class Outcome(Struct, frozen=True):
 class Steps:
     """The runner of upgrade steps. An unexpected exception fails its step, and only cancellation propagates."""
 
-    def __init__(self, host: Host, publish: Callable[[OwnerSaid], None], now: Callable[[], float] = time.time) -> None:
+    def __init__(
+        self, host: Host, publish: Callable[[ConfirmationGiven], None], now: Callable[[], float] = time.time
+    ) -> None:
         self._host = host
         self._publish = publish
         self._now = now
@@ -180,7 +182,9 @@ class Steps:
                 await self._spoke.wait()
             self._spoke = anyio.Event()
         confirmation.stop_waiting(host.files, layout)
-        self._publish(OwnerSaid(uid=task.uid, attempt=task.attempt, confirmed=word.confirmed, reason=word.reason))
+        self._publish(
+            ConfirmationGiven(uid=task.uid, attempt=task.attempt, confirmed=word.confirmed, reason=word.reason)
+        )
         if word.confirmed:
             return Outcome()
         return Outcome(False, "Rejected", word.reason or "rejected by the node's owner")
@@ -243,7 +247,7 @@ class Steps:
         return replace(outcome, reason=f"{why}; {down}" if why else down)
 
 
-def _of_verdict(step: str, verdict: Verdict) -> Outcome:
+def _of_verdict(step: str, verdict: AttemptResult) -> Outcome:
     """Convert keadm's result. A successful rollback is a failure of `Upgrade` but a success of `RollBack`."""
     ok = verdict.ok and step in (verdict.step, ROLL_BACK)
     return Outcome(ok, verdict.code, verdict.reason, verdict.from_version, verdict.to_version)

@@ -12,23 +12,23 @@ from beehive.api.node import Node, NodeCondition, is_ready
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.message import Message
 from beehive.messages.kubernetes import (
-    Denied,
+    Conflict,
     JobChanged,
     JobGone,
     LeadershipChanged,
     ListJobs,
     ListNodes,
-    Missing,
     NodeChanged,
     NodeGone,
+    NotFound,
     Patched,
     PatchJob,
     PatchJobStatus,
     PatchNode,
     PatchNodeCondition,
     PatchOperation,
-    Stale,
-    WriteAnswer,
+    Rejected,
+    WriteResult,
 )
 from tests.contracts.place import JOBS, NODES, Object, Place, fresh
 from tests.fakes.alone import Peers, alone
@@ -49,14 +49,14 @@ def guards(body: Object) -> dict[str, str]:
     return {"name": meta["name"], "uid": meta["uid"], "resource_version": meta["resourceVersion"]}
 
 
-def job_of(answer: WriteAnswer) -> NodeUpgradeJob:
-    assert isinstance(answer, Patched | Stale), answer
+def job_of(answer: WriteResult) -> NodeUpgradeJob:
+    assert isinstance(answer, Patched | Conflict), answer
     assert isinstance(answer.object, NodeUpgradeJob)
     return answer.object
 
 
-def node_of(answer: WriteAnswer) -> Node:
-    assert isinstance(answer, Patched | Stale), answer
+def node_of(answer: WriteResult) -> Node:
+    assert isinstance(answer, Patched | Conflict), answer
     assert isinstance(answer.object, Node)
     return answer.object
 
@@ -157,7 +157,7 @@ class InformerContract:
         async with leading(place) as peers:
             await place.suspend(name)
             answer = await peers.ask(PatchJobStatus(**guards(job), operations=INIT))
-            assert isinstance(answer, Stale)
+            assert isinstance(answer, Conflict)
             assert job_of(answer).spec.suspend
             now = await place.get(f"{JOBS}/{name}")
             assert "status" not in now
@@ -175,14 +175,14 @@ class InformerContract:
             assert node_of(answer).spec.unschedulable
             await place.merge(f"{NODES}/{name}", {"spec": {"unschedulable": False}})
             answer = await peers.ask(PatchNode(**guards(node), operations=cordon))
-            assert isinstance(answer, Stale)
+            assert isinstance(answer, Conflict)
 
     async def test_a_failed_test_of_the_asker_answers_what_is_true(self, place: Place) -> None:
         node = await place.node()
         async with leading(place) as peers:
             operations = (op("test", "/metadata/labels/step", "never"), op("add", "/spec/unschedulable", True))
             answer = await peers.ask(PatchNode(**guards(node), operations=operations))
-            assert isinstance(answer, Stale)
+            assert isinstance(answer, Conflict)
             assert not node_of(answer).spec.unschedulable
 
     async def test_a_job_made_again_under_its_name_is_another_job(self, place: Place) -> None:
@@ -191,13 +191,13 @@ class InformerContract:
         async with leading(place) as peers:
             await place.delete(f"{JOBS}/{name}")
             gone = await peers.ask(PatchJobStatus(**guards(old), operations=INIT))
-            assert gone == Missing()
+            assert gone == NotFound()
             new = await place.job(name)
             for version in (old["metadata"]["resourceVersion"], new["metadata"]["resourceVersion"], ""):
                 request = PatchJobStatus(
                     name=name, uid=old["metadata"]["uid"], resource_version=version, operations=INIT
                 )
-                assert await peers.ask(request) == Missing()
+                assert await peers.ask(request) == NotFound()
             assert "status" not in await place.get(f"{JOBS}/{name}")
 
     async def test_what_the_schema_forbids_is_denied_for_good(self, place: Place) -> None:
@@ -205,11 +205,11 @@ class InformerContract:
         async with leading(place) as peers:
             wrong = (op("add", "/status", {"phase": "Init", "total": "many"}),)
             answer = await peers.ask(PatchJobStatus(**guards(job), operations=wrong))
-            assert isinstance(answer, Denied)
+            assert isinstance(answer, Rejected)
             assert "status.total" in answer.reason
             broken = (op("add", "status", {}),)
             answer = await peers.ask(PatchJobStatus(**guards(job), operations=broken))
-            assert isinstance(answer, Denied | Stale), answer
+            assert isinstance(answer, Rejected | Conflict), answer
 
     async def test_finalizers_go_to_the_object_and_not_to_its_status(self, place: Place) -> None:
         job = await place.job()
@@ -242,7 +242,7 @@ class InformerContract:
             meta = job_of(await peers.ask(PatchJobStatus(**guards(job), operations=status))).metadata
             hold = (op("test", "/status/observedGeneration", 0), op("add", "/spec/suspend", True))
             request = PatchJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=hold)
-            assert isinstance(await peers.ask(request), Stale)
+            assert isinstance(await peers.ask(request), Conflict)
 
     async def test_one_condition_is_written_and_the_others_stay(self, place: Place) -> None:
         name = (await place.node())["metadata"]["name"]
@@ -258,7 +258,7 @@ class InformerContract:
             node = node_of(await peers.ask(PatchNodeCondition(name=name, condition=voter)))
             assert {one.type for one in node.status.conditions or ()} == {"Ready", "EtcdIsVoter"}
             assert voter in (node.status.conditions or ())
-            assert await peers.ask(PatchNodeCondition(name=fresh("none"), condition=voter)) == Missing()
+            assert await peers.ask(PatchNodeCondition(name=fresh("none"), condition=voter)) == NotFound()
 
     async def test_many_writes_at_once_are_all_answered(self, place: Place) -> None:
         nodes = [await place.node() for _ in range(60)]

@@ -7,11 +7,10 @@ from typing import Any
 from beehive.api.node import NodeCondition
 from beehive.message import Request
 from beehive.messages.kubernetes import (
-    Away,
-    Denied,
+    Conflict,
     GetSecret,
     LeadershipChanged,
-    Missing,
+    NotFound,
     Patched,
     PatchJob,
     PatchJobStatus,
@@ -20,10 +19,11 @@ from beehive.messages.kubernetes import (
     PatchObject,
     PutSecret,
     RecordEvent,
+    Rejected,
     Secret,
     SecretChanged,
-    Stale,
-    WriteAnswer,
+    Unreachable,
+    WriteResult,
 )
 from tests.contracts.informer import INIT, guards, hear, leading, op
 from tests.contracts.place import Object, Place, fresh, until
@@ -42,19 +42,19 @@ class InformerOthersContract:
             assert await peers.ask(GetSecret(name=name)) == Secret({}, "")
             first = PutSecret(name=name, data={"ca.key": b"\x00\xff"}, resource_version="")
             assert await peers.ask(first) == Patched()
-            assert await peers.ask(first) == Stale()
+            assert await peers.ask(first) == Conflict()
             await place.merge(path, {"metadata": {"labels": {"kept": "yes"}}})
             read = await peers.ask(GetSecret(name=name))
             assert isinstance(read, Secret)
             assert read.data == {"ca.key": b"\x00\xff"}
             second = PutSecret(name=name, data={"token": b"2"}, resource_version=read.resource_version)
             assert await peers.ask(second) == Patched()
-            assert await peers.ask(second) == Stale()
+            assert await peers.ask(second) == Conflict()
             stands = await place.get(path)
             assert stands["data"] == {"token": "Mg=="}
             assert stands["metadata"]["labels"] == {"kept": "yes"}
             await place.delete(path)
-            assert await peers.ask(second) == Missing()
+            assert await peers.ask(second) == NotFound()
 
     async def test_a_change_of_a_secret_is_told_by_name_only(self, place: Place) -> None:
         name = fresh("secret")
@@ -75,13 +75,13 @@ class InformerOthersContract:
         async with alone(place.informer()) as peers:
             change = {"data": {"a": None, "c": "3"}}
             here = PatchObject(path=f"{path}/{name}", patch=change)
-            assert await peers.ask(here) == Missing()
+            assert await peers.ask(here) == NotFound()
             await place.make(path, {"metadata": {"name": name}, "data": {"a": "1", "b": "2"}})
             assert await peers.ask(here) == Patched()
             assert (await place.get(f"{path}/{name}"))["data"] == {"b": "2", "c": "3"}
             elsewhere = PatchObject(path=f"{path}/../secrets/{name}", patch=change)
             refused = await peers.ask(elsewhere)
-            assert isinstance(refused, Denied)
+            assert isinstance(refused, Rejected)
 
     async def test_events_are_written_once_and_counted(self, place: Place) -> None:
         node = await place.node()
@@ -122,14 +122,14 @@ class InformerOthersContract:
         await place.make(path, {"metadata": {"name": config.lease.name}, "spec": spec})
         async with alone(place.informer(lease=config.lease)) as peers:
             condition = NodeCondition(type="EtcdIsVoter", status="True")
-            asked: tuple[Request[WriteAnswer], ...] = (
+            asked: tuple[Request[WriteResult], ...] = (
                 PatchJobStatus(**guards(job), operations=INIT),
                 PatchJob(**guards(job), operations=(op("add", "/metadata/finalizers", ["a/b"]),)),
                 PatchNode(**guards(node), operations=(op("add", "/spec/unschedulable", True),)),
                 PatchNodeCondition(name=node["metadata"]["name"], condition=condition),
             )
             for request in asked:
-                assert await peers.ask(request) == Away("this process does not lead now")
+                assert await peers.ask(request) == Unreachable("this process does not lead now")
             put = PutSecret(name=fresh("secret"), data={}, resource_version="")
             assert await peers.ask(put) == Patched()
             assert not peers.all_of(LeadershipChanged)

@@ -26,7 +26,7 @@ from beehive.api.node import EDGE_LABEL
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages import wire
-from beehive.messages.tasks import CancelTask, ReportSeen, StartTask, TaskReport
+from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
 from modules.cloudhub import pki
 from modules.edgehub.client import Dial, Uplink, dial
 from tests.fakes.jobs import OLD, a_report, rolled_back, success
@@ -195,11 +195,11 @@ class Edges:
 
     def _hear(self, node: str, server: str, frame: bytes) -> None:
         body = wire.from_cloud(frame).body
-        if not isinstance(body, StartTask | CancelTask | ReportSeen):
+        if not isinstance(body, StartTask | CancelTask | ReportAck):
             return
         key = (node, body.uid, body.attempt)
         seen = Seen(time.monotonic(), node, type(body).__name__, body.uid, body.attempt, server)
-        if isinstance(body, ReportSeen):
+        if isinstance(body, ReportAck):
             self.records.acknowledgements += 1
             if key in self._said and body.revision >= self._said[key].revision:
                 self._unseen.get(node, set()).discard(key)

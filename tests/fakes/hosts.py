@@ -7,7 +7,16 @@ import asyncio
 
 from beehive.api import nodeupgradejob as api
 from beehive.api.version import is_newer, same
-from beehive.messages.host import Evidence, Inspect, OwnerSaid, RunStep, StepDone, StopStep, Verdict, WatchStep
+from beehive.messages.host import (
+    AttemptResult,
+    ConfirmationGiven,
+    Inspect,
+    ObservedState,
+    RunStep,
+    StepDone,
+    StopStep,
+    WatchStep,
+)
 from beehive.module import Endpoint
 
 
@@ -18,7 +27,7 @@ class Disk:
         self.version = version
         self.crashes_on = crashes_on
         """A version that exits at once when it is started on this host's data."""
-        self.verdicts: dict[tuple[str, int], Verdict] = {}
+        self.verdicts: dict[tuple[str, int], AttemptResult] = {}
         self.swaps: list[str] = []
         self.runs: set[tuple[str, int]] = set()
         """The attempts for which keadm is running. It is a separate process and survives the agent."""
@@ -28,7 +37,7 @@ class MemoryUpgrader:
     """A fake `upgrader` module on a `Disk`. Each step takes a fixed number of seconds."""
 
     accepts = (RunStep, WatchStep, StopStep, Inspect)
-    sends = (StepDone, OwnerSaid)
+    sends = (StepDone, ConfirmationGiven)
     asks = ()
 
     def __init__(self, disk: Disk, *, check: float = 2, back_up: float = 3, swap: float = 5) -> None:
@@ -47,9 +56,9 @@ class MemoryUpgrader:
         for step in steps:
             step.cancel()
 
-    def _evidence(self, ask: Inspect) -> Evidence:
+    def _evidence(self, ask: Inspect) -> ObservedState:
         key = (ask.uid, ask.attempt)
-        return Evidence(self.disk.version, True, True, key in self.disk.runs, self.disk.verdicts.get(key))
+        return ObservedState(self.disk.version, True, True, key in self.disk.runs, self.disk.verdicts.get(key))
 
     async def _step(self, endpoint: Endpoint, run: RunStep | WatchStep) -> None:
         if run.step == api.WAITING_CONFIRMATION:
@@ -64,25 +73,25 @@ class MemoryUpgrader:
                 )
             )  # fmt: skip
 
-    def _done(self, run: RunStep | WatchStep) -> Verdict:
+    def _done(self, run: RunStep | WatchStep) -> AttemptResult:
         here, wanted = self.disk.version, run.spec.version
         if run.step == api.CHECK and same(here, wanted):
-            return Verdict(api.CHECK, False, "AlreadyAtVersion", f"already at {wanted}", here, here)
+            return AttemptResult(api.CHECK, False, "AlreadyAtVersion", f"already at {wanted}", here, here)
         if run.step == api.CHECK and is_newer(here, wanted) and not run.spec.allow_downgrade:
-            return Verdict(api.CHECK, False, "Newer", f"{here} is newer than {wanted}", here, here)
+            return AttemptResult(api.CHECK, False, "Newer", f"{here} is newer than {wanted}", here, here)
         if run.step in (api.UPGRADE, api.ROLL_BACK):
             return self._upgraded(run, here, wanted)
-        return Verdict(run.step, True, from_version=here, to_version=here)
+        return AttemptResult(run.step, True, from_version=here, to_version=here)
 
-    def _upgraded(self, run: RunStep | WatchStep, here: str, wanted: str) -> Verdict:
+    def _upgraded(self, run: RunStep | WatchStep, here: str, wanted: str) -> AttemptResult:
         key = (run.uid, run.attempt)
         if key not in self.disk.verdicts:
             self.disk.swaps.append(wanted)
             if wanted == self.disk.crashes_on:
                 self.disk.swaps.append(here)
                 reason = f'rolled back: {wanted} exited with code 1 after 0.3 s: "cannot open database: schema 9"'
-                self.disk.verdicts[key] = Verdict(api.UPGRADE, False, "RolledBack", reason, here, here)
+                self.disk.verdicts[key] = AttemptResult(api.UPGRADE, False, "RolledBack", reason, here, here)
             else:
                 self.disk.version = wanted
-                self.disk.verdicts[key] = Verdict(api.UPGRADE, True, from_version=here, to_version=wanted)
+                self.disk.verdicts[key] = AttemptResult(api.UPGRADE, True, from_version=here, to_version=wanted)
         return self.disk.verdicts[key]

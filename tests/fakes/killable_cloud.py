@@ -16,8 +16,8 @@ from beehive.api.node import HISTORY
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.messages import wire
-from beehive.messages.fleet import Tell
-from beehive.messages.tasks import CancelTask, ReportSeen, StartTask, TaskReport
+from beehive.messages.fleet import SendToNode
+from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
 from modules.demo.apiserver import builtin
 from modules.demo.apiserver.application import Application
 from modules.demo.apiserver.kinds import from_crd
@@ -72,9 +72,9 @@ class ScriptedHost:
 
     def hear(self, frame: bytes) -> None:
         body = wire.from_cloud(frame).body
-        if isinstance(body, CancelTask | StartTask | ReportSeen):
+        if isinstance(body, CancelTask | StartTask | ReportAck):
             key = (body.uid, body.attempt)
-            if isinstance(body, ReportSeen):
+            if isinstance(body, ReportAck):
                 self.unseen.discard(key)
                 self.on_seen(self.node)
             elif isinstance(body, StartTask):
@@ -146,7 +146,7 @@ class KillableHub(MemoryHub):
         super().__init__(wire_)
         self._deeds = deeds
 
-    def _tell(self, tell: Tell) -> None:
+    def _tell(self, tell: SendToNode) -> None:
         if self._deeds.killed.is_set():
             return
         last = self._deeds.begins(f"{type(tell.body).__name__} {tell.node}")

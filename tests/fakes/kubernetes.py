@@ -14,16 +14,17 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.environment import Environment, rfc3339
 from beehive.message import Envelope
 from beehive.messages.kubernetes import (
+    Conflict,
     JobChanged,
     JobGone,
     Jobs,
     LeadershipChanged,
     ListJobs,
     ListNodes,
-    Missing,
     NodeChanged,
     NodeGone,
     Nodes,
+    NotFound,
     Patched,
     PatchJob,
     PatchJobStatus,
@@ -31,8 +32,7 @@ from beehive.messages.kubernetes import (
     PatchNodeCondition,
     PatchOperation,
     RecordEvent,
-    Stale,
-    WriteAnswer,
+    WriteResult,
 )  # fmt: skip
 from beehive.module import Endpoint
 from modules.demo.apiserver import patch_json
@@ -74,17 +74,17 @@ class Store:
         self._version += 1
         return str(self._version)
 
-    def patched(self, patch: Patch) -> WriteAnswer:
+    def patched(self, patch: Patch) -> WriteResult:
         """Check the UID and resourceVersion, then apply the operations."""
         found: Object | None = (self.nodes if isinstance(patch, PatchNode) else self.jobs).get(patch.name)
         if found is None or found.metadata.uid != patch.uid:
-            return Missing()
+            return NotFound()
         if found.metadata.resource_version != patch.resource_version:
-            return Stale(found)
+            return Conflict(found)
         try:
             changed = self._applied(found, patch.operations)
         except patch_json.PatchError:
-            return Stale(found)
+            return Conflict(found)
         self.writes.append(f"{type(patch).__name__} {patch.name}")
         if (
             isinstance(changed, NodeUpgradeJob)

@@ -10,10 +10,19 @@ from typing import Any
 from beehive.environment import Environment
 from beehive.message import Lagged
 from beehive.messages import wire
-from beehive.messages.fleet import Answer, Heard, ListOnline, NodeOffline, NodeOnline, Online, Session, Tell
+from beehive.messages.fleet import (
+    ListOnline,
+    NodeMessage,
+    NodeOffline,
+    NodeOnline,
+    Online,
+    PostResult,
+    SendToNode,
+    Session,
+)
 from beehive.messages.kubernetes import LeadershipChanged
-from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask, TaskReport
-from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, Say
+from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, SendToCloud
 from beehive.module import Endpoint
 
 
@@ -61,8 +70,8 @@ class Wire:
 class MemoryHub:
     """A fake `cloudhub` module on a `Wire`."""
 
-    accepts = (Tell, Answer, ListOnline, LeadershipChanged)
-    sends = (NodeOnline, NodeOffline, Heard)
+    accepts = (SendToNode, PostResult, ListOnline, LeadershipChanged)
+    sends = (NodeOnline, NodeOffline, NodeMessage)
     asks = ()
 
     def __init__(self, wire_: Wire) -> None:
@@ -70,7 +79,7 @@ class MemoryHub:
         self.sessions: dict[str, Session] = {}
         self.endpoint: Endpoint | None = None
         self._opened = 0.0
-        self._waiting: asyncio.Queue[Heard] = asyncio.Queue()
+        self._waiting: asyncio.Queue[NodeMessage] = asyncio.Queue()
 
     async def run(self, endpoint: Endpoint) -> None:
         self.endpoint, self._opened = endpoint, self.wire.world.now()
@@ -81,7 +90,7 @@ class MemoryHub:
             self.wire.connect(node)
         try:
             async for envelope in endpoint.messages():
-                if isinstance(envelope.body, Tell):
+                if isinstance(envelope.body, SendToNode):
                     self._tell(envelope.body)
                 elif isinstance(envelope.body, ListOnline):
                     endpoint.reply(envelope, Online(tuple(self.sessions.values()), self._opened))
@@ -110,9 +119,9 @@ class MemoryHub:
         found = wire.from_edge(frame)
         if isinstance(found.body, wire.Other) or self.wire.hub is not self:
             return
-        self._waiting.put_nowait(Heard(node=node, epoch=epoch, body=found.body, message_id=found.message_id))
+        self._waiting.put_nowait(NodeMessage(node=node, epoch=epoch, body=found.body, message_id=found.message_id))
 
-    def _tell(self, tell: Tell) -> None:
+    def _tell(self, tell: SendToNode) -> None:
         uplink = self.wire.uplinks.get(tell.node)
         if tell.node not in self.sessions or uplink is None:
             return
@@ -125,8 +134,8 @@ class MemoryHub:
 class MemoryUplink:
     """A fake `edgehub` module for one node on a `Wire`."""
 
-    accepts = (Say, LinkState, Lagged)
-    sends = (CloudReached, CloudLost, StartTask, CancelTask, SendSnapshot, ReportSeen)
+    accepts = (SendToCloud, LinkState, Lagged)
+    sends = (CloudReached, CloudLost, StartTask, CancelTask, SendSnapshot, ReportAck)
     asks = ()
 
     def __init__(self, node: str, wire_: Wire, kept: dict[tuple[str, int], TaskReport]) -> None:
@@ -143,7 +152,7 @@ class MemoryUplink:
         self.wire.connect(self.node)
         try:
             async for envelope in endpoint.messages():
-                if isinstance(envelope.body, Say):
+                if isinstance(envelope.body, SendToCloud):
                     self._say(envelope.body)
                 elif isinstance(envelope.body, LinkState):
                     link = Link(bool(self.epoch), self.wire.world.now(), "memory", len(self.kept))
@@ -156,16 +165,16 @@ class MemoryUplink:
     async def _pump(self, endpoint: Endpoint) -> None:
         while True:
             body = await self._waiting.get()
-            if isinstance(body, ReportSeen):
+            if isinstance(body, ReportAck):
                 self._seen(body)
             await endpoint.send(body, patience=3600)
 
-    def _seen(self, seen: ReportSeen) -> None:
+    def _seen(self, seen: ReportAck) -> None:
         report = self.kept.get((seen.uid, seen.attempt))
         if report and report.revision <= seen.revision:
             del self.kept[seen.uid, seen.attempt]
 
-    def _say(self, say: Say) -> None:
+    def _say(self, say: SendToCloud) -> None:
         if isinstance(say.body, TaskReport):
             self.kept[say.body.uid, say.body.attempt] = say.body
         self._send(say.body)

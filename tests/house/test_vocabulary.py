@@ -8,6 +8,7 @@ from collections import Counter
 import pytest
 
 import beehive.messages
+from beehive.compat import NAMES
 from beehive.message import Command, Event, Message, Request
 
 KINDS = sorted(
@@ -36,9 +37,12 @@ class TestEachMessage:
         )
 
     def test_tag_is_topic_and_name(self, kind: type[Message]) -> None:
+        """A tag keeps the names that its file and its class had when it was released."""
         file = kind.__module__.rpartition(".")[2]
-        topic = {"message": "runtime", "kubernetes": "objects"}.get(file, file)  # tags keep their released names
-        kebab = "".join(f"-{letter.lower()}" if letter.isupper() else letter for letter in kind.__name__).lstrip("-")
+        topic = {"message": "runtime", "kubernetes": "objects"}.get(file, file)
+        released = {new: old for old, new in NAMES.get(kind.__module__, {}).items()}
+        name = released.get(kind.__name__, kind.__name__)
+        kebab = "".join(f"-{letter.lower()}" if letter.isupper() else letter for letter in name).lstrip("-")
         assert kind.__struct_config__.tag == f"{topic}.{kebab}"
 
     def test_docstring_covers_message_loss(self, kind: type[Message]) -> None:

@@ -8,10 +8,10 @@ import pytest
 
 from beehive.config import Duration
 from beehive.messages import wire
-from beehive.messages.fleet import Heard, NodeOffline, NodeOnline, Tell
+from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode
 from beehive.messages.runtime import Draining
-from beehive.messages.tasks import CancelTask, Hello, ReportSeen, SendSnapshot, StartTask, TaskReport
-from beehive.messages.uplink import CloudLost, CloudReached, LinkState, Say
+from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.uplink import CloudLost, CloudReached, LinkState, SendToCloud
 from tests.modules.cloudhub.ends import TASK, UID, Secrets, edge, hub, raw, report, until
 from tests.real.channel import anyio_backend, closed, on_both_loops
 from tests.vectors import KUBEEDGE
@@ -19,8 +19,8 @@ from tests.vectors import KUBEEDGE
 __all__ = ["anyio_backend"]
 
 
-def seen(revision: int) -> ReportSeen:
-    return ReportSeen(job="job-1", uid=UID, attempt=0, revision=revision, lease_seconds=60.0)
+def seen(revision: int) -> ReportAck:
+    return ReportAck(job="job-1", uid=UID, attempt=0, revision=revision, lease_seconds=60.0)
 
 
 def frame_of(name: str) -> str:
@@ -40,26 +40,26 @@ async def test_join_connect_task_report_acknowledgement(tmp_path: Path) -> None:
             assert (came.node, came.legacy) == ("edge-a", False)
             assert (await host.heard(CloudReached)).url == f"wss://{cloud.server}"
 
-            await cloud.peers.send(Tell(node="edge-a", body=TASK))
+            await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
             assert await host.heard(StartTask) == TASK
 
-            await host.send(Say(body=report(1)))
-            heard = await cloud.peers.heard(Heard)
+            await host.send(SendToCloud(body=report(1)))
+            heard = await cloud.peers.heard(NodeMessage)
             assert (heard.node, heard.epoch, heard.body) == ("edge-a", came.epoch, report(1))
             assert (await host.ask(LinkState())).waiting == 1
 
-            await cloud.peers.send(Tell(node="edge-a", body=seen(1), answers=heard.message_id))
-            assert await host.heard(ReportSeen) == seen(1)
+            await cloud.peers.send(SendToNode(node="edge-a", body=seen(1), answers=heard.message_id))
+            assert await host.heard(ReportAck) == seen(1)
             state = await host.ask(LinkState())
             assert (state.connected, state.waiting, state.trouble) == (True, 0, "")
             assert list((tmp_path / "a" / "journal").glob("report-*")) == []
 
             for body in (CancelTask(job="job-1", uid=UID, attempt=0), SendSnapshot(job="job-1", uid=UID, attempt=0)):
-                await cloud.peers.send(Tell(node="edge-a", body=body))
+                await cloud.peers.send(SendToNode(node="edge-a", body=body))
                 assert await host.heard(type(body)) == body
-            asking = Hello(job="job-1", uid=UID, attempt=0, action="Upgrade")
-            await host.send(Say(body=asking))
-            assert (await cloud.peers.heard(Heard)).body == asking
+            asking = LeaseRequest(job="job-1", uid=UID, attempt=0, action="Upgrade")
+            await host.send(SendToCloud(body=asking))
+            assert (await cloud.peers.heard(NodeMessage)).body == asking
         assert (await cloud.peers.heard(NodeOffline)).epoch == came.epoch
         assert uplink.counters["refused_frames"] == 0
 
@@ -70,20 +70,20 @@ async def test_report_is_resent_until_acknowledged_across_restarts(tmp_path: Pat
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
     async with edge(tmp_path / "a", "127.0.0.1:1") as (_, host):
-        await host.send(Say(body=report(1)))
-        await host.send(Say(body=report(2)))
+        await host.send(SendToCloud(body=report(1)))
+        await host.send(SendToCloud(body=report(2)))
         state = await host.ask(LinkState())
         assert (state.connected, state.waiting) == (False, 1)
     async with hub(tmp_path, secrets) as cloud:
         await cloud.lead()
         async with edge(tmp_path / "a", cloud.server) as (_, host):
             for _ in range(2):
-                assert (await cloud.peers.heard(Heard)).body == report(2)
-            await cloud.peers.send(Tell(node="edge-a", body=seen(1)))
-            assert await host.heard(ReportSeen) == seen(1)
+                assert (await cloud.peers.heard(NodeMessage)).body == report(2)
+            await cloud.peers.send(SendToNode(node="edge-a", body=seen(1)))
+            assert await host.heard(ReportAck) == seen(1)
             assert (await host.ask(LinkState())).waiting == 1
-            await cloud.peers.send(Tell(node="edge-a", body=seen(2)))
-            assert await host.heard(ReportSeen) == seen(2)
+            await cloud.peers.send(SendToNode(node="edge-a", body=seen(2)))
+            assert await host.heard(ReportAck) == seen(2)
             assert (await host.ask(LinkState())).waiting == 0
 
 
@@ -183,7 +183,7 @@ async def test_partial_message_counts_as_activity(tmp_path: Path) -> None:
             websocket.transport.write(frame[begin : begin + 2_000])
             await asyncio.sleep(0.1)
         assert cloud.counted("cut_mute") == 0
-        assert (await cloud.peers.heard(Heard)).body == report(1)
+        assert (await cloud.peers.heard(NodeMessage)).body == report(1)
         await until(lambda: cloud.counted("cut_mute") == 1, "then it says nothing more")
 
 
@@ -211,11 +211,11 @@ async def test_full_inbox_pauses_socket_without_loss(tmp_path: Path) -> None:
         for revision in range(1, 201):
             await websocket.send(wire.to_cloud(report(revision), "edge-a", f"m-{revision}", 1.0).decode())
         await until(lambda: cloud.counted("paused") >= 1, "the socket is paused")
-        assert cloud.peers.all_of(Heard) == []
+        assert cloud.peers.all_of(NodeMessage) == []
         inbox.capacity = capacity
         inbox._admit_waiters()
-        await until(lambda: len(cloud.peers.all_of(Heard)) == 200, "all are heard")
-        revisions = [one.body.revision for one in cloud.peers.all_of(Heard) if isinstance(one.body, TaskReport)]
+        await until(lambda: len(cloud.peers.all_of(NodeMessage)) == 200, "all are heard")
+        revisions = [one.body.revision for one in cloud.peers.all_of(NodeMessage) if isinstance(one.body, TaskReport)]
         assert revisions == list(range(1, 201))
         await websocket.close()
 
@@ -230,8 +230,8 @@ async def test_peer_that_does_not_read_is_disconnected_without_affecting_others(
         slow.transport.pause_reading()
         big = msgspec.structs.replace(TASK, spec=msgspec.structs.replace(TASK.spec, image="x" * 60_000))
         for _ in range(400):
-            await cloud.peers.send(Tell(node="slow", body=big))
-        await cloud.peers.send(Tell(node="quick", body=TASK))
+            await cloud.peers.send(SendToNode(node="slow", body=big))
+        await cloud.peers.send(SendToNode(node="quick", body=TASK))
         assert wire.from_cloud(str(await quick.recv()).encode()).body == TASK
         assert (await cloud.peers.heard(NodeOffline)).node == "slow"
         slow.transport.abort()
@@ -269,7 +269,7 @@ async def test_leadership_loss_closes_sessions_with_1012_and_reconnect_spread(tm
         assert (state.sessions, state.open_since) == ((), 0.0)
         with pytest.raises((OSError, EOFError, Exception)):
             await raw(cloud.server, tmp_path / "a", open_timeout=5)
-        await cloud.peers.send(Tell(node="edge-a", body=TASK))
+        await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
         await until(lambda: cloud.counted("tell_without_leadership") == 1, "the frame is not sent")
         await cloud.lead()
         again = await raw(cloud.server, tmp_path / "a")

@@ -15,8 +15,8 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.config import Duration
-from beehive.messages.fleet import Heard, NodeOffline, NodeOnline, Tell
-from beehive.messages.tasks import ReportSeen, TaskReport
+from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode
+from beehive.messages.tasks import ReportAck, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached
 from modules.cloudhub.handshake import GOODBYE
 from tests.modules.cloudhub.ends import TASK, Hub, edge, hub, until
@@ -117,22 +117,22 @@ def rows() -> Iterator[list[str]]:
 async def acknowledge(cloud: Hub) -> None:
     """Acknowledge each report, as taskmanager does."""
     while True:
-        heard = await cloud.peers.heard(Heard, timeout=3600)
+        heard = await cloud.peers.heard(NodeMessage, timeout=3600)
         if isinstance(heard.body, TaskReport):
             body = heard.body
-            seen = ReportSeen(job=body.job, uid=body.uid, attempt=body.attempt, revision=body.revision)
-            await cloud.peers.send(Tell(node=heard.node, body=seen, answers=heard.message_id))
+            seen = ReportAck(job=body.job, uid=body.uid, attempt=body.attempt, revision=body.revision)
+            await cloud.peers.send(SendToNode(node=heard.node, body=seen, answers=heard.message_id))
 
 
 def reports(cloud: Hub) -> list[TaskReport]:
-    return [one.body for one in cloud.peers.all_of(Heard) if isinstance(one.body, TaskReport)]
+    return [one.body for one in cloud.peers.all_of(NodeMessage) if isinstance(one.body, TaskReport)]
 
 
 async def upgrade(cloud: Hub) -> None:
     """Run upgrades one after another as taskmanager does, resending each only until the node reports on it."""
     for uid in UPGRADES:
         while not any(one.uid == uid and one.action for one in reports(cloud)):
-            await cloud.peers.send(Tell(node="edge-a", body=replace(TASK, uid=uid)))
+            await cloud.peers.send(SendToNode(node="edge-a", body=replace(TASK, uid=uid)))
             await asyncio.sleep(0.05)
 
 

@@ -17,7 +17,7 @@ from websockets.exceptions import ConnectionClosed, InvalidHandshake
 
 from beehive.config import Duration
 from beehive.messages import wire
-from beehive.messages.fleet import Heard, NodeOnline
+from beehive.messages.fleet import NodeMessage, NodeOnline
 from modules.cloudhub import https_server, module
 from modules.cloudhub.fair_queue import Room
 from modules.edgehub import identity
@@ -142,10 +142,10 @@ async def test_node_over_message_rate_is_throttled_without_loss(tmp_path: Path) 
         talking = asyncio.create_task(talk())
         await until(lambda: cloud.counted("throttled") > 0, "it is throttled")
         assert await echo(other) < 1.0
-        await until(lambda: len(cloud.peers.all_of(Heard)) == 1000, "all was heard", 20)
+        await until(lambda: len(cloud.peers.all_of(NodeMessage)) == 1000, "all was heard", 20)
         await talking
         assert time.monotonic() - began > 1.0  # 950 at 500 a second
-        assert [heard.body.revision for heard in cloud.peers.all_of(Heard)] == list(range(1, 1001))  # type: ignore[union-attr]
+        assert [heard.body.revision for heard in cloud.peers.all_of(NodeMessage)] == list(range(1, 1001))  # type: ignore[union-attr]
         assert cloud.counted("cut_mute") == 0
 
 

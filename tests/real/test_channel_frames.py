@@ -9,8 +9,8 @@ import pytest
 from websockets.exceptions import ConnectionClosed
 
 from beehive.messages import wire
-from beehive.messages.fleet import Heard, NodeOffline, NodeOnline, Tell
-from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask
+from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode
+from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask
 from beehive.messages.uplink import CloudLost
 from tests.modules.cloudhub.ends import TASK, UID, Hub, edge, hub, raw, report, until
 from tests.real.channel import anyio_backend, closed
@@ -19,8 +19,8 @@ from tests.vectors import KUBEEDGE
 __all__ = ["anyio_backend"]
 
 
-def seen(revision: int) -> ReportSeen:
-    return ReportSeen(job="job-1", uid=UID, attempt=0, revision=revision, lease_seconds=60.0)
+def seen(revision: int) -> ReportAck:
+    return ReportAck(job="job-1", uid=UID, attempt=0, revision=revision, lease_seconds=60.0)
 
 
 def frame_of(name: str) -> str:
@@ -36,7 +36,7 @@ async def ends_well(cloud: Hub, websocket: object) -> None:
     """Check that the connection still works."""
     good = report(99)
     await websocket.send(wire.to_cloud(good, "edge-a", "m-99", 1.0).decode())  # type: ignore[attr-defined]
-    heard = await cloud.peers.heard(Heard)
+    heard = await cloud.peers.heard(NodeMessage)
     assert (heard.body, heard.message_id) == (good, "m-99")
 
 
@@ -67,7 +67,7 @@ async def test_bad_frame_is_counted_and_answered_and_connection_survives(
         assert answer["content"]
         assert cloud.counted(counter) == 1
         await ends_well(cloud, websocket)
-        assert len(cloud.peers.all_of(Heard)) == 1
+        assert len(cloud.peers.all_of(NodeMessage)) == 1
         await websocket.close()
 
 
@@ -126,7 +126,7 @@ async def test_fragmented_message_is_reassembled(tmp_path: Path) -> None:
         websocket = await raw(cloud.server, tmp_path / "a")
         text = wire.to_cloud(report(1, reason="é" * 1000), "edge-a", "m", 1.0).decode()
         await websocket.send([text[:10], text[10:500], text[500:]])
-        assert (await cloud.peers.heard(Heard)).body == report(1, reason="é" * 1000)
+        assert (await cloud.peers.heard(NodeMessage)).body == report(1, reason="é" * 1000)
         await websocket.close()
 
 
@@ -147,7 +147,7 @@ async def test_edge_stays_connected_after_bad_frames_from_cloud(tmp_path: Path) 
                 frame_of("ws_downstream_v1alpha1_upgrade_stage_init").encode(),
             ):
                 assert peer.write(text)
-            await cloud.peers.send(Tell(node="edge-a", body=TASK))
+            await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
             assert await host.heard(StartTask) == TASK
             counted = {name: uplink.counters[name] for name in ("refused_frames", "about_another_node")}
             assert counted == {"refused_frames": 1, "about_another_node": 1}
@@ -173,7 +173,7 @@ async def test_edgecore_receives_only_one_check_per_attempt(tmp_path: Path) -> N
             TASK, TASK, CancelTask(job="job-1", uid=UID, attempt=0), SendSnapshot(job="job-1", uid=UID, attempt=0),
             seen(1), TASK, second, second,
         ):  # fmt: skip
-            await cloud.peers.send(Tell(node="edge-a", body=body))
+            await cloud.peers.send(SendToNode(node="edge-a", body=body))
         for _ in range(2):
             told = json.loads(await websocket.recv())
             assert set(told) == {"header", "route", "content"}
@@ -188,7 +188,7 @@ async def test_edgecore_receives_only_one_check_per_attempt(tmp_path: Path) -> N
             await websocket.send(frame_of("ws_keepalive_edge_to_cloud"))
             await websocket.send(frame_of(f"ws_upstream_v1alpha2_{name}"))
         for name in names:
-            heard = await cloud.peers.heard(Heard)
+            heard = await cloud.peers.heard(NodeMessage)
             assert heard.body == wire.from_edge(frame_of(f"ws_upstream_v1alpha2_{name}").encode()).body
         await websocket.send('{"header":{"msg_id":"","timestamp":0},"route":{},"content":null}')
         await websocket.close()
@@ -206,7 +206,7 @@ async def test_recorded_edge_frames_keep_the_connection_open(tmp_path: Path) -> 
 
 
 async def ends_well_after(cloud: Hub, websocket: object, reports: int) -> None:
-    await until(lambda: len(cloud.peers.all_of(Heard)) == reports, "all reports are heard")
+    await until(lambda: len(cloud.peers.all_of(NodeMessage)) == reports, "all reports are heard")
     await websocket.send(wire.to_cloud(report(99), "edge-a", "m-99", 1.0).decode())  # type: ignore[attr-defined]
-    await until(lambda: cloud.peers.all_of(Heard)[-1].body == report(99), "the connection still works")
+    await until(lambda: cloud.peers.all_of(NodeMessage)[-1].body == report(99), "the connection still works")
     await websocket.close()  # type: ignore[attr-defined]

@@ -17,7 +17,7 @@ from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.journal import write_durably
 from beehive.messages import wire
-from beehive.messages.fleet import Heard, NodeOffline, NodeOnline
+from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline
 from beehive.messages.kubernetes import PutSecret, SecretChanged
 from beehive.messages.uplink import CloudReached, LinkState
 from modules.cloudhub import metrics, pki
@@ -210,7 +210,7 @@ async def test_hub_certificate_is_replaced_without_dropping_connections(tmp_path
         cloud.peers.publish(SecretChanged(name="beehive-hub"))
         await until_another(cloud, tmp_path / "a", before)
         await websocket.send(wire.to_cloud(report(1), "edge-a", "m-1", 1.0).decode())
-        assert (await cloud.peers.heard(Heard)).node == "edge-a"
+        assert (await cloud.peers.heard(NodeMessage)).node == "edge-a"
         assert cloud.peers.all_of(NodeOffline) == []
 
 

@@ -13,7 +13,7 @@ from websockets.frames import Frame, Opcode
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages import wire
-from beehive.messages.fleet import Heard, NodeOnline
+from beehive.messages.fleet import NodeMessage, NodeOnline
 from beehive.messages.uplink import CloudReached, LinkState
 from modules.cloudhub import pki, tls
 from modules.edgehub import identity
@@ -52,7 +52,7 @@ async def test_messages_of_rejected_peer_are_not_delivered(tmp_path: Path) -> No
         assert (await asyncio.wait_for(reader.read(), 10)).startswith(b"HTTP/1.1 403 ")
         writer.close()
         await until(lambda: cloud.counted("refused_identity") == 1, "the refusal is counted")
-        assert cloud.peers.all_of(Heard) == []
+        assert cloud.peers.all_of(NodeMessage) == []
 
 
 async def test_host_shows_rejection_even_if_standby_is_tried_last(tmp_path: Path) -> None:

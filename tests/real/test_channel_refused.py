@@ -24,7 +24,7 @@ from websockets.exceptions import ConnectionClosed, InvalidHandshake, InvalidSta
 
 from beehive.config import Duration
 from beehive.messages import wire
-from beehive.messages.fleet import Heard, NodeOnline
+from beehive.messages.fleet import NodeMessage, NodeOnline
 from modules.cloudhub import metrics, pki
 from modules.edgehub import identity
 from tests.modules.cloudhub.ends import Hub, hub, raw, report, until
@@ -140,7 +140,7 @@ async def test_invalid_certificate_is_rejected_on_both_ports(
                 assert ended == ("403" if reason == "identity" else "at the handshake")
             assert await by_post(cloud, context) == ("403" if reason == "identity" else "at the handshake")
             await until(lambda: refusals(cloud) == {reason: 4}, f"four refusals are counted as {reason}")
-        assert cloud.peers.all_of(Heard) == []
+        assert cloud.peers.all_of(NodeMessage) == []
         assert cloud.peers.all_of(NodeOnline) == []
         assert 1 <= len(caplog.messages) <= 2, "each peer is in the log once a minute"
 
@@ -154,7 +154,7 @@ async def test_valid_certificate_is_accepted_on_both_ports(tmp_path: Path) -> No
         websocket = await raw(cloud.server, tmp_path / "a", context=context)
         await cloud.peers.heard(NodeOnline)
         posted = asyncio.create_task(by_post(cloud, context))
-        assert (await cloud.peers.heard(Heard)).node == "edge-a"
+        assert (await cloud.peers.heard(NodeMessage)).node == "edge-a"
         posted.cancel()
         await websocket.close()
         assert refusals(cloud) == {}
@@ -214,6 +214,6 @@ async def test_message_that_raises_is_answered_and_dropped(
         assert "a bug of ours" in caplog.text
         # The connection stays open, and later messages from this and other peers are delivered.
         await websocket.send(wire.to_cloud(report(2), "edge-a", "m-2", 1.0).decode())
-        assert (await cloud.peers.heard(Heard)).body == report(2)
+        assert (await cloud.peers.heard(NodeMessage)).body == report(2)
         assert cloud.counted("failed") == 1
         await websocket.close()

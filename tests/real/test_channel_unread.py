@@ -17,7 +17,7 @@ from websockets.asyncio.client import ClientConnection
 
 from beehive.config import Duration
 from beehive.messages import wire
-from beehive.messages.fleet import NodeOffline, NodeOnline, Tell
+from beehive.messages.fleet import NodeOffline, NodeOnline, SendToNode
 from modules.cloudhub.config import Config
 from modules.cloudhub.connection import MOST_UNSENT, NodeConnection
 from modules.edgehub import identity
@@ -118,7 +118,7 @@ async def tell(cloud: Hub, while_true: Callable[[], bool]) -> int:
     frame = len(wire.to_edge(BIG, "slow", "m" * 36, 1.0))
     told = 0
     while while_true():
-        await cloud.peers.send(Tell(node="slow", body=BIG))
+        await cloud.peers.send(SendToNode(node="slow", body=BIG))
         await asyncio.sleep(0.002)
         told += frame
         assert told < 4096 * KIB, "nobody stops it"
@@ -138,7 +138,7 @@ async def test_send_buffer_is_limited_to_256_kib(tmp_path: Path) -> None:
         assert MOST_UNSENT - 16 * KIB < max(held) <= MOST_UNSENT + 9 * KIB  # as the loop counts, plus one message
         assert told <= 256 * KIB + IN_THE_KERNELS  # including the kernel's buffers
         assert (await cloud.peers.heard(NodeOffline)).node == "slow"
-        await cloud.peers.send(Tell(node="quick", body=TASK))
+        await cloud.peers.send(SendToNode(node="quick", body=TASK))
         assert wire.from_cloud(str(await quick.recv()).encode()).body == TASK
         assert cloud.counted("cut_slow") == 1
 
@@ -175,7 +175,7 @@ async def test_kernel_timeout_disconnects_node_when_hub_buffers_nothing(tmp_path
     """The node's receive window is closed, so `TCP_USER_TIMEOUT` ends the connection despite the keepalives."""
     async with two(tmp_path, unread=Duration(1.5)) as (cloud, _, peer, _):
         for _ in range(12):
-            await cloud.peers.send(Tell(node="slow", body=BIG))
+            await cloud.peers.send(SendToNode(node="slow", body=BIG))
         await until(lambda: cloud.counted("frames_out") == 12, "all was said")
         assert lying(peer) == 0
         assert (await cloud.peers.heard(NodeOffline, timeout=60)).node == "slow"

@@ -2,7 +2,7 @@
 
 from beehive.config import Duration
 from beehive.environment import Environment
-from beehive.messages.etcd import MembershipJudged
+from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition
 from modules.etcdmanager.module import EtcdManager
 from tests.fakes.alone import Peers, alone
@@ -30,7 +30,7 @@ async def judged(peers: Peers, node: str, reason: str) -> str:
 
 async def stale(peers: Peers) -> str:
     """Wait for the next evaluation which says that the cluster is unreachable."""
-    while "nobody" not in (reason := (await peers.heard(MembershipJudged)).reason):
+    while "nobody" not in (reason := (await peers.heard(QuorumEvaluated)).reason):
         pass
     return reason
 
@@ -42,20 +42,20 @@ async def test_each_state_is_distinguished_and_written_once(etcd_cluster: EtcdCl
     module = EtcdManager(config(etcd_cluster, period=Duration(0.5)), Environment())
     async with alone(module) as peers:
         side = await begin(peers)
-        await peers.heard(MembershipJudged)
+        await peers.heard(QuorumEvaluated)
         assert side.reasons() == {
             "node-of-server-1": "MemberNotLearner", "node-of-server-2": "MemberNotLearner",
             "node-of-server-3": "MemberNotLearner", "node-of-server-4": "MemberIsLearner",
             "node-of-nobody": "NotAMember",
         }  # fmt: skip
-        await peers.heard(MembershipJudged)
-        verdict = await peers.heard(MembershipJudged)
+        await peers.heard(QuorumEvaluated)
+        verdict = await peers.heard(QuorumEvaluated)
         assert verdict.critical_nodes == ()
         assert module.counters["conditions_written"] == 5
         learner.process.resume()
         await judged(peers, "server-4", "MemberNotLearner")
         while module.gauges["etcd_voters"] != 4:
-            await peers.heard(MembershipJudged)
+            await peers.heard(QuorumEvaluated)
         assert module.counters["promote_done"] == 1
 
 
@@ -69,9 +69,9 @@ async def test_hung_member_affects_only_its_own_condition_and_recovers(
         hung.process.pause()
         message = await judged(peers, "server-3", "Unhealthy")
         assert message.startswith(f"failed to check etcd member status: {hung.client_url} did not answer in 1 s")
-        await peers.heard(MembershipJudged)
+        await peers.heard(QuorumEvaluated)
         assert side.reasons()["node-of-server-1"] == side.reasons()["node-of-server-2"] == "MemberNotLearner"
-        while (await peers.heard(MembershipJudged)).critical_nodes != ("node-of-server-1", "node-of-server-2"):
+        while (await peers.heard(QuorumEvaluated)).critical_nodes != ("node-of-server-1", "node-of-server-2"):
             pass
         hung.process.resume()
         await judged(peers, "server-3", "MemberNotLearner")

@@ -71,7 +71,7 @@ def play(kind: str, kill_at: int, after: bool) -> Deeds:
 def test_kill_around_every_write_and_message(after: bool) -> None:
     deeds = play("", 0, False).done
     kinds = Counter(one.split()[0] for one in deeds)
-    assert kinds["StartTask"] == kinds["ReportSeen"] == 20
+    assert kinds["StartTask"] == kinds["ReportAck"] == 20
     assert sum("/nodes/" in one for one in deeds) == 40, "a cordon and its undoing for each"
     cut: Counter[str] = Counter()
     for kind in sorted({kind_of(deed) for deed in deeds}):
@@ -80,7 +80,7 @@ def test_kill_around_every_write_and_message(after: bool) -> None:
                 break
             cut[kind] += 1
     sys.stdout.write(table("after" if after else "before", cut))
-    assert min(cut["StartTask"], cut["ReportSeen"]) >= 20
+    assert min(cut["StartTask"], cut["ReportAck"]) >= 20
     assert cut["PATCH nodes"] >= 40
     assert set(cut) == {kind_of(deed) for deed in deeds}, "every kind of deed was cut"
 

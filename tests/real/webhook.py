@@ -9,7 +9,7 @@ from typing import Any
 from beehive.api.crd import SERVICE
 from beehive.config import Duration
 from beehive.environment import Environment
-from beehive.messages.kubernetes import Denied, Jobs, Missing, Nodes, Patched, PatchObject, WriteAnswer
+from beehive.messages.kubernetes import Jobs, Nodes, NotFound, Patched, PatchObject, Rejected, WriteResult
 from modules.admission.config import Config, Register
 from modules.admission.module import Admission
 from tests.fakes.alone import alone
@@ -72,11 +72,11 @@ async def webhook(
         register=Register(url=f"https://127.0.0.1:{port}"),
     )  # fmt: skip
     module = Admission(config, Environment())
-    done: list[WriteAnswer] = []
+    done: list[WriteResult] = []
 
-    async def patched(request: PatchObject) -> WriteAnswer:
+    async def patched(request: PatchObject) -> WriteResult:
         answer = await call(server, "PATCH", request.path, request.patch, token=token, kind=MERGE)
-        refused = Missing() if answer.status == 404 else Denied(answer.body.decode())
+        refused = NotFound() if answer.status == 404 else Rejected(answer.body.decode())
         done.append(Patched() if answer.status == 200 else refused)
         return done[-1]
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from beehive.config import Duration
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.backup import make_backup
 from modules.upgrader.host.database import copy_database
@@ -106,7 +106,7 @@ def leave_copy(host: MemoryHost) -> None:
         phase=Phase.ROLLBACK_FAILED,
         number=1,
         saved_database=digest_of(host.layout.saved_database("0a-0")),
-        verdict=Verdict("RollBack", False, "RollbackFailed", "disk full", OLD, OLD),
+        verdict=AttemptResult("RollBack", False, "RollbackFailed", "disk full", OLD, OLD),
         told=True,
     )
     save_record(host.files, host.layout, "0a-0", before)
@@ -123,7 +123,7 @@ def carried_out(root: Path, order: Order, target: Target) -> CutHost:
     return host
 
 
-def recovered(host: CutHost, order: Order) -> Verdict:
+def recovered(host: CutHost, order: Order) -> AttemptResult:
     """Simulate a boot: run the boot unit, the target and keadm. Without a record, the step is requested again."""
     recovery.at_boot(host)
     host.memory.boot()
@@ -142,7 +142,7 @@ def recovered(host: CutHost, order: Order) -> Verdict:
 # ---- invariants after recovery --------------------------------------------------------------------------------------
 
 
-def assert_good(host: CutHost, order: Order, verdict: Verdict) -> str:
+def assert_good(host: CutHost, order: Order, verdict: AttemptResult) -> str:
     """Check that a complete old or new version runs, that the report agrees, and that the host is not locked."""
     layout = host.layout
     assert verdict.ok, verdict

@@ -7,8 +7,8 @@ import msgspec
 from beehive.api.nodeupgradejob import BACK_UP, CHECK
 from beehive.message import Message
 from beehive.messages.host import RunStep, StepDone
-from beehive.messages.tasks import CancelTask, Hello, StartTask, TaskReport, TaskSpec
-from beehive.messages.uplink import Say
+from beehive.messages.tasks import CancelTask, LeaseRequest, StartTask, TaskReport, TaskSpec
+from beehive.messages.uplink import SendToCloud
 from modules.taskmanager.edge.handlers import step
 from modules.taskmanager.edge.state import Attempt, Decision, Moment, Policy, Record
 
@@ -47,7 +47,7 @@ def ran(decision: Decision) -> list[str]:
 
 def reports(decision: Decision) -> list[TaskReport]:
     """Return the reports that the decision sends."""
-    bodies = [one.body for one in decision.effects if isinstance(one, Say)]
+    bodies = [one.body for one in decision.effects if isinstance(one, SendToCloud)]
     return [body for body in bodies if isinstance(body, TaskReport)]
 
 
@@ -66,7 +66,7 @@ TO_UPGRADE = (start(), done(CHECK, from_version="v1.22.0"), done(BACK_UP))
 
 
 def hellos(decision: Decision) -> int:
-    return sum(isinstance(one, Say) and isinstance(one.body, Hello) for one in decision.effects)
+    return sum(isinstance(one, SendToCloud) and isinstance(one.body, LeaseRequest) for one in decision.effects)
 
 
 def start_task_cancel() -> CancelTask:

@@ -4,7 +4,7 @@ import pytest
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
 from beehive.message import Message
-from beehive.messages.host import OwnerSaid, StopStep
+from beehive.messages.host import ConfirmationGiven, StopStep
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.edge.handlers import pause, step
 from modules.taskmanager.edge.state import Decision, Moment, Record
@@ -45,14 +45,14 @@ def test_confirmation_is_requested_when_required() -> None:
     assert ran(asked) == [WAITING_CONFIRMATION]
     word = report(asked)
     assert (word.code, word.wait_seconds, word.final) == ("WaitingConfirmation", 3600.0, False)
-    confirmed = step(asked.record, OwnerSaid(uid="u1", attempt=1, confirmed=True), NOW, POLICY)
+    confirmed = step(asked.record, ConfirmationGiven(uid="u1", attempt=1, confirmed=True), NOW, POLICY)
     assert ran(confirmed) == [BACK_UP]
-    twice = step(confirmed.record, OwnerSaid(uid="u1", attempt=1, confirmed=False), NOW, POLICY)
+    twice = step(confirmed.record, ConfirmationGiven(uid="u1", attempt=1, confirmed=False), NOW, POLICY)
     assert twice == Decision(confirmed.record), "the second word comes too late"
 
 
 def test_a_rejection_is_final() -> None:
-    said = OwnerSaid(uid="u1", attempt=1, confirmed=False, reason="not during the harvest")
+    said = ConfirmationGiven(uid="u1", attempt=1, confirmed=False, reason="not during the harvest")
     word = report(play(start(require_confirmation=True), done(CHECK), said))
     assert (word.final, word.code, word.reason) == (True, "Rejected", "not during the harvest")
     assert word.results[-1].status == "False"
@@ -156,7 +156,7 @@ def test_leading_v_is_ignored_in_versions() -> None:
         done(UPGRADE),
         done(CHECK, uid="other"),
         done(CHECK, attempt=2),
-        OwnerSaid(uid="u1", attempt=1, confirmed=True),
+        ConfirmationGiven(uid="u1", attempt=1, confirmed=True),
         done("Dance"),
     ],
 )

@@ -4,9 +4,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
-from beehive.messages.host import OwnerSaid, RunStep, StepDone, StopStep
-from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask, TaskReport
-from beehive.messages.uplink import CloudReached, Say
+from beehive.messages.host import ConfirmationGiven, RunStep, StepDone, StopStep
+from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.uplink import CloudReached, SendToCloud
 from modules.taskmanager.edge.handlers import pause, step
 from modules.taskmanager.edge.state import Moment, Policy, Record
 from tests.rules.playing import done, start
@@ -25,13 +25,13 @@ messages = st.one_of(
     st.builds(lambda u, a: CancelTask(job="j", uid=u, attempt=a), uids, attempts),
     st.builds(lambda u, a: SendSnapshot(job="j", uid=u, attempt=a), uids, attempts),
     st.builds(
-        lambda u, a, r, lease: ReportSeen(job="j", uid=u, attempt=a, revision=r, lease_seconds=lease),
+        lambda u, a, r, lease: ReportAck(job="j", uid=u, attempt=a, revision=r, lease_seconds=lease),
         uids, attempts, st.integers(0, 9), st.sampled_from([0.0, 50.0]),
     ),
     st.builds(
         lambda u, a, s, ok, c: done(s, ok=ok, code=c, uid=u, attempt=a), uids, attempts, actions, st.booleans(), codes_
     ),
-    st.builds(lambda u, a, ok: OwnerSaid(uid=u, attempt=a, confirmed=ok), uids, attempts, st.booleans()),
+    st.builds(lambda u, a, ok: ConfirmationGiven(uid=u, attempt=a, confirmed=ok), uids, attempts, st.booleans()),
     st.just("it goes well"),
     st.just("it goes well"),
     st.just("it goes badly"),
@@ -69,7 +69,7 @@ def test_invariants_hold_for_any_message_order(heard: list[tuple[object, float]]
                     began.append((effect.uid, effect.attempt))
             if isinstance(effect, StopStep) and record.attempt is not None:
                 assert record.attempt.step not in (UPGRADE, ROLL_BACK), "nothing stops a swap"
-            if isinstance(effect, Say) and isinstance(effect.body, TaskReport):
+            if isinstance(effect, SendToCloud) and isinstance(effect.body, TaskReport):
                 key = (effect.body.uid, effect.body.attempt)
                 assert effect.body.revision >= revisions.get(key, 0) or effect.body in ends.values()
                 revisions[key] = max(revisions.get(key, 0), effect.body.revision)

@@ -6,8 +6,8 @@ import pytest
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from beehive.message import Message
 from beehive.messages.host import RunStep, StopStep
-from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot
-from beehive.messages.uplink import CloudReached, Say
+from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot
+from beehive.messages.uplink import CloudReached, SendToCloud
 from modules.taskmanager.edge.handlers import pause, step
 from modules.taskmanager.edge.state import MOST_KEPT, Decision, Moment, Record
 from modules.taskmanager.edge.state_machine import LEGACY_ATTEMPT
@@ -31,7 +31,7 @@ def test_repeated_start_after_the_end_gets_the_kept_report() -> None:
     for number in range(MOST_KEPT - 1):
         record = play(start(f"x{number}"), done(CHECK, ok=False, uid=f"x{number}"), record=record).record
     again = step(record, start(), NOW, POLICY)
-    assert again == Decision(record, (Say(body=first),))
+    assert again == Decision(record, (SendToCloud(body=first),))
     assert len(record.finished) == MOST_KEPT
     one_more = play(start("y"), done(CHECK, ok=False, uid="y"), record=record).record
     assert len(one_more.finished) == MOST_KEPT, "the journal does not grow for ever"
@@ -107,7 +107,7 @@ CANCEL = CancelTask(job="job-u1", uid="u1", attempt=1)
 )
 def test_cancel_before_upgrade_stops_and_frees_the_node(before: tuple[Message, ...]) -> None:
     cancelled = play(*before, CANCEL)
-    assert [type(one) for one in cancelled.effects] == [StopStep, Say]
+    assert [type(one) for one in cancelled.effects] == [StopStep, SendToCloud]
     in_hand = attempt(cancelled).step
     assert pause(cancelled.record, NOW, POLICY) == POLICY.stop_again
     again = step(cancelled.record, CANCEL, NOW, POLICY)
@@ -145,7 +145,7 @@ def test_cancel_of_an_unknown_attempt_gets_a_free_report() -> None:
 
 def test_cancel_of_an_ended_attempt_gets_its_final_report() -> None:
     ended = play(*TO_UPGRADE, done(UPGRADE))
-    assert step(ended.record, CANCEL, NOW, POLICY) == Decision(ended.record, (Say(body=report(ended)),))
+    assert step(ended.record, CANCEL, NOW, POLICY) == Decision(ended.record, (SendToCloud(body=report(ended)),))
 
 
 # ---- the lease ---------------------------------------------------------------------------------------------------
@@ -162,7 +162,7 @@ def test_expired_lease_must_be_renewed_before_upgrade(now: Moment) -> None:
     assert hellos(step(asking.record, CloudReached(url="x"), now, POLICY)) == 1
     assert ran(step(asking.record, start(lease=0.0), now, POLICY)) == [], "no time left is no leave"
     assert ran(step(asking.record, start(lease=60.0), now, POLICY)) == [UPGRADE]
-    seen = ReportSeen(job="job-u1", uid="u1", attempt=1, revision=3, lease_seconds=60.0)
+    seen = ReportAck(job="job-u1", uid="u1", attempt=1, revision=3, lease_seconds=60.0)
     assert ran(step(asking.record, seen, now, POLICY)) == [UPGRADE]
     stopped = step(asking.record, CANCEL, now, POLICY)
     assert stopped.record.attempt is None
@@ -171,7 +171,7 @@ def test_expired_lease_must_be_renewed_before_upgrade(now: Moment) -> None:
 
 
 def test_lease_counts_from_receipt_and_is_renewed_by_acks() -> None:
-    seen = ReportSeen(job="job-u1", uid="u1", attempt=1, revision=1, lease_seconds=300.0)
+    seen = ReportAck(job="job-u1", uid="u1", attempt=1, revision=1, lease_seconds=300.0)
     record = step(play(start(lease=300.0)).record, seen, later(200), POLICY).record
     record = step(record, done(CHECK), later(400), POLICY).record
     assert ran(step(record, done(BACK_UP), later(499), POLICY)) == [UPGRADE]
@@ -191,9 +191,9 @@ def test_report_is_resent_until_acknowledged() -> None:
     ended = play(*TO_UPGRADE, done(UPGRADE))
     reached = CloudReached(url="wss://cloud")
     assert reports(step(ended.record, reached, NOW, POLICY)) == [report(ended)]
-    old = ReportSeen(job="job-u1", uid="u1", attempt=1, revision=3)
+    old = ReportAck(job="job-u1", uid="u1", attempt=1, revision=3)
     assert reports(step(step(ended.record, old, NOW, POLICY).record, reached, NOW, POLICY)) == [report(ended)]
-    seen = step(ended.record, ReportSeen(job="job-u1", uid="u1", attempt=1, revision=4), NOW, POLICY).record
+    seen = step(ended.record, ReportAck(job="job-u1", uid="u1", attempt=1, revision=4), NOW, POLICY).record
     assert step(seen, reached, NOW, POLICY) == Decision(seen)
     assert reports(step(seen, start(), NOW, POLICY)) == [report(ended)], "but a repeated task is still answered"
 

@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from msgspec import Struct
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
-from beehive.messages.host import Evidence, RunStep, StepDone, Verdict, WatchStep
-from beehive.messages.tasks import Hello, TaskReport
-from beehive.messages.uplink import Say
+from beehive.messages.host import AttemptResult, ObservedState, RunStep, StepDone, WatchStep
+from beehive.messages.tasks import LeaseRequest, TaskReport
+from beehive.messages.uplink import SendToCloud
 from modules.taskmanager.edge.handlers import step
 from modules.taskmanager.edge.recovery import resume
 from modules.taskmanager.edge.state import Decision, Moment, Policy, Record
@@ -53,7 +53,7 @@ class Host:
         # State that survives a power cut.
         self.disk = Record()
         self.installed, self.complete = OLD, True
-        self.verdict: Verdict | None = None
+        self.verdict: AttemptResult | None = None
         self.taken_up = False
         self.boot = 1
         # State that survives a restart of the agent.
@@ -99,7 +99,7 @@ class Host:
         yield
         yield
         if self.ways.good:
-            self.verdict = Verdict("Upgrade", True, "", "", OLD, NEW)
+            self.verdict = AttemptResult("Upgrade", True, "", "", OLD, NEW)
         else:
             yield from self._undo("it crashed")
 
@@ -108,20 +108,20 @@ class Host:
             self.installed, self.complete = "", False
             yield
         if not self.ways.undo_works:
-            self.verdict = Verdict("RollBack", False, "RollbackFailed", why)
+            self.verdict = AttemptResult("RollBack", False, "RollbackFailed", why)
             return
         self.installed, self.complete = OLD, True
         yield
-        self.verdict = Verdict("RollBack", True, "RolledBack", why, NEW, OLD)
+        self.verdict = AttemptResult("RollBack", True, "RolledBack", why, NEW, OLD)
 
     # The model of the agent.
 
     def now(self) -> Moment:
         return Moment(1e9, f"boot-{self.boot}", 10.0)
 
-    def evidence(self) -> Evidence:
+    def evidence(self) -> ObservedState:
         healthy = self.complete and (self.installed == OLD or self.ways.good or self.ways.crashes_late)
-        return Evidence(
+        return ObservedState(
             installed=self.installed if self.complete else "",
             healthy=healthy,
             complete=self.complete,
@@ -140,9 +140,9 @@ class Host:
             self.tick()
 
     def _act(self, effect: object) -> None:
-        if isinstance(effect, Say) and isinstance(effect.body, TaskReport):
+        if isinstance(effect, SendToCloud) and isinstance(effect.body, TaskReport):
             self.said.append(effect.body)
-        elif isinstance(effect, Say) and isinstance(effect.body, Hello):
+        elif isinstance(effect, SendToCloud) and isinstance(effect.body, LeaseRequest):
             self.asked = True
         elif isinstance(effect, RunStep):
             assert self.disk.attempt is not None, "it acts before it saved"

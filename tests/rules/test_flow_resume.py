@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
-from beehive.messages.host import Evidence, RunStep, StopStep, Verdict, WatchStep
+from beehive.messages.host import AttemptResult, ObservedState, RunStep, StopStep, WatchStep
 from modules.taskmanager.edge.recovery import resume
 from modules.taskmanager.edge.state import Decision, Record
 from tests.rules.playing import (
@@ -23,11 +23,11 @@ from tests.rules.playing import (
     start_task_cancel,
 )
 
-OLD = Evidence(installed="v1.22.0", healthy=True, complete=True, unit_runs=False)
+OLD = ObservedState(installed="v1.22.0", healthy=True, complete=True, unit_runs=False)
 _replace = msgspec.structs.replace
 
 
-def after(record: Record, evidence: Evidence | None, restarts: int = 1) -> Decision:
+def after(record: Record, evidence: ObservedState | None, restarts: int = 1) -> Decision:
     """Return the decision after this many restarts with the same observed state."""
     decision = Decision(record)
     for _ in range(restarts):
@@ -50,15 +50,15 @@ def test_unacknowledged_final_report_is_resent() -> None:
 @pytest.mark.parametrize(
     ("verdict", "code", "final"),
     [
-        (Verdict("Upgrade", True, to_version="v1.23.0"), "", True),
-        (Verdict("RollBack", True, "RolledBack", "it crashed", "v1.23.0", "v1.22.0"), "RolledBack", True),
-        (Verdict("Upgrade", False, "RolledBack", "it crashed", "v1.22.0", "v1.22.0"), "RolledBack", True),
-        (Verdict("RollBack", False, "RollbackFailed", "mend it"), "RollbackFailed", True),
+        (AttemptResult("Upgrade", True, to_version="v1.23.0"), "", True),
+        (AttemptResult("RollBack", True, "RolledBack", "it crashed", "v1.23.0", "v1.22.0"), "RolledBack", True),
+        (AttemptResult("Upgrade", False, "RolledBack", "it crashed", "v1.22.0", "v1.22.0"), "RolledBack", True),
+        (AttemptResult("RollBack", False, "RollbackFailed", "mend it"), "RollbackFailed", True),
     ],
 )
 @pytest.mark.parametrize("running", [True, False])
-def test_keadm_result_overrides_other_evidence(verdict: Verdict, code: str, final: bool, running: bool) -> None:
-    seen = Evidence(installed="", healthy=False, complete=False, unit_runs=running, verdict=verdict)
+def test_keadm_result_overrides_other_evidence(verdict: AttemptResult, code: str, final: bool, running: bool) -> None:
+    seen = ObservedState(installed="", healthy=False, complete=False, unit_runs=running, verdict=verdict)
     decision = after(UPGRADING, seen)
     assert (report(decision).final, report(decision).code) == (final, code)
     assert ran(decision) == []
@@ -72,13 +72,13 @@ def test_running_unit_is_watched_without_an_interruption() -> None:
 
 
 def test_installed_and_healthy_target_is_a_success() -> None:
-    decision = after(UPGRADING, Evidence(installed="v1.23.0", healthy=True, complete=True, unit_runs=False))
+    decision = after(UPGRADING, ObservedState(installed="v1.23.0", healthy=True, complete=True, unit_runs=False))
     assert (report(decision).final, report(decision).code, report(decision).to_version) == (True, "", "v1.23.0")
 
 
 def test_unverified_target_restarts_keadm() -> None:
     """The agent and keadm died during the soak, so the running version may still crash."""
-    seen = Evidence(installed="v1.23.0", healthy=True, complete=True, unit_runs=False, undecided=True)
+    seen = ObservedState(installed="v1.23.0", healthy=True, complete=True, unit_runs=False, undecided=True)
     decision = after(UPGRADING, seen)
     assert ran(decision) == [UPGRADE]
     assert not report(decision).final
@@ -88,12 +88,12 @@ def test_unverified_target_restarts_keadm() -> None:
 @pytest.mark.parametrize(
     "evidence",
     [
-        Evidence(installed="v1.23.0", healthy=False, complete=True, unit_runs=False),
-        Evidence(installed="", healthy=True, complete=True, unit_runs=False),
+        ObservedState(installed="v1.23.0", healthy=False, complete=True, unit_runs=False),
+        ObservedState(installed="", healthy=True, complete=True, unit_runs=False),
         OLD,
     ],
 )
-def test_upgrade_is_repeated_without_proof_of_success(evidence: Evidence) -> None:
+def test_upgrade_is_repeated_without_proof_of_success(evidence: ObservedState) -> None:
     decision = after(UPGRADING, evidence)
     assert ran(decision) == [UPGRADE]
     assert attempt(decision).interruptions == 1
@@ -101,7 +101,7 @@ def test_upgrade_is_repeated_without_proof_of_success(evidence: Evidence) -> Non
 
 
 def test_incomplete_binary_is_rolled_back() -> None:
-    decision = after(UPGRADING, Evidence(installed="", healthy=False, complete=False, unit_runs=False))
+    decision = after(UPGRADING, ObservedState(installed="", healthy=False, complete=False, unit_runs=False))
     assert ran(decision) == [ROLL_BACK]
     assert attempt(decision).results[-1].reason == "interrupted, and neither version is complete on disk"
 
@@ -129,7 +129,7 @@ def test_third_interruption_before_upgrade_ends_the_attempt(played: tuple[object
 def test_success_found_during_rollback_is_accepted() -> None:
     """keadm had succeeded before the rollback was saved, and nothing has been undone yet."""
     rolling = after(UPGRADING, OLD, restarts=3).record
-    seen = Evidence("v1.23.0", True, True, False, Verdict("Upgrade", True, to_version="v1.23.0"))
+    seen = ObservedState("v1.23.0", True, True, False, AttemptResult("Upgrade", True, to_version="v1.23.0"))
     word = report(after(rolling, seen))
     assert (word.code, word.to_version) == ("", "v1.23.0")
     assert [(one.action, one.status) for one in word.results][-1] == (UPGRADE, "True")

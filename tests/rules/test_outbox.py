@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import ActionResult
-from beehive.messages.tasks import ReportSeen, TaskReport
+from beehive.messages.tasks import ReportAck, TaskReport
 from modules.edgehub.outbox import Kept, Outbox, key, record
 
 
@@ -16,8 +16,8 @@ def report(revision: int, uid: str = "u", attempt: int = 0, results: int = 0, fi
     return TaskReport(job="j", uid=uid, attempt=attempt, revision=revision, action="Check", results=done, final=final)
 
 
-def seen(revision: int, uid: str = "u", attempt: int = 0) -> ReportSeen:
-    return ReportSeen(job="j", uid=uid, attempt=attempt, revision=revision)
+def seen(revision: int, uid: str = "u", attempt: int = 0) -> ReportAck:
+    return ReportAck(job="j", uid=uid, attempt=attempt, revision=revision)
 
 
 def test_only_a_later_revision_replaces_a_report() -> None:

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Record, load_record
@@ -22,7 +22,7 @@ def quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> 
     caplog.set_level("CRITICAL", logger="beehive.tool")
 
 
-def lives(host: MemoryHost, record: Record, kills: list[int], *, reboots: bool) -> Verdict:
+def lives(host: MemoryHost, record: Record, kills: list[int], *, reboots: bool) -> AttemptResult:
     """Run one attempt to its end, killing keadm before each step in `kills`, counted from the start of its run."""
     host.disk.steps = []
     pending = list(kills)
@@ -42,7 +42,7 @@ def steps_of(host: MemoryHost) -> int:
     return len(host.disk.steps)
 
 
-def assert_good(host: MemoryHost, verdict: Verdict, new: str) -> None:
+def assert_good(host: MemoryHost, verdict: AttemptResult, new: str) -> None:
     """Check that a complete old or new version is running, and that the result says which."""
     layout = host.layout
     assert layout.config

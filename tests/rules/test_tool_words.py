@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.errors import RejectedError
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.checks import Room, judge_load, judge_room, judge_tool, judge_version, unknown_items
 from modules.upgrader.config import Config, Limits, from_json, to_json
 from modules.upgrader.host.lock import Holder
@@ -56,7 +56,7 @@ ORDER = Order(
 
 def test_successful_upgrade_is_reported_like_kubeedge() -> None:
     verdict = verdict_of(Record(order=ORDER, phase=Phase.DONE), "v1.23.1")
-    assert verdict == Verdict("Upgrade", True, "", "", "v1.22.1", "v1.23.1")
+    assert verdict == AttemptResult("Upgrade", True, "", "", "v1.22.1", "v1.23.1")
     assert encode(of_verdict(ORDER, verdict)) == (KUBEEDGE / "file_upgrade_report_upgrade_ok.json").read_bytes()
 
 

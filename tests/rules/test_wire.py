@@ -17,8 +17,8 @@ from beehive.messages import wire
 from beehive.messages.tasks import (
     CancelTask,
     Downstream,
-    Hello,
-    ReportSeen,
+    LeaseRequest,
+    ReportAck,
     SendSnapshot,
     StartTask,
     TaskReport,
@@ -163,9 +163,9 @@ DOWN: list[Downstream] = [
     ),
     CancelTask(job="job-1", uid=UID, attempt=2, reason="aborted"),
     SendSnapshot(job="job-1", uid=UID, attempt=2),
-    ReportSeen(job="job-1", uid=UID, attempt=2, revision=7, lease_seconds=60.0),
+    ReportAck(job="job-1", uid=UID, attempt=2, revision=7, lease_seconds=60.0),
 ]  # fmt: skip
-UP: list[Upstream] = [report(), FULL, Hello(job="job-1", uid=UID, attempt=1, action="Upgrade")]
+UP: list[Upstream] = [report(), FULL, LeaseRequest(job="job-1", uid=UID, attempt=1, action="Upgrade")]
 
 
 @pytest.mark.parametrize("body", DOWN, ids=lambda body: type(body).__name__)

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from beehive.message import Envelope, kind
-from beehive.messages.fleet import Heard, Tell
+from beehive.messages.fleet import NodeMessage, SendToNode
 from beehive.messages.host import Inspect, RunStep, StepDone
 from beehive.messages.kubernetes import (
     JobChanged,
@@ -19,14 +19,14 @@ from beehive.messages.kubernetes import (
     PatchOperation,
     RecordEvent,
 )  # fmt: skip
-from beehive.messages.tasks import CancelTask, Hello, ReportSeen, SendSnapshot, StartTask, TaskReport
-from beehive.messages.uplink import Say
+from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.uplink import SendToCloud
 
 _WIDTH = 118
 
 
 def line(side: str, receiver: str, envelope: Envelope) -> str | None:
-    """Format a message like `cloud   taskmanager -> cloudhub  Tell edge-1: …`. Return None to omit it."""
+    """Format a message like `cloud   taskmanager -> cloudhub  SendToNode edge-1: …`. Return None to omit it."""
     if isinstance(envelope.body, LeadershipChanged):
         return None
     said = f"{side:<7} {envelope.source} -> {receiver}  {kind(envelope.body)} {brief(envelope.body)}".rstrip()
@@ -82,8 +82,8 @@ _OF_THE_WIRE: dict[type, Any] = {
     StartTask: lambda body: f"{body.job} attempt {body.attempt} {body.spec.version}",
     CancelTask: lambda body: f"{body.job} attempt {body.attempt}",
     SendSnapshot: lambda body: f"{body.job} attempt {body.attempt}",
-    Hello: lambda body: f"{body.job} attempt {body.attempt} {body.action}",
-    ReportSeen: lambda body: f"{body.job} attempt {body.attempt} revision {body.revision}",
+    LeaseRequest: lambda body: f"{body.job} attempt {body.attempt} {body.action}",
+    ReportAck: lambda body: f"{body.job} attempt {body.attempt} revision {body.revision}",
     TaskReport: _report,
 }
 _OF_THE_CLOUD: dict[type, Any] = {
@@ -94,12 +94,12 @@ _OF_THE_CLOUD: dict[type, Any] = {
     PatchJobStatus: lambda body: f"{body.name}: {_entries(body.operations)}",
     PatchNode: lambda body: f"{body.name}: {_marks(body.operations)}",
     RecordEvent: lambda body: f"{body.kind} {body.name} {body.reason}: {body.note}",
-    Tell: lambda body: f"{body.node}: {kind(body.body)} {brief(body.body)}",
-    Heard: lambda body: f"{body.node}: {kind(body.body)} {brief(body.body)}",
+    SendToNode: lambda body: f"{body.node}: {kind(body.body)} {brief(body.body)}",
+    NodeMessage: lambda body: f"{body.node}: {kind(body.body)} {brief(body.body)}",
 }
 _OF_THE_HOST: dict[type, Any] = {
     RunStep: lambda body: f"{body.step} for {body.job} attempt {body.attempt}",
     StepDone: lambda body: f"{body.step} {'ok' if body.ok else body.code} {body.from_version}->{body.to_version}",
     Inspect: lambda body: f"attempt {body.attempt}",
-    Say: lambda body: f"{kind(body.body)} {brief(body.body)}",
+    SendToCloud: lambda body: f"{kind(body.body)} {brief(body.body)}",
 }

@@ -10,7 +10,7 @@ from msgspec import UNSET, Raw, Struct, UnsetType
 
 from beehive.api.nodeupgradejob import CHECK
 from beehive.errors import RejectedError
-from beehive.messages.tasks import Downstream, Hello, ReportSeen, StartTask, TaskReport, Upstream
+from beehive.messages.tasks import Downstream, LeaseRequest, ReportAck, StartTask, TaskReport, Upstream
 from beehive.messages.wire.encode import HELLO, OPERATIONS
 from beehive.messages.wire.frame import (
     MOST_BYTES,
@@ -155,7 +155,7 @@ def _check(body: Upstream | Downstream, task: Task, route: Route) -> None:
         seconds = body.wait_seconds
         if len(body.results) > MOST_RESULTS or body.revision < 0:
             raise RejectedError(f"{what} carries more than {MOST_RESULTS} results, or a negative revision")
-    elif isinstance(body, StartTask | ReportSeen):
+    elif isinstance(body, StartTask | ReportAck):
         seconds = body.lease_seconds
     if not (legacy or _UID.fullmatch(body.uid)) or body.attempt not in _ATTEMPTS:
         raise RejectedError(f"{what} carries a uid or an attempt that cannot be")
@@ -168,5 +168,5 @@ _UID = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,63}")
 _TEXT = msgspec.json.Decoder(str)
 _OWN = msgspec.json.Decoder(Own)
 _REPORT = msgspec.json.Decoder(TaskReport)
-_HELLO = msgspec.json.Decoder(Hello)
+_HELLO = msgspec.json.Decoder(LeaseRequest)
 _DOWN: dict[str, msgspec.json.Decoder[Any]] = {name: msgspec.json.Decoder(kind) for kind, name in OPERATIONS.items()}

@@ -10,8 +10,8 @@ from beehive.environment import rfc3339
 from beehive.messages.tasks import (
     CancelTask,
     Downstream,
-    Hello,
-    ReportSeen,
+    LeaseRequest,
+    ReportAck,
     SendSnapshot,
     StartTask,
     TaskReport,
@@ -38,7 +38,7 @@ OPERATIONS: dict[type, str] = {
     StartTask: CHECK,
     CancelTask: "CancelTask",
     SendSnapshot: "SendSnapshot",
-    ReportSeen: RESPONSE,
+    ReportAck: RESPONSE,
 }
 """The operation of each cloud-to-node message. CancelTask and SendSnapshot crash an upstream EdgeCore."""
 _TASKMANAGER = "taskmanager"
@@ -47,7 +47,7 @@ _TASKMANAGER = "taskmanager"
 def to_cloud(body: Upstream, node: str, message_id: str, now: float) -> bytes:
     """Encode a node's message for a Beehive cloud."""
     route = Route("websocket", "", "hub", HELLO, resource_of(body.job, node))
-    if isinstance(body, Hello):
+    if isinstance(body, LeaseRequest):
         return encode(Outgoing(_header(message_id, now), route, None, body))
     # KubeEdge's content needs a result, so use a placeholder until an action has ended. A Beehive cloud ignores it.
     result = body.results[-1] if body.results else ActionResult(action=body.action, status="True")
@@ -61,7 +61,7 @@ def to_edge(body: Downstream, node: str, message_id: str, now: float, answers: s
     own: object = body
     if isinstance(body, StartTask):
         content, own = _TASKS.parts(body)
-    elif isinstance(body, ReportSeen):
+    elif isinstance(body, ReportAck):
         content = "OK"
     route = Route(_TASKMANAGER, "", _TASKMANAGER, OPERATIONS[type(body)], resource_of(body.job, node))
     return encode(Outgoing(_header(message_id, now, answers), route, content, own))

@@ -13,7 +13,7 @@ from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry
 from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
-from beehive.messages.kubernetes import Away, Denied, Missing, Patched, PatchNode, Stale, WriteAnswer
+from beehive.messages.kubernetes import Conflict, NotFound, Patched, PatchNode, Rejected, Unreachable, WriteResult
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.job_state import SET_BACK, JobState, went_back
@@ -247,7 +247,7 @@ class CordonReconciler:
         old = entry.historic_version or held.from_version or codes.version_word(version_of(node))
         return Change(old, entry.current_version or desk.job.spec.version)
 
-    def answered(self, name: str, answer: WriteAnswer) -> None:
+    def answered(self, name: str, answer: WriteResult) -> None:
         """Handle the response to a Node patch."""
         sent = self._under_way.pop(name, None)
         if sent is None:
@@ -259,15 +259,15 @@ class CordonReconciler:
                 self._books.adopt_node(node)
                 if sent.late is not None and self.late.get(name) == sent.late:
                     del self.late[name]
-            case Missing():
+            case NotFound():
                 self._relieve(name)
                 self._books.drop_node(name, sent.uid)
-            case Stale(object=Node() as node) if went_back(node, sent.version):
+            case Conflict(object=Node() as node) if went_back(node, sent.version):
                 self._postpone(name, SET_BACK, refused=False)
-            case Stale(object=Node() as node) if node.metadata.resource_version != sent.version:
+            case Conflict(object=Node() as node) if node.metadata.resource_version != sent.version:
                 self._books.adopt_node(node)
-            case Denied(reason=why) | Away(reason=why):
-                self._postpone(name, why, refused=isinstance(answer, Denied))
+            case Rejected(reason=why) | Unreachable(reason=why):
+                self._postpone(name, why, refused=isinstance(answer, Rejected))
             case _:
                 self._postpone(name, "it was changed by somebody else", refused=True)
         self.touch(name)

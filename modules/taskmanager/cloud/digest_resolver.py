@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from beehive.api.nodeupgradejob import RegistryAPI
 from beehive.backoff import doubling
 from beehive.messages.images import Digests, LookUpDigests, NoDigests
-from beehive.messages.kubernetes import Away, RecordEvent
+from beehive.messages.kubernetes import RecordEvent, Unreachable
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.cloud.plan import registry_to_ask
@@ -74,8 +74,8 @@ class DigestResolver:
         question.asked, question.tries = True, question.tries + 1
         request = LookUpDigests(host=registry.host, token=registry.token, image=spec.image, version=spec.version)
 
-        def then(answer: Digests | NoDigests | Away, _: float) -> DigestsFound:
-            found = NoDigests(answer.reason, may_pass=True) if isinstance(answer, Away) else answer
+        def then(answer: Digests | NoDigests | Unreachable, _: float) -> DigestsFound:
+            found = NoDigests(answer.reason, may_pass=True) if isinstance(answer, Unreachable) else answer
             return DigestsFound(term=term, uid=uid, answer=found)
 
         self._background.ask(request, then)

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable
 from beehive.api.nodeupgradejob import IN_PROGRESS, NodeEntry
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, UndeliverableError
-from beehive.messages.fleet import Answer, Heard, Tell
-from beehive.messages.tasks import Downstream, ReportSeen, StartTask, TaskReport
+from beehive.messages.fleet import NodeMessage, PostResult, SendToNode
+from beehive.messages.tasks import Downstream, ReportAck, StartTask, TaskReport
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager.cloud import metrics as shown
@@ -114,42 +114,42 @@ class Dispatcher:
         order = cancel_task(desk.job.metadata.name, desk.uid, attempt, why)
         await self._once(entry.node_name, order, "cancel")
 
-    async def answer(self, heard: Heard, order: Downstream) -> bool:
+    async def answer(self, heard: NodeMessage, order: Downstream) -> bool:
         """Send a response to a node's message. Return whether CloudHub was given the response."""
-        return await self._say(Tell(node=heard.node, body=order, answers=heard.message_id))
+        return await self._say(SendToNode(node=heard.node, body=order, answers=heard.message_id))
 
-    async def seen(self, heard: Heard, report: TaskReport, desk: JobState | None, outcome: str = "seen") -> None:
+    async def seen(self, heard: NodeMessage, report: TaskReport, desk: JobState | None, outcome: str = "seen") -> None:
         """Acknowledge a report that is stored or irrelevant, and renew the node's lease if its entry is InProgress."""
         if heard.ticket:
-            await self._say(Answer(ticket=heard.ticket, outcome=outcome))
+            await self._say(PostResult(ticket=heard.ticket, outcome=outcome))
             return
         entry = desk.entry(heard.node) if desk else None
         flies = entry is not None and entry.phase == IN_PROGRESS and entry.attempt == report.attempt
         left = lease(desk.job, entry, self._world.now()) if desk and entry and flies and not desk.job.spec.abort else 0
-        order = ReportSeen(
+        order = ReportAck(
             job=report.job, uid=report.uid, attempt=report.attempt, revision=report.revision, lease_seconds=left
         )
         await self.answer(heard, order)
 
-    async def not_yet(self, heard: Heard) -> None:
+    async def not_yet(self, heard: NodeMessage) -> None:
         """Leave a message unacknowledged so that the node repeats it. A waiting HTTP POST is told to retry."""
         if heard.ticket:
-            await self._say(Answer(ticket=heard.ticket, outcome="not-yet"))
+            await self._say(PostResult(ticket=heard.ticket, outcome="not-yet"))
 
     async def _once(self, node: str, order: Downstream, word: str) -> bool:
         session = self._books.sessions.get(node)
         if session is None:
             return False
         key = (order.uid, order.attempt, session.epoch, word)
-        if self._told.get(node) == key or not await self._say(Tell(node=node, body=order)):
+        if self._told.get(node) == key or not await self._say(SendToNode(node=node, body=order)):
             return False
         self._told[node] = key
         return True
 
-    async def _say(self, said: Tell | Answer) -> bool:
-        if isinstance(said, Tell):
+    async def _say(self, said: SendToNode | PostResult) -> bool:
+        if isinstance(said, SendToNode):
             self._breath.check()
-        if isinstance(said, Tell) and not isinstance(said.body, StartTask):
+        if isinstance(said, SendToNode) and not isinstance(said.body, StartTask):
             session = self._books.sessions.get(said.node)
             if session is not None and session.legacy:
                 return False

@@ -18,7 +18,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
 )
 from beehive.backoff import doubling
-from beehive.messages.fleet import Heard
+from beehive.messages.fleet import NodeMessage
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.plan import begins
 from modules.taskmanager.cloud.plan.phases import is_retried
@@ -34,7 +34,7 @@ class PendingReport(Struct, frozen=True):
     """A report that no status holds yet, and the message that carried it."""
 
     report: TaskReport
-    heard: Heard
+    heard: NodeMessage
 
 
 class JobState:

@@ -10,16 +10,16 @@ from beehive.api.meta import Condition, set_condition
 from beehive.api.nodeupgradejob import FINALIZER, JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import (
-    Away,
-    Denied,
-    Missing,
+    Conflict,
+    NotFound,
     Patched,
     PatchJob,
     PatchJobStatus,
     PatchOperation,
     RecordEvent,
-    Stale,
-    WriteAnswer,
+    Rejected,
+    Unreachable,
+    WriteResult,
 )
 from beehive.module_metrics import ModuleMetrics
 from beehive.text import shortened
@@ -126,7 +126,7 @@ class JobWriter:
         request = PatchJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
         self._background.ask(request, lambda answer, _: JobWritten(term=term, uid=meta.uid, answer=answer))
 
-    def answered(self, desk: JobState, answer: WriteAnswer, gone: Callable[[JobState], None]) -> Written | None:
+    def answered(self, desk: JobState, answer: WriteResult, gone: Callable[[JobState], None]) -> Written | None:
         """Handle the response to a write, and return the write if it succeeded. Call `gone` if the job is deleted."""
         match answer:
             case Patched(object=NodeUpgradeJob() as job):
@@ -134,19 +134,19 @@ class JobWriter:
                 if head_start(job.spec, desk.base):
                     desk.not_before = self.now() + _HEAD_START
                 return Written(desk, desk.base, tuple(desk.written()))
-            case Stale(object=NodeUpgradeJob() as job) if went_back(job, desk.decided_on):
+            case Conflict(object=NodeUpgradeJob() as job) if went_back(job, desk.decided_on):
                 desk.trouble = SET_BACK
                 desk.unknown(self.now())
-            case Stale(object=NodeUpgradeJob() as job) if desk.is_news(job):
+            case Conflict(object=NodeUpgradeJob() as job) if desk.is_news(job):
                 desk.adopt(job)
                 desk.overtaken()
-            case Missing():
+            case NotFound():
                 desk.settled()
                 gone(desk)
-            case Denied(reason=why, may_pass=may_pass):
+            case Rejected(reason=why, may_pass=may_pass):
                 desk.trouble = why
                 self._denied(desk, why, for_good=not may_pass)
-            case Away(reason=why):
+            case Unreachable(reason=why):
                 self._figures.add(shown.ERRORS, "unanswered")
                 log.warning("job %s cannot be written for now: %s", desk.job.metadata.name, why)
                 desk.trouble = why

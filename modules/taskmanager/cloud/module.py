@@ -12,8 +12,8 @@ from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Lagged, Message
-from beehive.messages.etcd import MembershipJudged
-from beehive.messages.fleet import Answer, Heard, ListOnline, NodeOffline, NodeOnline, Tell
+from beehive.messages.etcd import QuorumEvaluated
+from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline, PostResult, SendToNode
 from beehive.messages.images import LookUpDigests
 from beehive.messages.kubernetes import (
     JobChanged,
@@ -27,7 +27,7 @@ from beehive.messages.kubernetes import (
     PatchJobStatus,
     PatchNode,
     RecordEvent,
-    StoreSetBack,
+    StoreRestored,
 )
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
@@ -45,10 +45,10 @@ class CloudTaskManager:
     """The NodeUpgradeJob controller. It assigns nodes in a job's status, then cordons them, then starts them."""
 
     accepts: Kinds = (
-        JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline, Heard, MembershipJudged,
-        StoreSetBack, Lagged, *_NOTES,
+        JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline, NodeMessage, QuorumEvaluated,
+        StoreRestored, Lagged, *_NOTES,
     )  # fmt: skip
-    sends: Kinds = (Tell, Answer, RecordEvent, *_NOTES)
+    sends: Kinds = (SendToNode, PostResult, RecordEvent, *_NOTES)
     asks: Kinds = (ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests)
 
     def __init__(self, config: CloudConfig, world: Environment) -> None:
@@ -115,7 +115,7 @@ class CloudTaskManager:
             self._number, self._endpoint, self._group, self._config, self._world, self.figures, self._leads
         )
         self._term.telling.legacy_told = legacy_told  # a restored etcd may have lost these assignments
-        if not self._endpoint.may_hear(MembershipJudged):
+        if not self._endpoint.may_hear(QuorumEvaluated):
             self._term.books.judge(())
         self._delays = doubling(self._config.retry_first, self._config.retry_cap)
         self._read_at, self._fresh = self._loop.time(), True
@@ -134,7 +134,7 @@ class CloudTaskManager:
             self._grant(body.until)
         elif self._leads():
             await self._take_as_leader(body)
-        elif isinstance(body, Heard):
+        elif isinstance(body, NodeMessage):
             await self._term.telling.not_yet(body)
 
     async def _take_as_leader(self, body: Message) -> None:
@@ -142,13 +142,13 @@ class CloudTaskManager:
             case StatusWritten() | JobWritten() | NodeWritten() | LookedUp() | DigestsFound():
                 if body.term == self._number:
                     await self._term.take(body)
-            case Heard():
+            case NodeMessage():
                 await self._hear(body)
             case NodeChanged(node=node):
                 self._term.node_changed(node)
             case JobChanged(job=job):
                 self._term.job_changed(job)
-            case MembershipJudged(critical_nodes=critical):
+            case QuorumEvaluated(critical_nodes=critical):
                 if self._term.books.judge(critical):
                     self._term.alarm.soon()
             case Lagged():
@@ -158,7 +158,7 @@ class CloudTaskManager:
                 await self._take_news(body)
                 self._term.alarm.soon()
 
-    async def _hear(self, heard: Heard) -> None:
+    async def _hear(self, heard: NodeMessage) -> None:
         if self._read_at is not None:
             self._term.alarm.soon()
             if not await self._read():
@@ -178,7 +178,7 @@ class CloudTaskManager:
                 books.went_online(body, wall)
             case NodeOffline():
                 books.went_offline(body, wall)
-            case StoreSetBack():
+            case StoreRestored():
                 self._begin_again()
 
     # ---- listing and reconciling ------------------------------------------------------------------------------------

@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.environment import Environment
-from beehive.messages.fleet import Heard
+from beehive.messages.fleet import NodeMessage
 from beehive.messages.kubernetes import Patched
-from beehive.messages.tasks import Hello
+from beehive.messages.tasks import LeaseRequest
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager import codes
@@ -84,11 +84,11 @@ class Reconciler:
 
     # ---- messages from nodes ----------------------------------------------------------------------------------------
 
-    async def hear(self, heard: Heard) -> None:
+    async def hear(self, heard: NodeMessage) -> None:
         """Handle a node's message, and schedule a reconcile for the earliest time at which it can have an effect."""
         desk = await self.listening.hear(heard)
         soon = self.alarm.now + _GATHER
-        if isinstance(heard.body, Hello) or self._is_awaited(heard.node):
+        if isinstance(heard.body, LeaseRequest) or self._is_awaited(heard.node):
             self.alarm.soon(soon)
         elif desk is not None and not desk.writing:
             self.alarm.soon(max(soon, desk.not_before, desk.bucket.next_at(self.alarm.now)))

@@ -3,9 +3,9 @@
 from enum import Enum
 
 from beehive.api.nodeupgradejob import IN_PROGRESS, NEW, NodeEntry
-from beehive.messages.fleet import Heard
-from beehive.messages.kubernetes import Away, Jobs, ListJobs
-from beehive.messages.tasks import Hello, TaskReport
+from beehive.messages.fleet import NodeMessage
+from beehive.messages.kubernetes import Jobs, ListJobs, Unreachable
+from beehive.messages.tasks import LeaseRequest, TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.dispatcher import Dispatcher
@@ -38,7 +38,7 @@ class Place(Enum):
     UNREAD = "the status that stands does not tell which attempt it is about, or it trips a bug"
 
 
-def place(desk: JobState, node: str, said: TaskReport | Hello) -> Place:
+def place(desk: JobState, node: str, said: TaskReport | LeaseRequest) -> Place:
     """Classify a node's message by its attempt, and then by whether it would change the entry."""
     if desk.deleting:
         return Place.SEEN
@@ -54,7 +54,7 @@ def place(desk: JobState, node: str, said: TaskReport | Hello) -> Place:
         return Place.UNREAD  # Beehive started this attempt, so the ended job was read under a CRD that lacks fields.
     if not legacy and said.attempt != entry.attempt:
         return Place.SEEN if said.attempt < entry.attempt else Place.LATER
-    if isinstance(said, Hello):
+    if isinstance(said, LeaseRequest):
         return Place.FOLD
     return Place.SEEN if fold(entry, said, desk.job) == entry else Place.FOLD
 
@@ -77,12 +77,12 @@ class ReportHandler:
         self._background = background
         self._alarm = alarm
         self._aside = aside
-        self._puzzles: list[Heard] = []
-        self._looking: list[Heard] = []
+        self._puzzles: list[NodeMessage] = []
+        self._looking: list[NodeMessage] = []
         self._began = self._not_before = 0.0
         """When the last list of all jobs began, and when the next may begin, on the event loop's clock."""
 
-    async def hear(self, heard: Heard, looked_up: bool = False) -> JobState | None:
+    async def hear(self, heard: NodeMessage, looked_up: bool = False) -> JobState | None:
         """Handle one message, and return its job if there is now a report to write.
 
         `looked_up` says that all jobs were just listed for this message, so an unknown job does not exist.
@@ -98,7 +98,7 @@ class ReportHandler:
             await self._puzzle(heard)
         elif where is Place.UNREAD:
             await self._telling.not_yet(heard)
-        elif isinstance(said, Hello):
+        elif isinstance(said, LeaseRequest):
             await self._greet(heard, said, desk)
         elif where is Place.FOLD and desk is not None:
             if desk.hear(PendingReport(said, heard)):
@@ -110,7 +110,7 @@ class ReportHandler:
             await self.check_pace(heard, said, desk)
         return None
 
-    def _place(self, desk: JobState, heard: Heard) -> Place:
+    def _place(self, desk: JobState, heard: NodeMessage) -> Place:
         where = Place.UNREAD
         with self._aside.job(desk):
             where = place(desk, heard.node, heard.body)
@@ -120,7 +120,7 @@ class ReportHandler:
         """Remove and return the job's pending reports that are already stored and need no write."""
         return desk.take_standing(lambda said: self._place(desk, said.heard) is Place.SEEN)
 
-    def _desk(self, said: TaskReport | Hello) -> JobState | None:
+    def _desk(self, said: TaskReport | LeaseRequest) -> JobState | None:
         """Return the message's job. Both name and UID must match, except that an upstream EdgeCore sends no UID."""
         if said.attempt == LEGACY_ATTEMPT and not said.uid and isinstance(said, TaskReport):
             return self._books.named(said.job)
@@ -129,7 +129,7 @@ class ReportHandler:
 
     # ---- jobs that are not in the cache -----------------------------------------------------------------------------
 
-    async def _puzzle(self, heard: Heard) -> None:
+    async def _puzzle(self, heard: NodeMessage) -> None:
         if len(self._puzzles) >= _MOST_PUZZLES:
             await self._telling.not_yet(heard)
             return
@@ -146,8 +146,8 @@ class ReportHandler:
         self._looking, self._puzzles, self._began = self._puzzles, [], self._alarm.now
         term = self._background.term
 
-        def then(answer: Jobs | Away, _: float) -> LookedUp:
-            return LookedUp(term=term, jobs=None if isinstance(answer, Away) else answer.items)
+        def then(answer: Jobs | Unreachable, _: float) -> LookedUp:
+            return LookedUp(term=term, jobs=None if isinstance(answer, Unreachable) else answer.items)
 
         self._background.ask(ListJobs(fresh=True), then)
 
@@ -168,7 +168,7 @@ class ReportHandler:
 
     # ---- lease requests, and nodes that work without an assignment --------------------------------------------------
 
-    async def _greet(self, heard: Heard, hello: Hello, desk: JobState | None) -> None:
+    async def _greet(self, heard: NodeMessage, hello: LeaseRequest, desk: JobState | None) -> None:
         """Handle a lease request. Cancel an attempt that is not current; otherwise let the next reconcile resend the
         start.
 
@@ -180,7 +180,7 @@ class ReportHandler:
         why = "the job is gone" if desk is None else "the job does not have this node in flight"
         await self._telling.answer(heard, cancel_task(hello.job, hello.uid, hello.attempt, why))
 
-    async def check_pace(self, heard: Heard, said: TaskReport, desk: JobState | None) -> None:
+    async def check_pace(self, heard: NodeMessage, said: TaskReport, desk: JobState | None) -> None:
         """Cancel a node that reports progress although its entry is not InProgress, because it holds no slot."""
         if said.final or said.code == codes.BUSY or is_free(said) or said.attempt == LEGACY_ATTEMPT:
             return
@@ -190,7 +190,7 @@ class ReportHandler:
             await self._telling.answer(heard, cancel_task(said.job, said.uid, said.attempt, why))
 
 
-def _is_current(desk: JobState, node: str, hello: Hello) -> bool:
+def _is_current(desk: JobState, node: str, hello: LeaseRequest) -> bool:
     entry = desk.entry(node)
     if entry is None or desk.stopped:
         return False

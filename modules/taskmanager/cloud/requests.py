@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Command, Request
-from beehive.messages.kubernetes import Away, RecordEvent
+from beehive.messages.kubernetes import RecordEvent, Unreachable
 from beehive.module import Endpoint
 
 R = TypeVar("R")
@@ -24,7 +24,7 @@ class AsyncRequests:
         self._timeout = timeout
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def ask(self, request: Request[R], then: Callable[[R | Away, float], Command]) -> None:
+    def ask(self, request: Request[R], then: Callable[[R | Unreachable, float], Command]) -> None:
         """Start a request. `then` turns its response and duration in seconds into the message for the controller."""
         self.start(self._ask(request, then))
 
@@ -44,14 +44,14 @@ class AsyncRequests:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _ask(self, request: Request[R], then: Callable[[R | Away, float], Command]) -> None:
+    async def _ask(self, request: Request[R], then: Callable[[R | Unreachable, float], Command]) -> None:
         loop = asyncio.get_running_loop()
         began = loop.time()
-        answer: R | Away
+        answer: R | Unreachable
         try:
             answer = await self._endpoint.ask(request, self._timeout)
         except (RequestTimeoutError, PeerFailedError, UndeliverableError) as error:
-            answer = Away(str(error))
+            answer = Unreachable(str(error))
         try:
             await self._endpoint.send(then(answer, loop.time() - began), _PATIENCE)
         except UndeliverableError:

@@ -5,8 +5,8 @@ Each carries the leader term in which the request began, so that responses from 
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.message import Command
-from beehive.messages.images import DigestsAnswer
-from beehive.messages.kubernetes import WriteAnswer
+from beehive.messages.images import DigestsResult
+from beehive.messages.kubernetes import WriteResult
 
 
 class StatusWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.status-written"):
@@ -14,7 +14,7 @@ class StatusWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanag
 
     term: int
     uid: str
-    answer: WriteAnswer
+    answer: WriteResult
     took: float
     """The duration of the request, in seconds."""
 
@@ -24,7 +24,7 @@ class JobWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.
 
     term: int
     uid: str
-    answer: WriteAnswer
+    answer: WriteResult
 
 
 class NodeWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.node-written"):
@@ -32,7 +32,7 @@ class NodeWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager
 
     term: int
     node: str
-    answer: WriteAnswer
+    answer: WriteResult
 
 
 class DigestsFound(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.digests-found"):
@@ -40,7 +40,7 @@ class DigestsFound(Command, frozen=True, kw_only=True, gc=False, tag="taskmanage
 
     term: int
     uid: str
-    answer: DigestsAnswer
+    answer: DigestsResult
 
 
 class LookedUp(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.looked-up"):

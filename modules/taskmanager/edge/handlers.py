@@ -7,9 +7,9 @@ import msgspec
 
 from beehive.api.nodeupgradejob import WAITING_CONFIRMATION
 from beehive.message import Message
-from beehive.messages.host import OwnerSaid, StepDone
-from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask, TaskReport
-from beehive.messages.uplink import CloudReached, Say
+from beehive.messages.host import ConfirmationGiven, StepDone
+from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.uplink import CloudReached, SendToCloud
 from modules.taskmanager import codes
 from modules.taskmanager.edge.recovery import ask_for_leave, stop, stop_again
 from modules.taskmanager.edge.reports import busy, found, free, hello, kept, snapshot, unseen
@@ -64,7 +64,7 @@ def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Deci
         return _renewed(record, renewed, now, policy)
     word = found(record.finished, task.uid, task.attempt)
     if word is not None:
-        return Decision(record, (Say(body=word.report),))
+        return Decision(record, (SendToCloud(body=word.report),))
     if _is_outlived(record, task):
         return Decision(record)
     before = found(record.refused, task.uid, task.attempt)
@@ -72,7 +72,7 @@ def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Deci
     if attempt is None:
         return begin(record, task, revision, now, policy)
     refusal = busy(task.job, task.uid, task.attempt, revision + 1, _holder(attempt))
-    return Decision(_replace(record, refused=kept(record.refused, refusal)), (Say(body=refusal),))
+    return Decision(_replace(record, refused=kept(record.refused, refusal)), (SendToCloud(body=refusal),))
 
 
 def _renewed(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> Decision:
@@ -131,10 +131,10 @@ def _say_again(record: Record, job: str, uid: str, attempt: int) -> Decision:
     if report is None or (report.code == codes.BUSY and record.attempt is None):
         report = free(job, uid, attempt, report.revision + 1 if report else 1)
         record = _replace(record, refused=kept(record.refused, report))
-    return Decision(record, (Say(body=report),))
+    return Decision(record, (SendToCloud(body=report),))
 
 
-def _seen(record: Record, seen: ReportSeen, now: Moment, policy: Policy) -> Decision:
+def _seen(record: Record, seen: ReportAck, now: Moment, policy: Policy) -> Decision:
     attempt = record.attempt
     if attempt is not None and attempt.is_of(seen.uid, seen.attempt):
         if seen.lease_seconds <= 0 or attempt.lease is None:
@@ -145,11 +145,11 @@ def _seen(record: Record, seen: ReportSeen, now: Moment, policy: Policy) -> Deci
     return Decision(_replace(record, finished=_marked(record.finished, seen), refused=_marked(record.refused, seen)))
 
 
-def _marked(words: tuple[Kept, ...], seen: ReportSeen) -> tuple[Kept, ...]:
+def _marked(words: tuple[Kept, ...], seen: ReportAck) -> tuple[Kept, ...]:
     return tuple(_replace(one, seen=True) if _is_seen(one.report, seen) else one for one in words)
 
 
-def _is_seen(report: TaskReport, seen: ReportSeen) -> bool:
+def _is_seen(report: TaskReport, seen: ReportAck) -> bool:
     return (report.uid, report.attempt) == (seen.uid, seen.attempt) and report.revision <= seen.revision
 
 
@@ -164,7 +164,7 @@ def _reached(record: Record, _: CloudReached, now: Moment, policy: Policy) -> De
 # ---- messages from the host -----------------------------------------------------------------------------------------
 
 
-def _owner(record: Record, said: OwnerSaid, now: Moment, policy: Policy) -> Decision:
+def _owner(record: Record, said: ConfirmationGiven, now: Moment, policy: Policy) -> Decision:
     """End the wait with the administrator's decision. Ignore a second decision, or one for another attempt."""
     done = StepDone(
         uid=said.uid,
@@ -181,8 +181,8 @@ _HEARD: Mapping[type[Message], Callable[[Record, Any, Moment, Policy], Decision]
     StartTask: _start,
     CancelTask: _cancel,
     SendSnapshot: _send_snapshot,
-    ReportSeen: _seen,
+    ReportAck: _seen,
     CloudReached: _reached,
     StepDone: finished,
-    OwnerSaid: _owner,
+    ConfirmationGiven: _owner,
 }

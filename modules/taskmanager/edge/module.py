@@ -12,9 +12,9 @@ from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Lagged, ModuleFailed
 from beehive.messages.attempts import ListAttempts
-from beehive.messages.host import Evidence, Inspect, OwnerSaid, RunStep, StepDone, StopStep, WatchStep
-from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask, TaskReport
-from beehive.messages.uplink import CloudReached, Say
+from beehive.messages.host import ConfirmationGiven, Inspect, ObservedState, RunStep, StepDone, StopStep, WatchStep
+from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.uplink import CloudReached, SendToCloud
 from beehive.module import Endpoint
 from modules.taskmanager.config import EdgeConfig
 from modules.taskmanager.edge.clock import host_moment
@@ -36,10 +36,10 @@ class EdgeTaskManager:
     """The module that runs a node's attempts. `handlers`, `state_machine` and `recovery` make its decisions."""
 
     accepts = (
-        StartTask, CancelTask, SendSnapshot, ReportSeen, StepDone, OwnerSaid, CloudReached, Lagged, ListAttempts,
+        StartTask, CancelTask, SendSnapshot, ReportAck, StepDone, ConfirmationGiven, CloudReached, Lagged, ListAttempts,
         ModuleFailed,
     )  # fmt: skip
-    sends = (RunStep, WatchStep, StopStep, Say)
+    sends = (RunStep, WatchStep, StopStep, SendToCloud)
     asks = (Inspect,)
 
     def __init__(
@@ -91,7 +91,7 @@ class EdgeTaskManager:
         return Record(fault=fault)
 
     async def _resume(self, endpoint: Endpoint, restarted: bool) -> None:
-        evidence: Evidence | None = None
+        evidence: ObservedState | None = None
         if attempt := self._record.attempt:
             question = Inspect(uid=attempt.uid, attempt=attempt.attempt, version=attempt.spec.version)
             evidence = await endpoint.ask(question, timeout=self._config.inspect_timeout)
@@ -141,7 +141,7 @@ def _tell(before: Record, decision: Decision) -> None:
     if new is not None and (old is None or not old.is_of(new.uid, new.attempt)):
         _log.info("upgrade begun", extra={"job": new.job, "attempt": new.attempt, "version": new.spec.version})
     for effect in decision.effects:
-        word = effect.body if isinstance(effect, Say) else None
+        word = effect.body if isinstance(effect, SendToCloud) else None
         if old is not None and new is None and isinstance(word, TaskReport) and word.final and word.uid == old.uid:
             about = {"job": word.job, "attempt": word.attempt, "code": word.code, "reason": word.reason}
             _log.info("upgrade ended", extra={key: value for key, value in about.items() if value != ""})

@@ -15,7 +15,7 @@ import msgspec
 from beehive.api.nodeupgradejob import ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
 from beehive.api.version import same
 from beehive.message import Command
-from beehive.messages.host import Evidence, StepDone, StopStep, WatchStep
+from beehive.messages.host import ObservedState, StepDone, StopStep, WatchStep
 from modules.taskmanager.edge.reports import hello, run, snapshot, times, unseen
 from modules.taskmanager.edge.state import Attempt, Deadline, Decision, Moment, Policy, Record
 from modules.taskmanager.edge.state_machine import (
@@ -33,7 +33,9 @@ INTERRUPTED = "Interrupted"
 _replace = msgspec.structs.replace
 
 
-def resume(record: Record, evidence: Evidence | None, now: Moment, policy: Policy, restarted: bool = True) -> Decision:
+def resume(
+    record: Record, evidence: ObservedState | None, now: Moment, policy: Policy, restarted: bool = True
+) -> Decision:
     """Resume the current attempt. `evidence` is the host's state for `record.attempt`, or None without an attempt.
 
     `restarted` is False if events were only missed. In that case nothing was interrupted, and an action inside this
@@ -47,7 +49,7 @@ def resume(record: Record, evidence: Evidence | None, now: Moment, policy: Polic
 
 
 def _resumed(
-    record: Record, attempt: Attempt, evidence: Evidence, now: Moment, policy: Policy, restarted: bool
+    record: Record, attempt: Attempt, evidence: ObservedState, now: Moment, policy: Policy, restarted: bool
 ) -> Decision:
     if not attempt.begun:
         return ask_for_leave(record, attempt, now, policy)
@@ -66,7 +68,7 @@ def _resumed(
     return _again(record, attempt, now, policy, restarted)
 
 
-def _word(attempt: Attempt, evidence: Evidence) -> StepDone | None:
+def _word(attempt: Attempt, evidence: ObservedState) -> StepDone | None:
     """Return the result of the current action if the host's state shows one."""
     verdict, upgrading = evidence.verdict, attempt.step == UPGRADE
     same_step = verdict is not None and (

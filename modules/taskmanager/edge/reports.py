@@ -3,10 +3,10 @@
 import msgspec
 
 from beehive.api.nodeupgradejob import WAITING_CONFIRMATION
-from beehive.messages.attempts import Attempts, InHand
+from beehive.messages.attempts import Attempts, CurrentAttempt
 from beehive.messages.host import RunStep
-from beehive.messages.tasks import Hello, TaskReport
-from beehive.messages.uplink import Say
+from beehive.messages.tasks import LeaseRequest, TaskReport
+from beehive.messages.uplink import SendToCloud
 from modules.taskmanager import codes
 from modules.taskmanager.edge.state import MOST_KEPT, Attempt, Kept, Moment, Policy, Record
 
@@ -18,10 +18,10 @@ def run(attempt: Attempt) -> RunStep:
     return RunStep(job=attempt.job, uid=attempt.uid, attempt=attempt.attempt, step=attempt.step, spec=attempt.spec)
 
 
-def snapshot(attempt: Attempt, policy: Policy) -> Say:
+def snapshot(attempt: Attempt, policy: Policy) -> SendToCloud:
     """Build the progress report of a running attempt."""
     waits = attempt.step == WAITING_CONFIRMATION
-    return Say(
+    return SendToCloud(
         body=TaskReport(
             job=attempt.job,
             uid=attempt.uid,
@@ -82,14 +82,16 @@ def free(job: str, uid: str, attempt: int, revision: int) -> TaskReport:
     return TaskReport(job=job, uid=uid, attempt=attempt, revision=revision, action="")
 
 
-def hello(attempt: Attempt) -> Say:
+def hello(attempt: Attempt) -> SendToCloud:
     """Build the request for a lease to begin the upgrade."""
-    return Say(body=Hello(job=attempt.job, uid=attempt.uid, attempt=attempt.attempt, action=attempt.step))
+    return SendToCloud(
+        body=LeaseRequest(job=attempt.job, uid=attempt.uid, attempt=attempt.attempt, action=attempt.step)
+    )
 
 
-def unseen(record: Record) -> tuple[Say, ...]:
+def unseen(record: Record) -> tuple[SendToCloud, ...]:
     """Return the unacknowledged reports of finished and refused attempts, for resending."""
-    return tuple(Say(body=one.report) for one in (*record.finished, *record.refused) if not one.seen)
+    return tuple(SendToCloud(body=one.report) for one in (*record.finished, *record.refused) if not one.seen)
 
 
 def kept(words: tuple[Kept, ...], report: TaskReport) -> tuple[Kept, ...]:
@@ -103,7 +105,7 @@ def found(words: tuple[Kept, ...], uid: str, attempt: int) -> Kept | None:
     return next((one for one in words if (one.report.uid, one.report.attempt) == (uid, attempt)), None)
 
 
-def freed(record: Record) -> tuple[Record, tuple[Say, ...]]:
+def freed(record: Record) -> tuple[Record, tuple[SendToCloud, ...]]:
     """Replace each Busy report with a `free` report once the node is idle. Return the record and the new reports."""
     news = [
         free(one.report.job, one.report.uid, one.report.attempt, one.report.revision + 1)
@@ -113,7 +115,7 @@ def freed(record: Record) -> tuple[Record, tuple[Say, ...]]:
     refused = record.refused
     for report in news:
         refused = kept(refused, report)
-    return _replace(record, refused=refused), tuple(Say(body=report) for report in news)
+    return _replace(record, refused=refused), tuple(SendToCloud(body=report) for report in news)
 
 
 def remembered(record: Record, now: Moment) -> Attempts:
@@ -122,7 +124,7 @@ def remembered(record: Record, now: Moment) -> Attempts:
     attempt = record.attempt
     if attempt is None:
         return Attempts(None, unacknowledged, record.fault)
-    in_hand = InHand(
+    in_hand = CurrentAttempt(
         job=attempt.job,
         uid=attempt.uid,
         attempt=attempt.attempt,

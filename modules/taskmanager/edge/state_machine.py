@@ -14,7 +14,7 @@ from beehive.environment import rfc3339
 from beehive.message import Command
 from beehive.messages.host import StepDone
 from beehive.messages.tasks import StartTask
-from beehive.messages.uplink import Say
+from beehive.messages.uplink import SendToCloud
 from modules.taskmanager import codes
 from modules.taskmanager.edge.reports import busy, final, free, freed, hello, kept, run, snapshot
 from modules.taskmanager.edge.state import Attempt, Deadline, Decision, Moment, Policy, Record
@@ -133,7 +133,7 @@ def _prepared(record: Record, attempt: Attempt, done: StepDone, now: Moment, pol
 def _taken(record: Record, attempt: Attempt, holder: str) -> Decision:
     """Give up the attempt as Busy, because another operation holds the host. Nothing has been changed yet."""
     word = busy(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1, holder or "this node is busy")
-    return Decision(_replace(record, attempt=None, refused=kept(record.refused, word)), (Say(body=word),))
+    return Decision(_replace(record, attempt=None, refused=kept(record.refused, word)), (SendToCloud(body=word),))
 
 
 def _swapped(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
@@ -186,7 +186,7 @@ def end(record: Record, attempt: Attempt, code: str, reason: str, *before: Comma
     refused = tuple(one for one in record.refused if not attempt.is_of(one.report.uid, one.report.attempt))
     record = _replace(record, attempt=None, finished=kept(record.finished, word), refused=refused)
     record, told = freed(record)
-    return Decision(record, (*before, Say(body=word), *told))
+    return Decision(record, (*before, SendToCloud(body=word), *told))
 
 
 def give_back(record: Record, attempt: Attempt) -> Decision:
@@ -194,4 +194,4 @@ def give_back(record: Record, attempt: Attempt) -> Decision:
     word = free(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1)
     record = _replace(record, attempt=None, refused=kept(record.refused, word))
     record, told = freed(record)
-    return Decision(record, (Say(body=word), *told))
+    return Decision(record, (SendToCloud(body=word), *told))

@@ -6,7 +6,7 @@ import logging
 from msgspec.structs import replace
 
 from beehive.errors import ConfigError
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import attempt_key, unit_key
 from modules.upgrader.tool import logfile
@@ -48,14 +48,14 @@ def host_of(host: Host, record: Record) -> Host:
     return host
 
 
-def carry_out(host: Host, order: Order, *, undo: bool = False) -> Verdict:
+def carry_out(host: Host, order: Order, *, undo: bool = False) -> AttemptResult:
     """Run or resume an attempt and return its result. With `undo`, roll back an attempt that has already started."""
     key = attempt_key(order.uid, order.attempt)
     record = load_record(host.layout, key)
     return conclude(host, UpgradeExecutor(host, key, record or Record(order=order)), undo=undo and record is not None)
 
 
-def conclude(host: Host, tool: UpgradeExecutor, *, undo: bool = False) -> Verdict:
+def conclude(host: Host, tool: UpgradeExecutor, *, undo: bool = False) -> AttemptResult:
     """Run the executor, write the report file, and prune old records and versions.
 
     The report is written only once, because EdgeCore deletes the file after reading it.
@@ -83,7 +83,7 @@ def _what(order: Order) -> str:
     return f"{order.event} {order.from_version} -> {order.to_version}, {whose}"
 
 
-def _how(verdict: Verdict) -> str:
+def _how(verdict: AttemptResult) -> str:
     if verdict.step == "Upgrade":
         return f"{verdict.to_version} runs"
     return f"{'rolled back' if verdict.ok else 'not rolled back'}: {verdict.reason or verdict.to_version}"

@@ -23,7 +23,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
 from modules.upgrader.redaction import one_line, reason
@@ -75,7 +75,7 @@ class Answer(Struct, frozen=True):
     """The `Retry-After` delay in seconds."""
 
 
-def word_of(node: str, order: Order, verdict: Verdict) -> Word:
+def word_of(node: str, order: Order, verdict: AttemptResult) -> Word:
     """Convert a result to KubeEdge's format. `HistoryID` identifies the attempt."""
     if verdict.step == "Upgrade":
         status = "upgrade_success"
@@ -98,7 +98,7 @@ def is_final(status: int) -> bool:
     return not (status == 0 or status in (408, 425, 429) or status >= 500)
 
 
-def tell(host: Host, order: Order, verdict: Verdict, *, now: Callable[[], float] = time.time) -> bool:
+def tell(host: Host, order: Order, verdict: AttemptResult, *, now: Callable[[], float] = time.time) -> bool:
     """Post the result until it is accepted, rejected or time runs out. Return False if it should be retried later."""
     try:
         identity = load_identity(host.layout.identity, host.config.cloud, now())

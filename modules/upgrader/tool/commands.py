@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from beehive.api.version import is_newer, same
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader import checks
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
@@ -203,7 +203,7 @@ def _agreed(host: Host, version: str) -> bool:
     return sys.stdin.readline().strip() in ("y", "Y")
 
 
-def _finish(host: Host, arguments: argparse.Namespace, verdict: Verdict, order: Order) -> int:
+def _finish(host: Host, arguments: argparse.Namespace, verdict: AttemptResult, order: Order) -> int:
     record = load_record(host.layout, attempt_key(order.uid, order.attempt))
     more = (
         f" What was there before, with its data, is in {kept_in(host.layout, order)}." if record and record.kept else ""
@@ -216,7 +216,7 @@ def _finish(host: Host, arguments: argparse.Namespace, verdict: Verdict, order: 
     return _after(arguments) if code == EXIT_OK else code
 
 
-def _say(verdict: Verdict, host: Host, more: str = "") -> int:
+def _say(verdict: AttemptResult, host: Host, more: str = "") -> int:
     name = host.service.name
     if verdict.step == "Upgrade":
         print(f"{name} is upgraded: {verdict.from_version} → {verdict.to_version}.")

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from beehive.api.version import same
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.host.backup import load_backup, save_program_ahead
 from modules.upgrader.host.database import copy_database
 from modules.upgrader.host.files import digest_of
@@ -63,7 +63,7 @@ class UpgradeExecutor:
             Phase.UNDO_VERIFY: self._verify_old,
         }
 
-    def run(self, *, undo: bool = False) -> Verdict:
+    def run(self, *, undo: bool = False) -> AttemptResult:
         """Finish or roll back the attempt. Raises OSError only if its very first record cannot be written."""
         if self.record.verdict:
             return self._clean_up(self.record.verdict)
@@ -160,7 +160,7 @@ class UpgradeExecutor:
         with contextlib.suppress(OSError):
             self.save()
 
-    def _end(self) -> Verdict:
+    def _end(self) -> AttemptResult:
         mend = ""
         if self.record.phase is Phase.ROLLBACK_FAILED:
             mend = how_to_start(self.host) if self._is_back else how_to_mend(self.host, self.record.order.backup)
@@ -176,7 +176,7 @@ class UpgradeExecutor:
                     time.sleep(_SAVE_PAUSE)
         return self._clean_up(verdict)
 
-    def _clean_up(self, verdict: Verdict) -> Verdict:
+    def _clean_up(self, verdict: AttemptResult) -> AttemptResult:
         clean_up(self.files, self.layout, self.key, self.record, given_back=self._is_back)
         return verdict
 

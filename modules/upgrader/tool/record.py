@@ -7,7 +7,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
@@ -81,7 +81,7 @@ class Record(Struct, frozen=True, kw_only=True):
     stopped_boot: str = ""
     down: float = 0.0
     """The downtime in seconds: from `stopped_at`, or from a later reboot, until the service started again."""
-    verdict: Verdict | None = None
+    verdict: AttemptResult | None = None
     announced: str = ""
     """The content written to the report file before the service's last start. Unused if the agent runs the job."""
     told: bool = False

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 from beehive.errors import EXIT_BUSY, UnavailableError
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
@@ -25,7 +25,7 @@ _PATIENCE = 15.0
 """Seconds to wait for another process to resume an attempt after keadm exits without a result."""
 
 
-def carry_out_elsewhere(host: Host, order: Order, lock: Lock) -> Verdict:
+def carry_out_elsewhere(host: Host, order: Order, lock: Lock) -> AttemptResult:
     """Run the attempt, in its own unit if possible, and return its result. Raises Busy, UnavailableError or OSError."""
     if not _can_move(host):
         return carry_out(host, order)
@@ -69,7 +69,7 @@ def _control_group() -> str:
     return Path("/proc/self/cgroup").read_text(encoding="utf-8")
 
 
-def _followed(host: Host, order: Order) -> Verdict:
+def _followed(host: Host, order: Order) -> AttemptResult:
     unit, key = host.tool_unit(order.uid, order.attempt), attempt_key(order.uid, order.attempt)
     alive = time.monotonic()
     while True:

@@ -3,7 +3,7 @@
 import msgspec
 from msgspec import Struct
 
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.tool.manual_rollback import came_back
@@ -32,7 +32,7 @@ def report(event: str, from_version: str, to_version: str, problem: str = "") ->
     )
 
 
-def of_verdict(order: Order, verdict: Verdict) -> Report:
+def of_verdict(order: Order, verdict: AttemptResult) -> Report:
     """Convert an attempt's result to a report. An upgrade that was rolled back is reported as `Rollback`.
 
     A failed `Upgrade` would make EdgeCore start its own rollback, although nothing is left to roll back.

@@ -1,6 +1,6 @@
 """Pure functions that build the result of an attempt and its message."""
 
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from beehive.text import shortened
 from modules.upgrader.host.names import KEADM_COMMAND
 from modules.upgrader.redaction import LONGEST, reason
@@ -11,7 +11,7 @@ ROLLED_BACK = "RolledBack"
 ROLLBACK_FAILED = "RollbackFailed"
 
 
-def verdict_of(record: Record, installed: str, running: str = "", mend: str = "") -> Verdict:
+def verdict_of(record: Record, installed: str, running: str = "", mend: str = "") -> AttemptResult:
     """Return the result for the record's terminal phase.
 
     `installed` and `running` are the versions of the installed binary and the running process, or empty if unknown.
@@ -21,10 +21,10 @@ def verdict_of(record: Record, installed: str, running: str = "", mend: str = ""
     order = record.order
     before, step = order.from_version, "RollBack"
     if record.phase is Phase.DONE:
-        return Verdict("Upgrade", True, "", "", before, order.to_version)
+        return AttemptResult("Upgrade", True, "", "", before, order.to_version)
     if record.phase is Phase.ROLLED_BACK:
-        return Verdict(step, True, ROLLED_BACK, reason(record.reason), before, order.backup)
-    return Verdict(step, False, ROLLBACK_FAILED, _explained(record, installed, running, mend), before, installed)
+        return AttemptResult(step, True, ROLLED_BACK, reason(record.reason), before, order.backup)
+    return AttemptResult(step, False, ROLLBACK_FAILED, _explained(record, installed, running, mend), before, installed)
 
 
 def why_undone(record: Record, starts: int) -> str:

@@ -12,7 +12,7 @@ import httpx
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.messages.kubernetes import (
-    Away,
+    Conflict,
     GetSecret,
     Jobs,
     ListJobs,
@@ -21,7 +21,7 @@ from beehive.messages.kubernetes import (
     Patched,
     PutSecret,
     Secret,
-    Stale,
+    Unreachable,
 )
 from modules.admission.config import Config
 from modules.admission.module import Admission
@@ -40,17 +40,17 @@ class Secrets:
         self.stale = 0
         """The number of writes that get a conflict."""
 
-    def get(self, _: GetSecret) -> Secret | Away:
+    def get(self, _: GetSecret) -> Secret | Unreachable:
         if self.away:
             self.away -= 1
-            return Away("the API server at https://127.0.0.1:6443: connection refused")
+            return Unreachable("the API server at https://127.0.0.1:6443: connection refused")
         return Secret(dict(self.data), str(self.version) if self.version else "")
 
-    def put(self, wanted: PutSecret) -> Patched | Stale:
+    def put(self, wanted: PutSecret) -> Patched | Conflict:
         if self.stale:
             self.stale -= 1
             self.version += 1
-            return Stale()
+            return Conflict()
         assert wanted.resource_version == (str(self.version) if self.version else "")
         self.data, self.version = dict(wanted.data), self.version + 1
         return Patched()

@@ -15,11 +15,11 @@ from beehive.api.crd import crd
 from beehive.config import Duration
 from beehive.errors import RuntimeFailedError
 from beehive.messages.kubernetes import (
-    Away,
-    Denied,
-    Missing,
+    NotFound,
     Patched,
     PatchObject,
+    Rejected,
+    Unreachable,
 )
 from beehive.module_metrics import CERTIFICATE_EXPIRY
 from modules.admission.certificates import Pair, is_good, make_ca, make_server
@@ -203,7 +203,7 @@ async def test_registrations_and_certificate_use_service() -> None:
     secrets = Secrets()
     async with alone(module, name="admission", world=WORLD) as peers:
         answering(peers, secrets)
-        answers = [Away("the API server is away"), Patched(), Patched(), Patched()]
+        answers = [Unreachable("the API server is away"), Patched(), Patched(), Patched()]
         peers.answer(PatchObject, lambda _: answers.pop(0))
         kept: dict[str, Any] = {}
         while len(kept) < 3:
@@ -232,7 +232,7 @@ async def test_registrations_and_certificate_use_service() -> None:
 
 @pytest.mark.parametrize(
     ("answer", "told"),
-    [(Missing(), f"there is no {CRD}: the API server does not ask"), (Denied("forbidden"), "kept right: forbidden")],
+    [(NotFound(), f"there is no {CRD}: the API server does not ask"), (Rejected("forbidden"), "kept right: forbidden")],
 )
 async def test_registration_error_is_logged_once(answer: object, told: str, caplog: pytest.LogCaptureFixture) -> None:
     module = Admission(config(register=Register(url="https://127.0.0.1:9443/"), look=Duration(0.01)), WORLD)

@@ -15,16 +15,16 @@ from beehive.journal import Journal
 from beehive.messages import wire
 from beehive.messages.fleet import ListOnline, Online
 from beehive.messages.kubernetes import (
-    Away,
-    Denied,
+    Conflict,
     GetSecret,
     LeadershipChanged,
     Patched,
     PutSecret,
+    Rejected,
     Secret,
     SecretChanged,
-    Stale,
-    WriteAnswer,
+    Unreachable,
+    WriteResult,
 )
 from beehive.messages.tasks import StartTask, TaskReport, TaskSpec
 from modules.cloudhub import revocations, tokens
@@ -58,20 +58,20 @@ class Secrets:
         self.denied = ""
         self.writes = 0
 
-    def get(self, request: GetSecret) -> Secret | Away:
+    def get(self, request: GetSecret) -> Secret | Unreachable:
         if self.away:
-            return Away(self.away)
+            return Unreachable(self.away)
         version, data = self.stored.get(request.name, (0, {}))
         return Secret(dict(data), str(version) if version else "")
 
-    def put(self, request: PutSecret) -> WriteAnswer:
+    def put(self, request: PutSecret) -> WriteResult:
         if self.away:
-            return Away(self.away)
+            return Unreachable(self.away)
         if self.denied:
-            return Denied(self.denied)
+            return Rejected(self.denied)
         version, _ = self.stored.get(request.name, (0, {}))
         if request.resource_version != (str(version) if version else ""):
-            return Stale()
+            return Conflict()
         self.stored[request.name] = (version + 1, dict(request.data))
         self.writes += 1
         return Patched()

@@ -8,7 +8,7 @@ import pytest
 from beehive.bus import Bus
 from beehive.environment import Environment
 from beehive.messages import wire
-from beehive.messages.fleet import Heard, ListOnline, NodeOffline, NodeOnline
+from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline
 from beehive.messages.tasks import TaskReport
 from beehive.module import Endpoint
 from beehive.router import Declaration
@@ -28,11 +28,11 @@ class Connected:
     def __init__(self, node: str, *, legacy: bool) -> None:
         self.node, self.legacy, self.epoch, self.refused = node, legacy, 7, 0
         self.unread_since = 0.0
-        self.heard: list[Heard] = []
+        self.heard: list[NodeMessage] = []
         self.told: list[bytes] = []
         self.closed = ""
 
-    def hand_on(self, heard: Heard) -> None:
+    def hand_on(self, heard: NodeMessage) -> None:
         self.heard.append(heard)
 
     def write(self, data: bytes) -> bool:
@@ -44,8 +44,8 @@ class Connected:
 
 
 def fleet() -> NodeRegistry:
-    says = Declaration("cloudhub", accepts=(ListOnline,), sends=(Heard, NodeOnline, NodeOffline))
-    bus = Bus((says, Declaration("taskmanager", accepts=(Heard,))), {"cloudhub": 8, "taskmanager": 8})
+    says = Declaration("cloudhub", accepts=(ListOnline,), sends=(NodeMessage, NodeOnline, NodeOffline))
+    bus = Bus((says, Declaration("taskmanager", accepts=(NodeMessage,))), {"cloudhub": 8, "taskmanager": 8})
     made = NodeRegistry(
         Endpoint("cloudhub", bus), Environment(), Sessions(1), asyncio.ensure_future, Pace(100.0, 100.0)
     )

@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from beehive.messages import wire
-from beehive.messages.fleet import Answer, Heard
+from beehive.messages.fleet import NodeMessage, PostResult
 from beehive.messages.kubernetes import ListNodes, Nodes
 from modules.cloudhub import pending_posts, routes
 from modules.edgehub import identity
@@ -36,9 +36,9 @@ async def test_response_reflects_the_outcome_of_the_report(tmp_path: Path) -> No
                 ("not-yet", 503, "send it again"),
             ):
                 asked = asyncio.create_task(http.post("/nodeupgrade", json=VERDICT))
-                heard = await cloud.peers.heard(Heard)
+                heard = await cloud.peers.heard(NodeMessage)
                 assert (heard.node, heard.body.uid, heard.body.attempt) == ("edge-a", UID, 1)
-                await cloud.peers.send(Answer(ticket=heard.ticket, outcome=outcome))
+                await cloud.peers.send(PostResult(ticket=heard.ticket, outcome=outcome))
                 answer = await asked
                 assert answer.status_code == status
                 assert text in answer.text
@@ -60,9 +60,9 @@ async def test_recorded_kubeedge_requests_get_the_same_responses(tmp_path: Path)
                 if path.stem.endswith("anything-else"):
                     assert (await asked).status_code == 400
                     continue
-                heard = await cloud.peers.heard(Heard)
+                heard = await cloud.peers.heard(NodeMessage)
                 assert (heard.body.job, heard.node) == ("job-1", "edge-a")
-                await cloud.peers.send(Answer(ticket=heard.ticket, outcome="seen"))
+                await cloud.peers.send(PostResult(ticket=heard.ticket, outcome="seen"))
                 answer = await asked
                 theirs = recorded["response"]
                 assert (answer.status_code, answer.text) == (theirs["status"], theirs["body"])
@@ -87,7 +87,7 @@ async def test_unauthorised_or_invalid_report_is_not_forwarded(tmp_path: Path, p
             await cloud.revoke("edge-b")
             answer = await http.post(path, json=body)
             assert (answer.status_code, answer.text) == (403, "its certificate was revoked\n")
-        assert cloud.peers.all_of(Heard) == []
+        assert cloud.peers.all_of(NodeMessage) == []
 
 
 @pytest.mark.long
@@ -136,12 +136,12 @@ async def test_unanswered_posts_time_out_and_block_nothing(tmp_path: Path, monke
         async with client(cloud, tmp_path / "a") as http:
             answers = await asyncio.gather(*(http.post("/nodeupgrade", json=VERDICT) for _ in range(66)))
             assert {answer.status_code for answer in answers} == {503}
-            last = [heard.ticket for heard in cloud.peers.all_of(Heard)][-1]
-            await cloud.peers.send(Answer(ticket=last, outcome="seen"))
+            last = [heard.ticket for heard in cloud.peers.all_of(NodeMessage)][-1]
+            await cloud.peers.send(PostResult(ticket=last, outcome="seen"))
             await until(lambda: cloud.counted("answers_too_late") == 1, "an answer to nobody is counted")
             asked = asyncio.create_task(http.post("/nodeupgrade", json=VERDICT))
-            await until(lambda: len(cloud.peers.all_of(Heard)) == 67, "the next one is heard")
-            await cloud.peers.send(Answer(ticket=cloud.peers.all_of(Heard)[-1].ticket, outcome="seen"))
+            await until(lambda: len(cloud.peers.all_of(NodeMessage)) == 67, "the next one is heard")
+            await cloud.peers.send(PostResult(ticket=cloud.peers.all_of(NodeMessage)[-1].ticket, outcome="seen"))
             assert (await asked).status_code == 200
         assert cloud.counted("posts_unanswered") == 66
 
@@ -152,7 +152,7 @@ async def test_pending_post_gets_503_when_leadership_ends(tmp_path: Path) -> Non
         await cloud.join("edge-a", tmp_path / "a")
         async with client(cloud, tmp_path / "a") as http:
             asked = asyncio.create_task(http.post("/nodeupgrade", json=VERDICT))
-            await cloud.peers.heard(Heard)
+            await cloud.peers.heard(NodeMessage)
             cloud.grant(0)
             assert (await asked).status_code == 503
 

@@ -3,14 +3,14 @@
 import asyncio
 from pathlib import Path
 
-from beehive.messages.fleet import Tell
+from beehive.messages.fleet import SendToNode
 from tests.modules.cloudhub.ends import TASK, hub
 
 
 async def test_hub_yields_during_a_burst_of_messages(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         for number in range(1000):
-            await cloud.peers.send(Tell(node=f"edge-{number}", body=TASK))
+            await cloud.peers.send(SendToNode(node=f"edge-{number}", body=TASK))
         seen = []
         while cloud.counted("tell_without_leadership") < 1000:
             await asyncio.sleep(0)

@@ -2,15 +2,15 @@
 
 import msgspec
 
-from beehive.messages.attempts import Attempts, InHand
-from beehive.messages.host import Ended, HostState, Waiting
+from beehive.messages.attempts import Attempts, CurrentAttempt
+from beehive.messages.host import HostState, LastAttempt, Waiting
 from beehive.messages.uplink import Link
 from modules.console.host import Seen, lines
 
 NOW = 1_764_540_000.0
 NODE = HostState(
     service="edgecore", active=True, pid=812, version="v1.22.0", digest="sha256:3f01" + "0" * 56 + "99c1",
-    last=Ended(
+    last=LastAttempt(
         event="Upgrade", from_version="v1.21.0", to_version="v1.22.0", result="upgrade_success",
         at=NOW - 86400, seconds=48,
     ),
@@ -20,7 +20,7 @@ LINK = Link(
     joined=NOW - 41.2 * 86400, latency=0.0123,
 )  # fmt: skip
 GOOD = Seen(agent="0.1.0", trouble="", node=NODE, attempts=Attempts(), link=LINK)
-IN_HAND = InHand(job="north", uid="u", attempt=1, version="v1.23.0", step="Upgrade", from_version="v1.22.0")
+IN_HAND = CurrentAttempt(job="north", uid="u", attempt=1, version="v1.23.0", step="Upgrade", from_version="v1.22.0")
 
 
 def shown(**changes: object) -> str:

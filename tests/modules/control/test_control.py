@@ -17,8 +17,8 @@ import pytest
 
 from beehive.config import Duration
 from beehive.errors import ConfigError, RuntimeFailedError, UnavailableError
-from beehive.messages.attempts import Attempts, InHand, ListAttempts
-from beehive.messages.host import Decided, HostState, LogLines, LookAtHost, OwnerDecides, ReadLogs
+from beehive.messages.attempts import Attempts, CurrentAttempt, ListAttempts
+from beehive.messages.host import ConfirmationResult, GetHostState, GiveConfirmation, HostState, LogLines, ReadLogs
 from beehive.messages.uplink import Link, LinkState
 from beehive.unix_socket import Peer, ask, listen
 from modules.control.access import may_ask
@@ -29,7 +29,7 @@ from modules.control.requests import Decide, Hello, Logs, Question, Status
 from tests.fakes.alone import Peers, alone
 
 NODE = HostState(service="edgecore", active=True, pid=812, version="v1.22.0")
-IN_HAND = Attempts(InHand(job="north", uid="u1", attempt=1, version="v1.23.0", step="Check"))
+IN_HAND = Attempts(CurrentAttempt(job="north", uid="u1", attempt=1, version="v1.23.0", step="Check"))
 LINK = Link(True, 1.0, "wss://cloud.example:10000", 0, "", "edge-7")
 
 
@@ -42,10 +42,12 @@ def place(tmp_path: Path) -> Path:
 async def serving(place: Path, **settings: object) -> AsyncIterator[Peers]:
     """Run the module with fake peers that answer all its requests."""
     async with alone(Control(Config(patience=Duration(1), **settings), place)) as peers:  # type: ignore[arg-type]
-        peers.answer(LookAtHost, lambda _: NODE)
+        peers.answer(GetHostState, lambda _: NODE)
         peers.answer(ListAttempts, lambda _: IN_HAND)
         peers.answer(LinkState, lambda _: LINK)
-        peers.answer(OwnerDecides, lambda word: Decided(job="north", version="v1.23.0", confirmed=word.confirmed))
+        peers.answer(
+            GiveConfirmation, lambda word: ConfirmationResult(job="north", version="v1.23.0", confirmed=word.confirmed)
+        )
         peers.answer(ReadLogs, lambda request: LogLines(tuple(f"line {one}" for one in range(request.lines))))
         await until(place.exists, "the socket")
         yield peers
@@ -106,9 +108,11 @@ async def test_status_is_partial_if_a_module_times_out(place: Path) -> None:
 async def test_decision_is_forwarded_and_its_result_returned(place: Path) -> None:
     async with serving(place) as peers:
         found = await answer(place, Decide(confirmed=False, job="north", reason="shift"))
-        assert peers.all_of(OwnerDecides) == [OwnerDecides(confirmed=False, job="north", reason="shift")]
+        assert peers.all_of(GiveConfirmation) == [GiveConfirmation(confirmed=False, job="north", reason="shift")]
         assert found["decided"] == {"job": "north", "version": "v1.23.0"}
-        peers.answer(OwnerDecides, lambda _: Decided(problem="there are no valid upgrade tasks to execute"))
+        peers.answer(
+            GiveConfirmation, lambda _: ConfirmationResult(problem="there are no valid upgrade tasks to execute")
+        )
         assert (await answer(place, Decide(confirmed=True)))["problem"] == "there are no valid upgrade tasks to execute"
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import ConfigError
-from beehive.messages.host import Decided, OwnerDecides
+from beehive.messages.host import ConfirmationResult, GiveConfirmation
 from modules.control.config import Config
 from modules.control.module import Control
 from modules.control.web import is_loopback_name, loopback
@@ -42,15 +42,17 @@ async def spoken(port: int, text: str) -> str:
 async def test_confirm_returns_kubeedges_responses(tmp_path: Path) -> None:
     port = free_port()
     async with alone(Control(Config(http=f"127.0.0.1:{port}"), tmp_path / "s")) as peers:
-        peers.answer(OwnerDecides, lambda _: Decided(job="north", version="v1.23.0", confirmed=True))
+        peers.answer(GiveConfirmation, lambda _: ConfirmationResult(job="north", version="v1.23.0", confirmed=True))
         answer = await spoken(port, GOOD)
         assert answer.startswith("HTTP/1.1 200 OK\r\n")
         assert answer.endswith("\r\n\r\n"), "an empty body"
-        peers.answer(OwnerDecides, lambda _: Decided(problem="there are no valid upgrade tasks to execute"))
+        peers.answer(
+            GiveConfirmation, lambda _: ConfirmationResult(problem="there are no valid upgrade tasks to execute")
+        )
         answer = await spoken(port, GOOD.replace("taskupgrade", "any-resource"))
         assert answer.startswith("HTTP/1.1 400 Bad Request\r\n")
         assert answer.endswith("\r\n\r\nthere are no valid upgrade tasks to execute")
-        assert peers.all_of(OwnerDecides) == [OwnerDecides(confirmed=True)] * 2
+        assert peers.all_of(GiveConfirmation) == [GiveConfirmation(confirmed=True)] * 2
 
 
 @pytest.mark.parametrize(

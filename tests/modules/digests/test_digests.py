@@ -15,7 +15,7 @@ import trustme
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.errors import ConfigError
-from beehive.messages.images import Digests, DigestsAnswer, LookUpDigests, NoDigests
+from beehive.messages.images import Digests, DigestsResult, LookUpDigests, NoDigests
 from modules.digests.config import Config
 from modules.digests.module import DigestsModule
 from modules.digests.request import address, path, repository
@@ -84,7 +84,7 @@ def says(status: str, body: bytes = b"", **headers: str) -> Serve:
 
 async def looked_up(
     host: str, tmp_path: Path, *, hosts: tuple[str, ...] | None = None, timeout: float = 5.0, token: str = TOKEN
-) -> DigestsAnswer:
+) -> DigestsResult:
     ca = tmp_path / "ca.pem"
     CA.cert_pem.write_to_path(str(ca))
     config = Config(hosts=(host,) if hosts is None else hosts, ca_file=str(ca), timeout=Duration(timeout))

@@ -4,8 +4,8 @@ import asyncio
 
 from beehive.message import Message
 from beehive.messages.host import RunStep, StepDone
-from beehive.messages.tasks import CancelTask, ReportSeen, StartTask
-from beehive.messages.uplink import CloudReached, LinkState, Say
+from beehive.messages.tasks import CancelTask, ReportAck, StartTask
+from beehive.messages.uplink import CloudReached, LinkState, SendToCloud
 from modules.taskmanager.edge.handlers import step
 from modules.taskmanager.edge.state import Moment, Policy, Record
 from tests.fakes.alone import Peers
@@ -25,7 +25,7 @@ class Host:
         """Feed messages from edgehub to the state machine until cancelled."""
         while True:
             message = await self.hub.heard(Message, timeout=1e9)
-            if isinstance(message, CloudReached | StartTask | CancelTask | ReportSeen):
+            if isinstance(message, CloudReached | StartTask | CancelTask | ReportAck):
                 await self.hear(message)
 
     async def hear(self, message: Message) -> None:
@@ -33,7 +33,7 @@ class Host:
         decision = step(self.record, message, now, Policy())
         self.record = decision.record
         for effect in decision.effects:
-            if isinstance(effect, Say):
+            if isinstance(effect, SendToCloud):
                 await self.hub.send(effect)
             elif isinstance(effect, RunStep):
                 self.begun.append((effect.uid, effect.attempt, effect.step))

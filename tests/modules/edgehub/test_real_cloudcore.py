@@ -17,7 +17,7 @@ from beehive.api.nodeupgradejob import ActionResult
 from beehive.environment import Environment
 from beehive.messages import wire
 from beehive.messages.host import StepDone
-from beehive.messages.uplink import CloudReached, Say
+from beehive.messages.uplink import CloudReached, SendToCloud
 from tests.fakes.alone import alone
 from tests.modules.cloudhub.ends import TASK, report
 from tests.modules.edgehub.host import Host
@@ -114,8 +114,8 @@ async def test_reports_are_half_a_second_apart(tmp_path: Path, world: Environmen
     )
     link = Wire(legacy=True)
     async with alone(hub_with(tmp_path, world, link), world=world) as host:
-        await host.send(Say(body=report(3, results=done, final=True)))
-        await host.send(Say(body=report(3, results=done, final=True, attempt=1)))
+        await host.send(SendToCloud(body=report(3, results=done, final=True)))
+        await host.send(SendToCloud(body=report(3, results=done, final=True, attempt=1)))
         await host.heard(CloudReached)
         await asyncio.sleep(10)
     times = [when for when, data in link.up if b'"UpdateNodeActionStatus"' in data]

@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.config import Duration
-from beehive.messages.fleet import Heard, Tell
+from beehive.messages.fleet import NodeMessage, SendToNode
 from beehive.messages.tasks import StartTask, TaskReport
-from beehive.messages.uplink import CloudReached, LinkState, Say
+from beehive.messages.uplink import CloudReached, LinkState, SendToCloud
 from modules.edgehub import unsupported_tasks
 from tests.modules.cloudhub.ends import TASK, edge, hub, until
 
@@ -34,7 +34,7 @@ async def test_handler_exception_drops_only_that_message(
             assert peer
             peer.write(b'{"header": {"msg_id": "1"}, "route": {"operation": "strange"}}')
             await until(lambda: uplink.counters["failed"] == 1, "it was set aside")
-            await cloud.peers.send(Tell(node="edge-a", body=TASK))
+            await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
             assert (await host.heard(StartTask)).uid == TASK.uid
             assert (await host.ask(LinkState())).connected
             assert fleet.peer("edge-a") is peer, "over the same link"
@@ -47,13 +47,13 @@ async def test_unencodable_message_keeps_the_connection(tmp_path: Path) -> None:
         await cloud.join("edge-a", tmp_path / "a")
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
             await host.heard(CloudReached)
-            await cloud.peers.send(Tell(node="edge-a", body=replace(TASK, lease_seconds=Duration(1))))
-            await cloud.peers.send(Tell(node="edge-a", body=TASK))
+            await cloud.peers.send(SendToNode(node="edge-a", body=replace(TASK, lease_seconds=Duration(1))))
+            await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
             assert await host.heard(StartTask) == TASK
             report = TaskReport(job=TASK.job, uid=TASK.uid, attempt=TASK.attempt, revision=1, action="Check")
-            await host.send(Say(body=replace(report, wait_seconds=Duration(1))))
-            await host.send(Say(body=report))
-            assert (await cloud.peers.heard(Heard)).body == report
+            await host.send(SendToCloud(body=replace(report, wait_seconds=Duration(1))))
+            await host.send(SendToCloud(body=report))
+            assert (await cloud.peers.heard(NodeMessage)).body == report
             assert (cloud.counted("unencodable"), uplink.counters["unencodable"], cloud.counted("sessions")) == (
                 1,
                 1,

@@ -16,8 +16,8 @@ from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.journal import Journal
 from beehive.messages import wire
-from beehive.messages.tasks import Hello, ReportSeen, StartTask
-from beehive.messages.uplink import CloudLost, CloudReached, LinkState, Say
+from beehive.messages.tasks import LeaseRequest, ReportAck, StartTask
+from beehive.messages.uplink import CloudLost, CloudReached, LinkState, SendToCloud
 from beehive.module import Endpoint
 from modules.edgehub.client import Connection, _phrase
 from modules.edgehub.config import Config
@@ -252,8 +252,8 @@ async def test_report_is_resent_every_20_seconds_and_on_reconnect(tmp_path: Path
     async with alone(hub_with(tmp_path, world, first, second), world=world) as host:
         await host.heard(CloudReached)
         await asyncio.sleep(1)
-        await host.send(Say(body=report(1)))
-        await host.send(Say(body=report(2)))
+        await host.send(SendToCloud(body=report(1)))
+        await host.send(SendToCloud(body=report(2)))
         await asyncio.sleep(44)
         said = [wire.from_edge(data).body for data in first.reports()]
         assert said == [report(1), report(2), report(2), report(2)]
@@ -262,9 +262,9 @@ async def test_report_is_resent_every_20_seconds_and_on_reconnect(tmp_path: Path
         await host.heard(CloudReached)
         await asyncio.sleep(0.1)
         assert [wire.from_edge(data).body for data in second.reports()] == [report(2)]
-        seen = ReportSeen(job="job-1", uid=UID, attempt=0, revision=2)
+        seen = ReportAck(job="job-1", uid=UID, attempt=0, revision=2)
         second.say(wire.to_edge(seen, "edge-a", "m", 1.0))
-        assert await host.heard(ReportSeen) == seen
+        assert await host.heard(ReportAck) == seen
         await asyncio.sleep(100)
         assert len(second.reports()) == 1
 
@@ -276,7 +276,7 @@ async def test_report_is_sent_after_a_month_offline(tmp_path: Path, world: Envir
     done = report(7, final=True)
     Played.script = []
     async with alone(EdgeHub(config, world, Journal(tmp_path), Played), world=world) as host:
-        await host.send(Say(body=done))
+        await host.send(SendToCloud(body=done))
         await asyncio.sleep(15 * 86400)
         assert 15 * 24 < len(Played.last.dials) < 15 * 24 * 4
         assert (await host.ask(LinkState())).waiting == 1
@@ -291,13 +291,13 @@ async def test_report_is_sent_after_a_month_offline(tmp_path: Path, world: Envir
 
 async def test_lease_request_is_not_queued_or_resent(tmp_path: Path, world: Environment) -> None:
     link = Wire()
-    asking = Hello(job="job-1", uid=UID, attempt=0, action="Upgrade")
+    asking = LeaseRequest(job="job-1", uid=UID, attempt=0, action="Upgrade")
     async with alone(hub_with(tmp_path, world, 1, link), world=world) as host:
-        await host.send(Say(body=asking))
+        await host.send(SendToCloud(body=asking))
         await host.heard(CloudReached)
         await asyncio.sleep(60)
         assert "Hello" not in link.operations()
-        await host.send(Say(body=asking))
+        await host.send(SendToCloud(body=asking))
         await asyncio.sleep(60)
         assert link.operations().count("Hello") == 1
 
@@ -314,7 +314,7 @@ async def test_report_is_sent_despite_a_journal_error(tmp_path: Path, world: Env
     hub = EdgeHub(Config(), world, Journal(tmp_path / "file" / "journal"), Played)
     async with alone(hub, world=world) as host:
         await host.heard(CloudReached)
-        await host.send(Say(body=report(1)))
+        await host.send(SendToCloud(body=report(1)))
         await asyncio.sleep(1)
         assert len(link.reports()) == 1
         assert hub.counters["journal_failures"] == 1

@@ -10,13 +10,13 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.node import ETCD_LABEL, Node, NodeCondition, NodeStatus
 from beehive.messages.kubernetes import (
     ListNodes,
-    Missing,
     Nodes,
+    NotFound,
     Patched,
     PatchNode,
     PatchNodeCondition,
     PatchObject,
-    WriteAnswer,
+    WriteResult,
 )
 from modules.etcdmanager.report import KEY, Report
 from tests.fakes.alone import Peers
@@ -39,7 +39,7 @@ class ApiSide:
         self.nodes = {one.metadata.name: one for one in nodes}
         self.report: Report | None = None
         self.reports = 0
-        self.refuses: Callable[[PatchNodeCondition], WriteAnswer | None] = lambda _: None
+        self.refuses: Callable[[PatchNodeCondition], WriteResult | None] = lambda _: None
         self.no_config_map = False
 
     def behind(self, peers: Peers) -> None:
@@ -62,7 +62,7 @@ class ApiSide:
         """Write a condition as another controller would."""
         self._condition(PatchNodeCondition(name=name, condition=condition))
 
-    def _condition(self, patch: PatchNodeCondition) -> WriteAnswer:
+    def _condition(self, patch: PatchNodeCondition) -> WriteResult:
         if answer := self.refuses(patch):
             return answer
         old = self.nodes[patch.name]
@@ -71,16 +71,16 @@ class ApiSide:
         self.nodes[patch.name] = msgspec.structs.replace(old, status=status)
         return Patched()
 
-    def _patch(self, patch: PatchNode) -> WriteAnswer:
+    def _patch(self, patch: PatchNode) -> WriteResult:
         plain: dict[str, Any] = msgspec.to_builtins(self.nodes[patch.name])
         steps = msgspec.json.decode(msgspec.json.encode(patch.operations))
         self.nodes[patch.name] = msgspec.convert(jsonpatch.apply_patch(plain, steps), Node)
         return Patched()
 
-    def _object(self, patch: PatchObject) -> WriteAnswer:
+    def _object(self, patch: PatchObject) -> WriteResult:
         assert patch.path == "/api/v1/namespaces/kubeedge/configmaps/beehive-etcd"
         if self.no_config_map:
-            return Missing()
+            return NotFound()
         self.report = msgspec.json.decode(patch.patch["data"][KEY], type=Report)
         self.reports += 1
         return Patched()

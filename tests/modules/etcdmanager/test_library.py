@@ -11,7 +11,7 @@ from aetcd import rpc
 
 from beehive.environment import Environment
 from beehive.journal import Journal
-from beehive.messages.etcd import MembershipJudged
+from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import LeadershipChanged
 from modules import etcdmanager
 from modules.etcdmanager.channels import Channels, EtcdError
@@ -87,7 +87,7 @@ async def test_idle_module_publishes_only_empty_evaluation(world: Environment, t
         assert peers.said == []
         for _ in range(2):  # the first event may have been dropped
             peers.publish(LeadershipChanged(until=1e9))
-            assert (await peers.heard(MembershipJudged)).critical_nodes == ()
+            assert (await peers.heard(QuorumEvaluated)).critical_nodes == ()
         assert len(peers.said) == 2
 
 

@@ -7,8 +7,8 @@ import pytest
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.errors import ConfigError
-from beehive.messages.etcd import MembershipJudged
-from beehive.messages.kubernetes import Away, LeadershipChanged, PatchNode, PatchNodeCondition
+from beehive.messages.etcd import QuorumEvaluated
+from beehive.messages.kubernetes import LeadershipChanged, PatchNode, PatchNodeCondition, Unreachable
 from modules.etcdmanager.config import Config, checked
 from modules.etcdmanager.module import EtcdManager
 from tests.fakes.alone import Peers, alone
@@ -37,9 +37,9 @@ async def test_only_lease_holder_probes(world: Environment, cluster: ScriptedClu
         await asyncio.sleep(60)
         assert (peers.said, cluster.looks) == ([], 0)
         lead(peers, asyncio.get_running_loop().time() + 20)
-        await peers.heard(MembershipJudged)
+        await peers.heard(QuorumEvaluated)
         await asyncio.sleep(100)
-        assert len(peers.all_of(MembershipJudged)) <= 2
+        assert len(peers.all_of(QuorumEvaluated)) <= 2
 
 
 async def test_unchanged_conditions_are_rewritten_only_as_heartbeat(
@@ -63,7 +63,7 @@ async def test_unchanged_conditions_are_rewritten_only_as_heartbeat(
 async def test_failed_write_is_retried_next_cycle(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
         side = ApiSide(NODES[0])
-        side.refuses = lambda _: Away("503")
+        side.refuses = lambda _: Unreachable("503")
         side.behind(peers)
         lead(peers)
         await asyncio.sleep(40)
@@ -77,7 +77,7 @@ async def test_etcd_outage_marks_conditions_stale_after_three_periods(
         side = ApiSide(*NODES)
         side.behind(peers)
         lead(peers)
-        await peers.heard(MembershipJudged)
+        await peers.heard(QuorumEvaluated)
         await asyncio.sleep(1)
         cluster.trouble = "https://127.0.0.1:1: did not answer in 2 s"
         await asyncio.sleep(40)
@@ -86,7 +86,7 @@ async def test_etcd_outage_marks_conditions_stale_after_three_periods(
         await asyncio.sleep(16)
         assert set(side.reasons().values()) == {"ObserverStale"}
         assert {side.condition(name).status for name in side.nodes} == {"Unknown"}
-        verdict = peers.all_of(MembershipJudged)[-1]
+        verdict = peers.all_of(QuorumEvaluated)[-1]
         assert verdict.critical_nodes == ("server-1", "server-2", "server-3")
         cluster.trouble = ""
         await asyncio.sleep(15)
@@ -107,7 +107,7 @@ async def test_new_leader_evaluates_immediately(world: Environment, cluster: Scr
         for _ in range(3):
             await asyncio.sleep(16)
             lead(peers, asyncio.get_running_loop().time() + 10)
-            await peers.heard(MembershipJudged, timeout=1)
+            await peers.heard(QuorumEvaluated, timeout=1)
 
 
 async def test_lost_etcd_leader_is_reported_in_first_cycle(world: Environment, cluster: ScriptedCluster) -> None:
@@ -119,7 +119,7 @@ async def test_lost_etcd_leader_is_reported_in_first_cycle(world: Environment, c
         cluster.leader = 0
         await asyncio.sleep(15)
         assert set(side.reasons().values()) == {"LeaderMissing"}
-        assert peers.all_of(MembershipJudged)[-1].critical_nodes == ("server-1", "server-2", "server-3")
+        assert peers.all_of(QuorumEvaluated)[-1].critical_nodes == ("server-1", "server-2", "server-3")
         cluster.leader = 2
         await asyncio.sleep(15)
         assert set(side.reasons().values()) == {"MemberNotLearner"}

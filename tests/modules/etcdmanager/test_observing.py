@@ -7,7 +7,7 @@ import pytest
 
 from beehive.api.node import NodeCondition
 from beehive.environment import Environment, rfc3339
-from beehive.messages.etcd import MembershipJudged
+from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition
 from modules.etcdmanager.actions import Promote
 from modules.etcdmanager.conditions import MARK
@@ -53,7 +53,7 @@ class TestBesideK3s:
             await asyncio.sleep(590)
             assert peers.all_of(PatchNodeCondition) == []
             assert cluster.orders == []
-            assert len(peers.all_of(MembershipJudged)) == 40
+            assert len(peers.all_of(QuorumEvaluated)) == 40
             said = [one.message for one in caplog.records if "only observing" in one.message]
             assert said == ["another manager (K3s?) writes the condition of server-1: only observing"]
             assert side.report is not None
@@ -147,7 +147,7 @@ class TestOnePerServer:
             lead(peers)
             await asyncio.sleep(1_000)
             assert (cluster.orders, peers.all_of(PatchNodeCondition), side.reports) == ([], [], 0)
-            assert len(peers.all_of(MembershipJudged)) == 67
+            assert len(peers.all_of(QuorumEvaluated)) == 67
 
     async def test_follower_reports_missing_leader_after_three_cycles(
         self, world: Environment, cluster: ScriptedCluster

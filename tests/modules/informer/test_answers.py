@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.messages.kubernetes import Away, Denied, Stale
+from beehive.messages.kubernetes import Conflict, Rejected, Unreachable
 from modules.informer.responses import Reply, refusal, retry_after, sentence
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -22,10 +22,10 @@ VIOLATION = (
 
 
 def test_422_is_conflict_without_causes_and_permanent_with_causes() -> None:
-    assert refusal(Reply(422, FAILED_TEST)) == Stale()
-    assert refusal(Reply(422, VIOLATION)) == Denied('NodeUpgradeJob "a" is invalid: status.total: wrong')
-    assert refusal(Reply(422, b'{"details":{"causes":null}}')) == Stale()
-    assert refusal(Reply(422, b"")) == Stale()
+    assert refusal(Reply(422, FAILED_TEST)) == Conflict()
+    assert refusal(Reply(422, VIOLATION)) == Rejected('NodeUpgradeJob "a" is invalid: status.total: wrong')
+    assert refusal(Reply(422, b'{"details":{"causes":null}}')) == Conflict()
+    assert refusal(Reply(422, b"")) == Conflict()
 
 
 @pytest.mark.parametrize(
@@ -34,26 +34,26 @@ def test_422_is_conflict_without_causes_and_permanent_with_causes() -> None:
         (200, type(None)),
         (201, type(None)),
         (204, type(None)),
-        (301, Away),
-        (400, Denied),
-        (401, Away),
-        (403, Denied),
-        (404, Away),
-        (405, Denied),
-        (409, Stale),
-        (410, Denied),
-        (413, Denied),
-        (415, Denied),
-        (429, Away),
-        (500, Away),
-        (503, Away),
-        (504, Away),
+        (301, Unreachable),
+        (400, Rejected),
+        (401, Unreachable),
+        (403, Rejected),
+        (404, Unreachable),
+        (405, Rejected),
+        (409, Conflict),
+        (410, Rejected),
+        (413, Rejected),
+        (415, Rejected),
+        (429, Unreachable),
+        (500, Unreachable),
+        (503, Unreachable),
+        (504, Unreachable),
     ],
 )
 def test_result_by_http_status(status: int, kind: type) -> None:
     refused = refusal(Reply(status))
     assert isinstance(refused, kind)
-    assert (status == 413) is (isinstance(refused, Denied) and not refused.may_pass), "rights and webhooks change"
+    assert (status == 413) is (isinstance(refused, Rejected) and not refused.may_pass), "rights and webhooks change"
 
 
 @given(st.integers(100, 599), st.binary(max_size=200))

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from beehive.messages.kubernetes import Denied, PatchJob, PatchJobStatus, PatchNode
+from beehive.messages.kubernetes import PatchJob, PatchJobStatus, PatchNode, Rejected
 from modules.informer.crd_check import OTHER, question
 from modules.informer.responses import Reply, refusal
 
@@ -37,5 +37,5 @@ def test_crd_check_targets_part_that_write_cannot_change(
 def test_foreign_crd_is_transient_rejection() -> None:
     answer = refusal(Reply(422, STRICT))
     assert answer == OTHER
-    assert isinstance(answer, Denied)
+    assert isinstance(answer, Rejected)
     assert answer.may_pass

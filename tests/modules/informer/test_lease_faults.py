@@ -7,10 +7,10 @@ from aiohttp import web
 
 from beehive.config import Duration
 from beehive.messages.kubernetes import (
-    Away,
     LeadershipChanged,
     Patched,
     PatchNode,
+    Unreachable,
 )
 from beehive.messages.runtime import Draining
 from tests.contracts.faults import Proxy, calls, hangs
@@ -36,7 +36,7 @@ async def test_leader_stops_without_renewal_and_recovers(place: Place, proxy: Pr
         granted = [one.until for one in peers.all_of(LeadershipChanged)][-2]
         assert clock() >= granted
         before = proxy.count("PATCH")
-        assert await peers.ask(cordon(node)) == Away("this process does not lead now")
+        assert await peers.ask(cordon(node)) == Unreachable("this process does not lead now")
         assert proxy.count("PATCH") == before
         proxy.heal()
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until > clock(), "it leads again")
@@ -51,7 +51,7 @@ async def test_in_flight_write_is_abandoned_when_leadership_ends(place: Place, p
         proxy.fail(lambda request: request.method in {"PATCH", "PUT"}, hangs)
         began = clock()
         answer = await peers.ask(cordon(node), timeout=30)
-        assert isinstance(answer, Away)
+        assert isinstance(answer, Unreachable)
         assert clock() - began < 3.0
 
 

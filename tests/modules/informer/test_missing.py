@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from beehive.messages.kubernetes import Away, GetSecret, Missing, PatchJobStatus, PatchNode
+from beehive.messages.kubernetes import GetSecret, NotFound, PatchJobStatus, PatchNode, Unreachable
 from tests.contracts.faults import Act, Proxy, answers, refuses
 from tests.contracts.informer import INIT, guards, leading, op
 from tests.contracts.place import Place
@@ -26,11 +26,11 @@ async def test_404_without_object_name_is_unavailable(place: Place, proxy: Proxy
         proxy.fail(lambda request: request.method == "GET" and "/leases" not in request.path, act)
         cordon = PatchNode(**guards(node), operations=(op("add", "/spec/unschedulable", True),))
         of_node = await peers.ask(cordon)
-        assert isinstance(of_node, Away)
+        assert isinstance(of_node, Unreachable)
         of_job = await peers.ask(PatchJobStatus(**guards(job), operations=INIT))
-        assert isinstance(of_job, Away)
+        assert isinstance(of_job, Unreachable)
         of_secret = await peers.ask(GetSecret(name="beehive-ca"))
-        assert isinstance(of_secret, Away)
+        assert isinstance(of_secret, Unreachable)
 
 
 async def test_missing_status_subresource_is_not_deletion(place: Place, proxy: Proxy) -> None:
@@ -38,7 +38,7 @@ async def test_missing_status_subresource_is_not_deletion(place: Place, proxy: P
     async with leading(place) as peers:
         proxy.fail(lambda request: request.path.endswith("/status"), not_found(job["metadata"]["name"]))
         answer = await peers.ask(PatchJobStatus(**guards(job), operations=INIT))
-        assert isinstance(answer, Away)
+        assert isinstance(answer, Unreachable)
 
 
 async def test_job_is_missing_when_crd_is_deleted(place: Place, proxy: Proxy) -> None:
@@ -46,4 +46,4 @@ async def test_job_is_missing_when_crd_is_deleted(place: Place, proxy: Proxy) ->
     async with leading(place) as peers:
         proxy.fail(lambda request: "/nodeupgradejobs/" in request.path, NO_ROUTE)
         proxy.fail(lambda request: request.path.endswith(DEFINITION), not_found(DEFINITION))
-        assert await peers.ask(PatchJobStatus(**guards(job), operations=INIT)) == Missing()
+        assert await peers.ask(PatchJobStatus(**guards(job), operations=INIT)) == NotFound()

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from beehive.environment import Environment
-from beehive.messages.kubernetes import JobChanged, ListJobs, ListNodes, NodeChanged, StoreSetBack
+from beehive.messages.kubernetes import JobChanged, ListJobs, ListNodes, NodeChanged, StoreRestored
 from modules.informer.client import MERGE_PATCH
 from modules.informer.module import Informer
 from tests.contracts.place import JOBS, NODES
@@ -52,7 +52,7 @@ async def test_restore_restarts_all_watches(world: Environment, monkeypatch: pyt
         assert peers.all_of(JobChanged)[-1].job.spec.abort
         assert peers.all_of(NodeChanged)[-1].node.spec.unschedulable
         await asyncio.sleep(60)
-        assert len(peers.all_of(StoreSetBack)) == 2, "once for jobs, once for Nodes"
+        assert len(peers.all_of(StoreRestored)) == 2, "once for jobs, once for Nodes"
 
 
 async def test_fresh_list_detects_restore_after_only_bookmarks(
@@ -65,7 +65,7 @@ async def test_fresh_list_detects_restore_after_only_bookmarks(
         restore()
         await peers.ask(ListJobs(fresh=True))  # as a new leader does
         await asyncio.sleep(2)
-        assert peers.all_of(StoreSetBack)
+        assert peers.all_of(StoreRestored)
         await backup.admin.patch(f"{JOBS}/north", b'{"spec":{"abort":true}}', MERGE_PATCH)
         await asyncio.sleep(0.1)
         assert peers.all_of(JobChanged)[-1].job.spec.abort

@@ -10,17 +10,17 @@ from beehive.api.crd import crd
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.messages.kubernetes import (
-    Away,
-    Denied,
+    Conflict,
     GetSecret,
     LeadershipChanged,
     ListNodes,
-    Missing,
+    NotFound,
     Patched,
     PatchNode,
     PutSecret,
     RecordEvent,
-    Stale,
+    Rejected,
+    Unreachable,
 )
 from modules.demo.apiserver.server import Config as ServerConfig
 from modules.demo.apiserver.server import Server
@@ -45,23 +45,23 @@ def cordon(node: Object) -> PatchNode:
 @pytest.mark.parametrize(
     ("act", "kind", "said"),
     [
-        (refuses(500, "InternalError", "etcd is full"), Away, "etcd is full"),
-        (refuses(503, "ServiceUnavailable", "starting"), Away, "starting"),
-        (refuses(504, "Timeout", "slow"), Away, "slow"),
-        (refuses(401, "Unauthorized", "who are you"), Away, "who are you"),
-        (refuses(429, "TooManyRequests", "later", retry_after="30"), Away, "later"),
-        (answers(302, "", location="http://127.0.0.1:1/"), Away, "302"),
-        (refuses(403, "Forbidden", "not yours"), Denied, "not yours"),
-        (refuses(400, "BadRequest", "nonsense"), Denied, "nonsense"),
-        (refuses(413, "RequestEntityTooLarge", "too much"), Denied, "too much"),
-        (answers(200, "written, they say"), Away, "cannot be read"),
-        (breaks, Away, "the connection was cut"),
-        (hangs, Away, "no answer in time"),
+        (refuses(500, "InternalError", "etcd is full"), Unreachable, "etcd is full"),
+        (refuses(503, "ServiceUnavailable", "starting"), Unreachable, "starting"),
+        (refuses(504, "Timeout", "slow"), Unreachable, "slow"),
+        (refuses(401, "Unauthorized", "who are you"), Unreachable, "who are you"),
+        (refuses(429, "TooManyRequests", "later", retry_after="30"), Unreachable, "later"),
+        (answers(302, "", location="http://127.0.0.1:1/"), Unreachable, "302"),
+        (refuses(403, "Forbidden", "not yours"), Rejected, "not yours"),
+        (refuses(400, "BadRequest", "nonsense"), Rejected, "nonsense"),
+        (refuses(413, "RequestEntityTooLarge", "too much"), Rejected, "too much"),
+        (answers(200, "written, they say"), Unreachable, "cannot be read"),
+        (breaks, Unreachable, "the connection was cut"),
+        (hangs, Unreachable, "no answer in time"),
     ],
     ids=["500", "503", "504", "401", "429", "302", "403", "400", "413", "no object", "breaks", "hangs"],
 )
 async def test_write_result_by_fault(
-    place: Place, proxy: Proxy, act: Act, kind: type[Away | Denied], said: str
+    place: Place, proxy: Proxy, act: Act, kind: type[Unreachable | Rejected], said: str
 ) -> None:
     node = await place.node()
     async with leading(place, request_timeout=Duration(1)) as peers:
@@ -103,7 +103,7 @@ async def test_conflict_with_failed_reread_is_unavailable(place: Place, proxy: P
         await place.label(node["metadata"]["name"], "changed")
         proxy.fail(calls("GET", f"{NODES}/"), refuses(500, "InternalError", "etcd is away"))
         answer = await peers.ask(cordon(node))
-        assert answer == Away("etcd is away")
+        assert answer == Unreachable("etcd is away")
 
 
 async def test_conflict_retries_are_limited(place: Place, proxy: Proxy) -> None:
@@ -111,7 +111,7 @@ async def test_conflict_retries_are_limited(place: Place, proxy: Proxy) -> None:
     async with leading(place) as peers:
         fault = proxy.fail(calls("PATCH", NODES), refuses(409, "Conflict"))
         answer = await peers.ask(cordon(node))
-        assert isinstance(answer, Stale)
+        assert isinstance(answer, Conflict)
         assert fault.hits <= 3
 
 
@@ -127,7 +127,7 @@ async def test_timeout_grows_after_slow_write(place: Place, proxy: Proxy) -> Non
 
         proxy.fail(calls("PATCH", NODES), slowly)
         first = await peers.ask(cordon(node))
-        assert isinstance(first, Away)
+        assert isinstance(first, Unreachable)
         assert "no answer in time" in first.reason
         second = await peers.ask(cordon(node))
         assert isinstance(second, Patched)
@@ -208,7 +208,7 @@ async def test_rejected_token_is_reloaded(tmp_path: Path) -> None:
             token.write_text("right\n")
             await asyncio.wait_for(peers.module.is_ready.wait(), 20)
             secret = await peers.ask(GetSecret(name="none"))
-            assert not isinstance(secret, Away)
+            assert not isinstance(secret, Unreachable)
 
 
 async def test_missing_namespace_is_reported(server: Server, proxy: Proxy) -> None:
@@ -216,7 +216,7 @@ async def test_missing_namespace_is_reported(server: Server, proxy: Proxy) -> No
         advice = "kubectl create namespace nowhere"
         await until(lambda: advice in peers.module.waits_for, "the advice about the Lease")
         answer = await peers.ask(PutSecret(name="a", data={}, resource_version=""))
-        assert isinstance(answer, Away)
+        assert isinstance(answer, Unreachable)
         assert advice in answer.reason
         await place.make("/api/v1/namespaces", {"metadata": {"name": "nowhere"}})
         await until(lambda: not peers.module.waits_for, "all is well")
@@ -272,4 +272,4 @@ async def test_patch_of_deleted_object_returns_missing(place: Place, proxy: Prox
     node = await place.node()
     await place.delete(f"{NODES}/{node['metadata']['name']}")
     async with leading(place) as peers:
-        assert await peers.ask(cordon(node)) == Missing()
+        assert await peers.ask(cordon(node)) == NotFound()

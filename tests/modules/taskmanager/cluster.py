@@ -13,9 +13,17 @@ from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob, Nod
 from beehive.config import Duration
 from beehive.environment import Environment, rfc3339
 from beehive.message import Request
-from beehive.messages.fleet import Answer, Heard, ListOnline, NodeOffline, NodeOnline, Online, Session, Tell
+from beehive.messages.fleet import (
+    ListOnline,
+    NodeMessage,
+    NodeOffline,
+    NodeOnline,
+    Online,
+    PostResult,
+    SendToNode,
+    Session,
+)
 from beehive.messages.kubernetes import (
-    Away,
     JobChanged,
     JobGone,
     Jobs,
@@ -29,8 +37,9 @@ from beehive.messages.kubernetes import (
     PatchJobStatus,
     PatchNode,
     RecordEvent,
+    Unreachable,
 )
-from beehive.messages.tasks import CancelTask, Hello, ReportSeen, StartTask, TaskReport
+from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, StartTask, TaskReport
 from beehive.router import Kinds
 from modules.taskmanager.cloud import CloudTaskManager
 from modules.taskmanager.config import CloudConfig
@@ -197,10 +206,10 @@ class Cluster:
             session = self.sessions.pop(node)
             self.peers.publish(NodeOffline(node=node, epoch=session.epoch))
 
-    async def say(self, node: str, body: TaskReport | Hello, message_id: str = "m", ticket: int = 0) -> None:
+    async def say(self, node: str, body: TaskReport | LeaseRequest, message_id: str = "m", ticket: int = 0) -> None:
         """Deliver a message from a node to the controller."""
         epoch = self.sessions[node].epoch if node in self.sessions else 0
-        await self.peers.send(Heard(node=node, epoch=epoch, body=body, message_id=message_id, ticket=ticket))
+        await self.peers.send(NodeMessage(node=node, epoch=epoch, body=body, message_id=message_id, ticket=ticket))
 
     # ---- inspecting -------------------------------------------------------------------------------------------------
 
@@ -208,7 +217,7 @@ class Cluster:
         """Add the controller's new messages to nodes to `told`."""
         end = len(self.peers.said) if self.dead_at is None else self.dead_at
         for body in self.peers.said[self._read : end]:
-            if isinstance(body, Tell):
+            if isinstance(body, SendToNode):
                 self.told.append((body.node, body.body))
         self._read = max(self._read, end)
 
@@ -224,11 +233,11 @@ class Cluster:
     def seen(self) -> list[str]:
         """Return the acknowledged reports, as node#attempt.revision."""
         self.hear()
-        return [f"{node}#{body.attempt}.{body.revision}" for node, body in self.told if isinstance(body, ReportSeen)]
+        return [f"{node}#{body.attempt}.{body.revision}" for node, body in self.told if isinstance(body, ReportAck)]
 
     def answers(self) -> list[tuple[int, str]]:
         """Return the ticket and outcome of each answered POST."""
-        return [(one.ticket, one.outcome) for one in self.peers.all_of(Answer)]
+        return [(one.ticket, one.outcome) for one in self.peers.all_of(PostResult)]
 
     def events(self, kind: str = "NodeUpgradeJob") -> list[str]:
         return [one.reason for one in self.peers.all_of(RecordEvent) if one.kind == kind]
@@ -266,6 +275,6 @@ class Cluster:
         await asyncio.sleep(seconds)
 
 
-def away(_: object) -> Away:
+def away(_: object) -> Unreachable:
     """Return the response for an unreachable API server."""
-    return Away("the API server at 127.0.0.1 refuses connections")
+    return Unreachable("the API server at 127.0.0.1 refuses connections")

@@ -7,9 +7,9 @@ import pytest
 
 from beehive.api.nodeupgradejob import FINALIZER
 from beehive.environment import Environment
-from beehive.messages.fleet import Tell
-from beehive.messages.kubernetes import Denied, PatchJob, PatchJobStatus, PatchNode, Stale
-from beehive.messages.tasks import Hello, StartTask
+from beehive.messages.fleet import SendToNode
+from beehive.messages.kubernetes import Conflict, PatchJob, PatchJobStatus, PatchNode, Rejected
+from beehive.messages.tasks import LeaseRequest, StartTask
 from tests.fakes.jobs import NEW, OLD, a_report, phases, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, away
 
@@ -67,9 +67,11 @@ async def test_order_is_finalizer_init_assign_cordon_start(world: Environment) -
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
         kinds = [
-            type(one) for one in cluster.peers.said if isinstance(one, PatchJob | PatchJobStatus | PatchNode | Tell)
+            type(one)
+            for one in cluster.peers.said
+            if isinstance(one, PatchJob | PatchJobStatus | PatchNode | SendToNode)
         ]
-        assert kinds == [PatchJob, PatchJobStatus, PatchJobStatus, PatchNode, Tell]
+        assert kinds == [PatchJob, PatchJobStatus, PatchJobStatus, PatchNode, SendToNode]
         assert cluster.store.jobs["north"].metadata.finalizers == (FINALIZER,)
 
 
@@ -107,7 +109,7 @@ async def test_no_start_before_cordon_is_applied(world: Environment) -> None:
     async with cluster.planner():
         cluster.apply("a", "b", concurrency=2)
         await cluster.until(cluster.started, "one is told")
-        await cluster.say("a", Hello(job="north", attempt=1, action="Upgrade", **MINE))
+        await cluster.say("a", LeaseRequest(job="north", attempt=1, action="Upgrade", **MINE))
         await cluster.rest(20)
         cluster.disconnect("a")
         cluster.connect("a")
@@ -207,9 +209,9 @@ async def test_lease_is_the_remaining_time_and_renewed_by_acks(world: Environmen
         assert again.attempt == order.attempt
         assert 40 <= again.lease_seconds <= 51
         await cluster.say("a", a_report(1, **MINE))
-        seen = await cluster.peers.heard(Tell)
+        seen = await cluster.peers.heard(SendToNode)
         while not hasattr(seen.body, "revision"):
-            seen = await cluster.peers.heard(Tell)
+            seen = await cluster.peers.heard(SendToNode)
         assert 95 <= seen.body.lease_seconds <= 100  # type: ignore[union-attr]
         assert seen.answers == "m"
 
@@ -325,7 +327,7 @@ async def test_spec_edit_during_a_write_is_respected(world: Environment) -> None
     async with cluster.planner():
         cluster.apply("a", "b")
         await cluster.rest(20)
-        assert isinstance(stale[0], Stale)
+        assert isinstance(stale[0], Conflict)
         assert cluster.started() == []
         assert cluster.store.jobs["north"].spec.suspend
         cluster.edit("north", suspend=False)
@@ -340,7 +342,7 @@ async def test_permanently_rejected_write_is_not_repeated(world: Environment) ->
     def refuse(request: object) -> object:
         if isinstance(request, PatchJobStatus) and cluster.status().phase == "InProgress" and len(refused) < 5:
             refused.append(request)
-            return Denied("status.nodeStatus[0].reasonCode: too long")
+            return Rejected("status.nodeStatus[0].reasonCode: too long")
         return None
 
     cluster.tampers = refuse
@@ -366,7 +368,7 @@ async def test_forbidden_write_is_reported_and_retried(world: Environment) -> No
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=36000)
         await cluster.until(cluster.started, "it is told")
-        forbidden = Denied("cannot patch resource nodeupgradejobs/status", may_pass=True)
+        forbidden = Rejected("cannot patch resource nodeupgradejobs/status", may_pass=True)
         cluster.tampers = lambda request: forbidden if isinstance(request, PatchJobStatus) else None
         await cluster.say("a", success(**MINE))
         await cluster.rest(300)

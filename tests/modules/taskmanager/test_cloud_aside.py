@@ -7,7 +7,7 @@ import pytest
 
 from beehive.api.nodeupgradejob import ImageDigests, RegistryAPI
 from beehive.environment import Environment
-from beehive.messages.kubernetes import Denied, PatchJob, PatchJobStatus
+from beehive.messages.kubernetes import PatchJob, PatchJobStatus, Rejected
 from modules.taskmanager.cloud.plan import Planner
 from modules.taskmanager.cloud.plan.phases import next_status
 from tests.fakes.jobs import success
@@ -104,7 +104,7 @@ async def test_permanently_rejected_job_releases_its_nodes(world: Environment) -
 
     def refuses(request: Write) -> object:
         is_status = isinstance(request, PatchJobStatus) and request.name == "north"
-        return Denied("status.nodeStatus: Invalid value") if is_status and cluster.status().phase == "Init" else None
+        return Rejected("status.nodeStatus: Invalid value") if is_status and cluster.status().phase == "Init" else None
 
     cluster.tampers = refuses
     async with cluster.planner():
@@ -235,7 +235,7 @@ async def test_deletion_retries_a_rejected_finalizer_removal(world: Environment)
     async with cluster.planner():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        cluster.tampers = lambda write: Denied("a policy says no") if isinstance(write, PatchJob) else None
+        cluster.tampers = lambda write: Rejected("a policy says no") if isinstance(write, PatchJob) else None
         cluster.delete()
         await cluster.rest(300)
         assert (cluster.cancelled(), cluster.is_cordoned("a")) == (["a#1"], False)

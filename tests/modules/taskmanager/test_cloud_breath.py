@@ -9,9 +9,9 @@ from typing import Any, cast
 import pytest
 
 from beehive.environment import Environment
-from beehive.messages.fleet import Heard, Tell
+from beehive.messages.fleet import NodeMessage, SendToNode
 from beehive.messages.kubernetes import ListJobs, PatchJobStatus
-from beehive.messages.tasks import ReportSeen
+from beehive.messages.tasks import ReportAck
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager.cloud.cache import ClusterCache
@@ -85,7 +85,7 @@ async def test_lease_loss_stops_renewing_node_leases(world: Environment) -> None
         await cluster.until(lambda: turns and turns[0].done(), "others had their turn in the middle")
         await cluster.rest(30)
         cluster.hear()
-        renewed = [body for _, body in cluster.told if isinstance(body, ReportSeen) and body.lease_seconds]
+        renewed = [body for _, body in cluster.told if isinstance(body, ReportAck) and body.lease_seconds]
         assert 0 < len(renewed) < 600
 
 
@@ -119,7 +119,7 @@ async def test_lease_loss_during_a_blocked_send_stops_the_next(world: Environmen
     leads, said = [True], []
 
     class Hub:
-        async def send(self, tell: Tell) -> None:
+        async def send(self, tell: SendToNode) -> None:
             await asyncio.sleep(4)
             said.append(tell.node)
             leads.clear()
@@ -128,9 +128,9 @@ async def test_lease_loss_during_a_blocked_send_stops_the_next(world: Environmen
         cast(Endpoint, Hub()), ClusterCache(CONFIG), world, ModuleMetrics(), Yielder(lambda: bool(leads))
     )
     order = cancel_task("north", "uid-of-north", 1, "")
-    assert await telling.answer(Heard(node="a", epoch=1, body=success()), order)
+    assert await telling.answer(NodeMessage(node="a", epoch=1, body=success()), order)
     with pytest.raises(LeadershipLostError):
-        await telling.answer(Heard(node="b", epoch=1, body=success()), order)
+        await telling.answer(NodeMessage(node="b", epoch=1, body=success()), order)
     assert said == ["a"]
 
 

@@ -8,8 +8,8 @@ import pytest
 
 from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED
 from beehive.environment import Environment
-from beehive.messages.etcd import MembershipJudged
-from beehive.messages.kubernetes import Denied, JobChanged, NodeGone, PatchJob, PatchNode
+from beehive.messages.etcd import QuorumEvaluated
+from beehive.messages.kubernetes import JobChanged, NodeGone, PatchJob, PatchNode, Rejected
 from tests.fakes.jobs import NEW, OLD, phases, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
 
@@ -191,7 +191,7 @@ async def test_rejected_cordon_fails_node_at_its_deadline(world: Environment) ->
     def refuse(request: Write) -> object:
         if isinstance(request, PatchNode) and request.name == "a":
             tries.append(world.now())
-            return Denied("admission webhook nodes.example.com denied the request")
+            return Rejected("admission webhook nodes.example.com denied the request")
         return None
 
     cluster.tampers = refuse
@@ -221,7 +221,7 @@ async def test_rejected_uncordon_is_retried_after_job_ends(world: Environment) -
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
-        cluster.tampers = lambda request: Denied("no") if isinstance(request, PatchNode) else None
+        cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchNode) else None
         await cluster.say("a", success(**MINE))
         await cluster.rest(120)
         assert cluster.is_cordoned("a")
@@ -302,11 +302,11 @@ async def test_quorum_critical_node_waits(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():
-        cluster.peers.publish(MembershipJudged(critical_nodes=("a",)))
+        cluster.peers.publish(QuorumEvaluated(critical_nodes=("a",)))
         cluster.apply("a")
         await cluster.rest(30)
         assert phases(cluster.status()) == {"a": "Pending/QuorumAtRisk"}
-        cluster.peers.publish(MembershipJudged(critical_nodes=()))
+        cluster.peers.publish(QuorumEvaluated(critical_nodes=()))
         await cluster.until(cluster.started, "it may go")
 
 
@@ -331,7 +331,7 @@ async def test_deletion_does_not_hang_on_a_failing_uncordon(world: Environment) 
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
-        cluster.tampers = lambda request: Denied("no") if isinstance(request, PatchNode) else None
+        cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchNode) else None
         cluster.delete()
         await cluster.until(lambda: "north" not in cluster.store.jobs, "it is gone all the same", limit=35)
         cluster.tampers = None
@@ -376,7 +376,7 @@ async def test_deletion_during_downtime_completes_after_restart(world: Environme
 async def test_rejected_finalizer_blocks_start_and_is_retried(world: Environment) -> None:
     cluster = Cluster(world, "a")
     cluster.connect("a")
-    cluster.tampers = lambda request: Denied("no") if isinstance(request, PatchJob) else None
+    cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchJob) else None
     async with cluster.planner():
         cluster.apply("a")
         await cluster.rest(60)

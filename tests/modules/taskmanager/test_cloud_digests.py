@@ -7,7 +7,7 @@ import pytest
 from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import ImageDigests, RegistryAPI
 from beehive.environment import Environment
-from beehive.messages.images import Digests, DigestsAnswer, LookUpDigests, NoDigests
+from beehive.messages.images import Digests, DigestsResult, LookUpDigests, NoDigests
 from beehive.messages.tasks import StartTask
 from tests.modules.taskmanager.cluster import Cluster
 
@@ -68,7 +68,7 @@ async def test_permanent_lookup_error_fails_the_job(world: Environment) -> None:
 async def test_transient_lookup_error_is_reported_and_retried(world: Environment) -> None:
     cluster = Cluster(world, "a", "b")
     cluster.connect("a", "b")
-    answers: list[DigestsAnswer] = [NoDigests("registry r.io did not answer", may_pass=True)] * 2
+    answers: list[DigestsResult] = [NoDigests("registry r.io did not answer", may_pass=True)] * 2
     async with cluster.planner():
         cluster.peers.answer(LookUpDigests, lambda _: answers.pop() if answers else Digests(FOUND))
         cluster.apply("a", image_digest_gatter=PINS)

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from beehive.environment import Environment
-from beehive.messages.kubernetes import PatchJobStatus, Stale
+from beehive.messages.kubernetes import Conflict, PatchJobStatus
 from tests.fakes.jobs import phases, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster
 
@@ -81,7 +81,7 @@ async def test_edit_before_each_status_write(world: Environment, told_after: flo
         if not person.answer:
             assert moment > 4, "Init, the marks, the words, the last words"
             return
-        assert isinstance(person.answer, Stale)
+        assert isinstance(person.answer, Conflict)
 
 
 async def test_conflict_already_seen_by_watch_needs_no_backoff(world: Environment) -> None:

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import FINALIZER
 from beehive.environment import Environment
-from beehive.messages.kubernetes import Denied, JobChanged, PatchJob, PatchNode
+from beehive.messages.kubernetes import JobChanged, PatchJob, PatchNode, Rejected
 from tests.fakes.jobs import rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
 
@@ -34,7 +34,7 @@ async def test_released_after_the_last_cordon_is_undone(world: Environment) -> N
     cluster = Cluster(world, "a")
     async with cluster.planner():
         job = await start(cluster)
-        cluster.tampers = lambda request: Denied("no") if isinstance(request, PatchNode) else None
+        cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchNode) else None
         await cluster.say("a", success(**job))
         await cluster.rest(120)
         assert (cluster.status().phase, cluster.is_cordoned("a")) == ("Completed", True)
@@ -62,7 +62,7 @@ async def test_retry_restores_finalizer_before_the_job_reopens(world: Environmen
         await cluster.say("a", rolled_back(**job))
         await cluster.rest()
         assert (cluster.status().phase, finalizers(cluster)) == ("Failure", ())
-        cluster.tampers = lambda request: Denied("no") if isinstance(request, PatchJob) else None
+        cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchJob) else None
         cluster.edit("north", retry=1)
         await cluster.rest(60)
         assert (cluster.status().phase, cluster.is_cordoned("a")) == ("Failure", False)
@@ -92,7 +92,7 @@ async def test_a_rejected_release_does_not_block_a_late_report(world: Environmen
     cluster = Cluster(world, "a")
     async with cluster.planner():
         job = await start(cluster, timeout_seconds=10)
-        cluster.tampers = lambda request: Denied("no") if isinstance(request, PatchJob) else None
+        cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchJob) else None
         await cluster.rest(60)
         assert cluster.entry("a").phase == "Unknown"
         await cluster.say("a", success(**job))

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from beehive.environment import Environment
-from beehive.messages.tasks import CancelTask, ReportSeen, StartTask, TaskReport
+from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
 from tests.fakes.jobs import a_report, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
 
@@ -57,7 +57,7 @@ class Host:
     def hear(self, order: object) -> None:
         if isinstance(order, StartTask):
             self._start(order, (order.uid, order.attempt))
-        elif isinstance(order, ReportSeen):
+        elif isinstance(order, ReportAck):
             word = self._words.get((order.uid, order.attempt))
             if word and order.revision >= word.revision:
                 self._unseen.discard((order.uid, order.attempt))

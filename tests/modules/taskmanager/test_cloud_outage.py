@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from beehive.environment import Environment
-from beehive.messages.kubernetes import Away, Denied, ListJobs, PatchJob, PatchJobStatus, PatchNode
+from beehive.messages.kubernetes import ListJobs, PatchJob, PatchJobStatus, PatchNode, Rejected, Unreachable
 from modules.informer.responses import Reply, refusal
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.config import CloudConfig
@@ -20,7 +20,7 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 SHIPPED = CloudConfig()
 BACK = 15.0
 """Seconds after an outage within which the pending writes must be stored."""
-FORBIDDEN = Denied("no rights", may_pass=True)
+FORBIDDEN = Rejected("no rights", may_pass=True)
 WEBHOOK = Reply(400, b'{"message":"admission webhook freeze denied the request"}')
 POLICY = Reply(422, b'{"reason":"Invalid","details":{"causes":[{"message":"ValidatingAdmissionPolicy denied it"}]}}')
 
@@ -213,8 +213,8 @@ async def test_no_uncordon_before_jobs_are_listed(world: Environment) -> None:
         assert (cluster.entry("a").phase, cluster.is_cordoned("a")) == ("InProgress", True)
 
 
-@pytest.mark.parametrize("answer", [Away("failed calling webhook"), Denied("a webhook says no")])
-async def test_status_explains_a_failing_cordon(world: Environment, answer: Away | Denied) -> None:
+@pytest.mark.parametrize("answer", [Unreachable("failed calling webhook"), Rejected("a webhook says no")])
+async def test_status_explains_a_failing_cordon(world: Environment, answer: Unreachable | Rejected) -> None:
     cluster = connected(world, "a", "b")
     cluster.tampers = lambda write: answer if isinstance(write, PatchNode) and write.name == "a" else None
     async with cluster.planner(SHIPPED):
@@ -231,7 +231,7 @@ async def test_status_explains_a_failing_cordon(world: Environment, answer: Away
 
 async def test_changing_cordon_error_causes_few_writes(world: Environment) -> None:
     cluster, ports = connected(world, "a"), count(40_000)
-    cluster.tampers = lambda write: Away(f"tcp :{next(ports)}: reset") if isinstance(write, PatchNode) else None
+    cluster.tampers = lambda write: Unreachable(f"tcp :{next(ports)}: reset") if isinstance(write, PatchNode) else None
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
         await cluster.rest(3600)

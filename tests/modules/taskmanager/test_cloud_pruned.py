@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.environment import Environment
-from beehive.messages.kubernetes import Denied, Jobs, ListJobs, PatchJob, PatchJobStatus
-from beehive.messages.tasks import Hello
+from beehive.messages.kubernetes import Jobs, ListJobs, PatchJob, PatchJobStatus, Rejected
+from beehive.messages.tasks import LeaseRequest
 from modules.informer.crd_check import OTHER
 from tests.fakes.jobs import a_report, success
 from tests.modules.taskmanager.cluster import Cluster
@@ -24,7 +24,7 @@ class OtherDefinition:
         self.cluster, self.installed, self.writes = cluster, installed, 0
         cluster.tampers, cluster.lists = self.refuse, self.read
 
-    def refuse(self, request: object) -> Denied | None:
+    def refuse(self, request: object) -> Rejected | None:
         if not self.installed or not isinstance(request, PatchJobStatus | PatchJob):
             return None
         self.writes += 1
@@ -99,7 +99,7 @@ async def test_restart_under_foreign_crd_cancels_and_loses_nothing(world: Enviro
     async with cluster.planner():
         await cluster.rest()
         await cluster.say("b", a_report(2, action="Upgrade", **MINE))
-        await cluster.say("b", Hello(job="north", attempt=1, action="Upgrade", **MINE))
+        await cluster.say("b", LeaseRequest(job="north", attempt=1, action="Upgrade", **MINE))
         await cluster.say("b", success(**MINE), ticket=7)
         await cluster.rest(60)
         assert (cluster.cancelled(), cluster.seen()) == ([], ["a#1.4"])

@@ -5,7 +5,7 @@ import pytest
 
 from beehive.api.node import EDGE_LABEL, ETCD_LABEL
 from beehive.environment import Environment
-from beehive.messages.etcd import MembershipJudged
+from beehive.messages.etcd import QuorumEvaluated
 from tests.fakes.jobs import phases
 from tests.modules.taskmanager.cluster import Cluster
 
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.virtual_time
 
 
 def judge(cluster: Cluster, *critical: str) -> None:
-    cluster.peers.publish(MembershipJudged(critical_nodes=critical))
+    cluster.peers.publish(QuorumEvaluated(critical_nodes=critical))
 
 
 def with_member(world: Environment) -> Cluster:
@@ -74,6 +74,6 @@ async def test_only_etcd_nodes_wait_for_the_first_quorum_result(
 
 async def test_etcd_node_does_not_wait_without_etcdmanager(world: Environment) -> None:
     cluster = with_member(world)
-    async with cluster.planner(left_out=(MembershipJudged,)):
+    async with cluster.planner(left_out=(QuorumEvaluated,)):
         cluster.apply("a")
         await cluster.until(cluster.started, "it goes at once", limit=5)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from beehive.environment import Environment
-from beehive.messages.kubernetes import PatchJobStatus, PatchNode, StoreSetBack
+from beehive.messages.kubernetes import PatchJobStatus, PatchNode, StoreRestored
 from modules.taskmanager.config import CloudConfig
 from tests.fakes.jobs import NEW, OLD, a_report, phases, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
@@ -126,7 +126,7 @@ async def test_etcd_restore_restarts_agents_but_not_edgecore(cluster: Cluster, l
             cluster.lead(0)
             await cluster.rest(20)
         cluster.store.jobs["north"] = backup
-        cluster.peers.publish(StoreSetBack())
+        cluster.peers.publish(StoreRestored())
         cluster.lead()
         await cluster.rest()
         assert (cluster.status().in_progress, cluster.started()) == (2, ["a#1", "b#1", "a#1"])

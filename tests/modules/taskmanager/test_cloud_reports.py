@@ -8,9 +8,9 @@ from msgspec import structs
 
 from beehive.environment import Environment
 from beehive.message import Envelope, Lagged
-from beehive.messages.fleet import Tell
+from beehive.messages.fleet import SendToNode
 from beehive.messages.kubernetes import Jobs, ListJobs, PatchJobStatus, PatchNode
-from beehive.messages.tasks import CancelTask, Hello, ReportSeen, StartTask, TaskReport
+from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, StartTask, TaskReport
 from tests.fakes.jobs import NEW, OLD, a_report, phases, result, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, away
 
@@ -48,7 +48,7 @@ async def test_duplicate_reports_count_and_are_acked_once(world: Environment) ->
         for number in range(500):
             await cluster.say("a", success(**MINE), f"m{number}")
         await cluster.until(lambda: cluster.seen() == ["a#1.4"], "the last is acknowledged")
-        seen = [one.answers for one in cluster.peers.all_of(Tell) if isinstance(one.body, ReportSeen)]
+        seen = [one.answers for one in cluster.peers.all_of(SendToNode) if isinstance(one.body, ReportAck)]
         assert seen == ["m499"]
         await cluster.say("a", success(**MINE))
         await cluster.say("a", a_report(2, **MINE))
@@ -253,7 +253,7 @@ async def greeted(cluster: Cluster, node: str, **more: Any) -> object:
     """Send a lease request from the node, and return the types of the messages that it gets in response."""
     cluster.hear()
     before = len(cluster.told)
-    await cluster.say(node, Hello(**{"job": "north", "attempt": 1, "action": "Upgrade", **MINE, **more}))
+    await cluster.say(node, LeaseRequest(**{"job": "north", "attempt": 1, "action": "Upgrade", **MINE, **more}))
     await cluster.rest(2)
     cluster.hear()
     return [type(body) for name, body in cluster.told[before:] if name == node]
@@ -445,5 +445,5 @@ async def test_ack_names_the_message_it_answers(world: Environment) -> None:
         await in_flight(cluster, "a")
         await cluster.say("a", success(**MINE), "message-17")
         await cluster.until(cluster.seen, "it is acknowledged")
-        (seen,) = [one for one in cluster.peers.all_of(Tell) if isinstance(one.body, ReportSeen)]
+        (seen,) = [one for one in cluster.peers.all_of(SendToNode) if isinstance(one.body, ReportAck)]
         assert (seen.answers, seen.body.lease_seconds) == ("message-17", 0.0)  # type: ignore[union-attr]

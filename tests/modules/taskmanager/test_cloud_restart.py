@@ -8,7 +8,7 @@ import pytest
 
 from beehive.environment import Environment
 from beehive.messages.fleet import ListOnline, Online
-from beehive.messages.kubernetes import Denied, JobChanged, Jobs, ListJobs, Nodes, PatchJobStatus, PatchNode
+from beehive.messages.kubernetes import JobChanged, Jobs, ListJobs, Nodes, PatchJobStatus, PatchNode, Rejected
 from beehive.messages.tasks import CancelTask, StartTask, TaskReport
 from tests.fakes.jobs import NEW, OLD, phases, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, Write, away
@@ -298,7 +298,7 @@ async def test_write_from_an_earlier_term_is_abandoned(world: Environment) -> No
     async def slow(request: Write) -> object:
         if isinstance(request, PatchJobStatus) and cluster.status().phase == "Init" and not gate.is_set():
             await gate.wait()
-            return Denied("too late")
+            return Rejected("too late")
         return cluster.commit(request)
 
     cluster.tampers = slow

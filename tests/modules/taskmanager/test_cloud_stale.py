@@ -8,14 +8,14 @@ import pytest
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.messages.kubernetes import (
-    Denied,
+    Conflict,
     JobChanged,
-    Missing,
     NodeChanged,
+    NotFound,
     Patched,
     PatchJobStatus,
     PatchNode,
-    Stale,
+    Rejected,
 )
 from beehive.messages.tasks import CancelTask
 from modules.taskmanager.cloud.results import LookedUp, NodeWritten, StatusWritten
@@ -37,9 +37,9 @@ async def test_responses_from_an_earlier_term_are_ignored(world: Environment) ->
         cluster.lead()
         await cluster.rest(1)
         told = len(cluster.peers.all_of(CancelTask))
-        for answer in (Denied("no"), Missing(), Patched(None)):
+        for answer in (Rejected("no"), NotFound(), Patched(None)):
             await cluster.peers.module.send(StatusWritten(term=1, uid="uid-of-north", answer=answer, took=9.0))
-        await cluster.peers.module.send(NodeWritten(term=1, node="a", answer=Missing()))
+        await cluster.peers.module.send(NodeWritten(term=1, node="a", answer=NotFound()))
         await cluster.peers.module.send(LookedUp(term=1, jobs=None))
         await cluster.rest(1)
         assert cluster.events().count("StatusRefused") == 0
@@ -75,7 +75,7 @@ async def test_node_conflict_without_a_change_backs_off(world: Environment) -> N
         if not isinstance(request, PatchNode) or len(tries) >= 50:
             return None
         tries.append(world.now())
-        return Stale(cluster.store.nodes["a"])
+        return Conflict(cluster.store.nodes["a"])
 
     cluster.tampers = stale
     async with cluster.planner():

@@ -16,9 +16,9 @@ from beehive.errors import PeerFailedError
 from beehive.journal import Journal
 from beehive.log import TextFormatter
 from beehive.message import Message
-from beehive.messages.host import Evidence, Inspect, RunStep, StopStep, WatchStep
-from beehive.messages.tasks import Hello, ReportSeen, TaskReport
-from beehive.messages.uplink import CloudReached, Say
+from beehive.messages.host import Inspect, ObservedState, RunStep, StopStep, WatchStep
+from beehive.messages.tasks import LeaseRequest, ReportAck, TaskReport
+from beehive.messages.uplink import CloudReached, SendToCloud
 from modules.taskmanager.config import EdgeConfig
 from modules.taskmanager.edge.module import RECORD, EdgeTaskManager
 from modules.taskmanager.edge.state import Moment, Record
@@ -27,7 +27,7 @@ from tests.rules.playing import done, start, start_task_cancel
 
 pytestmark = pytest.mark.virtual_time
 
-OLD = Evidence(installed="v1.22.0", healthy=True, complete=True, unit_runs=False)
+OLD = ObservedState(installed="v1.22.0", healthy=True, complete=True, unit_runs=False)
 
 
 class Clock:
@@ -64,7 +64,7 @@ def on_disk(tmp_path: Path) -> Record:
 async def report(peers: Peers) -> TaskReport:
     """Wait for the next report to the cloud."""
     while True:
-        body = (await peers.heard(Say)).body
+        body = (await peers.heard(SendToCloud)).body
         if isinstance(body, TaskReport):
             return body
 
@@ -89,7 +89,7 @@ async def test_upgrade_from_start_to_end(
         said = [await report(peers) for _ in range(4)]
         assert [one.revision for one in said] == [1, 2, 3, 4]
         assert said[-1].final
-        await peers.send(ReportSeen(job="job-u1", uid="u1", attempt=1, revision=4))
+        await peers.send(ReportAck(job="job-u1", uid="u1", attempt=1, revision=4))
         peers.publish(CloudReached(url="x"))
         await peers.send(start())
         assert await report(peers) == said[-1], "seen: not said again when the cloud is reached, but to a repeated task"
@@ -129,7 +129,7 @@ async def test_reboot_expires_the_lease_and_requests_a_new_one(
         began = asyncio.get_running_loop().time()
         hellos = 0
         while hellos < 3:
-            hellos += isinstance((await peers.heard(Say, timeout=100)).body, Hello)
+            hellos += isinstance((await peers.heard(SendToCloud, timeout=100)).body, LeaseRequest)
         assert asyncio.get_running_loop().time() - began == pytest.approx(60, abs=1)
         assert len(peers.all_of(RunStep)) == 1, "the upgrade was not begun"
         await peers.send(start(lease=60.0))
@@ -150,7 +150,7 @@ async def test_lease_requests_survive_a_wall_clock_jump(
         peers.publish(done(BACK_UP))
         hellos = 0
         while hellos < 5:
-            hellos += isinstance((await peers.heard(Say, timeout=400)).body, Hello)
+            hellos += isinstance((await peers.heard(SendToCloud, timeout=400)).body, LeaseRequest)
         assert loop.time() < 300
 
 
@@ -173,7 +173,7 @@ async def test_missed_events_trigger_an_inspection(edge: Callable[..., EdgeTaskM
     async with alone(edge(), world=world, inbox=2) as peers:
         await peers.send(start())
         await peers.heard(RunStep)
-        evidence: list[Evidence] = [OLD]
+        evidence: list[ObservedState] = [OLD]
         peers.answer(Inspect, lambda _: evidence[0])
         for _ in range(20):
             peers.publish(CloudReached(url="x"))
@@ -271,7 +271,7 @@ async def test_unchanged_record_is_not_rewritten(
         before = (tmp_path / "journal" / f"{RECORD}.json").stat().st_ino
         for _ in range(10):
             peers.publish(CloudReached(url="x"))
-        while len(peers.all_of(Say)) < 11:
+        while len(peers.all_of(SendToCloud)) < 11:
             await report(peers)
         assert (tmp_path / "journal" / f"{RECORD}.json").stat().st_ino == before
 
@@ -297,7 +297,7 @@ async def test_failed_inspection_fails_the_module(edge: Callable[..., EdgeTaskMa
         await peers.send(start())
         await peers.heard(RunStep)
 
-    def gone(_: Message) -> Evidence:
+    def gone(_: Message) -> ObservedState:
         raise PeerFailedError("the upgrader failed")
 
     async def restart() -> None:

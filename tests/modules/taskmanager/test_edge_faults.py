@@ -12,9 +12,9 @@ from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Envelope, ModuleFailed
 from beehive.messages import wire
-from beehive.messages.host import Evidence, Inspect, LookAtHost, RunStep, StopStep, WatchStep
-from beehive.messages.tasks import CancelTask, ReportSeen, SendSnapshot, StartTask, TaskReport, TaskSpec
-from beehive.messages.uplink import CloudReached, Say
+from beehive.messages.host import GetHostState, Inspect, ObservedState, RunStep, StopStep, WatchStep
+from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask, TaskReport, TaskSpec
+from beehive.messages.uplink import CloudReached, SendToCloud
 from beehive.module import Endpoint
 from beehive.router import Declaration
 from beehive.supervisor import Supervisor
@@ -26,7 +26,7 @@ from tests.fakes.alone import alone
 from tests.fakes.edge_host import IMAGE, NEW, EdgeHost, program
 from tests.rules.playing import done, start
 
-IDLE = Evidence(installed="v1.22.0", healthy=True, complete=True, unit_runs=False)
+IDLE = ObservedState(installed="v1.22.0", healthy=True, complete=True, unit_runs=False)
 
 
 class Unencodable(str):
@@ -40,7 +40,7 @@ def fail(peers, module):
 async def report(peers, **wanted):
     """Wait for the next report with these values, and return it as the cloud decodes it from the wire."""
     while True:
-        body = (await peers.heard(Say)).body
+        body = (await peers.heard(SendToCloud)).body
         body = wire.from_edge(wire.to_cloud(body, "edge-1", "id", 0.0)).body
         if isinstance(body, TaskReport) and all(getattr(body, key) == value for key, value in wanted.items()):
             return body
@@ -122,7 +122,9 @@ async def supervised(host):
     declared = [
         Declaration("upgrader", Upgrader.accepts, Upgrader.sends, Upgrader.asks),
         Declaration("taskmanager", EdgeTaskManager.accepts, EdgeTaskManager.sends, EdgeTaskManager.asks),
-        Declaration("test", (Say,), (StartTask, CancelTask, SendSnapshot, ReportSeen, CloudReached), (LookAtHost,)),
+        Declaration(
+            "test", (SendToCloud,), (StartTask, CancelTask, SendSnapshot, ReportAck, CloudReached), (GetHostState,)
+        ),
     ]
     bus = Bus(declared, {one.name: 64 for one in declared})
     supervisor, stop, ready = Supervisor(bus, world), asyncio.Event(), asyncio.Event()
@@ -174,7 +176,7 @@ async def test_confirmation_wait_survives_upgrader_restart(host, monkeypatch):
     async with supervised(host) as (endpoint, keepers):
         while not (waiting := confirmation.waiting(host.layout)):  # noqa: ASYNC110
             await asyncio.sleep(0.02)
-        asked = endpoint.ask(LookAtHost())
+        asked = endpoint.ask(GetHostState())
         while not keepers["upgrader"].restarts:  # noqa: ASYNC110
             await asyncio.sleep(0.02)
         asked.cancel()

@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 from beehive.journal import Journal
 from beehive.message import Message
-from beehive.messages.host import Evidence, RunStep, StopStep, WatchStep
+from beehive.messages.host import ObservedState, RunStep, StopStep, WatchStep
 from beehive.messages.tasks import TaskReport
-from beehive.messages.uplink import Say
+from beehive.messages.uplink import SendToCloud
 from modules.taskmanager.config import EdgeConfig
 from modules.taskmanager.edge.handlers import step
 from modules.taskmanager.edge.module import EdgeTaskManager
@@ -60,7 +60,7 @@ class Watching:
             assert attempt.begun, "it acts before it saved that the action begins"
         elif isinstance(effect, StopStep):
             assert attempt is None or attempt.cancelled, "it stops before it saved that it was cancelled"
-        elif isinstance(effect, Say) and isinstance(effect.body, TaskReport):
+        elif isinstance(effect, SendToCloud) and isinstance(effect.body, TaskReport):
             told = [one.report for one in (*record.finished, *record.refused)]
             in_flight = attempt is not None and attempt.is_of(effect.body.uid, effect.body.attempt)
             assert effect.body in told or (
@@ -69,7 +69,7 @@ class Watching:
 
 
 evidence = st.builds(
-    Evidence,
+    ObservedState,
     installed=st.sampled_from(["v1.22.0", "v1.23.0", ""]),
     healthy=st.booleans(),
     complete=st.booleans(),
@@ -88,7 +88,7 @@ def test_record_is_saved_before_any_action(heard: list[object]) -> None:
         for word in heard:
             record = journal.stands
             now = Moment(0.0, "boot", 1.0)
-            if isinstance(word, Evidence):
+            if isinstance(word, ObservedState):
                 known = word if record.attempt else None
                 await module._do(endpoint, resume(record, known, now, Policy()))
                 continue

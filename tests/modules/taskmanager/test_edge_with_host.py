@@ -15,8 +15,8 @@ from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Command
-from beehive.messages.tasks import CancelTask, Hello, ReportSeen, SendSnapshot, StartTask, TaskReport, TaskSpec
-from beehive.messages.uplink import CloudReached, Link, LinkState, Say
+from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, SendSnapshot, StartTask, TaskReport, TaskSpec
+from beehive.messages.uplink import CloudReached, Link, LinkState, SendToCloud
 from beehive.module import Endpoint, Module
 from modules.control.client import asked
 from modules.control.config import Config as ControlConfig
@@ -36,8 +36,8 @@ CRASHING = program(NEW, suits="9")
 class Cloud:
     """A replacement for edgehub that records the node's messages and sends the test's commands."""
 
-    accepts = (Say, LinkState)
-    sends = (StartTask, CancelTask, SendSnapshot, ReportSeen, CloudReached)
+    accepts = (SendToCloud, LinkState)
+    sends = (StartTask, CancelTask, SendSnapshot, ReportAck, CloudReached)
     asks = ()
 
     def __init__(self) -> None:
@@ -52,7 +52,7 @@ class Cloud:
         async for envelope in endpoint.messages():
             if isinstance(envelope.body, LinkState):
                 endpoint.reply(envelope, Link(True, 0.0, "wss://cloud.example:10000", 0))
-            elif isinstance(envelope.body.body, Hello):
+            elif isinstance(envelope.body.body, LeaseRequest):
                 self.hellos += 1
             else:
                 self.reports.append(envelope.body.body)

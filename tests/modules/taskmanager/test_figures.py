@@ -3,7 +3,7 @@
 import pytest
 
 from beehive.environment import Environment
-from beehive.messages.kubernetes import Denied, PatchJobStatus
+from beehive.messages.kubernetes import PatchJobStatus, Rejected
 from modules.taskmanager.cloud import metrics
 from tests.fakes.jobs import START, a_report, result, rolled_back, success
 from tests.modules.taskmanager.cluster import Cluster, away
@@ -66,6 +66,6 @@ async def test_pending_reports_and_write_errors_are_counted(world: Environment) 
         await cluster.rest(60)
         assert read.numbers(metrics.PENDING_REPORTS) == {(): 1}
         assert read.numbers(metrics.ERRORS)["unanswered",] > 1
-        cluster.tampers = lambda request: Denied("no") if isinstance(request, PatchJobStatus) else None
+        cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchJobStatus) else None
         await cluster.until(lambda: read.numbers(metrics.ERRORS)["refused",] > 0, "it is refused", limit=120)
         cluster.tampers = None

@@ -6,7 +6,7 @@ import anyio
 import msgspec
 
 from beehive.environment import Environment
-from beehive.messages.host import Evidence, Inspect, RunStep, StepDone
+from beehive.messages.host import Inspect, ObservedState, RunStep, StepDone
 from beehive.messages.tasks import TaskSpec
 from modules.upgrader.module import Upgrader
 from tests.fakes.alone import Peers
@@ -33,11 +33,11 @@ async def done(peers: Peers, step: str, **more: object) -> StepDone:
     return ended
 
 
-async def look(peers: Peers, attempt: int = 0) -> Evidence:
+async def look(peers: Peers, attempt: int = 0) -> ObservedState:
     return await peers.ask(Inspect(uid=UID, attempt=attempt, version=NEW), 30)
 
 
-async def at_rest(peers: Peers) -> Evidence:
+async def at_rest(peers: Peers) -> ObservedState:
     """Wait for keadm to write its report and exit, and return the observed state."""
     with anyio.fail_after(10):
         while (evidence := await look(peers)).unit_runs:  # noqa: ASYNC110 - polls another process

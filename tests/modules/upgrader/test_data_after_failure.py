@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.tool import plan
@@ -34,17 +34,17 @@ def host(tmp_path: Path) -> MemoryHost:
     return host
 
 
-def run(host: MemoryHost, order: Order) -> Verdict:
+def run(host: MemoryHost, order: Order) -> AttemptResult:
     with held(host.layout.lock, Holder()):
         settle(host)
         return carry_out(host, order)
 
 
-def rolled_back(host: MemoryHost, uid: str = "by-hand") -> Verdict:
+def rolled_back(host: MemoryHost, uid: str = "by-hand") -> AttemptResult:
     return run(host, plan.rollback(host, uid, host.installed(), OLD))
 
 
-def typed(host: MemoryHost, failed: Verdict) -> Verdict | None:
+def typed(host: MemoryHost, failed: AttemptResult) -> AttemptResult | None:
     """Run the suggested repair command. Return its result, or None if it was a plain service restart."""
     words = shlex.split(failed.reason.partition("mend it: ")[2])
     if words == ["systemctl", "restart", "edgecore"]:
@@ -71,14 +71,14 @@ def full(host: MemoryHost, patch: pytest.MonkeyPatch, at: str = ".edgecore.db.ne
     patch.setattr(host.disk, "copy", tight)
 
 
-def left(host: MemoryHost, monkeypatch: pytest.MonkeyPatch) -> Verdict:
+def left(host: MemoryHost, monkeypatch: pytest.MonkeyPatch) -> AttemptResult:
     """Run a failing upgrade whose database restore hits a full disk."""
     with monkeypatch.context() as patch:
         full(host, patch)
         return run(host, host.order())
 
 
-def again(host: MemoryHost, uid: str) -> Verdict:
+def again(host: MemoryHost, uid: str) -> AttemptResult:
     """Retry the upgrade to the same version manually."""
     digest = host.program.digest_of(host.layout.artefact(NEW))
     return run(host, plan.upgrade_by_hand(host, uid, OLD, NEW, digest))

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.host.database import restore_database
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.lock import Holder, held
@@ -26,7 +26,7 @@ def full(*_: object) -> None:
     raise OSError(28, "No space left on device")
 
 
-def upgraded(host: MemoryHost) -> Verdict:
+def upgraded(host: MemoryHost) -> AttemptResult:
     host.files.directory(host.layout.etc)
     with held(host.layout.lock, Holder()):
         return carry_out(host, host.order())

@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.config import Config
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key, unit_key
 from modules.upgrader.tool.record import Order, Record, prune_records, save_record
 
-DONE = Verdict(ok=True, step="Upgrade", reason="", from_version="v1.22.0", to_version="v1.23.0")
+DONE = AttemptResult(ok=True, step="Upgrade", reason="", from_version="v1.22.0", to_version="v1.23.0")
 
 
 @pytest.fixture
@@ -19,7 +19,7 @@ def layout(tmp_path: Path) -> Layout:
     return Layout(Config(root=str(tmp_path)))
 
 
-def attempt(layout: Layout, uid: str, began: float, verdict: Verdict | None = DONE) -> None:
+def attempt(layout: Layout, uid: str, began: float, verdict: AttemptResult | None = DONE) -> None:
     order = Order(
         job="north", uid=uid, attempt=1, from_version="v1.22.0", to_version="v1.23.0", old_digest="", new_digest="",
         backup="v1.22.0",

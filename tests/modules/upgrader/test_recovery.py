@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.host.backup import make_backup
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.lock import Holder, held
@@ -58,7 +58,7 @@ def boot(host: MemoryHost, cut_at: int = -1) -> None:
     host.memory.boot()
 
 
-def finish(host: MemoryHost) -> Verdict | None:
+def finish(host: MemoryHost) -> AttemptResult | None:
     """Run keadm if recovery queued it, and return the attempt's result, or None if there is no attempt."""
     record = load_record(host.layout, KEY)
     if record is None:
@@ -69,7 +69,7 @@ def finish(host: MemoryHost) -> Verdict | None:
     return record.verdict
 
 
-def assert_good(host: MemoryHost, verdict: Verdict | None, new: str) -> None:
+def assert_good(host: MemoryHost, verdict: AttemptResult | None, new: str) -> None:
     text = host.layout.executable.read_text()
     assert text == (new if verdict and verdict.step == "Upgrade" else f"{OLD} good")
     assert host.memory.running == text.split()[0]

@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.config import Target
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.lock import Holder, held
@@ -40,7 +40,7 @@ def upgraded(root: Path, old: str = f"{OLD} good") -> MemoryHost:
     return host
 
 
-def rolled_back(host: MemoryHost) -> Verdict:
+def rolled_back(host: MemoryHost) -> AttemptResult:
     with held(host.layout.lock, Holder()):
         settle(host)
         return carry_out(host, plan.rollback(host, "by-hand", NEW, OLD))

@@ -18,8 +18,8 @@ import pytest
 from beehive.api.nodeupgradejob import IN_PROGRESS, NodeEntry
 from beehive.config import Duration
 from beehive.messages import wire
-from beehive.messages.fleet import Answer, Heard
-from beehive.messages.host import Verdict
+from beehive.messages.fleet import NodeMessage, PostResult
+from beehive.messages.host import AttemptResult
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.plan.reports import fold
 from modules.upgrader.config import Cloud
@@ -40,9 +40,9 @@ ORDER = Order(
     job="north", uid=UID, attempt=2, from_version=OLD, to_version=NEW, old_digest="", new_digest="", backup=OLD
 )
 BACK = msgspec.structs.replace(ORDER, event="Rollback", from_version=NEW, to_version=OLD)
-GOOD = Verdict("Upgrade", True, "", "", OLD, NEW)
-TAKEN_BACK = Verdict("RollBack", True, "RolledBack", "v1.23.0 exited with code 1", OLD, OLD)
-LOST = Verdict("RollBack", False, "RollbackFailed", "rollback failed", OLD, "")
+GOOD = AttemptResult("Upgrade", True, "", "", OLD, NEW)
+TAKEN_BACK = AttemptResult("RollBack", True, "RolledBack", "v1.23.0 exited with code 1", OLD, OLD)
+LOST = AttemptResult("RollBack", False, "RollbackFailed", "rollback failed", OLD, "")
 
 
 def host_of(root: Path, patience: float = 20.0, **cloud: Any) -> Host:
@@ -66,7 +66,9 @@ async def joined(cloud: Hub, host: Host, node: str = "edge-a") -> None:
         (BACK, TAKEN_BACK, "2_upgrade_failed_rollback_success", (OLD, NEW)),
     ],
 )
-def test_body_matches_kubeedges_format(order: Order, verdict: Verdict, vector: str, versions: tuple[str, str]) -> None:
+def test_body_matches_kubeedges_format(
+    order: Order, verdict: AttemptResult, vector: str, versions: tuple[str, str]
+) -> None:
     recorded = json.loads((KUBEEDGE / f"http_post_nodeupgrade_{vector}.json").read_bytes())["request"]["body"]
     body = json.loads(msgspec.json.encode(word_of("edge-a", order, verdict)))
     assert body.keys() == recorded.keys()
@@ -77,7 +79,7 @@ def test_body_matches_kubeedges_format(order: Order, verdict: Verdict, vector: s
 
 @pytest.mark.parametrize("verdict", [GOOD, TAKEN_BACK, LOST])
 @pytest.mark.parametrize("tool_first", [True, False])
-def test_keadm_and_agent_reports_count_once(verdict: Verdict, tool_first: bool) -> None:
+def test_keadm_and_agent_reports_count_once(verdict: AttemptResult, tool_first: bool) -> None:
     """In any order and with any repeats, the entry ends as the agent's more detailed report leaves it."""
     entry = NodeEntry(node_name="edge-a", phase=IN_PROGRESS, attempt=2, revision=3)
     said = wire.verdict(msgspec.json.encode(word_of("edge-a", ORDER, verdict)), 1_767_225_605.0).report
@@ -103,14 +105,14 @@ async def test_post_is_retried_until_accepted(tmp_path: Path) -> None:
         telling = asyncio.create_task(asyncio.to_thread(tell, host, ORDER, TAKEN_BACK))
         await cloud.lead()
         for outcome in ("not-yet", "seen"):
-            heard = await cloud.peers.heard(Heard, 15)
+            heard = await cloud.peers.heard(NodeMessage, 15)
             report = heard.body
             assert isinstance(report, TaskReport)
             assert (heard.node, report.job, report.uid, report.attempt) == ("edge-a", "north", UID, 2)
             assert (report.final, report.code, report.to_version) == (True, "RolledBack", OLD)
             assert report.reason == TAKEN_BACK.reason
             assert not telling.done()
-            await cloud.peers.send(Answer(ticket=heard.ticket, outcome=outcome))
+            await cloud.peers.send(PostResult(ticket=heard.ticket, outcome=outcome))
         assert await telling
 
 
@@ -126,8 +128,8 @@ async def test_rejected_post_is_not_retried(tmp_path: Path, node: str, outcome: 
             about.write_text(about.read_text().replace("edge-a", node))
         telling = asyncio.create_task(asyncio.to_thread(tell, host, ORDER, GOOD))
         if outcome:
-            heard = await cloud.peers.heard(Heard, 15)
-            await cloud.peers.send(Answer(ticket=heard.ticket, outcome=outcome))
+            heard = await cloud.peers.heard(NodeMessage, 15)
+            await cloud.peers.send(PostResult(ticket=heard.ticket, outcome=outcome))
         assert await asyncio.wait_for(telling, 5), "nor is it worth saying again"
 
 
@@ -140,7 +142,7 @@ async def test_nothing_is_posted_to_an_untrusted_cloud(tmp_path: Path) -> None:
         host.config = msgspec.structs.replace(host.config, cloud=Cloud(patience=Duration(1), url=other.url))
         assert await asyncio.to_thread(tell, host, ORDER, GOOD) is False
         with pytest.raises(AssertionError, match="no Heard within"):
-            await other.peers.heard(Heard, 0.2)
+            await other.peers.heard(NodeMessage, 0.2)
 
 
 async def test_validity_dates_are_ignored_if_the_clock_is_in_1970(tmp_path: Path) -> None:
@@ -276,7 +278,7 @@ async def test_result_is_stored_and_lock_released_before_posting(edge: Make, tmp
         await joined(cloud, host.host)
         request = asked(host, patience=Duration(30))
         tool = asyncio.create_task(asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]))
-        heard = await cloud.peers.heard(Heard, 30)
+        heard = await cloud.peers.heard(NodeMessage, 30)
         record = load_record(host.layout, attempt_key(UID, 2))
         assert record
         assert (record.verdict, record.told) == (GOOD, True)
@@ -286,5 +288,5 @@ async def test_result_is_stored_and_lock_released_before_posting(edge: Make, tmp
         assert not tool.done()
         assert isinstance(heard.body, TaskReport)
         assert (heard.body.final, heard.body.code, heard.body.to_version) == (True, "", NEW)
-        await cloud.peers.send(Answer(ticket=heard.ticket, outcome="seen"))
+        await cloud.peers.send(PostResult(ticket=heard.ticket, outcome="seen"))
         assert await asyncio.wait_for(tool, 10) == 0

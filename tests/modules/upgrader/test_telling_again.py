@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from beehive.config import Duration
 from beehive.messages import wire
-from beehive.messages.fleet import Answer, Heard
+from beehive.messages.fleet import NodeMessage, PostResult
 from modules.upgrader.host.names import attempt_key, unit_key
 from modules.upgrader.status import state_of
 from modules.upgrader.tool import main
@@ -132,14 +132,14 @@ async def test_restarted_keadm_only_posts_the_result(edge: Make, tmp_path: Path)
         starts = host.starts()
         await cloud.lead()
         again = asyncio.create_task(asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]))
-        heard = await cloud.peers.heard(Heard, 20)
-        await cloud.peers.send(Answer(ticket=heard.ticket, outcome="seen"))
+        heard = await cloud.peers.heard(NodeMessage, 20)
+        await cloud.peers.send(PostResult(ticket=heard.ticket, outcome="seen"))
         assert await asyncio.wait_for(again, 10) == 0
         assert record_of(host) == replace(before, answered=True)
         assert host.starts() == starts
         assert main(["upgrade", "edge", "--force", "--request", request]) == 0
         with pytest.raises(AssertionError, match="no Heard within"):
-            await cloud.peers.heard(Heard, 0.3)
+            await cloud.peers.heard(NodeMessage, 0.3)
 
 
 def test_later_post_does_not_change_the_end_time(tmp_path: Path) -> None:
@@ -184,5 +184,5 @@ async def test_the_result_of_a_cloudcores_job_is_not_posted(edge, tmp_path):
         assert await asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]) == 0
         assert host.runs() == NEW
         with pytest.raises(AssertionError, match="no Heard within"):
-            await cloud.peers.heard(Heard, 0.2)
+            await cloud.peers.heard(NodeMessage, 0.2)
     assert unanswered(host.layout) is None

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from beehive.messages.host import Verdict
+from beehive.messages.host import AttemptResult
 from modules.upgrader.host.backup import load_backup, make_backup
 from modules.upgrader.host.tree import digest_of_tree
 from modules.upgrader.tool.attempts import conclude
@@ -35,7 +35,7 @@ def tree_host(root: Path, new: str = GOOD) -> MemoryHost:
     return host
 
 
-def run(host: MemoryHost) -> Verdict:
+def run(host: MemoryHost) -> AttemptResult:
     return conclude(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or host.record()))
 
 
@@ -47,7 +47,7 @@ def linked(host: MemoryHost, link: Path | None) -> str:
     return version
 
 
-def assert_good(host: MemoryHost, verdict: Verdict) -> None:
+def assert_good(host: MemoryHost, verdict: AttemptResult) -> None:
     """Assert that the service, the target link and keadm's link all use the same working version."""
     assert verdict.ok, verdict
     there = NEW if verdict.step == "Upgrade" else OLD
@@ -173,7 +173,7 @@ def test_pruning_uses_sequence_numbers_not_timestamps(tmp_path: Path) -> None:
     host = tree_host(tmp_path)
     assert host.layout.link
     trees = host.layout.link.parent
-    used = replace(host.record(), told=True, verdict=Verdict("Upgrade", True, "", "", OLD, NEW))
+    used = replace(host.record(), told=True, verdict=AttemptResult("Upgrade", True, "", "", OLD, NEW))
     for number, (name, written) in enumerate({"v1.8.0-a": 2_000_000_000, "v1.9.0-b": 60}.items(), start=1):
         lay_tree(trees / name, f"{name} good")
         order = replace(used.order, uid=f"u{number}", new_digest=digest_of_tree(trees / name))

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from beehive.errors import UnavailableError
-from beehive.messages.host import OwnerSaid, StepDone, StopStep, WatchStep
+from beehive.messages.host import ConfirmationGiven, StepDone, StopStep, WatchStep
 from modules.upgrader import confirmation
 from modules.upgrader.host import keeper
 from modules.upgrader.host.lock import Holder, held
@@ -191,7 +191,7 @@ async def test_one_step_runs_at_a_time_and_requests_are_answered(edge: Make) -> 
         waiting = confirmation.waiting(host.layout)
         assert waiting
         confirmation.say(host.host.files, host.layout, waiting, confirmed=True)
-        assert (await peers.heard(OwnerSaid)).confirmed
+        assert (await peers.heard(ConfirmationGiven)).confirmed
         assert (await peers.heard(StepDone)).ok
         assert len(peers.all_of(StepDone)) == 2, "the same step said twice is one step"
 
@@ -205,7 +205,7 @@ async def test_rejection_is_final(edge: Make) -> None:
         assert waiting
         confirmation.say(host.host.files, host.layout, waiting, confirmed=False, reason="shift \x1b[31mhas begun")
         confirmation.say(host.host.files, host.layout, waiting, confirmed=True)
-        said = await peers.heard(OwnerSaid)
+        said = await peers.heard(ConfirmationGiven)
         assert (said.confirmed, said.reason) == (False, "shift has begun")
         ended = await peers.heard(StepDone)
         assert (ended.ok, ended.code, ended.reason) == (False, "Rejected", "shift has begun")
