@@ -24,10 +24,10 @@ from beehive.errors import UnavailableError
 from benchmarks.measure import table, write
 from modules.control.client import asked
 from modules.control.requests import Hello, Status
-from tests.fakes.alone import alone
-from tests.fakes.edge_host import NEW, EdgeHost, program
-from tests.modules.cloudhub.ends import hub
-from tests.modules.upgrader.driving import done, upgrader
+from tests.support.fakes.edge_host import NEW, EdgeHost, program
+from tests.support.fakes.peers import alone
+from tests.support.hub.loopback import hub
+from tests.support.upgrader.driver import done, upgrader
 
 ROUNDS = 5
 IDLE = 45.0

@@ -35,9 +35,9 @@ from benchmarks.measure import spread, table, write
 from benchmarks.wave_floor import floor
 from modules.demo.cloud import Cloud, reserved_port
 from modules.informer import kinds
-from tests.fakes.edges import names
-from tests.real.running.apiserver import ApiServer
-from tests.real.waving import JOBS, TOP, Field, job_for
+from tests.support.fakes.edges import names
+from tests.support.rollout import JOBS, TOP, Field, job_for
+from tests.support.servers.apiserver import ApiServer
 
 WORK = 2.3
 """The seconds that a simulated node spends on its upgrade."""

@@ -12,9 +12,9 @@ from beehive.api.limits import MOST_NODES
 from beehive.api.nodeupgradejob import API_VERSION, FINALIZER, INIT, KIND, JobStatus, NodeUpgradeJobSpec
 from beehive.environment import rfc3339
 from modules.taskmanager.cloud.plan.scheduler import head_start
-from tests.fakes.jobs import NEW, OLD
-from tests.real.running.apiserver import ApiServer
-from tests.real.waving import JOBS
+from tests.support.fakes.jobs import NEW, OLD
+from tests.support.rollout import JOBS
+from tests.support.servers.apiserver import ApiServer
 
 _AT_ONCE = 64
 _NODES = "/api/v1/nodes/"

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from beehive.environment import Environment
-from tests.fakes.virtual_time import VirtualLoop, virtual_world
-from tests.real.running.spilled import spilled
+from tests.support.fakes.virtual_time import VirtualLoop, virtual_world
+from tests.support.servers.spilled import spilled
 
 # Hypothesis' timings depend on the load of the machine, not on the product.
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -15,10 +15,10 @@ settings.load_profile("any machine")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--rewrite", action="store_true", help="write the transcripts of tests/stories anew")
+    parser.addoption("--rewrite", action="store_true", help="write the transcripts of tests/scenarios anew")
 
 
-LONG = ("tests/modules/demo/", "tests/modules/informer/", "tests/modules/upgrader/")
+LONG = ("tests/unit/modules/demo/", "tests/unit/modules/informer/", "tests/unit/modules/upgrader/")
 """Test directories that use real sockets, disks and processes. All of their tests are marked as long."""
 
 

@@ -14,8 +14,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.real.running import build
-from tests.real.running.go import BuildError, install_go
+from tests.support.servers import build
+from tests.support.servers.go import BuildError, install_go
 
 BIN = Path(sys.executable).parent
 WORKERS = ("-n", "2", "--dist", "worksteal")
@@ -60,11 +60,11 @@ _HOST_PROGRAMS = {
 
 TIERS = {
     "unit": Tier(
-        ("tests/rules", "tests/kernel", "tests/modules", "tests/stories", "tests/house", "tests/compat"),
+        ("tests/unit", "tests/scenarios", "tests/architecture", "tests/compat"),
         ("ruff format --check -q .", "ruff check -q .", "lint-imports", "mypy"),
     ),
     "real": Tier(
-        ("tests/real",),
+        ("tests/integration",),
         programs={
             "docker-registry": "docker-registry",
             "skopeo": "skopeo",
@@ -82,14 +82,14 @@ TIERS = {
         servers=True,
     ),
     "hosts": Tier(
-        ("tests/hosts",),
+        ("tests/e2e/hosts",),
         programs=_HOST_PROGRAMS,
         go=True,
         root=True,
     ),
-    "cluster": Tier(("tests/cluster",), programs=_HOST_PROGRAMS, servers=True, root=True),
+    "cluster": Tier(("tests/e2e/cluster",), programs=_HOST_PROGRAMS, servers=True, root=True),
     "kubeedge": Tier(
-        ("tests/kubeedge",),
+        ("tests/e2e/kubeedge",),
         programs=_HOST_PROGRAMS,
         servers=True,
         root=True,

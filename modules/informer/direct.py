@@ -3,7 +3,7 @@
 A job makes four such requests per node. The pool, TLS and the response parser are still aiohttp's. The fast path skips
 what a session builds for each request (URL, headers, payload and a sending task), which took a sixth of a job's CPU
 time (DECISIONS.md). A session does not retry either method, so both paths behave the same.
-`tests/modules/informer/test_direct.py` verifies that.
+`tests/unit/modules/informer/test_direct.py` verifies that.
 """
 
 import asyncio

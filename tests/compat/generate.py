@@ -49,9 +49,9 @@ def record_settings(released: Released) -> None:
 
 def record_processes(released: Released, folder: Path) -> None:
     from tests.compat.formats import stored_files  # noqa: PLC0415
-    from tests.real.mixed import MixedFleet  # noqa: PLC0415
-    from tests.real.running.apiserver import ApiServer  # noqa: PLC0415
-    from tests.real.running.processes import wait_until  # noqa: PLC0415
+    from tests.support.mixed_versions import MixedFleet  # noqa: PLC0415
+    from tests.support.servers.apiserver import ApiServer  # noqa: PLC0415
+    from tests.support.servers.processes import wait_until  # noqa: PLC0415
 
     def copy_disk(moment: str) -> None:
         pki = host.directory / "etc/beehive/pki"

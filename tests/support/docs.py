@@ -3,7 +3,7 @@
 import re
 import textwrap
 
-from tests.real.running.shipped import TOP
+from tests.support.servers.shipped import TOP
 
 
 def blocks(page: str, heading: str) -> list[str]:

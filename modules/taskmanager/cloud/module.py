@@ -45,8 +45,8 @@ class CloudTaskManager:
     """The NodeUpgradeJob controller. It assigns nodes in a job's status, then cordons them, then starts them."""
 
     accepts: Kinds = (
-        JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline, NodeMessage, QuorumEvaluated,
-        StoreRestored, Lagged, *_NOTES,
+        JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline, NodeMessage,
+        QuorumEvaluated, StoreRestored, Lagged, *_NOTES,
     )  # fmt: skip
     sends: Kinds = (SendToNode, PostResult, RecordEvent, *_NOTES)
     asks: Kinds = (ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests)

@@ -4,15 +4,15 @@ import contextlib
 import shutil
 from pathlib import Path
 
-from tests.hosts.running.forge import Forge
-from tests.hosts.running.machine import Machine
-from tests.hosts.running.root import base_image
-from tests.real.running.images import Files
-from tests.real.running.processes import wait_until
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.network import Network
 from tests.support.cluster.node import DISK_SIZE, PACKAGES, PAUSE, Node
 from tests.support.cluster.registry import Registry
+from tests.support.hosts.forge import Forge
+from tests.support.hosts.machine import Machine
+from tests.support.hosts.root import base_image
+from tests.support.servers.images import Files
+from tests.support.servers.processes import wait_until
 
 SLEEP = ("/bin/sh", "-c", "trap exit TERM INT; sleep 2000000000 & wait")
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import trustme
 
-from tests.real.running.build import ETCD, KUBE_APISERVER, KUBECTL, build, kubernetes
-from tests.real.running.keys import signing_key
 from tests.support.cluster.network import GATEWAY, SERVICES, Network
+from tests.support.servers.build import ETCD, KUBE_APISERVER, KUBECTL, build, kubernetes
+from tests.support.servers.keys import signing_key
 
 
 class ControlPlane:

@@ -4,7 +4,7 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from tests.real.running.processes import Daemon
+from tests.support.servers.processes import Daemon
 
 GATEWAY = "192.0.2.254"
 """The address of the control plane and of the image registry. Host number N has 192.0.2.N."""

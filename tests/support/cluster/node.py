@@ -6,11 +6,11 @@ import shutil
 import uuid
 from pathlib import Path
 
-from tests.hosts.running.machine import Machine
-from tests.real.running.build import build, kubernetes
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.network import PODS, Namespace
 from tests.support.cluster.registry import HOSTS_FILE
+from tests.support.hosts.machine import Machine
+from tests.support.servers.build import build, kubernetes
 
 PACKAGES = (
     *("systemd", "systemd-sysv", "dbus", "ca-certificates", "iproute2", "iptables", "kmod", "procps", "sudo"),

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import trustme
 
-from tests.real.running.images import Files, OciLayout
 from tests.support.cluster.network import GATEWAY, Network
+from tests.support.servers.images import Files, OciLayout
 
 NAMES = ("registry.example", "registry-1.docker.io")
 HOSTS_FILE = f"127.0.0.1 localhost\n{GATEWAY} {' '.join(NAMES)}\n"

@@ -4,12 +4,12 @@ import shutil
 import sys
 from pathlib import Path
 
-from tests.hosts.running.remains import PREFIX
-from tests.real.running.build import HELM, KUBECTL, build
-from tests.real.running.buildah import Buildah
-from tests.real.running.shipped import TOP, copy_source, tarball
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.registry import HOSTS_FILE
+from tests.support.hosts.remains import PREFIX
+from tests.support.servers.build import HELM, KUBECTL, build
+from tests.support.servers.buildah import Buildah
+from tests.support.servers.shipped import TOP, copy_source, tarball
 
 BASE_IMAGES = ("docker.io/library/debian:bookworm-slim", "docker.io/library/python:3.11-bookworm")
 """What the Dockerfile starts from. A Debian made by debootstrap takes their place, since Docker Hub is out of reach."""

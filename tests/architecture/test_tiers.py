@@ -1,0 +1,120 @@
+"""`make test` reports what it ran. A tier that cannot run fails with advice instead of being skipped."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests import TOP, tiers
+from tests.tiers import CannotRunError, Tier
+
+
+def test_tier_directories_exist() -> None:
+    root = TOP
+    for tier in tiers.TIERS.values():
+        assert all((root / folder).is_dir() for folder in tier.folders)
+
+
+def test_every_test_directory_has_a_tier() -> None:
+    folders = [TOP / folder for tier in tiers.TIERS.values() for folder in tier.folders]
+    assert [path for path in (TOP / "tests").rglob("test_*.py") if not any(map(path.is_relative_to, folders))] == []
+
+
+@pytest.mark.parametrize(
+    ("results", "line", "good"),
+    [
+        (
+            {"unit": "passed", "real": "passed", "hosts": "passed"},
+            "tiers: unit passed, real passed, hosts passed; not run: none",
+            True,
+        ),
+        ({"real": "passed"}, "tiers: real passed; not run: unit, hosts", True),
+        (
+            {"unit": "passed", "real": "failed: pytest"},
+            "tiers: unit passed, real failed: pytest; not run: hosts",
+            False,
+        ),
+        (
+            {"unit": "nothing selected", "real": "passed"},
+            "tiers: unit nothing selected, real passed; not run: hosts",
+            True,
+        ),
+        ({"unit": "nothing selected"}, "tiers: unit nothing selected; not run: real, hosts", False),
+    ],
+)
+def test_summary_line_and_exit_code(results, line, good, monkeypatch):
+    monkeypatch.setattr(tiers, "TIERS", {name: tiers.TIERS[name] for name in ("unit", "real", "hosts")})
+    assert tiers.summary(results) == line
+    assert tiers.succeeded(results) is good
+
+
+def test_kubeedge_tier_needs_its_binaries(monkeypatch):
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    for name in ("KUBEEDGE_BIN", "KUBEEDGE_CRDS"):
+        monkeypatch.delenv(name, raising=False)
+    assert set(tiers.TIERS) - set(tiers.default_tiers()) == {"kubeedge"}
+    line = tiers.summary(dict.fromkeys(tiers.default_tiers(), "passed"))
+    assert line.endswith("not run: kubeedge (set KUBEEDGE_BIN and KUBEEDGE_CRDS)")
+    monkeypatch.setenv("KUBEEDGE_BIN", "/programs")
+    assert "kubeedge" in tiers.default_tiers()
+    assert tiers.run("kubeedge", tiers.TIERS["kubeedge"], "").startswith(
+        "failed: the kubeedge tier needs KUBEEDGE_CRDS"
+    )
+
+
+def test_missing_program_names_its_package(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    lacking = Tier(("tests/integration",), programs={"sh": "dash", "no-such-program": "no-such-package"})
+    with pytest.raises(CannotRunError, match="the real tier needs no-such-package: run `apt-get install no-such-pack"):
+        tiers.prepare("real", lacking)
+    assert tiers.run("real", lacking, "").startswith("failed: the real tier needs no-such-package")
+
+
+def test_hosts_tier_needs_root(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    assert tiers.run("hosts", tiers.TIERS["hosts"], "") == (
+        "failed: the hosts tier mounts disks and boots hosts: run it as root"
+    )
+
+
+def test_complete_tier_installs_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", "/usr/bin:/bin")
+    monkeypatch.setattr(subprocess, "run", lambda *_, **__: pytest.fail("it ran something"))
+    tiers.prepare("unit", Tier(("tests/unit",), programs={"sh": "dash"}))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("source", "result"),
+    [
+        ("def test_good() -> None:\n    assert True\n", "passed"),
+        ("def test_bad() -> None:\n    assert False\n", "failed: pytest"),
+        ("", "failed: pytest"),
+    ],
+)
+def test_tier_result_follows_pytest(tmp_path: Path, source: str, result: str) -> None:
+    (tmp_path / "test_it.py").write_text(source)
+    assert tiers.run("unit", Tier((str(tmp_path),)), "") == result
+
+
+@pytest.mark.long
+def test_failed_check_fails_tier_unless_tests_are_selected(tmp_path: Path) -> None:
+    (tmp_path / "test_it.py").write_text("def test_good() -> None:\n    assert True\n")
+    tier = Tier((str(tmp_path),), checks=("python -c raise(SystemExit(1))",))
+    assert tiers.run("unit", tier, "") == "failed: python"
+    assert tiers.run("unit", tier, "good") == "passed"
+    assert tiers.run("unit", tier, "nothing_like_it") == "nothing selected"
+
+
+@pytest.mark.parametrize("arguments", [["units"], ["unit", "hots"]])
+def test_unknown_tier_is_usage_error(arguments: list[str]) -> None:
+    done = subprocess.run(
+        [sys.executable, "-m", "tests.tiers", *arguments], capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 2
+    assert "Traceback" not in done.stderr
+    assert not done.stdout

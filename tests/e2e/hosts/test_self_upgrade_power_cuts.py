@@ -1,0 +1,158 @@
+"""Tests that Beehive's packaged build survives a power loss while it upgrades itself or rolls back.
+
+One host is used throughout. By default the power is cut during the swap, the verification and the restore.
+`BEEHIVE_CUTS=all` cuts it in every listed phase.
+"""
+
+import os
+import subprocess
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import pytest
+
+from modules.upgrader.host.tree import digest_of_tree
+from modules.upgrader.tool.phases import Phase
+from modules.upgrader.tool.record import Record, all_records, open_records
+from tests.support.hosts.edge import OLD as EDGECORE
+from tests.support.hosts.forge import Forge
+from tests.support.hosts.machine import wait_until
+from tests.support.hosts.self_upgrade import LIB, NEXT, Itself, files_of
+from tests.support.hosts.shipped import tools_at_work
+from tests.support.servers.shipped import tarball, tarball_of
+from tests.support.servers.standins import standin
+
+_ALL = os.environ.get("BEEHIVE_CUTS") == "all"
+_PHASES = tuple(Phase)
+FORWARD = (Phase.PREPARE, Phase.STOP, Phase.SWAP, Phase.START, Phase.VERIFY)
+BACK = (Phase.UNDO_STOP, Phase.UNDO_RESTORE, Phase.UNDO_START, Phase.UNDO_VERIFY)
+
+
+def last(host: Itself) -> Record | None:
+    """Return the record of the most recent attempt."""
+    return next(reversed(all_records(host.layout).values()), None)
+
+
+def cut_in(host: Itself, phase: Phase, before: int) -> None:
+    """Cut the power and reboot as soon as an attempt numbered above `before` reaches or passes this phase."""
+
+    def there() -> bool:
+        record = last(host)
+        begun = record is not None and record.number > before
+        return begun and record is not None and _PHASES.index(record.phase) >= _PHASES.index(phase)
+
+    wait_until(there, f"the phase {phase.value}", 240, host.explain)
+    host.machine.pull_the_plug()
+    host.machine.boot()
+
+
+def settled(host: Itself, before: int) -> Record:
+    """Wait until an attempt numbered above `before` has finished and the agent responds, and return its record.
+
+    A record that was not yet durable may be lost with the power. The agent then starts keadm again.
+    """
+
+    def over() -> bool:
+        record = last(host)
+        told = record is not None and record.number > before and record.verdict is not None and record.told
+        return told and not open_records(host.layout) and not tools_at_work(host) and host.speaks() is not None
+
+    wait_until(over, "the attempt is settled", 240, host.explain)
+    record = last(host)
+    assert record
+    return record
+
+
+def wrong(host: Itself, record: Record) -> str:
+    """Describe the host's problems after an attempt, or return an empty string if there are none."""
+    assert record.verdict
+    ended = record.verdict.to_version
+    order = record.order
+    digest = order.new_digest if record.verdict.step == "Upgrade" else order.old_digest
+    link, tool = (host.machine.path(f"{LIB}/{name}").resolve() for name in ("current", "tool"))
+    words = [one for one in host.agent().finished if one.report.uid == order.uid]
+    problems = [
+        "" if record.verdict.ok else f"verdict {record.verdict}",
+        "" if host.speaks() == ended.removeprefix("v") else f"{host.speaks()} answers, not {ended}",
+        "" if digest_of_tree(link) == digest else f"the tree of {ended} is not whole",
+        "" if tool == link else "tools do not start from what has proved itself",
+        "" if len(words) == bool(order.job) else f"{len(words)} final words",
+        "a lock is left" if host.layout.lock.exists() else "",
+        *(f"{left} is left" for left in link.parent.glob(".*")),
+        host.machine.run("systemctl", "--failed", "--plain", "--no-legend").strip(),
+    ]
+    return "; ".join(problem for problem in problems if problem)
+
+
+class Cuts:
+    """A series of power losses on one host, which must always end up running one of two versions."""
+
+    def __init__(self, host: Itself, layer: Mapping[str, Path]) -> None:
+        self.host = host
+        self.layer = layer
+        self.tried: list[str] = []
+        self.wrong: list[str] = []
+
+    def upgrade(self, phase: Phase) -> None:
+        """Upgrade to the next version and cut the power in this phase."""
+        number = self._number()
+        uid = f"{number + 1:08x}-0000-4000-8000-000000000000"
+        self.host.order(NEXT, self.layer, uid)
+        self._cut(phase, number)
+
+    def roll_back(self, phase: Phase) -> None:
+        """Roll back manually and cut the power in this phase."""
+        number = self._number()
+        caller = self.host.machine.begin("/usr/local/bin/beehive", "keadm", "rollback", "edge")
+        self._cut(phase, number)
+        caller.wait(60)
+
+    def _number(self) -> int:
+        record = last(self.host)
+        return record.number if record else 0
+
+    def _cut(self, phase: Phase, number: int) -> None:
+        cut_in(self.host, phase, number)
+        record = settled(self.host, number)
+        assert record.verdict
+        if record.order.job:
+            self.host.final_word()
+        self.tried.append(f"{record.order.event} cut in {phase.value}: ended at {record.verdict.to_version}")
+        if problem := wrong(self.host, record):
+            self.wrong.append(f"{self.tried[-1]}: {problem}")
+
+
+def enlarge(disk: Path) -> None:
+    """Grow the disk to hold the trees, backups and images of two versions."""
+    os.truncate(disk, 1600 << 20)
+    for command in (("e2fsck", "-fy", disk), ("resize2fs", disk)):
+        subprocess.run(command, capture_output=True, check=True)
+
+
+@pytest.mark.timeout(3600 if _ALL else 1200)  # After a source change, the first test builds twice.
+def test_power_loss_during_self_upgrade_leaves_a_working_build(
+    forge: Forge, tmp_path: Path, record_property: Callable[[str, object], None]
+) -> None:
+    machine = forge.machine()
+    enlarge(machine.disk)
+    host = Itself(machine, standin(EDGECORE), tarball())
+    try:
+        host.machine.boot()
+        host.set_up()
+        first = host.speaks()
+        cuts = Cuts(host, files_of(tarball_of(NEXT), tmp_path / "next"))
+        forward, back = list(FORWARD if _ALL else FORWARD[2::2]), list(BACK if _ALL else BACK[1:2])
+        while forward or back:
+            if host.speaks() == first and forward:
+                cuts.upgrade(forward.pop(0))
+            elif back and host.speaks() != first:
+                cuts.roll_back(back.pop(0))
+            elif host.speaks() != first:  # No rollback phase is left to test.
+                assert host.say_to_shell("beehive keadm rollback edge")[0] == 0, host.explain()
+            else:
+                break
+        record_property("cuts", "\n".join(["Beehive itself", *cuts.tried, f"wrong {len(cuts.wrong)}"]))
+        assert cuts.wrong == [], host.explain()
+        assert len(cuts.tried) >= (7 if _ALL else 2)
+    finally:
+        host.machine.remove()

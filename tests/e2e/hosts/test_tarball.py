@@ -1,0 +1,396 @@
+"""Tests the release tarball, its install script and the single-file keadm on a systemd host without Python."""
+
+import re
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from modules.demo.cluster import Cluster, running
+from tests.support.hosts.edge import EDGECORE, NEW, OLD
+from tests.support.hosts.forge import Forge
+from tests.support.hosts.machine import wait_until
+from tests.support.hosts.root import HostsError
+from tests.support.hosts.shipped import AGENT, TREE, Bare, Onlooker, tools_at_work
+from tests.support.servers.buildah import Buildah
+from tests.support.servers.images import installation_package
+from tests.support.servers.registry import Registry
+from tests.support.servers.shipped import TOP, tarball
+from tests.support.servers.standins import Variant, edgecore, standin
+
+pytestmark = pytest.mark.timeout(900)  # After a source change, the first test runs the build.
+REPOSITORY = "kubeedge/installation-package"
+UNPACK = f"mkdir {TREE} && tar xf beehive-*.tar.gz -C {TREE} --strip-components=1"
+Make = Callable[..., Bare]
+
+
+@pytest.fixture
+def bare(forge: Forge) -> Iterator[Make]:
+    """Yield a factory for booted hosts with the tarball in /root, which are removed after the test."""
+    made: list[Bare] = []
+
+    def make(*, packed: bool = True, kubeedge: bool = True) -> Bare:
+        host = Bare(forge.machine(), edgecore(OLD) if kubeedge else None, tarball() if packed else None)
+        made.append(host)
+        host.machine.boot()
+        assert host.machine.say("/usr/bin/python3", "--version").returncode != 0
+        return host
+
+    yield make
+    for host in made:
+        host.machine.remove()
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    (tmp_path / "cluster").mkdir()
+    with running(tmp_path / "cluster") as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def registry(tmp_path: Path) -> Iterator[Registry]:
+    (tmp_path / "registry").mkdir()
+    server = Registry.started(tmp_path / "registry")
+    yield server
+    server.remove()
+
+
+def joining(host: Bare, cluster: Cluster, token: str) -> str:
+    """Write the token to a file, forward the cloud's ports, and return the command that installs and joins."""
+    (host.machine.root / "root/join.token").write_text(f"{token}\n")
+    cloud = cluster.cloud
+    for port in (cloud.https_port, cloud.websocket_port):
+        host.network.forward(f"127.0.0.1:{port}")
+    return (
+        f"{TREE}/install.sh --cloud https://127.0.0.1:{cloud.https_port} --hub 127.0.0.1:{cloud.websocket_port} "
+        "--token-file join.token --node edge-7"
+    )
+
+
+def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: Cluster) -> None:
+    host, token = bare(), cluster.cloud.join_token()
+    line = joining(host, cluster, token)
+    with Onlooker().looking() as seen:
+        code, said = host.say_to_shell(f"{UNPACK} && {line}")
+    assert code == 0, said
+    assert "edge-7 has joined" in said
+    assert "the agent runs" in said
+    assert [one for one in seen.lines if b"edge\0join\0" in one], "the onlooker saw how it joined"
+    assert not [one for one in seen.lines | seen.environments if token.encode() in one]
+    for unit in (AGENT, "beehive-recover.service"):
+        assert host.machine.run("systemctl", "is-enabled", unit) == "enabled\n"
+    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+
+    before, process = host.listing(), host.machine.show(AGENT, "MainPID", "InvocationID", "NRestarts")
+    code, said = host.say_to_shell(line)
+    assert code == 0, said
+    assert "was installed already" in said
+    assert "has joined already" in said
+    assert host.listing() == before
+    assert host.machine.show(AGENT, "MainPID", "InvocationID", "NRestarts") == process
+
+    assert token not in host.machine.say("journalctl", "--no-pager", "-q").stdout
+    files = [path for place in ("etc", "var/lib/beehive") for path in (host.machine.root / place).rglob("*")]
+    assert not [path for path in files if path.is_file() and token.encode() in path.read_bytes()]
+
+    host.machine.shut_down()
+    host.machine.boot()
+    wait_until(lambda: host.state(AGENT) == "active" and host.is_connected(), "it is back", 60, host.explain)
+
+
+def test_upgrade_works_on_a_host_without_kubeedge(bare: Make, cluster: Cluster, registry: Registry) -> None:
+    """The staged binary is probed inside the agent's hardened unit, and the running one inside keadm's unit."""
+    host, image = bare(kubeedge=False), f"{registry.address}/{REPOSITORY}"
+    registry.push(REPOSITORY, NEW, installation_package(standin(NEW)))
+    host.put_in_place(standin(OLD))
+    host.machine.path("/etc/systemd/system/other.service").write_text(f"[Service]\nExecStart={EDGECORE}\n")
+    assert not host.layout.etc.exists()
+    code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    assert code == 0, said + host.explain()
+    target = {"service": "other", "config": "", "database": ""}
+    images = {"allow": [image], "insecureHosts": [registry.address]}
+    host.owner_allows({"soak": "1s", "target": target, "images": images})
+    host.machine.run("systemctl", "restart", "other", AGENT)
+    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    cluster.add_node("edge-7", OLD)
+    cluster.create_job("north", {"version": NEW, "image": image, "nodeNames": ["edge-7"]})
+    wait_until(lambda: ended(cluster), "the job ends", 120, host.explain)
+    assert ended(cluster) == [("edge-7", "Successful")], f"{cluster.job('north').status}\n{host.explain()}"
+    assert host.starts() == [OLD, NEW]
+
+
+def test_default_admin_port_leaves_10350_to_edgecore(bare: Make, cluster: Cluster) -> None:
+    """The first release installed settings without an admin port, and the installer never overwrites them."""
+    host = bare()
+    host.machine.run("systemctl", "stop", "edgecore")  # Let the agent bind first.
+    host.machine.path("/etc/beehive").mkdir()
+    host.machine.path("/etc/beehive/edge.yaml").write_text('edgehub:\n  servers: ["cloud.example:10000"]\n')
+    code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    assert code == 0, said
+    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    host.machine.run("systemctl", "start", "edgecore")
+    assert host.running() == OLD, host.explain()
+    host.machine.run("beehive", "ready", "--config", "/etc/beehive/edge.yaml")
+
+
+def test_install_starts_a_staged_version_and_keeps_the_previous_one(bare: Make) -> None:
+    host, lib = bare(), "/usr/local/lib/beehive"
+    agents = f"readlink /proc/$(systemctl show --property MainPID --value {AGENT})/exe"
+
+    def install(version: str, *words: str) -> str:
+        """Install the tarball as this version, and return the path of the running agent's executable."""
+        other = f"cd {TREE}; echo {version} > VERSION; sed -i '/  VERSION$/d' SHA256SUMS"
+        code, said = host.say_to_shell(f"{other}; ./install.sh {' '.join(words)}")
+        assert code == 0, said
+        return host.machine.run("/bin/sh", "-c", agents).strip()
+
+    def trees() -> set[str]:
+        return {path.name for path in host.machine.path(lib).iterdir() if path.is_dir() and not path.is_symlink()}
+
+    assert host.say_to_shell(UNPACK)[0] == 0
+    assert install("9.9.1") == f"{lib}/9.9.1/beehive"
+    for version in ("9.9.2", "9.9.3"):
+        assert install(version, "--no-start") == f"{lib}/9.9.1/beehive"
+        assert "9.9.1" in trees(), "the agent runs it"
+    assert install("9.9.3") == f"{lib}/9.9.3/beehive"
+    before, kept = host.machine.show(AGENT, "InvocationID"), trees()
+    assert kept >= {"9.9.2", "9.9.3"}
+    assert install("9.9.3") == f"{lib}/9.9.3/beehive"
+    assert (host.machine.show(AGENT, "InvocationID"), trees()) == (before, kept)
+
+
+def test_secret_in_a_journal_or_log_fails_the_test(forge: Forge) -> None:
+    token = "of-a-cloud." + "s" * 30
+    for place in ("systemd-cat echo", "mkdir -p /var/log/kubeedge; tee /var/log/kubeedge/keadm.log <<<"):
+        machine = forge.machine()
+        machine.boot()
+        machine.run("/bin/bash", "-c", f"echo {token} > /root/join.token; {place} 'joins by {token}'")
+        machine.run("journalctl", "--sync")
+        with pytest.raises(HostsError, match=r"holds the secret of .*/root/join\.token"):
+            machine.remove()
+
+
+def test_installation_survives_an_immediate_power_loss(bare: Make) -> None:
+    host = bare()
+    code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
+    assert code == 0, said
+    assert "the agent runs" in said
+    host.machine.pull_the_plug()
+    host.machine.boot()
+    wait_until(lambda: host.state(AGENT) == "active", "the agent runs", 60, host.explain)
+    assert host.machine.path("/etc/beehive/edge.yaml").read_bytes()
+    assert host.machine.run("systemctl", "is-enabled", "beehive-recover.service").strip() == "enabled"
+
+
+def test_install_can_be_retried_after_a_wrong_token(bare: Make, cluster: Cluster) -> None:
+    host, token = bare(), cluster.cloud.join_token()
+    line = joining(host, cluster, f"{token[:-4]}AAAA")
+    code, said = host.say_to_shell(f"{UNPACK} && {line}")
+    assert code == 1, said
+    assert "the program is installed, but this host has not joined. Run this again." in said
+    assert "Traceback" not in said
+    assert host.state(AGENT) == "inactive"
+    code, said = host.say_to_shell(joining(host, cluster, token))
+    assert code == 0, said
+    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+
+
+def test_job_upgrades_the_host_and_uninstall_keeps_backups(bare: Make, cluster: Cluster, registry: Registry) -> None:
+    registry.push(REPOSITORY, NEW, installation_package(edgecore(NEW)))
+    host, image = bare(), f"{registry.address}/{REPOSITORY}"
+    line = joining(host, cluster, cluster.cloud.join_token())
+    code, said = host.say_to_shell(f"{UNPACK} && {line}")
+    assert code == 0, said
+    host.owner_allows({"soak": "1s", "images": {"allow": [image], "insecureHosts": [registry.address]}})
+    host.machine.run("systemctl", "restart", AGENT)
+    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+
+    cluster.add_node("edge-7", OLD)
+    cluster.create_job("north", {"version": NEW, "image": image, "nodeNames": ["edge-7"]})
+    wait_until(lambda: ended(cluster), "the job ends", 120, host.explain)
+    assert ended(cluster) == [("edge-7", "Successful")], host.explain()
+    assert host.running() == NEW
+    assert host.starts() == [OLD, NEW], "no version query started a second EdgeCore"
+
+    wait_until(lambda: not tools_at_work(host), "the tool has ended, too", 60, host.explain)
+    kept = sorted(path.name for path in host.layout.backups.iterdir())
+    assert OLD in kept
+    code, said = host.say_to_shell("/usr/local/lib/beehive/uninstall.sh")
+    assert code == 0, said
+    assert sorted(path.name for path in host.layout.backups.iterdir()) == kept
+    assert host.machine.path("/etc/beehive/pki/node.pem").exists()
+    assert not host.machine.path("/usr/local/lib/beehive").exists()
+    assert host.machine.say("systemctl", "cat", AGENT).returncode != 0
+    assert host.running() == NEW, "the agent of Kubernetes goes on"
+
+    code, said = host.say_to_shell(line)
+    assert code == 0, said
+    assert "has joined already" in said
+    wait_until(host.is_connected, "it has its session again", 60, host.explain)
+
+
+def ended(cluster: Cluster) -> list[tuple[str, str]]:
+    """Return each node's name and phase once the job has ended, and an empty list until then."""
+    status = cluster.job("north").status
+    if status.phase not in ("Completed", "Failure"):
+        return []
+    return [(entry.node_name, entry.phase) for entry in status.node_status or ()]
+
+
+def test_install_and_uninstall_are_blocked_during_an_upgrade(bare: Make) -> None:
+    host = bare()
+    code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
+    assert code == 0, said
+    assert "this host has joined no cloud yet" in said
+    tool = "[Service]\nExecStart=\nExecStart=/bin/sleep infinity\n"
+    drop_in = host.machine.path("/etc/systemd/system/beehive-tool@.service.d/busy.conf")
+    drop_in.parent.mkdir()
+    drop_in.write_text(tool)
+    host.machine.run("systemctl", "daemon-reload")
+    host.machine.run("systemctl", "start", "beehive-tool@6b1f2c34-0.service")
+    before = host.listing()
+    for script in (f"echo 9.9.9 > {TREE}/VERSION; {TREE}/install.sh", f"{TREE}/uninstall.sh"):
+        code, said = host.say_to_shell(script)
+        assert (code, "beehive-tool@6b1f2c34-0.service upgrades this host just now" in said) == (3, True), said
+    assert host.listing() == before
+
+
+@pytest.fixture(scope="module")
+def buildah(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Buildah]:
+    made = Buildah(tmp_path_factory.mktemp("images"))
+    made.build(made.context(), "package", "--target", "installation-package")
+    yield made
+    made.remove()
+
+
+_COPY = """
+mkdir -p "$1/tmp/usr/local/bin"
+mount --bind "$2" "$1/tmp/usr/local/bin"
+exec chroot "$1" /bin/sh -c 'sleep 0 && cp /usr/local/bin/keadm /tmp/usr/local/bin/keadm'
+"""
+_AS_ITS_CHILD = """[Service]
+ExecReload=/bin/sh -c 'setsid /usr/local/bin/keadm upgrade edge --force --toVersion {version} --image {image} \
+>>/tmp/keadm.log 2>&1 &'
+"""
+
+
+class RealEdgeCore:
+    """A reproduction of the steps that KubeEdge's EdgeCore performs with an installation package."""
+
+    def __init__(self, host: Bare, buildah: Buildah, registry: Registry) -> None:
+        self._host, self._buildah, self._registry = host, buildah, registry
+        self.image = f"{registry.address}/{REPOSITORY}"
+        host.owner_allows({"soak": "1s", "images": {"allow": [self.image], "insecureHosts": [registry.address]}})
+
+    def publish(self, version: str, program: Path) -> None:
+        """Push Beehive's installation package, with this EdgeCore binary added, to the registry."""
+        self._buildah.with_file("package", program, "/usr/local/bin/edgecore", f"package-{version}")
+        self._buildah.push(f"package-{version}", f"{self.image}:{version}")
+
+    def copy_keadm(self, version: str) -> None:
+        """Copy keadm to the host with the image's own shell, in a container that mounts the host's directory."""
+        root = self._buildah.mount(f"package-{version}")
+        inside = ("unshare", "--mount", "--propagation=private", "/bin/sh", "-euc", _COPY, "sh")
+        subprocess.run([*inside, root, self._host.machine.path("/usr/local/bin")], check=True, capture_output=True)
+
+    def upgrade(self, version: str) -> None:
+        """Run keadm as a child of the EdgeCore service that survives the stop of its unit, and wait for it."""
+        drop_in = self._host.machine.path("/etc/systemd/system/edgecore.service.d/reload.conf")
+        drop_in.parent.mkdir(exist_ok=True)
+        drop_in.write_text(_AS_ITS_CHILD.format(version=version, image=self.image))
+        self._host.layout.report.unlink(missing_ok=True)
+        self._host.machine.run("systemctl", "daemon-reload")
+        self._host.machine.run("systemctl", "reload", "edgecore")
+        wait_until(self._host.layout.report.exists, "keadm reports", 120, self.log)
+        wait_until(lambda: not self._host.layout.lock.exists(), "keadm ends", 120, self.log)
+
+    def log(self) -> str:
+        return self._host.machine.say("cat", "/tmp/keadm.log").stdout + self._host.explain()
+
+
+def test_edgecore_can_use_the_packaged_single_file_keadm(bare: Make, buildah: Buildah, registry: Registry) -> None:
+    """The host has no Beehive installation, units or Python."""
+    host = bare(packed=False)
+    peer = RealEdgeCore(host, buildah, registry)
+    peer.publish(NEW, edgecore(NEW))
+    peer.copy_keadm(NEW)
+    installed = {path.name for path in host.machine.path("/usr/local/bin").iterdir()}
+    assert installed == {"edgecore", "keadm"}
+    peer.upgrade(NEW)
+    assert host.report() == {"event": "Upgrade", "success": True, "fromVersion": OLD, "toVersion": NEW}, peer.log()
+    wait_until(lambda: host.running() == NEW, "the new version runs", 30, host.explain)
+    assert host.starts() == [OLD, NEW]
+
+    bad = "v1.24.0"
+    peer.publish(bad, standin(bad, Variant.CRASHING))
+    peer.upgrade(bad)
+    report = host.report()
+    assert (report["event"], report["success"], report["toVersion"]) == ("Rollback", True, NEW), peer.log()
+    assert "nil pointer" in report["errorMessage"]
+    wait_until(lambda: host.running() == NEW, "the new version runs", 30, host.explain)
+
+    back = host.machine.say("/usr/local/bin/keadm", "rollback", "edge", "--historical-version", OLD, timeout=120)
+    assert back.returncode == 0, back.stderr + peer.log()
+    assert host.running() == OLD
+    assert not host.layout.lock.exists()
+    assert not list(host.machine.path("/tmp").glob("_MEI*")), "it took away what it had unpacked"
+
+
+PACKAGED = "/usr/local/lib/beehive/package/beehive"
+
+
+def itself() -> dict[str, object]:
+    """Return the target settings that docs/upgrading-beehive.md shows for Beehive's self-upgrade."""
+    section = (TOP / "docs/upgrading-beehive.md").read_text().partition("## Edge hosts")[2].partition("\n## ")[0]
+    shown = yaml.safe_load("".join(line[4:] for line in section.splitlines(keepends=True) if line.startswith("    ")))
+    target: dict[str, object] = shown["upgrader"]["target"]
+    assert target["imagePath"] == PACKAGED
+    return target
+
+
+def as_version(buildah: Buildah, version: str, folder: Path) -> str:
+    """Build a package image whose metadata declares this version, and return the image's name."""
+    (metadata,) = (buildah.mount("package") / PACKAGED.lstrip("/")).glob("lib/beehive-*.dist-info/METADATA")
+    text = re.sub(r"^Version: .*$", f"Version: {version}", metadata.read_text(), count=1, flags=re.MULTILINE)
+    (folder / "METADATA").write_text(text)
+    place = f"{PACKAGED}/lib/{metadata.parent.name}/METADATA"
+    buildah.with_file("package", folder / "METADATA", place, f"itself-{version}")
+    return f"itself-{version}"
+
+
+def test_beehive_upgrades_itself_from_the_package_and_goes_back(
+    bare: Make, buildah: Buildah, cluster: Cluster, registry: Registry, tmp_path: Path
+) -> None:
+    old, image = tarball().name.split("-")[1], f"{registry.address}/beehive/installation-package"
+    buildah.push(as_version(buildah, "9.9.9", tmp_path), f"{image}:v9.9.9")
+    host = bare()
+    code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    assert code == 0, said
+    images = {"allow": [image], "insecureHosts": [registry.address]}
+    host.owner_allows({"soak": "1s", "images": images, "target": itself()})
+    host.machine.run("systemctl", "restart", AGENT)
+    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    host.machine.run("rm", "-r", TREE)  # The disk is small.
+
+    cluster.add_node("edge-7", f"v{old}")
+    cluster.create_job("north", {"version": "v9.9.9", "image": image, "nodeNames": ["edge-7"]})
+    wait_until(lambda: ended(cluster), "the job ends", 180, host.explain)
+    assert ended(cluster) == [("edge-7", "Successful")], f"{cluster.job('north').status}\n{host.explain()}"
+    assert host.machine.run("beehive", "--version") == "9.9.9\n"
+    wait_until(lambda: not tools_at_work(host), "the tool has ended, too", 60, host.explain)
+    lib = host.machine.path("/usr/local/lib/beehive")
+    assert (lib / "current").readlink() == (lib / "tool").readlink()
+    wait_until(host.is_connected, "the new agent has its session", 60, host.explain)
+
+    code, said = host.say_to_shell("beehive keadm rollback edge")
+    assert code == 0, said + host.explain()
+    assert host.machine.run("beehive", "--version") == f"{old}\n"
+    wait_until(host.is_connected, "the old agent has its session again", 60, host.explain)
+    host.machine.run("rm", "-r", "/etc/kubeedge/upgrade")
+    code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
+    assert code == 0, said
+    assert host.machine.run("beehive", "--version") == f"{old}\n"
+    assert (lib / "tool").resolve() == (lib / "current").resolve()

@@ -1,0 +1,81 @@
+"""Beehive, installed as the quick start says, upgrades a real EdgeCore and takes it back. No setting is changed."""
+
+import filecmp
+import json
+import socket
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from tests.support.cluster import kubeedge
+from tests.support.cluster.kubeedge import NEW, OLD, CloudCore
+from tests.support.cluster.quickstart import build_and_load, install_agent, install_cloud
+from tests.support.docs import blocks
+from tests.support.servers.build import ETCDCTL, build
+
+HISTORY = "nodeupgradejob.operations.kubeedge.io/history"
+
+
+def assert_runs(cluster, edge, version):
+    cluster.wait_for_node(edge.name, f"-kubeedge-{version}")
+    for name in ("edgecore", "keadm"):
+        assert filecmp.cmp(edge.machine.path(f"/usr/local/bin/{name}"), kubeedge.program(version, name), shallow=False)
+    with socket.socket(socket.AF_UNIX) as dmi:
+        dmi.connect(str(edge.machine.path("/etc/kubeedge/dmi.sock")))
+
+
+def store_v1alpha1_job(cluster):
+    """Leave a job as KubeEdge 1.20 stored it. Listing it needs the webhook of a Pod that is not ready yet."""
+    crd = cluster.api.get("crd", "nodeupgradejobs.operations.kubeedge.io")
+    for version in crd["spec"]["versions"]:
+        version["storage"] = version["name"] == "v1alpha1"
+    cluster.api.kubectl("replace", "-f", "-", stdin=json.dumps(crd))
+    kind = {"apiVersion": "operations.kubeedge.io/v1alpha1", "kind": "NodeUpgradeJob"}
+    cluster.api.apply({**kind, "metadata": {"name": "left"}, "spec": {"version": "v1.20.0", "nodeNames": ["gone"]}})
+    key = "/registry/operations.kubeedge.io/nodeupgradejobs/left"
+    stored = cluster.network.run(build(ETCDCTL), "get", key, "--print-value-only").stdout
+    assert json.loads(stored)["apiVersion"] == kind["apiVersion"]
+
+
+@pytest.mark.timeout(2400)
+def test_real_edgecore_is_upgraded_and_taken_back(cluster, workstation, record_property):
+    cloud, edge = cluster.add_node("cloud-1", "1.34.3"), cluster.add_node("edge-7")
+    cloudcore = CloudCore(cluster)
+    for version in (OLD, NEW):
+        kubeedge.publish(cluster, version)
+    cloudcore.join(edge, OLD)
+    cluster.wait_for_node("edge-7", OLD)
+    cluster.run_pod("workload", "edge-7")
+    containers = edge.containers()
+    assert len(containers) == 2, "the Pod's sandbox and its container"
+
+    store_v1alpha1_job(cluster)
+    build_and_load(workstation, cloud)
+    workstation.type(blocks("beside-kubeedge.md", "Beehive instead of KubeEdge's upgrades")[0])
+    install_cloud(workstation)
+    assert {pod["spec"]["nodeName"] for pod in cluster.api.get("pods", "-n", "kubeedge")["items"]} == {"cloud-1"}
+    assert cluster.api.get("nodeupgradejob", "left")["spec"]["version"] == "v1.20.0"
+    install_agent(workstation, edge)
+    displaced = cloudcore.displaced_sessions("edge-7")
+
+    for job, version, flags in (("up", NEW, ""), ("down", OLD, "--allow-downgrade")):
+        create = f"beehive job create {job} --version {version} --nodes edge-7 {flags} --yes"
+        record_property("transcript", workstation.type(f"{create}; beehive job watch {job}; kubectl get nodes"))
+        (entry,) = cluster.api.get("nodeupgradejob", job)["status"]["nodeStatus"]
+        assert entry["phase"] == "Successful", entry
+        assert_runs(cluster, edge, version)
+        assert cloudcore.displaced_sessions("edge-7") == displaced
+        assert edge.containers() == containers
+    assert cluster.api.get("node", "edge-7")["metadata"]["annotations"][HISTORY] == f"{OLD}->{NEW};{NEW}->{OLD}"
+    with closing(sqlite3.connect(edge.machine.path(f"/etc/kubeedge/backup/{OLD}/edgecore.db"))) as saved:
+        assert saved.execute("select count(*) from meta where key = 'default/pod/workload'").fetchone() == (1,)
+
+    # KubeEdge's own backup overwrites files of ours. The next job and a rollback on the host must still work.
+    edge.type("keadm backup edge")
+    workstation.type(f"beehive job create again --version {NEW} --nodes edge-7 --yes; beehive job watch again")
+    assert_runs(cluster, edge, NEW)
+    record_property("transcript", edge.type("beehive keadm rollback edge"))
+    assert_runs(cluster, edge, OLD)
+    assert cloudcore.displaced_sessions("edge-7") == displaced
+    assert edge.containers() == containers

@@ -1,0 +1,141 @@
+"""Fixtures for real servers. Each starts on first use and stops at the end of its scope.
+
+===================  =======  ====================================================================================
+Fixture              Scope    Value
+===================  =======  ====================================================================================
+``apiserver``        session  ``running.apiserver.ApiServer``: kube-apiserver with RBAC and its own etcd. It is
+                              shared, so use unique names and delete the cluster-scoped objects that you create.
+``own_apiserver``    test     A private API server to pause, stop, restart or fill. It starts in 2 s.
+``etcd_cluster``     test     ``running.etcd.EtcdCluster``: three members with mutual TLS. It starts in 1 s.
+``etcd_place``       test     ``etcd_place.EtcdPlace``: an API server and an etcd cluster, for etcdmanager.
+``registry``         session  ``running.registry.Registry``: docker-registry over plain HTTP.
+``secure_registry``  session  A registry with TLS and basic authentication.
+``fleet``            test     ``fleet.Fleet``: an API server, a registry, a ready cloud, and hosts as processes.
+``standin``          session  ``running.standins.standin``, which builds a working or faulty program to upgrade.
+===================  =======  ====================================================================================
+
+A test that starts its own processes must use ``running.processes.Daemon``, or at least pass on the environment
+variable ``BEEHIVE_TEST_SESSION``. The check at the end of the session uses it to find leftover processes.
+"""
+
+import tempfile
+import uuid
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.support.etcd.cluster_with_cloud import EtcdPlace
+from tests.support.fleet import Build, Fleet
+from tests.support.servers import leftovers, standins
+from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.build import PROGRAMS
+from tests.support.servers.etcd import EtcdCluster
+from tests.support.servers.processes import PORTS
+from tests.support.servers.registry import Registry
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Keep warnings about unclosed sockets from failing these tests, which kill servers that have open connections.
+
+    The garbage collector raises such a warning in whichever test happens to be running. Leaked processes, ports and
+    files are checked at the end of the session instead.
+    """
+    for item in items:
+        if "tests/integration/" in item.path.as_posix():
+            item.add_marker(pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"))
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _nothing_left(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Fail the session if it leaves a process, a listening port or a temporary file behind."""
+    tmp_path_factory.getbasetemp()  # pytest's own directories keep their location
+    mark = uuid.uuid4().hex
+    with pytest.MonkeyPatch.context() as patch:
+        temporary = Path(tempfile.mkdtemp(prefix="beehive-"))
+        patch.setenv(leftovers.MARK, mark)
+        patch.setenv("TMPDIR", str(temporary))
+        patch.setattr(tempfile, "tempdir", str(temporary))
+        yield
+        left = leftovers.found(mark, PORTS, temporary, patience=3)
+    if not left:
+        temporary.rmdir()
+    assert not left, "the tests left something behind:\n  " + "\n  ".join(left)
+
+
+@pytest.fixture(scope="session")
+def _programs() -> None:
+    missing = [program.name for program in PROGRAMS if not program.path().exists()]
+    if missing:
+        pytest.fail(f"{', '.join(missing)} not built: run `make servers` (or `make test`) once on this machine.")
+
+
+@pytest.fixture(scope="session")
+def apiserver(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
+    """A kube-apiserver 1.34 with RBAC, shared by the session."""
+    yield from _apiserver(tmp_path_factory.mktemp("apiserver"))
+
+
+@pytest.fixture
+def own_apiserver(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
+    """A kube-apiserver that is private to the test."""
+    yield from _apiserver(tmp_path_factory.mktemp("own-apiserver"))
+
+
+def _apiserver(folder: Path) -> Iterator[ApiServer]:
+    server = ApiServer.started(folder)
+    yield server
+    server.remove()
+    remove_folder(folder)
+
+
+@pytest.fixture
+def etcd_cluster(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
+    """Three etcd members with mutual TLS that are private to the test."""
+    cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "cluster")
+    yield cluster
+    cluster.remove()
+
+
+@pytest.fixture(scope="session")
+def registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Registry]:
+    """An image registry over plain HTTP, shared by the session."""
+    server = Registry.started(tmp_path_factory.mktemp("registry"))
+    yield server
+    server.remove()
+
+
+@pytest.fixture(scope="session")
+def secure_registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Registry]:
+    """An image registry with TLS and basic authentication, shared by the session."""
+    server = Registry.started(tmp_path_factory.mktemp("secure-registry"), secure=True)
+    yield server
+    server.remove()
+
+
+@pytest.fixture(scope="session")
+def standin() -> Callable[..., Path]:
+    """Return a function that builds a program to upgrade, as in ``standin("v1.23.0", Variant.CRASHING)``."""
+    return standins.standin
+
+
+@pytest.fixture
+def fleet(own_apiserver: ApiServer, registry: Registry, standin: Build, tmp_path: Path) -> Iterator[Fleet]:
+    """A private fleet with everything that an upgrade needs. Its cloud is ready."""
+    made = Fleet(own_apiserver, registry, standin, tmp_path)
+    try:
+        made.cloud.start()
+        made.cloud.wait_until_ready()
+        yield made
+    finally:
+        made.end()
+
+
+@pytest.fixture
+def etcd_place(own_apiserver: ApiServer, etcd_cluster: EtcdCluster, tmp_path: Path) -> Iterator[EtcdPlace]:
+    """An API server and a separate etcd cluster."""
+    made = EtcdPlace(own_apiserver, etcd_cluster, tmp_path)
+    try:
+        yield made
+    finally:
+        made.end()

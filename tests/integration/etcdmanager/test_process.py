@@ -1,0 +1,45 @@
+"""A cloud process with the shipped RBAC rules, a real kube-apiserver and a real etcd cluster with mutual TLS.
+
+The test checks the Node conditions, the report in the ConfigMap and `beehive etcd status`.
+"""
+
+import json
+from typing import Any
+
+from modules.demo.children import wait_until
+from tests.support.etcd.cluster_with_cloud import EtcdPlace, memory
+
+
+def test_learner_join_and_member_failure_are_published(etcd_place: EtcdPlace) -> None:
+    cloud = etcd_place.cloud()
+    nobody = etcd_place.status()
+    assert nobody.returncode == 1
+    assert nobody.stderr == (
+        "nobody has written to ConfigMap kubeedge/beehive-etcd yet; run the cloud with etcdmanager.endpoints set\n"
+    )
+    for number in (1, 2, 3, 4):
+        etcd_place.add_node(f"node-{number}", f"server-{number}")
+    etcd_place.start(cloud)
+    votes = {f"node-{number}": "MemberNotLearner" for number in (1, 2, 3, 4)}
+    etcd_place.wait({**votes, "node-4": "NotAMember"})
+    assert etcd_place.writes() == 4
+    assert memory(cloud) < 150_000_000
+    learner = etcd_place.cluster.add_learner("server-4")
+    etcd_place.wait(votes)
+    assert etcd_place.writes() <= 6
+    etcd_place.server.kubectl("wait", "--for=condition=EtcdIsVoter", "node/node-4", "--timeout=5s")
+    wait_until(lambda: etcd_place.kept()["healthy"], 30, "all is well")
+    good = etcd_place.status()
+    assert "4 voters   quorum 3 of 4" in good.stdout
+    assert good.stderr == ""
+    learner.process.kill()
+    etcd_place.wait({**votes, "node-4": "Unhealthy"})
+    wait_until(lambda: "No: 3 of 4 voters answer" in etcd_place.kept()["mayGoDown"], 30, "the verdict is written")
+    bad = etcd_place.status()
+    assert bad.returncode == 1
+    assert "Unhealthy: connection refused" in bad.stdout
+    told: Any = json.loads(etcd_place.status("-o", "json").stdout)
+    assert (told["healthy"], told["living"], told["needed"], told["stale"]) == (False, 3, 3, "")
+    assert {one["node"]: one["mayGoDown"] for one in told["members"]} == {
+        "node-1": "no", "node-2": "no", "node-3": "no", "node-4": "yes"
+    }  # fmt: skip

@@ -1,0 +1,145 @@
+"""Run the operator commands in docs/ as written, against kube-apiserver.
+
+Commands that need a complete cluster (kind, k3s, the Deployment's rollout, exec in a Pod) are excluded by name.
+"""
+
+import json
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from beehive.api.crd import NAME as CRD
+from tests.support.servers.apiserver import ApiServer
+from tests.support.servers.build import HELM, KUBECTL
+from tests.support.servers.shipped import TOP
+from tests.support.typed_docs import blocks
+
+
+class Shell:
+    """A shell at the top of a clone, with helm and kubectl on the PATH and a kubeconfig for this API server."""
+
+    def __init__(self, server: ApiServer, folder: Path) -> None:
+        self._server, self._folder = server, folder
+        (folder / "bin").mkdir()
+        for program in (HELM, KUBECTL):
+            (folder / "bin" / program.path().name.partition("-v")[0]).symlink_to(program.path())
+        (folder / "bin" / "beehive").symlink_to(Path(sys.executable).with_name("beehive"))
+
+    def types(self, block: str) -> str:
+        environment = {"PATH": f"{self._folder}/bin:/usr/bin:/bin", "HOME": str(self._folder),
+                       "KUBECONFIG": str(self._server.kubeconfig)}  # fmt: skip
+        done = subprocess.run(
+            ["/bin/bash", "-euc", block], cwd=TOP, env=environment, stdin=subprocess.DEVNULL, capture_output=True,
+            text=True, timeout=120, check=False,
+        )  # fmt: skip
+        assert done.returncode == 0, f"{block}\n{done.stderr}"
+        return done.stdout + done.stderr
+
+    def has(self, kind: str, name: str) -> bool:
+        return self._server.kubectl_result("-n", "kubeedge", "get", kind, name).returncode == 0
+
+
+@pytest.fixture
+def shell(own_apiserver: ApiServer, tmp_path: Path) -> Shell:
+    return Shell(own_apiserver, tmp_path)
+
+
+def test_plain_manifest_applies_as_documented(shell: Shell) -> None:
+    _, plain = blocks("install.md", "The cloud side")
+    assert "serverside-applied" in shell.types(plain)
+    assert shell.has("deployment", "beehive")
+    assert shell.has("crd", "nodeupgradejobs.operations.kubeedge.io")
+
+
+def test_helm_installs_and_removes_as_documented(shell: Shell, own_apiserver: ApiServer) -> None:
+    by_helm, _ = blocks("install.md", "The cloud side")
+    assert "STATUS: deployed" in shell.types(by_helm)
+    image = own_apiserver.kubectl("-n", "kubeedge", "get", "deploy", "beehive", "-o", "jsonpath={..image}")
+    assert image.startswith("registry.example/beehive:")
+    shell.types(*blocks("install.md", "Removing the cloud side"))
+    assert not shell.has("deployment", "beehive")
+    assert not shell.has("crd", CRD)
+
+
+def test_documented_job_commands_work_on_finished_job(shell: Shell, own_apiserver: ApiServer) -> None:
+    (jobs,) = blocks("cli.md", "Jobs")
+    shell.types(blocks("beside-kubeedge.md", "Beehive instead of KubeEdge's upgrades")[0])
+    with_webhook = {"spec": {"conversion": {"strategy": "None", "webhook": None}}}  # no conversion webhook runs here
+    own_apiserver.kubectl("patch", "crd", CRD, "--type=merge", "-p", json.dumps(with_webhook))
+    own_apiserver.kubectl("wait", "--for=condition=Established", f"crd/{CRD}", "--timeout=30s")
+    labels = {"node-role.kubernetes.io/edge": "", "region": "north"}
+    own_apiserver.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "edge-4", "labels": labels}})
+    (create,) = [line for line in jobs.splitlines() if line.startswith("beehive job create")]
+    shell.types(create.replace("--dry-run", "--yes"))
+    entry = {"nodeName": "edge-4", "phase": "Successful", "historicVersion": "v1.22.0", "since": "2026-11-30T10:00:00Z"}
+    status = {"phase": "Completed", "total": 1, "successful": 1, "done": "1/1", "nodeStatus": [entry]}
+    ended = ("--subresource=status", "--type=merge", "-p", json.dumps({"status": status}))
+    own_apiserver.kubectl("patch", "nuj", "north", *ended)
+    said = shell.types(jobs.replace(create, create.replace("create north", "create south")))
+    upgraded = "Successful: upgraded from v1.22.0"
+    for told in ("of 1 node selected", "Nothing was changed.", "concurrency: 10", upgraded, "Job north is Completed"):
+        assert told in said, said
+    names = json.loads(own_apiserver.kubectl("get", "nuj", "-o", "json"))["items"]
+    assert [one["metadata"]["name"] for one in names] == ["north"], "a dry run makes none"
+
+
+def test_plugin_and_completion_install_as_documented(shell: Shell) -> None:
+    """The commands run as for an ordinary user on a new machine, except that the links go to another directory."""
+    links = [*blocks("cli.md", "kubectl"), *blocks("cli.md", "Completion")]
+    said = shell.types("".join(links).replace("/usr/local/bin/", "~/bin/"))
+    assert said == ""
+    said = shell.types("kubectl nuj --help; kubectl __complete nuj desc; ls -s ~/.zfunc ~/.config/fish/completions")
+    for told in ("Look on until the job has ended", "describe", "_beehive", "beehive.fish"):
+        assert told in said, said
+
+
+def test_beehive_upgrades_as_documented(shell: Shell, own_apiserver: ApiServer) -> None:
+    by_helm, _ = blocks("install.md", "The cloud side")
+    shell.types(by_helm)
+    (cloud,), (look,) = (
+        blocks("upgrading-beehive.md", "The cloud side"),
+        blocks("upgrading-beehive.md", "See what runs where"),
+    )
+    assert "has been upgraded" in shell.types(cloud)
+    image = own_apiserver.kubectl("-n", "kubeedge", "get", "deploy", "beehive", "-o", "jsonpath={..image}")
+    assert image == "registry.example/beehive:0.2.0"
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "beehive-1", "namespace": "kubeedge"},
+           "spec": {"containers": [{"name": "beehive", "image": image}]}}  # fmt: skip
+    own_apiserver.apply(pod)
+    assert f"beehive-1   {image}" in shell.types(look)
+
+
+def asked() -> dict[str, str]:
+    """Map each inline kubectl command in the docs to its page, except for commands with a placeholder."""
+    found = {}
+    for path in sorted((TOP / "docs").glob("*.md")):
+        for span in re.findall(r"(?<!`)`(kubectl [^`]+)`(?!`)", path.read_text(encoding="utf-8")):
+            line = " ".join(span.split())
+            if not re.search(r"\b[A-Z]{3,}\b|…|nuj|kubectl beehive|delete -f", line):
+                found[line] = path.name
+    return found
+
+
+def test_inline_kubectl_commands_in_docs_work(shell: Shell, own_apiserver: ApiServer) -> None:
+    """The installation has a Lease and an etcd report. Commands that read logs are skipped, as they need a kubelet."""
+    by_helm, _ = blocks("install.md", "The cloud side")
+    shell.types(by_helm)
+    lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease"}
+    own_apiserver.apply({**lease, "metadata": {"name": "beehive", "namespace": "kubeedge"}})
+    verdict = {"metadata": {"name": "beehive-etcd", "namespace": "kubeedge"}, "data": {"report.json": "the verdict"}}
+    own_apiserver.apply({"apiVersion": "v1", "kind": "ConfigMap", **verdict})
+    deploy = {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": "controller-manager", "namespace": "kubeedge"},
+    }
+    template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
+    own_apiserver.apply({**deploy, "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": template}})
+    commands = [line for line in asked() if " logs " not in line]
+    assert len(commands) >= 6, asked()
+    for line in commands:
+        shell.types(line)
+    assert "the verdict" in shell.types(next(line for line in commands if "report" in line))

@@ -1,0 +1,84 @@
+"""Run the README's "By hand" section as written, in a network namespace because it uses the fixed ports."""
+
+import contextlib
+import ctypes
+import os
+import re
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.support.fleet import TOP
+from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.build import KUBECTL
+
+_CLONE_NEWNET = 0x40000000
+_LOOK = """
+python3 -c 'import urllib.request as u; print(u.urlopen("http://127.0.0.1:10350/readyz?verbose").read().decode())'
+kubectl get nodeupgradejobs.v1alpha1.operations.kubeedge.io first || echo v1alpha1 was refused
+"""
+
+
+@pytest.fixture
+def own_network():
+    """Give this thread and the processes that it starts a private loopback interface with no route out."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with open("/proc/thread-self/ns/net") as before:
+        assert libc.unshare(_CLONE_NEWNET) == 0, f"this test needs root: {os.strerror(ctypes.get_errno())}"
+        try:
+            # kube-apiserver does not start without a default route. This one leads to the namespace's own loopback.
+            for words in ("link set lo up", "address add 192.0.2.1/32 dev lo", "route add default dev lo"):
+                subprocess.run(["ip", *words.split()], check=True)
+            yield
+        finally:
+            assert libc.setns(before.fileno(), _CLONE_NEWNET) == 0
+
+
+@pytest.fixture
+def server(own_network, _programs, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("apiserver")
+    started = ApiServer.started(folder)
+    yield started
+    started.remove()
+    remove_folder(folder)
+
+
+def end_program(folder):
+    """Stop the sample program that the README's commands started, and its `sleep`."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            words = (process / "cmdline").read_text().split("\0")
+            if any(word.startswith(f"{folder}/") and word.endswith("/bin/edgecore") for word in words[:2]):
+                os.killpg(int(process.name), signal.SIGKILL)
+
+
+@pytest.mark.timeout(300)
+def test_by_hand_works_as_written(server, tmp_path):
+    (section,) = re.findall(r"^## By hand\n(.*?)^## ", (TOP / "README.md").read_text(), re.MULTILINE | re.DOTALL)
+    *steps, clean_up = re.findall(r"^```\w*\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
+    environment = {
+        "PATH": f"{KUBECTL.path().parent}:/usr/bin:/bin", "HOME": str(tmp_path), "TMPDIR": str(tmp_path),
+        "KUBECONFIG": str(server.kubeconfig),
+    }  # fmt: skip
+    script = "".join((*steps, _LOOK.replace("python3", ".venv/bin/python"), clean_up, "wait $agent\nwait $cloud\n"))
+    output = tmp_path / "terminal.txt"
+    with output.open("w") as terminal:
+        shell = subprocess.Popen(
+            ["bash", "-e", "-o", "pipefail", "-c", script], cwd=TOP, env=environment, stdin=subprocess.DEVNULL,
+            stdout=terminal, stderr=terminal, start_new_session=True,
+        )  # fmt: skip
+    try:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            shell.wait(240)
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)
+        shell.wait()
+        end_program(tmp_path)
+    said = output.read_text()
+    assert shell.returncode == 0, said + "".join(log.read_text()[-3000:] for log in tmp_path.glob("*/*.log"))
+    assert "\nKubeEdge v1.23.0\n" in said
+    assert "v1alpha1 was refused" in said
+    assert re.search(r"\[!\] admission v1alpha1 jobs fail .* set admission.register.url", said)

@@ -1,0 +1,416 @@
+"""Every spec field and every file in configs/examples runs through real cloud and agent processes.
+
+The processes load configs/cloud.yaml and configs/edge.yaml. The `--set` flags below are all that differs: addresses and
+folders, the service manager (these hosts are directories), load limits (the test machine is busy) and two waits.
+"""
+
+import json
+import os
+import signal
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import yaml
+
+from beehive.api.crd import crd
+from beehive.config import Source, load
+from modules.demo.children import COMMAND, Child, command, wait_until
+from modules.demo.cloud import reserved_port
+from modules.demo.hosts import EXECUTABLE
+from modules.demo.hosts import Host as DemoHost
+from modules.upgrader.config import Config as UpgraderConfig
+from modules.upgrader.host.host import Host as UpgraderHost
+from tests.support.fleet import NEW, OLD, REPOSITORY, TOP
+from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.images import installation_package
+from tests.support.servers.registry import Registry
+from tests.support.servers.standins import Variant, standin
+
+pytestmark = pytest.mark.timeout(300)
+EXAMPLES = TOP / "configs/examples"
+GROUP = "operations.kubeedge.io"
+BROKEN, OLDER, K3S = "v1.24.0", "v1.21.0", "v1.30.4+k3s1"
+SUCCESSFUL, CHECK_FAILED = "Successful", "Failure CheckFailed"
+WRONG_DIGEST = "sha256:" + "0" * 64
+
+
+def covers(*fields, example=None, api="v1alpha2"):
+    """Declare what a test covers. The fixture `fleet` fails the test unless it really uses all of that."""
+
+    def declare(test):
+        test.covers = {f"{api} {field}" for field in fields} | ({example} if example else set())
+        return test
+
+    return declare
+
+
+def flags(settings):
+    return [word for path, value in settings.items() for word in ("--set", f"{path}={json.dumps(value)}")]
+
+
+def fields_of(value, path=""):
+    """Find the paths of all keys in a spec."""
+    if isinstance(value, list):
+        return {found for item in value for found in fields_of(item, path)}
+    if isinstance(value, dict):
+        return {found for key, item in value.items() for found in (path + key, *fields_of(item, f"{path}{key}."))}
+    return set()
+
+
+def leaves_of(schema, path=""):
+    properties = schema.get("items", schema).get("properties")
+    if not properties:
+        return {path.rstrip(".")}
+    return {leaf for key, below in properties.items() for leaf in leaves_of(below, f"{path}{key}.")}
+
+
+class Fleet:
+    """One cloud and the hosts edge-1 and edge-2. The node `away` has no agent."""
+
+    def __init__(self, server, registry, folder):
+        self.server, self.registry, self.folder = server, registry, folder
+        self.used, self.hosts, self.cloud = set(), {}, None
+        self.ports = SimpleNamespace(**{name: reserved_port(self) for name in ("websocket", "https", "admission")})
+        self.digests = {
+            version: self.push(version, Variant.CRASHING if version == BROKEN else Variant.GOOD)
+            for version in (OLDER, NEW, "v1.23.1", BROKEN, K3S)
+        }
+
+    def push(self, version, variant):
+        repository = "k3s/installation-package" if version == K3S else REPOSITORY
+        return self.registry.push(
+            repository, version.replace("+", "-"), installation_package(standin(version, variant))
+        )
+
+    def start(self):
+        self.server.kubectl("apply", "-f", str(TOP / "configs/crd/nodeupgradejobs.yaml"))
+        self.server.kubectl("wait", "--for=condition=Established", f"crd/nodeupgradejobs.{GROUP}")
+        token = self.server.service_account_token("beehive", "kubeedge", TOP / "configs/rbac.yaml")
+        self.kubeconfig = str(self.server.kubeconfig_for(token, "beehive"))
+        self.cloud = self.serve("cloud", TOP / "configs/cloud.yaml", {
+            "cloudhub.websocket.port": self.ports.websocket, "cloudhub.https.port": self.ports.https,
+            "admission.port": self.ports.admission,
+            "admission.register.url": f"https://127.0.0.1:{self.ports.admission}",
+            "digests.hosts": [self.registry.address], "digests.caFile": str(self.registry.ca_file),
+            "taskmanager.cloud.offlineAfter": "5s",
+        })  # fmt: skip
+        wait_until(lambda: "beehive-hub" in self.server.kubectl("get", "secrets", "-A"), 60, "The CA", self.cloud)
+        labels = {"edge-1": {"region": "north"}, "edge-2": {"region": "north", "tier": "critical"}, "away": {}}
+        for name, more in labels.items():
+            metadata = {"name": name, "labels": {"node-role.kubernetes.io/edge": "", **more}}
+            status = {"conditions": [{"type": "Ready", "status": "True"}]}
+            self.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "status": status})
+        create = ("token", "create", "--uses", "2", "--config", str(TOP / "configs/cloud.yaml"))
+        token = command(*create, environment={"BEEHIVE_INFORMER_KUBECONFIG": self.kubeconfig})
+        for name in ("edge-1", "edge-2"):
+            self.hosts[name] = Host(name, self)
+            self.hosts[name].start(token)
+        for host in self.hosts.values():
+            wait_until(host.is_connected, 60, f"The connection of {host.name}", host.agent, self.cloud)
+
+    def serve(self, name, config, settings, *more):
+        own = {"runtime.data": str(self.folder / name), "runtime.admin.port": 0, "informer.kubeconfig": self.kubeconfig}
+        arguments = (*COMMAND, "--mode", "cloud", "--config", str(config), *flags(own | settings), *more)
+        return Child(name, arguments, self.folder / f"{name}.log")
+
+    def example(self, name):
+        self.used.add(name)
+        return EXAMPLES / name
+
+    def apply(self, manifest):
+        self.job = manifest["metadata"]["name"]
+        self.used |= {f"{manifest['apiVersion'].partition('/')[2]} {one}" for one in fields_of(manifest["spec"])}
+        self.server.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
+
+    def apply_example(self, file, name=None, **spec):
+        manifest = yaml.safe_load(self.example(file).read_text())
+        self.apply(
+            {**manifest, "metadata": {"name": name or manifest["metadata"]["name"]}, "spec": manifest["spec"] | spec}
+        )
+
+    def create(self, name, api="v1alpha2", **spec):
+        spec = {"version": NEW, **({} if "labelSelector" in spec else {"nodeNames": ["edge-1"]}), **spec}
+        self.apply({"apiVersion": f"{GROUP}/{api}", "kind": "NodeUpgradeJob", "metadata": {"name": name}, "spec": spec})
+
+    def edit(self, **spec):
+        self.used |= {f"v1alpha2 {field}" for field in spec}
+        self.server.kubectl("patch", "nuj", self.job, "--type=merge", "-p", json.dumps({"spec": spec}))
+
+    def status(self, api="v1alpha2"):
+        return self.server.request("GET", f"/apis/{GROUP}/{api}/nodeupgradejobs/{self.job}").json().get("status", {})
+
+    def wait_for(self, *outcomes, ended=True):
+        """Wait until the nodes have these phases and reason codes, and return their entries."""
+
+        def seen():
+            status = self.status()
+            entries = status.get("nodeStatus", [])
+            found = tuple(f"{one['phase']} {one.get('reasonCode', '')}".strip() for one in entries)
+            is_over = "completionTime" in status and status.get("observedRetry", 0) == retry
+            assert not is_over or found == outcomes, status
+            return entries if found == outcomes and is_over == ended else None
+
+        retry = int(self.server.kubectl("get", "nuj", self.job, "-o", "jsonpath={.spec.retry}") or 0)
+        return wait_until(
+            seen, 90, f"{outcomes} in {self.job}", self.cloud, *(one.agent for one in self.hosts.values())
+        )
+
+    def versions(self):
+        """Return the version with which each host's program last started."""
+        return [host.starts()[-1] for host in self.hosts.values()]
+
+
+class Host(DemoHost):
+    def __init__(self, name, fleet):
+        super().__init__(name, fleet.folder / name, None, {})
+        self._https = f"https://127.0.0.1:{fleet.ports.https}"
+        self._overrides = {
+            "runtime.data": str(self.directory / "var/lib/beehive"), "runtime.admin.port": 0,
+            "edgehub.servers": [f"127.0.0.1:{fleet.ports.websocket}"],
+            "edgehub.identity": str(self.directory / "etc/beehive/pki"),
+            "upgrader.root": str(self.directory), "upgrader.serviceManager": "process", "upgrader.soak": "1s",
+            "upgrader.images.mirrors": [{"host": fleet.registry.address}], "upgrader.images.registry": False,
+            "upgrader.images.caFile": str(fleet.registry.ca_file),
+            "upgrader.images.allow": [f"docker.io/{REPOSITORY}", "registry.example.org/**"],
+            **{f"upgrader.limits.{item}Percent": 100 for item in ("cpu", "mem", "disk")},
+            "upgrader.providers": {"copy": {"run": ["install", "{program}", "{executable}"]}},
+        }  # fmt: skip
+
+    def _as_upgrader_sees_it(self):
+        own = {path: json.dumps(value) for path, value in self._overrides.items() if path.startswith("upgrader.")}
+        source = Source("edge.yaml", (TOP / "configs/edge.yaml").read_text(), {}, own)
+        return UpgraderHost(load({"upgrader": UpgraderConfig}, source, others=True)["upgrader"])
+
+    def start(self, token):
+        self._write("etc/kubeedge/config/edgecore.yaml", "modules: {}\n")
+        self._write("var/lib/kubeedge/starts.log", "")
+        self.reset()
+        self.beehive("join", "--cloud", self._https, "--node", self.name, BEEHIVE_JOIN_TOKEN=token)
+        arguments = (*COMMAND, "--mode", "edge", "--config", str(TOP / "configs/edge.yaml"), *flags(self._overrides))
+        self.agent = Child(self.name, arguments, self.directory / "agent.log")
+
+    def reset(self):
+        """Return to the old version."""
+        if self.starts()[-1:] == [OLD]:
+            return
+        host, program = self._as_upgrader_sees_it(), self.directory / EXECUTABLE
+        host.services.stop(host.service)
+        program.parent.mkdir(parents=True, exist_ok=True)
+        program.unlink(missing_ok=True)
+        program.write_bytes(standin(OLD).read_bytes())
+        program.chmod(0o755)
+        self.start_program()
+        wait_until(lambda: self.starts()[-1:] == [OLD], 30, "The start of the old version")
+
+    def beehive(self, *words, **environment):
+        for path, value in self._overrides.items():
+            environment[f"BEEHIVE_{path.replace('.', '_').upper()}"] = json.dumps(value)
+        return command("edge", *words, "--config", str(TOP / "configs/edge.yaml"), environment=environment)
+
+
+@pytest.fixture(scope="module")
+def shared(_programs, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("every-field")
+    servers, images = tmp_path_factory.mktemp("apiserver"), tmp_path_factory.mktemp("registry")
+    server, registry = ApiServer.started(servers), Registry.started(images, secure=True)
+    made = None
+    try:
+        registry.process.stop()  # the cloud's lookup needs TLS, and cannot log in with a password
+        settings = images / "config.yml"
+        settings.write_text(settings.read_text().partition("auth:")[0])
+        registry.start()
+        made = Fleet(server, registry, folder)
+        made.start()
+        yield made
+    finally:
+        for one in (*made.hosts.values(), made.cloud) if made else ():
+            if one:
+                one.end()
+        registry.remove()
+        server.remove()
+        remove_folder(servers)
+
+
+@pytest.fixture
+def fleet(shared, request):
+    shared.used.clear()
+    for host in shared.hosts.values():
+        host.reset()
+    yield shared
+    shared.server.kubectl("delete", "nuj", "--all", "--timeout=60s")
+    assert request.function.covers - shared.used == set(), "the test did not use all that it claims to cover"
+    for process in (shared.cloud, *(host.agent for host in shared.hosts.values())):
+        assert process.runs()
+        assert "Traceback" not in process.log.read_text()
+
+
+def test_every_field_and_every_example_is_covered():
+    wanted = {str(path.relative_to(EXAMPLES)) for path in EXAMPLES.rglob("*") if path.is_file()}
+    for version in crd()["spec"]["versions"]:
+        spec = version["schema"]["openAPIV3Schema"]["properties"]["spec"]
+        wanted |= {f"{version['name']} {leaf}" for leaf in leaves_of(spec)}
+    assert {one for test in globals().values() for one in getattr(test, "__dict__", {}).get("covers", ())} == wanted
+
+
+SELECTOR = (
+    "labelSelector.matchLabels",
+    *(f"labelSelector.matchExpressions.{one}" for one in ("key", "operator", "values")),
+)
+LOOKUP = ("imageDigestGatter.registryAPI.host", "imageDigestGatter.registryAPI.token")
+WAITING = "InProgress WaitingConfirmation"
+
+
+@covers("version", "nodeNames", example="minimal.yaml")
+def test_minimal_example(fleet):
+    fleet.apply_example("minimal.yaml")
+    fleet.wait_for(SUCCESSFUL, SUCCESSFUL)
+    assert fleet.versions() == [NEW, NEW]
+
+
+@covers("checkItems", example="as-kubeedge.yaml")
+def test_kubeedge_style_example(fleet):
+    fleet.apply_example("as-kubeedge.yaml")
+    fleet.wait_for(SUCCESSFUL)
+    assert fleet.versions() == ["v1.23.1", OLD]
+
+
+@covers("image", example="k3s-agents.yaml")
+def test_k3s_agents_example(fleet):
+    fleet.apply_example("k3s-agents.yaml")
+    fleet.wait_for(SUCCESSFUL)
+    assert fleet.versions() == [K3S, OLD]
+
+
+@covers(*SELECTOR, "requireConfirmation", "imageDigestGatter.amd64", "imageDigestGatter.arm64", example="careful.yaml")
+def test_careful_example(fleet):
+    fleet.apply_example("careful.yaml")  # no image has its digests
+    (entry,) = fleet.wait_for(CHECK_FAILED)
+    assert "digest" in entry["reason"]
+    fleet.apply_example(
+        "careful.yaml", "pinned", imageDigestGatter=dict.fromkeys(("amd64", "arm64"), fleet.digests[NEW])
+    )
+    fleet.wait_for(WAITING, ended=False)
+    assert fleet.versions() == [OLD, OLD]
+    fleet.hosts["edge-1"].beehive("confirm")
+    fleet.wait_for(SUCCESSFUL)
+    assert fleet.versions() == [NEW, OLD]
+
+
+@covers("concurrency", "abort")
+def test_confirmation_rejection_and_abort(fleet):
+    fleet.create("two", nodeNames=["edge-1", "edge-2"], concurrency=2, requireConfirmation=True)
+    fleet.wait_for(WAITING, WAITING, ended=False)
+    fleet.hosts["edge-1"].beehive("reject", "--reason", "not today")
+    assert "not today" in fleet.wait_for("Skipped Rejected", WAITING, ended=False)[0]["reason"]
+    fleet.edit(abort=True)
+    fleet.wait_for("Skipped Rejected", "Skipped Aborted")
+    assert fleet.versions() == [OLD, OLD]
+
+
+@covers("failureTolerate", "retry")
+def test_the_failure_budget_stops_a_job_and_a_retry_continues_it(fleet):
+    fleet.create("broken", version=BROKEN, nodeNames=["edge-1", "edge-2"], failureTolerate="0")
+    fleet.wait_for("Failure RolledBack", "Skipped BudgetExceeded")
+    assert fleet.versions() == [OLD, OLD]
+    fleet.push(BROKEN, Variant.GOOD)
+    fleet.edit(retry=1)
+    fleet.wait_for(SUCCESSFUL, SUCCESSFUL)
+    assert fleet.versions() == [BROKEN, BROKEN]
+
+
+@covers("allowDowngrade", "suspend", "upgradeTool")
+def test_a_downgrade_by_a_provider_is_suspended_and_resumed(fleet):
+    fleet.create("refused", version=OLDER)
+    fleet.wait_for("Skipped Newer")
+    fleet.create("unknown-tool", upgradeTool="no-such-tool")
+    assert "no-such-tool" in fleet.wait_for(CHECK_FAILED)[0]["reason"]
+    fleet.create("allowed", version=OLDER, allowDowngrade=True, suspend=True, upgradeTool="copy")
+    fleet.server.kubectl("wait", "--for=condition=Suspended", "nuj/allowed")
+    fleet.wait_for("Pending", ended=False)
+    fleet.edit(suspend=False)
+    fleet.wait_for(SUCCESSFUL)
+    assert fleet.versions() == [OLDER, OLD]
+
+
+@covers("onOffline")
+def test_a_node_without_an_agent_is_skipped_failed_or_waited_for(fleet):
+    for policy, outcome in (("Skip", "Skipped NotConnected"), ("Fail", "Failure NotConnected")):
+        fleet.create(policy.lower(), nodeNames=["away"], onOffline=policy)
+        fleet.wait_for(outcome)
+    fleet.create("wait", nodeNames=["away", "edge-1"], onOffline="Wait")
+    wait_until(lambda: fleet.status().get("successful") == 1, 90, "The upgrade of the connected node")
+    assert (fleet.status()["phase"], fleet.status()["pending"]) == ("InProgress", 1)
+
+
+@covers("imageDigestGatter.digests", *LOOKUP)
+def test_digests_are_looked_up_or_must_include_the_hosts_architecture(fleet):
+    fleet.create("other", imageDigestGatter={"digests": {"riscv64": fleet.digests[NEW]}})
+    assert "digest" in fleet.wait_for(CHECK_FAILED)[0]["reason"]
+    fleet.create("lookup", imageDigestGatter={"registryAPI": {"host": fleet.registry.address, "token": "unchecked"}})
+    fleet.wait_for(SUCCESSFUL)
+    assert set(fleet.status()["digests"].values()) == {fleet.digests[NEW]}
+
+
+@covers("timeoutSeconds")
+def test_a_silent_node_times_out(fleet):
+    agent = fleet.hosts["edge-2"].agent
+    os.kill(agent.pid, signal.SIGSTOP)
+    try:
+        fleet.create("silent", nodeNames=["edge-2"], version=OLD, timeoutSeconds=2)
+        fleet.wait_for("Unknown TimedOut")
+    finally:
+        os.kill(agent.pid, signal.SIGCONT)
+
+
+@covers(
+    "version", "nodeNames", "image", "checkItems", "concurrency", "failureTolerate", "timeoutSeconds", "upgradeTool",
+    "requireConfirmation", "imageDigestGatter.value", *SELECTOR, *LOOKUP, api="v1alpha1",
+)  # fmt: skip
+def test_v1alpha1(fleet):
+    fleet.create("pin", "v1alpha1", imageDigestGatter={"value": WRONG_DIGEST})
+    assert "digest" in fleet.wait_for(CHECK_FAILED)[0]["reason"]
+    careful = yaml.safe_load((EXAMPLES / "careful.yaml").read_text())["spec"]
+    del careful["onOffline"]
+    lookup = {"registryAPI": {"host": fleet.registry.address, "token": "unchecked"}}
+    fleet.create("old", "v1alpha1", **careful | {"imageDigestGatter": lookup, "upgradeTool": "keadm"})
+    fleet.wait_for(WAITING, ended=False)
+    fleet.hosts["edge-1"].beehive("confirm")
+    fleet.wait_for(SUCCESSFUL)
+    assert fleet.status("v1alpha1")["state"] == "completed"
+    assert fleet.versions() == [NEW, OLD]
+
+
+def check_etcd_example(fleet, cluster, file, settings):
+    """Check that a cloud with these settings marks the Node of a real etcd member as a voter."""
+    name, client = Path(file).stem, cluster.client
+    labels, annotations = {"node-role.kubernetes.io/etcd": "true"}, {"etcd.k3s.cattle.io/node-name": "server-1"}
+    metadata = {"name": name, "labels": labels, "annotations": annotations}
+    fleet.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": metadata})
+    files = {"caFile": str(client.ca), "certFile": str(client.certificate), "keyFile": str(client.key)}
+    own = {f"etcdmanager.{key}": value for key, value in (files | settings).items()}
+    cloud = fleet.serve(name, fleet.example(file), own, "--modules", "informer,etcdmanager")
+    try:
+        voter = ("get", "node", name, "-o", 'jsonpath={.status.conditions[?(@.type=="EtcdIsVoter")].status}')
+        wait_until(lambda: fleet.server.kubectl(*voter) == "True", 60, "The condition EtcdIsVoter", cloud)
+    finally:
+        cloud.end()
+        fleet.server.kubectl("delete", "node", name)
+
+
+@covers(example="etcd/k3s.yaml")
+def test_etcd_beside_k3s(fleet, etcd_cluster):
+    url = etcd_cluster.leader().client_url
+    check_etcd_example(fleet, etcd_cluster, "etcd/k3s.yaml", {"endpoints": [url], "localEndpoint": url, "httpUrl": url})
+
+
+@covers(example="etcd/cluster.yaml")
+def test_etcd_in_the_cluster(fleet, etcd_cluster):
+    fleet.cloud.end()  # it holds the Lease
+    try:
+        endpoints = [member.client_url for member in etcd_cluster.members]
+        check_etcd_example(fleet, etcd_cluster, "etcd/cluster.yaml", {"endpoints": endpoints})
+    finally:
+        fleet.cloud = Child("cloud", fleet.cloud.arguments, fleet.cloud.log)
+        for host in fleet.hosts.values():
+            wait_until(host.is_connected, 90, f"The connection of {host.name}", fleet.cloud)

@@ -1,0 +1,108 @@
+"""Repeat twenty kill points of `test_kill_matrix.py` on a real kube-apiserver, as the shipped ServiceAccount.
+
+A proxy counts the cloud's requests and cuts the cloud off.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+
+from beehive.environment import Environment
+from modules.informer.client import MERGE_PATCH, Client
+from modules.informer.config import Config
+from modules.informer.connection import Connection
+from tests.support.contracts.faults import Proxy, breaks
+from tests.support.contracts.place import JOBS, NODES
+from tests.support.fakes.killable_cloud import Deeds, Pace, Theatre
+from tests.support.rollout import LEASE, Field
+from tests.support.servers.apiserver import ApiServer
+from tests.support.taskmanager.kill_points import FAILING, TWENTY, must_be_right
+
+_POINTS = 20
+_PACE = Pace(work=0.3, repeat=0.5, look=0.2, flush=0.2)
+
+
+@pytest.fixture(scope="module")
+def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """Start a server with the CRD and the shipped RBAC rules, and yield the directory with its connection settings."""
+    folder = tmp_path_factory.mktemp("kill-sample")
+    server = ApiServer.started(tmp_path_factory.mktemp("kill-apiserver"))
+    try:
+        Field(server, folder, ())
+        (folder / "url").write_text(server.url)
+        (folder / "ca").write_bytes(server.ca_file.read_bytes())
+        yield folder
+    finally:
+        server.remove()
+
+
+class RealTheatre(Theatre):
+    """The kill scenario on a real API server."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        super().__init__(Environment(), TWENTY, FAILING, _PACE)
+
+    def _open(self) -> Client:
+        url, ca = (self._folder / "url").read_text(), str(self._folder / "ca")
+        self.connection = Connection(
+            Config(server=url, ca_file=ca, token_file=str(self._folder / "admin-token"), namespace="kubeedge")
+        )
+        return Client(self.connection, 30)
+
+    def client_of(self, deeds: Deeds) -> type[Client]:
+        del deeds  # the proxy counts them
+        return Client
+
+    async def clear(self) -> None:
+        """Delete the jobs, the Nodes and the Lease."""
+        await self.admin.patch(f"{JOBS}/north", b'{"metadata":{"finalizers":null}}', MERGE_PATCH)
+        for path in (JOBS, NODES, LEASE):
+            await self.admin.delete(path)
+
+
+def through(proxy: Proxy, deeds: Deeds) -> None:
+    """Count the cloud's requests, and block all of them from the kill point on."""
+
+    async def act(request: web.Request) -> web.StreamResponse:
+        if deeds.killed.is_set():
+            return await breaks(request)
+        if request.method == "GET" or not deeds.begins(f"{request.method} {request.path}"):
+            return await proxy.forward(request)
+        deeds.killed.set()
+        return await (proxy.forward(request) if deeds.after else breaks(request))
+
+    proxy.heal()
+    proxy.fail(lambda _: True, act)
+
+
+async def played(folder: Path, kill_at: int, after: bool) -> list[str]:
+    """Run and check one scenario. Return the first cloud's requests."""
+    theatre = RealTheatre(folder)
+    trust = ssl.create_default_context(cafile=str(folder / "ca"))
+    async with theatre.connection, Proxy((folder / "url").read_text(), trust) as proxy:
+        theatre.reach = Config(server=proxy.address, token_file=str(folder / "token"), namespace="kubeedge")
+        await theatre.furnish(concurrency=7)
+        deeds, rest = Deeds(kill_at, after), Deeds(0, False)
+        try:
+            through(proxy, deeds)
+            if not await theatre.life(deeds, 60):
+                await theatre.admin.delete(LEASE)  # as if the Lease had expired
+                through(proxy, rest)
+                assert await theatre.life(rest, 60)
+            await must_be_right(theatre, f"killed {'after' if after else 'before'} {deeds.done[-1]} ({kill_at})")
+        finally:
+            await theatre.clear()
+        return deeds.done
+
+
+def test_killed_at_twenty_points(place: Path) -> None:
+    everything = asyncio.run(played(place, 0, False))
+    assert len(everything) >= 100
+    for turn in range(_POINTS):
+        kill_at = 1 + turn * (len(everything) - 20) // _POINTS
+        asyncio.run(played(place, kill_at, turn % 2 == 1))

@@ -1,0 +1,105 @@
+"""Processes of the released commit together with those of the current source, on a real API server."""
+
+import json
+import os
+import shlex
+import signal
+from pathlib import Path
+
+import pytest
+
+from modules.demo.children import COMMAND as TODAY
+from modules.demo.children import wait_until
+from tests.compat.released import Released
+from tests.support.fakes.edge_host import NEW, OLD
+from tests.support.mixed_versions import MixedFleet, run
+from tests.support.servers.images import installation_package
+
+pytestmark = pytest.mark.timeout(300)
+SUCCESSFUL, ROLLED_BACK = ("Successful", ""), ("Failure", "RolledBack")
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory):
+    return Released(tmp_path_factory.mktemp("released"))
+
+
+@pytest.fixture
+def fleet(own_apiserver, released, tmp_path):
+    made = MixedFleet(own_apiserver, tmp_path, released.beehive)
+    yield made
+    made.end()
+
+
+def test_both_agents_work_with_both_clouds_and_read_each_others_files(fleet, released):
+    fleet.offer(NEW)
+    fleet.offer("v1.24.0", manner="exit 1")
+    fleet.offer("v1.25.0")
+    fleet.start_cloud(released.beehive)
+    old, new = fleet.add_host("old", released.beehive), fleet.add_host("new", TODAY)
+    fleet.apply_job("released-cloud", NEW, concurrency=2)
+    assert fleet.outcome("released-cloud") == [SUCCESSFUL] * 2
+
+    fleet.update_crd(TODAY)
+    fleet.start_cloud(TODAY)
+    fleet.apply_job("todays-cloud", "v1.24.0", concurrency=2, failureTolerate="1")
+    assert fleet.outcome("todays-cloud") == [ROLLED_BACK] * 2
+    assert fleet.outcome("released-cloud") == [SUCCESSFUL] * 2
+
+    found = json.loads(released.run("tests.compat.formats", new.directory))
+    assert found["problems"] == []
+    assert {"journal", "identity", "keadm-request", "keadm-settings", "keadm-record", "backup-manifest"} <= {
+        *found["read"]
+    }
+    fleet.start_agent(old, TODAY)
+    fleet.start_agent(new, released.beehive)
+    fleet.apply_job("exchanged", "v1.25.0", concurrency=2)
+    assert fleet.outcome("exchanged") == [SUCCESSFUL] * 2
+    for host, beehive in ((old, TODAY), (new, released.beehive)):
+        assert host.starts() == [OLD, NEW, "v1.24.0", NEW, "v1.25.0"]
+        assert not list(host.directory.rglob("*.bad"))
+        back = ("rollback", "edge", "--historical-version", NEW, "--settings", host.directory / "edge.yaml")
+        run(beehive, "keadm", *back)
+        assert host.starts()[-1] == NEW
+
+
+def agent_program(version, beehive):
+    """Return an upgrade target that wraps the agent itself, and exits when the agent does."""
+    return f"""#!/bin/sh
+if [ "$1" = --version ]; then echo "KubeEdge {version}"; exit 0; fi
+{shlex.join(beehive)} --mode edge --config "$1/edge.yaml" &
+agent=$!
+echo "{version} $agent" >> "$1/var/lib/kubeedge/starts.log"
+trap 'kill $agent; wait $agent; exit 0' TERM
+wait $agent
+""".encode()
+
+
+def test_the_released_agent_takes_over_after_a_rolled_back_self_upgrade(fleet, released):
+    fleet.update_crd(TODAY)
+    fleet.start_cloud(TODAY)
+    # The released keadm starts the new agent, which must not inherit its source.
+    today = ("env", "-C", "/", "-u", "PYTHONPATH", *TODAY)
+    fleet.images.add(NEW, installation_package(agent_program(NEW, today)))
+    target = {"format": "any", "database": "", "start": ["{executable}", "{root}"]}
+    host = fleet.join("edge-1", released.beehive, agent_program(OLD, released.beehive), target=target, soak="4s")
+    host.start_program()
+    fleet.apply_job("self", NEW)
+
+    wait_until(lambda: host.starts() == [OLD, NEW], 90, "The start of today's agent")
+    journal = host.directory / "var/lib/beehive/journal/taskmanager/attempt.json"
+    by_released = journal.read_bytes()
+    # keadm is paused so that the current agent has time to write the journal, even on a busy machine.
+    (keadm,) = (pid for pid in host.processes() if b"--request" in Path(f"/proc/{pid}/cmdline").read_bytes())
+    os.kill(keadm, signal.SIGSTOP)
+    wait_until(lambda: journal.read_bytes() != by_released, 60, "A write of today's agent to the journal")
+    os.kill(int((host.directory / "var/lib/kubeedge/starts.log").read_text().split()[-1]), signal.SIGKILL)
+    assert json.loads(released.run("tests.compat.formats", host.directory))["problems"] == []
+    os.kill(keadm, signal.SIGCONT)
+
+    assert fleet.outcome("self") == [ROLLED_BACK]
+    wait_until(lambda: json.loads(journal.read_bytes()).get("finished"), 60, "The released agent's final report")
+    assert host.starts() == [OLD, NEW, OLD]
+    (finished,) = json.loads(journal.read_bytes())["finished"]
+    assert [one["action"] for one in finished["report"]["results"]] == ["Check", "BackUp", "Upgrade", "RollBack"]
+    assert not list(host.directory.rglob("*.bad"))

@@ -1,4 +1,0 @@
-from tests.hosts.conftest import forge
-from tests.support.cluster.fixtures import cluster, workstation
-
-__all__ = ["cluster", "forge", "workstation"]

@@ -1,7 +1,0 @@
-"""The embedded API server passes the Kubernetes API contract tests."""
-
-from tests.contracts.kubernetes import KubernetesContract
-
-
-class TestEmbedded(KubernetesContract):
-    """The contract tests against the in-memory server over plain HTTP."""

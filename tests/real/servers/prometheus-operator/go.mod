@@ -1,5 +1,0 @@
-module beehive.example/tests/real/servers/prometheus-operator
-
-go 1.24.0
-
-require github.com/prometheus-operator/prometheus-operator v0.85.0

@@ -1,3 +1,0 @@
-module beehive.example/tests/real/servers/standin
-
-go 1.24

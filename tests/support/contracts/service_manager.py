@@ -1,0 +1,98 @@
+"""The contract that every service manager passes."""
+
+import os
+import signal
+from pathlib import Path
+
+import pytest
+
+from beehive.errors import UnavailableError
+from modules.upgrader.host.service import Service, ServiceManager, ended
+from tests.support.fakes.edge_host import until
+
+
+def script(folder: Path, text: str) -> Path:
+    path = folder / "program"
+    path.write_text(f"#!/bin/sh\n{text}\n")
+    path.chmod(0o755)
+    return path
+
+
+STAYS = "trap 'exit 0' TERM\nwhile :; do sleep 60 & wait $!; done"
+
+
+class Contract:
+    """The tests that both managers must pass. Subclasses provide a `manager` fixture with no services."""
+
+    def test_unknown_service_is_inactive_and_can_be_stopped(self, manager: ServiceManager) -> None:
+        service = Service("nobody")
+        assert not manager.status(service).active
+        assert manager.status(service).exit_code is None
+        manager.stop(service)
+
+    def test_start_is_idempotent_and_stop_ends_the_process(self, manager: ServiceManager, tmp_path: Path) -> None:
+        service = Service("good", (str(script(tmp_path, STAYS)),))
+        manager.start(service)
+        first = manager.status(service)
+        assert first.active
+        assert first.pid > 0
+        os.kill(first.pid, 0)
+        manager.start(service)
+        assert manager.status(service).pid == first.pid, "starting what is active changes nothing"
+        manager.stop(service)
+        assert not manager.status(service).active
+        with pytest.raises(ProcessLookupError):
+            os.kill(first.pid, 0)
+
+    def test_each_start_has_a_unique_run_id(self, manager: ServiceManager, tmp_path: Path) -> None:
+        service = Service("named", (str(script(tmp_path, STAYS)),))
+        manager.start(service)
+        first = manager.status(service).run
+        assert first
+        manager.stop(service)
+        assert manager.status(service).run in (first, ""), "systemd forgets a unit that nothing wants"
+        manager.start(service)
+        assert manager.status(service).run not in ("", first)
+        manager.stop(service)
+
+    def test_crash_reports_exit_code_and_duration(self, manager: ServiceManager, tmp_path: Path) -> None:
+        service = Service("crash", (str(script(tmp_path, "echo first\necho 'last words' >&2\nsleep 0.2\nexit 7")),))
+        manager.start(service)
+        until(lambda: not manager.status(service).active, "the end")
+        status = manager.status(service)
+        assert (status.exit_code, status.signal) == (7, 0)
+        assert status.lasted is not None
+        assert 0.1 < status.lasted < 5
+        assert manager.log_tail(service, 1) == ["last words"]
+        assert ended(status).startswith("exited with code 7 after 0.")
+
+    def test_signal_is_distinguished_from_exit_code(self, manager: ServiceManager, tmp_path: Path) -> None:
+        service = Service("shot", (str(script(tmp_path, STAYS)),))
+        manager.start(service)
+        os.kill(manager.status(service).pid, signal.SIGKILL)
+        until(lambda: not manager.status(service).active, "the end")
+        assert (manager.status(service).exit_code, manager.status(service).signal) == (None, signal.SIGKILL)
+        assert "was ended by SIGKILL" in ended(manager.status(service))
+
+    def test_service_that_ignores_sigterm_is_killed(self, manager: ServiceManager, tmp_path: Path) -> None:
+        service = Service("stubborn", (str(script(tmp_path, "trap '' TERM\necho up\nwhile :; do sleep 60; done")),))
+        manager.start(service)
+        until(lambda: manager.log_tail(service, 5) == ["up"], "its first line")
+        manager.stop(service)
+        assert not manager.status(service).active
+
+    def test_log_tail_covers_only_the_last_start(self, manager: ServiceManager, tmp_path: Path) -> None:
+        service = Service("talks", (str(script(tmp_path, f"echo run $$\n{STAYS}")),))
+        manager.start(service)
+        until(lambda: manager.log_tail(service, 5), "its first line")
+        before = manager.log_tail(service, 5)
+        manager.stop(service)
+        manager.start(service)
+        until(lambda: manager.log_tail(service, 5) not in ([], before), "its line of the second run")
+        assert len(manager.log_tail(service, 5)) == 1
+        manager.stop(service)
+
+    def test_failed_start_reports_the_cause(self, manager: ServiceManager, tmp_path: Path) -> None:
+        with pytest.raises(UnavailableError, match="No such file or directory"):
+            manager.start(Service("absent", (str(tmp_path / "absent"),)))
+        assert not manager.status(Service("absent")).active

@@ -1,0 +1,94 @@
+"""Run etcdmanager's cycles one at a time against a real cluster, with a clock that the test controls."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Any
+
+from beehive.config import Duration
+from beehive.environment import Environment
+from modules.etcdmanager.actions import Order
+from modules.etcdmanager.client import Etcd
+from modules.etcdmanager.config import Config
+from modules.etcdmanager.executor import Executor, Result
+from modules.etcdmanager.members import MemberState
+from tests.support.servers.etcd import EtcdCluster, Identity, Member
+
+
+def config(cluster: EtcdCluster, identity: Identity | None = None, **settings: Any) -> Config:
+    """Return the settings for this cluster, with a probe timeout of one second."""
+    who = identity or cluster.client
+    given: dict[str, Any] = {
+        "endpoints": tuple(member.client_url for member in cluster.members), "ca_file": str(who.ca),
+        "cert_file": str(who.certificate), "key_file": str(who.key), "period": Duration(1),
+        "probe_timeout": Duration(1), **settings,
+    }  # fmt: skip
+    return Config(**given)
+
+
+class Watch:
+    """An observer of the cluster. It assumes a Node `node-of-X` for each member name X in `named`."""
+
+    def __init__(self, cluster: EtcdCluster, made: Config) -> None:
+        self.cluster = cluster
+        self.now = 1_800_000_000.0
+        self.etcd = Etcd(made)
+        self.actor = Executor(made, Environment(now=lambda: self.now), self.etcd)
+        self.named = [f"server-{number}" for number in range(1, 6)]
+        self.wishes: frozenset[str] = frozenset()
+        self.orders: list[tuple[Order, str]] = []
+        """The membership changes so far, each with its outcome."""
+
+    async def one_pass(self, seconds: float = 15) -> Result:
+        """Advance the clock by `seconds` and run one cycle."""
+        self.now += seconds
+        look, verdict, troubles = await self.actor.look({f"node-of-{name}": name for name in self.named}, self.wishes)
+        result = await self.actor.act(look, verdict, troubles, lambda: True)
+        if result.order and result.outcome:
+            self.orders.append((result.order, result.outcome.kind))
+        return result
+
+    async def until(self, holds: Callable[[Result], object], seconds: float = 20) -> Result:
+        """Run cycles until `holds` is true. The clock does not advance, so no timeout expires."""
+        result: Result | None = None
+        try:
+            async with asyncio.timeout(seconds):
+                while result is None or not holds(result):
+                    await asyncio.sleep(0 if result is None else 0.1)
+                    result = await self.one_pass(0)
+                return result
+        except TimeoutError:
+            told = result and (result.verdict.standings, result.seen.endpoint_troubles, self.orders)
+            raise AssertionError(f"it did not hold within {seconds:g} s; last: {told}") from None
+
+
+def standing(result: Result, member: str) -> MemberState:
+    """Return the state of this member's Node."""
+    return result.verdict.standings[f"node-of-{member}"]
+
+
+def reasons(result: Result, *members: str) -> list[str]:
+    """Return the condition reasons of these members' Nodes."""
+    return [standing(result, member).reason for member in members]
+
+
+def id_of(cluster: EtcdCluster, name: str) -> int:
+    """Return a member's ID according to etcdctl."""
+    lines = cluster.ctl("member", "list", through=cluster.leader()).splitlines()
+    return int(next(line for line in lines if f", {name}," in line).split(",")[0], 16)
+
+
+def follower(cluster: EtcdCluster) -> Member:
+    """Return a voter that is not the leader."""
+    leader = cluster.leader()
+    return next(one for one in cluster.members if one is not leader)
+
+
+@asynccontextmanager
+async def watching(cluster: EtcdCluster, identity: Identity | None = None, **settings: Any) -> AsyncIterator[Watch]:
+    """Yield an observer of the cluster's current members."""
+    watch = Watch(cluster, config(cluster, identity, **settings))
+    try:
+        yield watch
+    finally:
+        await watch.etcd.close()

@@ -1,0 +1,122 @@
+"""A scripted etcd cluster that replaces the etcd client.
+
+Its responses match those of real etcd. tests/integration/etcdmanager/test_membership.py runs the same scenarios on real
+members.
+"""
+
+from collections.abc import Mapping
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from beehive.errors import UnavailableError
+from modules.etcdmanager import executor
+from modules.etcdmanager import module as shell
+from modules.etcdmanager.actions import Evict, Order, Promote, Remove
+from modules.etcdmanager.changes import DONE, Outcome
+from modules.etcdmanager.client import Listing, Look
+from modules.etcdmanager.config import Config
+from modules.etcdmanager.learners import Clock
+from modules.etcdmanager.progress import key, write_k3s, write_own
+from modules.etcdmanager.snapshot import ClusterSnapshot, Member, Probe, Progress
+
+
+class ScriptedCluster:
+    """A fake for both `Etcd` and `Changes`, with the voters `m-1` … `m-n`. The first voter is the leader."""
+
+    def __init__(self, size: int = 3) -> None:
+        self.members: dict[int, Member] = {}
+        self.probes: dict[int, Probe] = {}
+        """Probe results that replace a member's healthy response."""
+        self.leader = 1
+        self.term = 2
+        self.index = 100
+        self.progress: Progress | None = None
+        self.trouble = ""
+        """If set, no endpoint responds, and this is the error."""
+        self.fenced = True
+        self.local = 1
+        """The member at `localEndpoint`."""
+        self.outcomes: list[Outcome] = []
+        """The outcomes of the next membership changes. When it is empty, changes succeed."""
+        self.orders: list[Order] = []
+        self.probed: list[frozenset[int]] = []
+        self.looks = 0
+        self.k3s: bytes | None = None
+        self.own: dict[str, bytes] = {}
+        self.endpoint_troubles: dict[str, str] = {}
+        self.kept = 0
+        self.channels = SimpleNamespace(reloads=0)
+        for number in range(1, size + 1):
+            self.add(number)
+
+    def add(self, number: int, *, learner: bool = False, name: str | None = None) -> None:
+        self.members[number] = Member(number, name or f"m-{number}", ("https://x:1",), learner)
+
+    # ---- the Etcd interface -----------------------------------------------------------------------------------------
+
+    async def look(self, nodes: Mapping[str, str], wishes: frozenset[str], leaving: frozenset[int]) -> Look:
+        self.looks += 1
+        if self.trouble:
+            raise UnavailableError(self.trouble)
+        asked = [one for one in self.members.values() if one.client_urls and (self.fenced or one.id not in leaving)]
+        self.probed.append(frozenset(one.id for one in asked))
+        members = tuple(self.members.values())
+        probes = {one.id: self.probes.get(one.id) or self._good(one) for one in asked}
+        progress = self.progress if any(one.is_learner for one in members) else None
+        seen = ClusterSnapshot(members, probes, nodes, progress, wishes, 0, dict(self.endpoint_troubles), self.fenced)
+        return Look(seen, Listing(members, 0, self.fenced, self.k3s, 1, dict(self.own)))
+
+    def _good(self, member: Member) -> Probe:
+        return Probe(
+            member_id=member.id, leader=self.leader, term=self.term, is_learner=member.is_learner, index=self.index,
+            applied=self.index,
+        )  # fmt: skip
+
+    async def local_member(self) -> int:
+        return self.local
+
+    async def close(self) -> None:
+        """Do nothing, as there are no connections."""
+
+    # ---- the Changes interface --------------------------------------------------------------------------------------
+
+    async def carry_out(self, order: Order, leader: Member) -> Outcome:
+        assert leader.id == self.leader
+        self.orders.append(order)
+        outcome = self.outcomes.pop(0) if self.outcomes else Outcome(DONE)
+        if outcome.kind == DONE:
+            self.apply(order)
+        return outcome
+
+    def apply(self, order: Order) -> None:
+        if isinstance(order, Promote):
+            self.members[order.id] = msgspec.structs.replace(self.members[order.id], is_learner=False)
+        elif isinstance(order, Evict | Remove):
+            del self.members[order.id]
+        else:
+            self.leader, self.term = order.id, self.term + 1
+
+    async def keep(self, clocks: Mapping[int, Clock], listing: Listing, leader: Member) -> str:
+        self.own = {key(one): write_own(clock) for one, clock in clocks.items()}
+        for one, clock in clocks.items():
+            self.k3s = write_k3s(one, clock)
+            self.kept += 1
+        return ""
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> ScriptedCluster:
+    """Replace the module's etcd client with a scripted cluster."""
+    made = ScriptedCluster()
+
+    def etcd(_: Config) -> ScriptedCluster:
+        return made
+
+    def changes(_: Config, __: object) -> ScriptedCluster:
+        return made
+
+    monkeypatch.setattr(shell, "Etcd", etcd)
+    monkeypatch.setattr(executor, "Changes", changes)
+    return made

@@ -1,0 +1,294 @@
+"""Many scripted edge nodes with real certificates, websockets and frames, but without a host or disk.
+
+Like a real agent, each node runs an attempt once and repeats its final report until that is acknowledged. The nodes
+record what ran, so that a test can check it after killing the cloud. Run as a process, this module reads a `Settings`
+file, prints `ready` once all nodes are connected, and writes the records when its stdin closes.
+"""
+
+import asyncio
+import contextlib
+import ssl
+import sys
+import time
+from collections.abc import Callable, Coroutine, Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.x509.oid import NameOID
+from msgspec import Struct
+
+from beehive.api.node import EDGE_LABEL
+from beehive.environment import Environment
+from beehive.errors import UnavailableError
+from beehive.messages import wire
+from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
+from modules.cloudhub import pki
+from modules.edgehub.client import Dial, Uplink, dial
+from tests.support.fakes.jobs import OLD, a_report, rolled_back, success
+
+_AGAIN = 0.1
+_DIALS = 32
+"""The limit on concurrent connection attempts, which spreads out a fleet that reconnects at once."""
+
+
+class Settings(Struct, frozen=True):
+    """The settings of one process of fake nodes."""
+
+    servers: tuple[str, ...]
+    """The `host:port` of each replica's hub. Only the leader accepts connections."""
+    identities: str
+    nodes: tuple[str, ...]
+    work: float = 0.1
+    """The duration of an upgrade, in seconds."""
+    steps: bool = False
+    """Whether nodes also report the start of Check, BackUp and Upgrade, as the agent does, for four reports in all."""
+    failing: tuple[str, ...] = ()
+    words: dict[str, tuple[str, str, str]] = {}
+    """By node, the code, reason and version of a final report that is neither a success nor a rollback."""
+    silent: tuple[str, ...] = ()
+    """The nodes that run their upgrade but send no final report."""
+    repeat: float = 1.0
+    dead_after: float = 0.0
+    """Seconds without a pong after which a node drops the connection, as edgehub does. 0 disables the check."""
+    linger: float = 0.0
+    """Seconds that the process waits at exit for outstanding acknowledgements."""
+    records: str = ""
+    """The path to which the records are written."""
+
+
+class Seen(Struct, frozen=True):
+    """One command that a node received."""
+
+    at: float
+    """The time of receipt, by `time.monotonic()`."""
+    node: str
+    order: str
+    uid: str
+    attempt: int
+    server: str
+    digests: dict[str, str] | None = None
+    """The image digests, if the command is a StartTask."""
+
+
+class Records(Struct):
+    """What all nodes received and did."""
+
+    orders: list[Seen] = []
+    runs: list[tuple[str, str, int]] = []
+    """The node, job UID and attempt of each upgrade that actually began."""
+    unseen: int = 0
+    """The number of unacknowledged final reports."""
+    acknowledgements: int = 0
+    """The number of acknowledgements received, for reports of any kind."""
+    ended: dict[str, float] = {}
+    """When each node's last upgrade ended, by `time.monotonic()`."""
+    acknowledged: dict[str, float] = {}
+    """When each node's final report was first acknowledged."""
+
+    def ran(self) -> dict[str, int]:
+        """Return the number of upgrades that each node began."""
+        return {node: sum(one[0] == node for one in self.runs) for node in {one[0] for one in self.runs}}
+
+    def starts(self) -> list[Seen]:
+        return [one for one in self.orders if one.order == "StartTask"]
+
+
+def issue(directory: Path, nodes: Sequence[str], ca: pki.Pair) -> None:
+    """Write an identity for each node. They share one key, since the hub identifies nodes by their certificates."""
+    directory.mkdir(parents=True, exist_ok=True)
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "many")])
+    csr = x509.CertificateSigningRequestBuilder().subject_name(name).sign(key, hashes.SHA256())
+    request, now = csr.public_bytes(Encoding.DER), time.time()
+    private = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
+    (directory / "ca.pem").write_bytes(pki.to_pem(ca.certificate))
+    for node in nodes:
+        certificate = pki.sign_node(ca, request, node, now, 86400.0)
+        (directory / f"{node}.pem").write_bytes(pki.to_pem(certificate) + private)
+
+
+class Edges:
+    """All fake nodes of one process, running on one event loop."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self.records = Records()
+        self.online: set[str] = set()
+        self.changed = asyncio.Event()
+        self._said: dict[tuple[str, str, int], TaskReport] = {}
+        self._unseen: dict[str, set[tuple[str, str, int]]] = {}
+        """The unacknowledged reports, grouped by node so that thousands of nodes do not scan each other's."""
+        self._ran: set[tuple[str, str, int]] = set()
+        self._links: dict[str, Uplink] = {}
+        self._world = Environment()
+        self._doors = asyncio.Semaphore(_DIALS)
+        self._working: set[asyncio.Task[None]] = set()
+
+    async def run(self) -> None:
+        """Run all nodes until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            for node in self.settings.nodes:
+                group.create_task(self._live(node))
+
+    async def all_online(self) -> None:
+        """Wait until every node has a session."""
+        while len(self.online) < len(self.settings.nodes):
+            self.changed.clear()
+            await self.changed.wait()
+
+    async def _live(self, node: str) -> None:
+        directory = Path(self.settings.identities)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(directory / "ca.pem")
+        context.load_cert_chain(directory / f"{node}.pem")
+        turn = hash(node)
+        while True:
+            server = self.settings.servers[turn % len(self.settings.servers)]
+            try:
+                async with self._doors:
+                    link = await dial(Dial(server, node, "p", 10.0), context)
+                assert isinstance(link, Uplink)
+                await self._talk(node, server, link)
+            except UnavailableError:
+                await asyncio.sleep(_AGAIN)
+            turn += 1
+
+    async def _talk(self, node: str, server: str, link: Uplink) -> None:
+        self._links[node] = link
+        self.online.add(node)
+        self.changed.set()
+        speaking = asyncio.create_task(self._speak(node, link))
+        try:
+            async for frame in link.frames():
+                self._hear(node, server, frame)
+        finally:
+            speaking.cancel()
+            self.online.discard(node)
+            link.cut()
+
+    async def _speak(self, node: str, link: Uplink) -> None:
+        """Periodically send a keepalive and all unacknowledged reports."""
+        with contextlib.suppress(UnavailableError):
+            while True:
+                await link.send(wire.keepalive(self._world.new_id(), self._world.now()))
+                for key in list(self._unseen.get(node, ())):
+                    await self._say(node, self._said[key])
+                await asyncio.sleep(self.settings.repeat)
+                if self.settings.dead_after and not await self._answers(link):
+                    link.cut()
+                    return
+
+    async def _answers(self, link: Uplink) -> bool:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self.settings.dead_after):
+                return await link.alive()
+        return False
+
+    async def _say(self, node: str, report: TaskReport) -> None:
+        with contextlib.suppress(UnavailableError):
+            await self._links[node].send(wire.to_cloud(report, node, self._world.new_id(), self._world.now()))
+
+    def _hear(self, node: str, server: str, frame: bytes) -> None:
+        body = wire.from_cloud(frame).body
+        if not isinstance(body, StartTask | CancelTask | ReportAck):
+            return
+        key = (node, body.uid, body.attempt)
+        seen = Seen(time.monotonic(), node, type(body).__name__, body.uid, body.attempt, server)
+        if isinstance(body, ReportAck):
+            self.records.acknowledgements += 1
+            if key in self._said and body.revision >= self._said[key].revision:
+                self._unseen.get(node, set()).discard(key)
+                self.records.acknowledged.setdefault(node, seen.at)
+            return
+        if isinstance(body, StartTask):
+            seen = msgspec.structs.replace(seen, digests=body.spec.digests)
+        self.records.orders.append(seen)
+        if isinstance(body, StartTask):
+            self._start(key, body)
+
+    def _start(self, key: tuple[str, str, int], order: StartTask) -> None:
+        """Run an attempt once. Respond to a repeated start with the final report, if there is one."""
+        if key in self._said:
+            self._unseen.setdefault(key[0], set()).add(key)
+            self._later(self._say(key[0], self._said[key]))
+        elif key not in self._ran:
+            self._ran.add(key)
+            self.records.runs.append(key)
+            self._later(self._work(key, order))
+
+    def _later(self, work: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(work)
+        self._working.add(task)
+        task.add_done_callback(self._working.discard)
+
+    async def _work(self, key: tuple[str, str, int], order: StartTask) -> None:
+        node, uid, attempt = key
+        about: dict[str, Any] = {"job": order.job, "uid": uid, "attempt": attempt}
+        await (self._take_steps(node, about) if self.settings.steps else asyncio.sleep(self.settings.work))
+        self.records.ended[node] = time.monotonic()
+        if node in self.settings.silent:
+            return
+        make: Callable[..., TaskReport] = rolled_back if node in self.settings.failing else success
+        if node in self.settings.words:
+            code, reason, version = self.settings.words[node]
+            about |= {"code": code, "reason": reason, "to_version": version}
+        self._said[key] = make(4, **about)
+        self._unseen.setdefault(node, set()).add(key)
+        await self._say(node, self._said[key])
+
+    async def _take_steps(self, node: str, about: dict[str, Any]) -> None:
+        flow, begun = success().results, time.monotonic()
+        for done, step in enumerate(flow):
+            versions = {"from_version": OLD, "to_version": OLD} if done else {}
+            await self._say(node, a_report(done + 1, action=step.action, results=flow[:done], **versions, **about))
+            await asyncio.sleep(begun + (done + 1) * self.settings.work / len(flow) - time.monotonic())
+
+    def saw(self) -> Records:
+        """Return the records so far."""
+        self.records.unseen = sum(map(len, self._unseen.values()))
+        return self.records
+
+
+def edge_node(name: str) -> dict[str, Any]:
+    """Build a Node object as its kubelet would register it."""
+    empty = ("machineID", "systemUUID", "bootID", "kernelVersion", "osImage", "containerRuntimeVersion")
+    info = dict.fromkeys((*empty, "kubeProxyVersion"), "")
+    info |= {"kubeletVersion": f"v1.30.7-kubeedge-{OLD}", "architecture": "amd64", "operatingSystem": "linux"}
+    moment = "2026-01-01T00:00:00Z"
+    ready = {"type": "Ready", "status": "True", "reason": "KubeletReady", "message": ""}
+    ready |= {"lastHeartbeatTime": moment, "lastTransitionTime": moment}
+    return {
+        "apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": {EDGE_LABEL: ""}},
+        "status": {"conditions": [ready], "nodeInfo": info},
+    }  # fmt: skip
+
+
+def names(count: int) -> tuple[str, ...]:
+    """Return this many node names."""
+    return tuple(f"edge-{number:04}" for number in range(count))
+
+
+async def _main(path: Path) -> None:
+    settings = msgspec.json.decode(path.read_bytes(), type=Settings)
+    edges = Edges(settings)
+    running = asyncio.create_task(edges.run())
+    await edges.all_online()
+    sys.stdout.write("ready\n")
+    sys.stdout.flush()
+    await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
+    over = time.monotonic() + settings.linger
+    while edges.saw().unseen and time.monotonic() < over:  # noqa: ASYNC110 - runs only once, at exit
+        await asyncio.sleep(_AGAIN)
+    running.cancel()
+    Path(settings.records).write_bytes(msgspec.json.encode(edges.saw()))
+
+
+if __name__ == "__main__":
+    import uvloop
+
+    uvloop.run(_main(Path(sys.argv[1])))

@@ -1,0 +1,130 @@
+"""A fleet of real components, which `conftest.py` provides as the fixture `fleet`.
+
+It consists of a kube-apiserver with etcd, a registry, cloud and agent processes, and real executables to upgrade.
+"""
+
+import json
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from modules.demo.children import COMMAND, wait_until
+from modules.demo.cloud import Cloud
+from modules.demo.hosts import Host
+from tests import TOP
+from tests.support.servers.apiserver import ApiServer
+from tests.support.servers.images import installation_package
+from tests.support.servers.registry import Registry
+from tests.support.servers.standins import Variant
+
+OLD, NEW = "v1.22.0", "v1.23.0"
+REPOSITORY = "kubeedge/installation-package"
+HISTORY = "nodeupgradejob.operations.kubeedge.io/history"
+
+Build = Callable[..., Path]
+
+
+def beehive(*arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run a `beehive` command."""
+    return subprocess.run((*COMMAND, *arguments), capture_output=True, text=True, timeout=60, check=False)
+
+
+class Fleet:
+    """A cloud on a real API server, and edge hosts in directories."""
+
+    def __init__(self, server: ApiServer, registry: Registry, build: Build, directory: Path) -> None:
+        self.server, self.registry, self._build, self._directory = server, registry, build, directory
+        self.hosts: dict[str, Host] = {}
+        server.kubectl("apply", "-f", "-", stdin=beehive("crd").stdout)
+        server.kubectl("wait", "--for=condition=Established", "crd/nodeupgradejobs.operations.kubeedge.io")
+        token = server.service_account_token("beehive", "kubeedge", TOP / "configs" / "rbac.yaml")
+        (directory / "token").write_text(token)
+        informer = {
+            "server": server.url, "tokenFile": str(directory / "token"), "caFile": str(server.ca_file),
+            "lease": {"duration": "2s", "renewDeadline": "1500ms", "retryPeriod": "500ms"},
+        }  # fmt: skip
+        etcdmanager = {"endpoints": [server.etcd.url], "period": "1s"}
+        self.cloud = Cloud(directory / "cloud", informer, etcdmanager=etcdmanager)
+
+    def push(self, version: str, variant: Variant = Variant.GOOD, schema: int = 0) -> None:
+        """Push a release to the registry."""
+        program = self._build(version, variant, schema=schema)
+        self.registry.push(REPOSITORY, version, installation_package(program))
+
+    def add_host(self, name: str, *, schema: int, online: bool = True) -> Host:
+        """Add and join a host that runs the old program. Start its agent if `online` is true."""
+        source = {
+            "images": {"insecureHosts": [self.registry.address], "allow": [f"{self.registry.address}/{REPOSITORY}"]},
+            "target": {
+                "database": "/var/lib/kubeedge/schema",
+                "start": ["{executable}", "--state", "{root}/var/lib/kubeedge"],
+            },
+        }
+        host = Host(name, self._directory / "hosts" / name, self.cloud, source)
+        self.hosts[name] = host
+        host.install(self._build(OLD).read_bytes(), schema)
+        host.start_program()
+        self.add_node(name, {"node-role.kubernetes.io/edge": ""})
+        token = host.directory / "join.token"
+        token.write_text(self.cloud.join_token())
+        host.join(token)
+        if online:
+            host.start_agent()
+            wait_until(host.is_connected, 30, f"{name} is connected")
+        return host
+
+    def add_node(self, name: str, labels: dict[str, str], annotations: dict[str, str] | None = None) -> None:
+        """Register a Ready Node as its kubelet would, keeping any condition that was written in the meantime."""
+        metadata = {"name": name, "labels": labels, "annotations": annotations or {}}
+        self.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": metadata})
+        ready = {"type": "Ready", "status": "True", "reason": "KubeletReady"}
+        info = {"kubeletVersion": f"v1.30.7-kubeedge-{OLD}"}
+        status = json.dumps({"status": {"conditions": [ready], "nodeInfo": info}})
+        self.server.kubectl("patch", "node", name, "--subresource=status", "--type=strategic", "-p", status)
+
+    def job(self, name: str) -> Any:
+        return json.loads(self.server.kubectl("get", "nuj", name, "-o", "json"))
+
+    def entries(self, name: str) -> dict[str, Any]:
+        """Return a job's status entries by node name."""
+        return {entry["nodeName"]: entry for entry in self.job(name).get("status", {}).get("nodeStatus", [])}
+
+    def node(self, name: str) -> Any:
+        return json.loads(self.server.kubectl("get", "node", name, "-o", "json"))
+
+    def apply_job(self, name: str, **spec: Any) -> None:
+        """Create a job with `kubectl apply`."""
+        image = f"{self.registry.address}/{REPOSITORY}"
+        self.server.apply(
+            {
+                "apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob", "metadata": {"name": name},
+                "spec": {"version": NEW, "image": image, **spec},
+            }
+        )  # fmt: skip
+
+    def wait_for_end(self, name: str, condition: str = "Complete") -> Any:
+        """Wait for the job with `kubectl wait`, as an operator's script would, and return the job."""
+        self.server.kubectl("wait", f"--for=condition={condition}", f"nuj/{name}", "--timeout=80s")
+        return self.job(name)
+
+    def wait_for_action(self, job: str, node: str, action: str) -> None:
+        """Wait until the node has reported the end of this action."""
+
+        def reported() -> bool:
+            flow = self.entries(job).get(node, {}).get("actionFlow", [])
+            return any(one["action"] == action for one in flow)
+
+        wait_until(reported, 60, f"{node} has ended {action}")
+
+    def end(self) -> None:
+        for host in self.hosts.values():
+            host.end()
+        self.cloud.end()
+
+
+def assert_runs(host: Host, version: str, starts: list[str]) -> None:
+    """Check the installed version, the running version and the history of starts against the host's own records."""
+    assert version in host.answers()
+    assert host.runs()
+    assert host.starts() == starts

@@ -1,0 +1,88 @@
+"""The service manager contract tests for systemd. They must only be run inside a test host."""
+
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from modules.upgrader.host.service import Service, ServiceManager
+from modules.upgrader.host.systemd import SystemdServices
+from tests.support.contracts.service_manager import Contract, script
+from tests.support.fakes.edge_host import until
+
+_UNITS = Path("/run/systemd/system")
+
+
+class UnitWriting(SystemdServices):
+    """The production systemd manager, extended to write a unit file from a service's `argv`."""
+
+    extra = ""
+
+    def start(self, service: Service) -> None:
+        unit = _UNITS / f"{service.name}.service"
+        if service.argv and not unit.exists():
+            command = " ".join(f'"{word}"' for word in service.argv)
+            unit.write_text(f"[Service]\nType=exec\nExecStart={command}\n{self.extra}")
+            subprocess.run(["systemctl", "daemon-reload"], check=True)
+        super().start(service)
+
+
+class TestSystemdServices(Contract):
+    @pytest.fixture
+    def manager(self) -> Iterator[UnitWriting]:
+        _UNITS.mkdir(exist_ok=True)
+        before = set(_UNITS.glob("*.service"))
+        yield UnitWriting(start_timeout=5, stop_timeout=0.5)
+        for unit in set(_UNITS.glob("*.service")) - before:
+            subprocess.run(["systemctl", "kill", "-s", "KILL", unit.name], check=False)
+            subprocess.run(["systemctl", "stop", unit.name], check=False)
+            unit.unlink()
+            subprocess.run(["systemctl", "reset-failed", unit.name], check=False, capture_output=True)
+        subprocess.run(["systemctl", "daemon-reload"], check=True)
+
+    def test_exit_is_visible_during_the_restart_delay(self, manager: UnitWriting, tmp_path: Path) -> None:
+        """With `Restart=always` the unit is "activating" during the delay, but the exit must be reported at once."""
+        manager.extra = "Restart=always\nRestartSec=60\n"
+        service = Service("again", (str(script(tmp_path, "echo 'last words'\nexit 7")),))
+        manager.start(service)
+        until(lambda: manager.status(service).exit_code == 7, "the end is seen")
+        status = manager.status(service)
+        assert (status.pid, status.restarts) == (0, 0)
+        assert manager.log_tail(service, 1) == ["last words"]
+        manager.stop(service)
+        assert not manager.status(service).active
+
+    def test_explicit_start_resets_the_restart_count(self, manager: UnitWriting, tmp_path: Path) -> None:
+        manager.extra = "Restart=always\nRestartSec=0\nStartLimitBurst=100\n"
+        service = Service("dies", (str(script(tmp_path, "sleep 0.1\nexit 1")),))
+        manager.start(service)
+        until(lambda: manager.status(service).restarts >= 2, "two restarts")
+        manager.stop(service)
+        manager.start(service)
+        assert manager.status(service).restarts == 0
+        manager.stop(service)
+
+    def test_start_limit_does_not_block_a_start(self, manager: UnitWriting, tmp_path: Path) -> None:
+        service = Service("limited", (str(script(tmp_path, "exit 1")),))
+        for _ in range(8):  # systemd's limit is five starts in ten seconds.
+            manager.start(service)
+            until(lambda: not manager.status(service).active, "the end")
+        assert manager.status(service).exit_code == 1
+
+    def test_launch_does_not_wait_for_dependencies(self, manager: UnitWriting, tmp_path: Path) -> None:
+        first = _UNITS / "first.service"
+        first.write_text("[Service]\nType=oneshot\nExecStart=/bin/sleep 60\n")
+        later = _UNITS / "later.service"
+        later.write_text("[Unit]\nAfter=first.service\n[Service]\nExecStart=/bin/sleep 60\n")
+        subprocess.run(["systemctl", "daemon-reload"], check=True)
+        subprocess.run(["systemctl", "start", "--no-block", "first"], check=True)
+        manager.launch(Service("later"))
+        assert not manager.status(Service("later")).active
+        subprocess.run(["systemctl", "stop", "first"], check=True)
+        until(lambda: manager.status(Service("later")).active, "its turn")
+
+
+def test_unwrapped_manager_reports_an_unknown_service_as_inactive(tmp_path: Path) -> None:
+    manager: ServiceManager = SystemdServices(start_timeout=1, stop_timeout=1)
+    assert not manager.status(Service("nobody")).active

@@ -1,0 +1,43 @@
+"""A node registry with connections that need no socket."""
+
+import asyncio
+from typing import Any
+
+from beehive.bus import Bus
+from beehive.environment import Environment
+from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline
+from beehive.module import Endpoint
+from beehive.router import Declaration
+from modules.cloudhub.node_registry import NodeRegistry, Pace
+from modules.cloudhub.sessions import Sessions
+
+
+class Connected:
+    """A fake connection with the attributes that the node registry uses."""
+
+    def __init__(self, node: str, *, legacy: bool) -> None:
+        self.node, self.legacy, self.epoch, self.refused = node, legacy, 7, 0
+        self.unread_since = 0.0
+        self.heard: list[NodeMessage] = []
+        self.told: list[bytes] = []
+        self.closed = ""
+
+    def hand_on(self, heard: NodeMessage) -> None:
+        self.heard.append(heard)
+
+    def write(self, data: bytes) -> bool:
+        self.told.append(data)
+        return True
+
+    def close(self, _code: Any, reason: str) -> None:
+        self.closed = reason
+
+
+def fleet() -> NodeRegistry:
+    says = Declaration("cloudhub", accepts=(ListOnline,), sends=(NodeMessage, NodeOnline, NodeOffline))
+    bus = Bus((says, Declaration("taskmanager", accepts=(NodeMessage,))), {"cloudhub": 8, "taskmanager": 8})
+    made = NodeRegistry(
+        Endpoint("cloudhub", bus), Environment(), Sessions(1), asyncio.ensure_future, Pace(100.0, 100.0)
+    )
+    made.until = asyncio.get_running_loop().time() + 60
+    return made

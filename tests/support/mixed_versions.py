@@ -1,0 +1,114 @@
+"""A cloud and agents on a real API server, each of which runs either the current source or the released source."""
+
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from modules.demo.children import Child, wait_until
+from modules.demo.cloud import Cloud, reserved_port
+from modules.demo.hosts import Host
+from tests.compat.released import TOP
+from tests.support.fakes.edge_host import OLD, program
+from tests.support.servers.apiserver import ApiServer
+from tests.support.servers.images import OciLayout, installation_package
+
+CRD = "crd/nodeupgradejobs.operations.kubeedge.io"
+_STAY_UP = "while :; do sleep 0.2; done"
+"""Short sleeps, so that none outlives a program that is killed."""
+Command = Sequence[str]
+"""The command that starts one version of `beehive`."""
+
+
+def run(beehive: Command, *arguments: object) -> str:
+    done = subprocess.run((*beehive, *map(str, arguments)), capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+class MixedFleet:
+    """A fleet of mixed versions. The CRD is that of `installer`, and the upgraded programs are shell scripts."""
+
+    def __init__(self, server: ApiServer, directory: Path, installer: Command) -> None:
+        self.server, self.directory = server, directory
+        self.hosts: list[Host] = []
+        self.images = OciLayout(directory / "images")
+        server.kubectl("apply", "-f", "-", stdin=run(installer, "crd"))
+        server.kubectl("wait", "--for=condition=Established", CRD)
+        token = server.service_account_token("beehive", "kubeedge", TOP / "configs/rbac.yaml")
+        (directory / "token").write_text(token)
+        informer = {"server": server.url, "tokenFile": str(directory / "token"), "caFile": str(server.ca_file)}
+        port = reserved_port(self)
+        admission = {"address": "127.0.0.1", "port": port, "register": {"url": f"https://127.0.0.1:{port}"}}
+        self.cloud = Cloud(
+            directory / "cloud", {**informer, "leaderElection": False}, admission=admission,
+            taskmanager={"cloud": {"flush": "200ms"}},
+        )  # fmt: skip
+        self._cloud_command = installer
+
+    def update_crd(self, beehive: Command) -> None:
+        """Apply this version's CRD as documented. The cloud registers its webhook address again when it starts."""
+        self.server.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=run(beehive, "crd"))
+
+    def start_cloud(self, beehive: Command) -> None:
+        """Start a cloud, replacing the running one if there is one."""
+        self.cloud.end()
+        self._cloud_command = beehive
+        arguments = (*beehive, "--mode", "cloud", "--config", str(self.cloud.config))
+        self.cloud.process = Child("the cloud", arguments, self.cloud.log)
+        self.cloud.wait_until_ready(60)
+
+    def offer(self, version: str, manner: str = _STAY_UP) -> None:
+        self.images.add(version, installation_package(program(version, manner=manner)))
+
+    def join(self, name: str, beehive: Command, executable: bytes, **upgrader: Any) -> Host:
+        """Create a host with a Node and an identity, without starting anything on it."""
+        images = {"layout": str(self.images.folder), "registry": False}
+        host = Host(name, self.directory / name, self.cloud, {"images": images, **upgrader})
+        self.hosts.append(host)
+        host.install(executable, 7)
+        metadata = {"name": name, "labels": {"node-role.kubernetes.io/edge": ""}}
+        status = {"conditions": [{"type": "Ready", "status": "True"}]}
+        self.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "status": status})
+        token = host.directory / "join.token"
+        token.write_text(run(self._cloud_command, "token", "create", "--config", self.cloud.config))
+        url, config = f"https://127.0.0.1:{self.cloud.https_port}", host.directory / "edge.yaml"
+        run(beehive, "edge", "join", "--cloud", url, "--node", name, "--token-file", token, "--config", config)
+        return host
+
+    def add_host(self, name: str, beehive: Command) -> Host:
+        """Add a host whose program is running and whose agent is connected."""
+        start = ["{executable}", "--config", "{config}", "{database}"]
+        target = {"format": "any", "database": "/var/lib/kubeedge/schema", "start": start}
+        host = self.join(name, beehive, program(OLD, manner=_STAY_UP), target=target)
+        host.start_program()
+        self.start_agent(host, beehive)
+        return host
+
+    def start_agent(self, host: Host, beehive: Command) -> None:
+        """Start an agent, replacing the running one if there is one."""
+        if host.agent:
+            host.agent.end()
+        arguments = (*beehive, "--mode", "edge", "--config", str(host.directory / "edge.yaml"))
+        host.agent = Child(host.name, arguments, host.directory / "agent.log")
+        wait_until(host.is_connected, 60, f"The connection of {host.name}", host.agent)
+
+    def apply_job(self, name: str, version: str, **spec: Any) -> None:
+        """Create a job for all hosts."""
+        spec = {"version": version, "nodeNames": [host.name for host in self.hosts], "onOffline": "Wait", **spec}
+        head = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
+        self.server.apply({**head, "metadata": {"name": name}, "spec": spec})
+
+    def status(self, job: str) -> Any:
+        path = f"/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs/{job}"
+        return self.server.request("GET", path).json().get("status", {})
+
+    def outcome(self, job: str) -> list[tuple[str, str]]:
+        """Wait for the job to end, and return the phase and reason code of each node."""
+        wait_until(lambda: self.status(job).get("completionTime"), 90, f"The end of job {job}", self.cloud.process)
+        return [(one["phase"], one.get("reasonCode", "")) for one in self.status(job)["nodeStatus"]]
+
+    def end(self) -> None:
+        for host in self.hosts:
+            host.end()
+        self.cloud.end()

@@ -1,0 +1,3 @@
+module beehive.example/tests/support/programs/standin
+
+go 1.24

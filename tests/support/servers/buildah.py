@@ -1,0 +1,82 @@
+"""Build images from the shipped Dockerfile with buildah, on a minimal Debian base."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from tests.support.servers.shipped import TOP, bare_root, tarball, tool
+
+
+class Buildah:
+    """A private buildah image store."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._policy = folder / "policy.json"
+        self._policy.write_text(json.dumps({"default": [{"type": "insecureAcceptAnything"}]}))
+        self.mounted: list[str] = []
+        self._base(bare_root())
+
+    def __call__(self, *words: str | Path) -> str:
+        store = ("--root", self._folder / "store", "--runroot", self._folder / "run", "--storage-driver", "overlay")
+        command: list[str | Path] = ["buildah", *store, *words]
+        done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=self._folder)
+        assert done.returncode == 0, f"buildah {words[0]}: {done.stderr[-2000:]}"
+        return done.stdout.strip()
+
+    def _base(self, root: Path) -> None:
+        """Create the image `localhost/base` from this root file system."""
+        container = self("from", "scratch")
+        self("add", "--quiet", container, root, "/")
+        self("commit", "--quiet", "--signature-policy", self._policy, "--rm", container, "localhost/base")
+
+    def context(self) -> Path:
+        """Prepare the build context: the Dockerfile and the built artifacts, including those of an earlier version."""
+        context = self._folder / "context"
+        if not context.exists():
+            (context / "dist").mkdir(parents=True)
+            shutil.copy(tarball(), context / "dist")
+            shutil.copy(tool(), context / "dist")
+            for old in ("beehive-0.0.9-linux-amd64.tar.gz", "keadm-0.0.9-linux-amd64"):
+                (context / "dist" / old).write_text("not this one")
+            for part in ("Dockerfile", ".dockerignore", "configs"):
+                (shutil.copytree if (TOP / part).is_dir() else shutil.copy)(TOP / part, context / part)
+        return context
+
+    def build(self, context: Path, name: str, *options: str) -> None:
+        arguments = ("BASE=localhost/base", "BUILDER=localhost/base")
+        given = [word for argument in arguments for word in ("--build-arg", argument)]
+        self("build", "--format", "docker", "--isolation", "chroot", "--signature-policy", self._policy, "--quiet",
+             *given, *options, "--tag", name, context)  # fmt: skip
+
+    def with_file(self, name: str, file: Path, place: str, made: str) -> None:
+        """Create the image `made` by adding one file to the image `name`."""
+        container = self("from", "--signature-policy", self._policy, name)
+        self("copy", "--quiet", "--chmod", "755", container, file, place)
+        self("commit", "--quiet", "--signature-policy", self._policy, "--rm", container, made)
+
+    def mount(self, name: str) -> Path:
+        """Mount the image's root file system and return its path."""
+        self.mounted.append(self("from", "--signature-policy", self._policy, name))
+        return Path(self("mount", self.mounted[-1]))
+
+    def packed(self, name: str) -> int:
+        """Return the image's size in a registry, in bytes."""
+        out = self._folder / f"packed-{name}"
+        self("push", "--quiet", "--signature-policy", self._policy, name, f"oci:{out}")
+        return sum(path.stat().st_size for path in (out / "blobs" / "sha256").iterdir())
+
+    def inspect(self, name: str) -> Any:
+        return json.loads(self("inspect", "--type", "image", name))["Docker"]["config"]
+
+    def push(self, name: str, place: str) -> None:
+        """Push the image without TLS to `place`, which has the form `HOST:PORT/repository:tag`."""
+        self("push", "--quiet", "--tls-verify=false", "--signature-policy", self._policy, name, f"docker://{place}")
+
+    def remove(self) -> None:
+        """Delete the store's contents."""
+        for container in self.mounted:
+            self("rm", container)
+        shutil.rmtree(self._folder)

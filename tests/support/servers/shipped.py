@@ -1,0 +1,218 @@
+"""Build the release artifacts once per source state, and provide minimal Debian root file systems to run them in.
+
+``tarball()`` and ``tool()`` are cached in the user's cache under a digest of their inputs. ``bare_root(…)`` is created
+with debootstrap. ``Root`` is a writable overlay on such a root. Its layers are mounted for each command in a private
+mount namespace, so no mount can be left behind.
+"""
+
+import fcntl
+import hashlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tarfile
+import tempfile
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests import TOP
+
+PARTS = (
+    *("beehive", "modules", "cmd", "shipping", "configs"),
+    *("requirements.lock", "pyproject.toml", "LICENSE", "README.md"),
+)
+KEPT = 8
+"""The number of cached builds of each kind. Tests in another checkout may still be using an older one."""
+SUITE = "bookworm"
+BUILDER = ("python3", "python3-venv", "libpython3.11", "binutils", "ca-certificates")
+"""The packages that a minimal Debian needs in order to build the release artifacts."""
+
+
+class ShippingError(Exception):
+    """An artifact could not be built on this machine. The message says why."""
+
+
+def cache_folder() -> Path:
+    base = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
+    return Path(base) / "beehive" / "shipped"
+
+
+def source_key() -> str:
+    """Return a key that identifies the current state of all build inputs."""
+    digest = hashlib.sha256()
+    for name in _sources():
+        path = TOP / name
+        digest.update(f"{name}\0{path.stat().st_mode & 0o111}\0".encode() + path.read_bytes())
+    return digest.hexdigest()[:16]
+
+
+def copy_source(folder: Path) -> None:
+    """Copy all build inputs into a separate checkout."""
+    for name in _sources():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy2(TOP / name, folder / name, follow_symlinks=False)
+
+
+def _sources() -> list[str]:
+    command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", "--", *PARTS]
+    listed = subprocess.run(command, cwd=TOP, capture_output=True, text=True, check=True).stdout.split("\n")
+    return sorted(name for name in filter(None, listed) if (TOP / name).is_file())
+
+
+def tarball() -> Path:
+    """Return the tarball that `make dist` builds from the current source, or the one in $BEEHIVE_TARBALL."""
+    if given := os.environ.get("BEEHIVE_TARBALL"):
+        return Path(given)
+    folder = _made(f"dist-{source_key()}", _build)
+    (found,) = folder.glob("beehive-*-linux-*.tar.gz")
+    return found
+
+
+def tarball_of(version: str) -> Path:
+    """Return a tarball of the same source and packages with another version, or the one in $BEEHIVE_TARBALL_NEXT."""
+    if given := os.environ.get("BEEHIVE_TARBALL_NEXT"):
+        return Path(given)
+
+    def make(out: Path) -> None:
+        with tempfile.TemporaryDirectory(prefix="beehive-source-") as folder:
+            source = Path(folder)
+            copy_source(source)
+            project = source / "pyproject.toml"
+            before = project.read_text()
+            project.write_text(re.sub(r'(?m)^version = ".*"$', f'version = "{version}"', before, count=1))
+            build = [sys.executable, str(source / "shipping/build.py"), "--out", str(out)]
+            _do([*build, "--work", str(source / "build"), "--tools", str(TOP / "build")])
+
+    (found,) = _made(f"next-{version}-{source_key()}", make).glob("beehive-*-linux-*.tar.gz")
+    return found
+
+
+def tool() -> Path:
+    """Return the single-file keadm executable, or the one in $BEEHIVE_TOOL."""
+    if given := os.environ.get("BEEHIVE_TOOL"):
+        return Path(given)
+    (found,) = _made(f"tool-{source_key()}", lambda out: _build(out, "--one-file")).glob("keadm-*-linux-*")
+    return found
+
+
+def unpacked() -> Path:
+    """Return a layer that has the tarball's program at the same location as the image does, and on the PATH."""
+
+    def make(out: Path) -> None:
+        with tarfile.open(tarball()) as tar:
+            tar.extractall(out / "made", filter="tar")
+        (tree,) = (out / "made").iterdir()
+        for place in ("usr/local/lib", "usr/local/bin", "var/lib/beehive"):
+            (out / place).mkdir(parents=True)
+        (tree / "beehive").rename(out / "usr/local/lib/beehive")
+        (out / "usr/local/bin/beehive").symlink_to("/usr/local/lib/beehive/beehive")
+        shutil.rmtree(out / "made")
+
+    key = hashlib.sha256(tarball().read_bytes()).hexdigest()[:16]
+    return _made(f"unpacked-{key}", make)
+
+
+def bare_root(packages: Sequence[str] = ()) -> Path:
+    """Return a minimal root of the oldest supported Debian, with only these additional packages."""
+    key = hashlib.sha256(repr((SUITE, tuple(packages))).encode()).hexdigest()[:8]
+    return _made(f"root-{SUITE}-{key}", lambda out: _debootstrap(out / "root", packages)) / "root"
+
+
+def _build(out: Path, *options: str) -> None:
+    _do([sys.executable, "shipping/build.py", "--out", str(out), *options])
+
+
+def _debootstrap(root: Path, packages: Sequence[str]) -> None:
+    include = [f"--include={','.join(packages)}"] if packages else []
+    _do(["debootstrap", "--variant=minbase", *include, SUITE, str(root)])
+    for waste in ("var/cache/apt/archives", "usr/share/doc", "usr/share/locale", "usr/share/man", "var/lib/apt/lists"):
+        shutil.rmtree(root / waste, ignore_errors=True)
+
+
+def _do(command: Sequence[str]) -> None:
+    done = subprocess.run(
+        command, cwd=TOP, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False
+    )
+    if done.returncode:
+        raise ShippingError(f"{' '.join(command)} failed: {(done.stderr.strip() or done.stdout.strip())[-2000:]}")
+
+
+def _made(name: str, make: Callable[[Path], None]) -> Path:
+    """Return the cache directory with this name, building it if necessary. Remove the oldest ones of its kind."""
+    folder = cache_folder() / name
+    with _locked(cache_folder() / f".{name.partition('-')[0]}.lock"):
+        if not folder.exists():
+            beside = Path(tempfile.mkdtemp(prefix=".making-", dir=folder.parent))
+            try:
+                beside.chmod(0o755)
+                make(beside)
+                others = folder.parent.glob(f"{name.partition('-')[0]}-*")
+                for old in sorted(others, key=lambda one: one.stat().st_mtime)[:-KEPT]:
+                    shutil.rmtree(old, ignore_errors=True)
+                beside.rename(folder)
+            finally:
+                shutil.rmtree(beside, ignore_errors=True)
+    return folder
+
+
+@contextmanager
+def _locked(path: Path) -> Iterator[None]:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+_INSIDE = """
+mount -t overlay overlay -o "lowerdir=$LOWER,upperdir=$UPPER/upper,workdir=$UPPER/work" "$UPPER/root"
+mount -t proc proc "$UPPER/root/proc"
+mount --bind /dev "$UPPER/root/dev"
+[ -z "$READ_ONLY" ] || mount -o remount,ro "$UPPER/root"
+[ -z "$WRITABLE" ] || mount -t tmpfs -o mode=1777 tmpfs "$UPPER/root$WRITABLE"
+exec chroot $AS "$UPPER/root" "$@"
+"""
+
+
+class Root:
+    """A writable overlay on a minimal root. Changes are kept in `folder` between commands."""
+
+    def __init__(self, folder: Path, *layers: Path) -> None:
+        """Stack `layers`, with the first one on top."""
+        self.layers, self.folder = layers, folder
+        for name in ("upper", "work", "root"):
+            (folder / name).mkdir(parents=True)
+
+    @property
+    def written(self) -> Path:
+        """The directory that holds the changes to the layers."""
+        return self.folder / "upper"
+
+    def command(
+        self, *argv: str, read_only: bool = False, writable: str = "", user: str = ""
+    ) -> tuple[list[str], dict[str, str]]:
+        """Return the command line and environment that run `argv` inside the root, on the machine's network."""
+        environment = {
+            "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8",
+            "LOWER": ":".join(map(str, self.layers)), "UPPER": str(self.folder),
+            "READ_ONLY": "yes" if read_only else "", "WRITABLE": writable, "AS": f"--userspec={user}" if user else "",
+        }  # fmt: skip
+        if mark := os.environ.get("BEEHIVE_TEST_SESSION"):
+            environment["BEEHIVE_TEST_SESSION"] = mark
+        return ["unshare", "--mount", "--propagation=private", "sh", "-euc", _INSIDE, "sh", *argv], environment
+
+    def run(
+        self, *argv: str, environment: Mapping[str, str] | None = None, timeout: float = 90, **how: object
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a command inside the root and wait for it to exit."""
+        command, clean = self.command(*argv, **how)  # type: ignore[arg-type]
+        return subprocess.run(
+            command, env={**clean, **(environment or {})}, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+            timeout=timeout, check=False,
+        )  # fmt: skip
+
+    def sh(self, script: str, **how: object) -> subprocess.CompletedProcess[str]:
+        """Run a shell script inside the root."""
+        return self.run("/bin/sh", "-euc", script, **how)  # type: ignore[arg-type]

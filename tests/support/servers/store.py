@@ -1,0 +1,75 @@
+"""A single real etcd member without TLS as storage for kube-apiserver, and a wrapper for etcdctl."""
+
+import shutil
+import ssl
+import subprocess
+import urllib.request
+from pathlib import Path
+
+from tests.support.servers.build import ETCD, ETCDCTL
+from tests.support.servers.processes import Daemon, with_free_ports
+
+
+class EtcdctlError(AssertionError):
+    """etcdctl failed. The message is its error output."""
+
+
+def etcdctl(arguments: tuple[str, ...]) -> str:
+    """Run etcdctl and return its output."""
+    done = subprocess.run([ETCDCTL.path(), *arguments], capture_output=True, text=True, check=False, timeout=60)
+    if done.returncode:
+        raise EtcdctlError(f"etcdctl {' '.join(arguments)}: {done.stderr.strip()}")
+    return done.stdout
+
+
+def healthy(url: str, context: ssl.SSLContext | None = None) -> bool:
+    """Return whether the member at ``url`` has a leader. Raise OSError if it does not respond."""
+    with urllib.request.urlopen(f"{url}/health", timeout=2, context=context) as answer:
+        return b'"true"' in answer.read()
+
+
+class Etcd:
+    """A single member at ``url``, without TLS or fsync, that stores a kube-apiserver's data."""
+
+    def __init__(self, folder: Path, ports: list[int]) -> None:
+        client, peer = (f"http://127.0.0.1:{port}" for port in ports)
+        self.url = client
+        self.data = folder / "etcd"
+        argv: list[str | Path] = [
+            ETCD.path(),
+            "--name=store",
+            f"--data-dir={self.data}",
+            "--unsafe-no-fsync",
+            "--log-level=warn",
+        ]
+        argv += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
+        argv += [
+            f"--listen-peer-urls={peer}",
+            f"--initial-advertise-peer-urls={peer}",
+            f"--initial-cluster=store={peer}",
+        ]
+        self.process = Daemon("etcd", argv, folder)
+
+    @classmethod
+    def started(cls, folder: Path) -> "Etcd":
+        """Start an empty member in ``folder`` and wait until it is ready."""
+
+        def start(ports: list[int]) -> Etcd:
+            etcd = cls(folder, ports)
+            etcd.start()
+            return etcd
+
+        return with_free_ports(start, 2)
+
+    def start(self) -> None:
+        """Start the member. After ``stop``, it has the same ports and the same data."""
+        self.process.start(lambda: healthy(self.url))
+
+    def ctl(self, *arguments: str) -> str:
+        """Run etcdctl against this member and return its output."""
+        return etcdctl((f"--endpoints={self.url}", *arguments))
+
+    def remove(self) -> None:
+        """Stop the member and delete its data."""
+        self.process.stop()
+        shutil.rmtree(self.data, ignore_errors=True)

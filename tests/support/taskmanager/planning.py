@@ -1,0 +1,59 @@
+"""Helpers that run the planner, apply its statuses at once, and repeat until nothing changes."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
+from beehive.messages.tasks import TaskReport
+from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, Plan, plan
+from tests.support.fakes.jobs import START, fleet, with_status
+
+Said = Mapping[str, TaskReport | Sequence[TaskReport]]
+
+
+def planned(
+    *jobs: NodeUpgradeJob, nodes: Mapping[str, Node], online: Fleet | None = None, at: float = 0.0, **news: Any
+) -> Plan:
+    """Plan once, `at` seconds after START. By default every node is online."""
+    seen = fleet(*nodes) if online is None else online
+    return plan({one.metadata.uid: one for one in jobs}, nodes, seen, PendingUpdates(**news), START + at)
+
+
+def written(job: NodeUpgradeJob, plan_: Plan) -> NodeUpgradeJob:
+    """Return the job with its planned status applied."""
+    status = plan_.statuses.get(job.metadata.uid)
+    return job if status is None else with_status(job, status)
+
+
+def settled(
+    job: NodeUpgradeJob, *others: NodeUpgradeJob, nodes: Mapping[str, Node], said: Said | None = None, **more: Any
+) -> NodeUpgradeJob:
+    """Plan and apply until the job stops changing. The reports in `said` are included in the first pass."""
+    words: dict[str, Any] = {}
+    if said:
+        words = {node: (one,) if isinstance(one, TaskReport) else tuple(one) for node, one in said.items()}
+    reports = {job.metadata.uid: words} if words else {}
+    for _ in range(10):
+        found = planned(job, *others, nodes=nodes, reports=reports, **more)
+        after = written(job, found)
+        if after == job:
+            return job
+        job, reports = after, {}
+    raise AssertionError(f"the plan never comes to rest: {job.status}")
+
+
+def begun(job: NodeUpgradeJob, nodes: Mapping[str, Node], **more: Any) -> NodeUpgradeJob:
+    """Return the job after Init and its first assignments."""
+    return settled(job, nodes=nodes, **more)
+
+
+def entry_changed(job: NodeUpgradeJob, node: str, **changes: Any) -> NodeUpgradeJob:
+    """Return the job with one entry's fields replaced."""
+    status: JobStatus = job.status
+    entries = tuple(
+        msgspec.structs.replace(one, **changes) if one.node_name == node else one for one in status.node_status or ()
+    )
+    return with_status(job, msgspec.structs.replace(status, node_status=entries))

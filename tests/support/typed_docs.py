@@ -1,0 +1,13 @@
+"""Read the commands of a documentation page."""
+
+from tests.support import docs
+
+NEEDS_A_CLUSTER = ("rollout status", " exec ")
+
+
+def blocks(paper: str, title: str) -> list[str]:
+    """Return the code blocks below a heading, without the lines that need a complete cluster."""
+    return [
+        "".join(line for line in block.splitlines(keepends=True) if not any(word in line for word in NEEDS_A_CLUSTER))
+        for block in docs.blocks(paper, title)
+    ]

@@ -1,0 +1,40 @@
+"""Run the boot-time recovery on a simulated host."""
+
+import json
+from pathlib import Path
+
+import msgspec
+
+from modules.upgrader.host.backup import make_backup
+from modules.upgrader.host.files import digest_of
+from modules.upgrader.tool import main
+from modules.upgrader.tool.phases import Phase
+from modules.upgrader.tool.record import Order, Record, save_record
+from tests.support.fakes.edge_host import EdgeHost
+from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
+
+KEY = "6b1f-0"
+
+
+def run(host: EdgeHost) -> int:
+    place = host.root / "edge.yaml"
+    target = {"format": "any", "start": host.config.target.start}
+    section = {"root": str(host.root), "serviceManager": "process", "soak": "100ms", "target": target}
+    place.write_text(json.dumps({"upgrader": section}))
+    return main(["recover", "edge", "--settings", str(place)])
+
+
+def given_up(host: EdgeHost, folder: Path) -> Order:
+    """Leave the host with the new binary installed and a record without a result, and return the plan."""
+    artefact = host.layout.artefact(NEW)
+    artefact.parent.mkdir(parents=True)
+    artefact.write_bytes(host.layout.executable.read_bytes().replace(OLD.encode(), NEW.encode()))
+    order = msgspec.structs.replace(
+        MemoryHost(folder / "memory").order(),
+        old_digest=digest_of(host.layout.executable),
+        new_digest=digest_of(artefact),
+    )
+    make_backup(host.host.files, host.layout, OLD)
+    host.install(artefact.read_bytes())
+    save_record(host.host.files, host.layout, KEY, Record(order=order, phase=Phase.VERIFY, starts=3))
+    return order

@@ -1,0 +1,273 @@
+"""`sender`, which resolves a route once and otherwise behaves like `send`; batches; and waiting senders."""
+
+import asyncio
+import gc
+import statistics
+import time
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from beehive.bus import Bus
+from beehive.endpoint import Endpoint
+from beehive.errors import InboxFullError, UndeliverableError
+from beehive.router import Declaration
+from beehive.tracing import TraceBuffer
+from tests.support.core.messages import Do, Done, Double, Unsaid, drain, pair, settle
+
+pytestmark = pytest.mark.virtual_time
+
+
+async def test_sender_and_send_share_one_order() -> None:
+    caller, owner, _ = pair(capacity=3)
+    send = caller.sender(Do)
+    taking = asyncio.create_task(drain(owner))
+    for n in range(50):
+        await (send(Do(n=n)) if n % 2 else caller.send(Do(n=n)))
+    owner.inbox.close()
+    assert await taking == [Do(n=n) for n in range(50)]
+
+
+async def test_sender_waits_and_times_out_like_send() -> None:
+    caller, owner, _ = pair(capacity=1)
+    send = caller.sender(Do)
+    await send(Do(n=0))
+    waiting = asyncio.ensure_future(send(Do(n=1), patience=50))
+    await settle()
+    with pytest.raises(InboxFullError, match="stayed full for 3 s"):
+        await send(Do(n=2), patience=3)
+    owner.inbox.close()
+    with pytest.raises(UndeliverableError, match="owner has stopped"):
+        await waiting
+    with pytest.raises(UndeliverableError, match="owner has stopped"):
+        await send(Do(n=3))
+    assert await drain(owner) == [Do(n=0)]
+
+
+async def test_sender_for_undeclared_type_is_rejected() -> None:
+    caller, owner, _ = pair()
+    with pytest.raises(UndeliverableError, match="caller does not declare that it sends Unsaid"):
+        caller.sender(Unsaid)
+    with pytest.raises(UndeliverableError, match="owner does not declare that it sends Do"):
+        owner.sender(Do)
+
+
+async def test_excluded_receiver_has_its_own_error() -> None:
+    bus = Bus((Declaration("caller", sends=(Do,), asks=(Double,)),), {"caller": 4})
+    caller = Endpoint("caller", bus)
+    for say in (lambda: caller.sender(Do), lambda: caller.send(Do(n=1)), lambda: caller.ask(Double(n=1))):
+        with pytest.raises(UndeliverableError, match=r"the module that accepts .* was left out of this process"):
+            say()
+
+
+async def test_may_hear_reports_whether_publisher_exists() -> None:
+    _, owner, _ = pair()
+    assert owner.may_hear(Done)
+    bus = Bus((Declaration("owner", accepts=(Done,)),), {"owner": 4})
+    assert not Endpoint("owner", bus).may_hear(Done)
+
+
+async def test_tracer_sees_previously_bound_sender() -> None:
+    caller, owner, bus = pair()
+    send = caller.sender(Do)
+    await send(Do(n=1))
+    record = TraceBuffer()
+    bus.trace(record)
+    await send(Do(n=2))
+    assert [entry.text for entry in record.entries] == ['Do {"type":"talk.do","n":2}']
+    bus.trace(None)
+    await send(Do(n=3))
+    owner.inbox.close()
+    assert await drain(owner) == [Do(n=n) for n in (1, 2, 3)]
+
+
+async def test_batch_yields_all_messages_and_tracks_current() -> None:
+    caller, owner, _ = pair(capacity=8)
+    for n in range(5):
+        await caller.send(Do(n=n))
+    batch = await anext(aiter(owner.batches()))
+    assert [next(batch).body for _ in range(3)] == [Do(n=n) for n in range(3)]
+    assert in_hand(owner) == Do(n=2)
+    assert owner.inbox.taken == 3
+    assert [envelope.body for envelope in batch] == [Do(n=3), Do(n=4)]
+    assert in_hand(owner) is None
+    assert owner.inbox.taken == 5
+
+
+async def test_batch_skips_cancelled_requests_and_frees_space() -> None:
+    caller, owner, _ = pair(capacity=2)
+    gone = asyncio.ensure_future(caller.ask(Double(n=1)))
+    await caller.send(Do(n=2))
+    waiting = asyncio.ensure_future(caller.send(Do(n=3)))
+    await settle()
+    gone.cancel()
+    await settle()
+    assert [envelope.body for envelope in owner.inbox.take()] == [Do(n=2)]
+    await waiting
+    assert [envelope.body for envelope in owner.inbox.take()] == [Do(n=3)]
+    assert (owner.inbox.stale, owner.inbox.taken, owner.inbox.gone) == (1, 2, 3)
+
+
+async def test_no_current_message_while_waiting() -> None:
+    """A failure between two messages must not be blamed on the previous one. test_causes.py covers timers."""
+    caller, owner, _ = pair()
+    taking = asyncio.create_task(drain(owner))
+    assert await caller.ask(Double(n=1)) == 2
+    await settle()
+    assert in_hand(owner) is None
+    assert owner.inbox.drop_in_hand("on purpose") is None
+    owner.inbox.close()
+    await taking
+
+
+def in_hand(endpoint: Endpoint) -> object:
+    return endpoint.inbox.in_hand and endpoint.inbox.in_hand.body
+
+
+async def test_taken_count_is_exact_within_batch() -> None:
+    caller, owner, _ = pair(capacity=8)
+    for n in range(8):
+        await caller.send(Do(n=n))
+    for seen, _ in enumerate(owner.inbox.take(), start=1):
+        assert owner.inbox.taken == seen
+        if seen == 3:
+            break
+    await caller.send(Do(n=8))
+    for seen, _ in enumerate(owner.inbox.take(), start=4):
+        assert owner.inbox.taken == seen
+    assert owner.inbox.taken == 9
+    assert owner.inbox.statistics().depth == 0
+
+
+async def test_self_sending_module_yields_to_others() -> None:
+    """A module that sends to itself must not keep others from running."""
+    bus = Bus((Declaration("one", accepts=(Do,), sends=(Do,)),), {"one": 4})
+    one = Endpoint("one", bus)
+    turns = 0
+
+    async def others() -> None:
+        nonlocal turns
+        while turns < 100:
+            turns += 1
+            await asyncio.sleep(0)
+        one.inbox.close()
+
+    ticking = asyncio.create_task(others())
+    await one.send(Do(n=0))
+    taken = 0
+    async for _ in one.messages():
+        taken += 1
+        if not one.inbox.closed:
+            await one.send(Do(n=taken))
+    await ticking
+    assert 50 <= taken <= 200
+
+
+async def test_inbox_works_after_waiting_receiver_is_cancelled() -> None:
+    caller, owner, _ = pair(capacity=2)
+    first = asyncio.create_task(drain(owner))
+    await settle()
+    first.cancel()
+    await settle()
+    await caller.send(Do(n=1))
+    await caller.send(Do(n=2))
+    with pytest.raises(InboxFullError):
+        await caller.send(Do(n=3), patience=1)
+    owner.inbox.close()
+    assert await drain(owner) == [Do(n=1), Do(n=2)]
+
+
+@pytest.mark.parametrize("say", ["send", "sender", "ask"])
+async def test_cancellation_before_first_step_withdraws_message(say: str) -> None:
+    """This happens to a task group's tasks when its first task fails in the iteration in which all were created."""
+    caller, owner, _ = pair(capacity=1)
+    await caller.send(Do(n=0))
+    if say == "ask":
+        asyncio.ensure_future(caller.ask(Double(n=1))).cancel()
+    else:
+        asyncio.ensure_future((caller.send if say == "send" else caller.sender(Do))(Do(n=1))).cancel()
+    await settle()
+    assert owner.inbox.statistics().waiting == 0
+    owner.inbox.close()
+    assert await drain(owner) == [Do(n=0)]
+
+
+async def test_cancelled_sender_is_not_admitted_to_freed_space() -> None:
+    caller, owner, _ = pair(capacity=1)
+    await caller.send(Do(n=0))
+    asyncio.ensure_future(caller.send(Do(n=1))).cancel()
+    assert [envelope.body for envelope in owner.inbox.take()] == [Do(n=0)]
+    owner.inbox.close()
+    assert await drain(owner) == []
+
+
+@pytest.mark.parametrize("say", ["send", "sender", "publish", "ask"])
+async def test_receiver_wakes_after_tracing_is_toggled(say: str) -> None:
+    caller, owner, bus = pair()
+    taking = asyncio.create_task(drain(owner))
+    await settle()
+    bus.trace(TraceBuffer())
+    bus.trace(None)
+    if say == "publish":
+        caller.publish(Done(n=1))
+    elif say == "ask":
+        assert await caller.ask(Double(n=1), timeout=1) == 2
+    else:
+        await (caller.send if say == "send" else caller.sender(Do))(Do(n=1))
+    await settle()
+    assert owner.inbox.taken == 1
+    owner.inbox.close()
+    await taking
+
+
+@pytest.mark.parametrize(
+    "say",
+    [
+        lambda caller, n: caller.send(Do(n=n), patience=1000),
+        lambda caller, n: caller.ask(Double(n=n), timeout=1000),
+    ],
+    ids=["send", "ask"],
+)
+async def test_cost_per_waiting_sender_is_constant(
+    say: Callable[[Endpoint, int], Awaitable[object]],
+) -> None:
+    """Thousands of nodes may send to one module at once.
+
+    Medians are compared because the machine may be shared. The garbage collector is disabled, because its work depends
+    on what other tests left behind.
+    """
+
+    async def cost(many: int) -> float:
+        caller, owner, _ = pair(capacity=4)
+        begun = time.process_time()
+        tasks = [asyncio.ensure_future(say(caller, n)) for n in range(many)]
+        await settle()
+        assert owner.inbox.statistics().waiting == many - 4
+        taking = asyncio.create_task(drain(owner))
+        await asyncio.gather(*tasks)
+        owner.inbox.close()
+        assert len(await taking) == many
+        return (time.process_time() - begun) / many
+
+    gc.disable()
+    try:
+        few, most = zip(*[(await cost(400), await cost(6400)) for _ in range(3)], strict=True)
+    finally:
+        gc.enable()
+    assert statistics.median(most) < 2 * statistics.median(few)
+
+
+@pytest.mark.parametrize("ends", ["emptied", "begun anew"])
+async def test_old_batch_ends_when_its_messages_are_gone(ends: str) -> None:
+    caller, owner, _ = pair(capacity=8)
+    for n in range(5):
+        await caller.send(Do(n=n))
+    old = owner.inbox.take()
+    assert next(old).body == Do(n=0)
+    if ends == "emptied":
+        owner.inbox.empty("has stopped")
+        assert owner.inbox.taken == 1
+    else:
+        assert [envelope.body for envelope in owner.inbox.take()] == [Do(n=n) for n in range(1, 5)]
+        assert owner.inbox.taken == 5
+    assert list(old) == []

@@ -1,0 +1,276 @@
+"""Tests edgehub's heartbeats, timeouts, backoff and resending in virtual time over a scripted network."""
+
+import asyncio
+import itertools
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from beehive.config import Duration
+from beehive.environment import Environment
+from beehive.journal import Journal
+from beehive.messages import wire
+from beehive.messages.tasks import LeaseRequest, ReportAck, StartTask
+from beehive.messages.uplink import CloudLost, CloudReached, LinkState, SendToCloud
+from modules.edgehub.client import _phrase
+from modules.edgehub.config import Config
+from modules.edgehub.module import EdgeHub
+from tests import TOP
+from tests.support.fakes.peers import alone
+from tests.support.hub.loopback import TASK, UID, report
+from tests.support.hub.memory_socket import Played, Wire, hub_with
+
+pytestmark = pytest.mark.virtual_time
+
+
+async def test_keepalive_is_sent_at_once_and_every_15_seconds(tmp_path: Path, world: Environment) -> None:
+    link = Wire()
+    async with alone(hub_with(tmp_path, world, link), world=world) as host:
+        await host.heard(CloudReached)
+        await asyncio.sleep(61)
+        times = [when for when, data in link.up if b'"keepalive"' in data]
+        assert times == [0.0, 15.0, 30.0, 45.0, 60.0]
+
+
+async def test_silent_cloud_is_detected_within_45_seconds(tmp_path: Path, world: Environment) -> None:
+    link, next_link = Wire(), Wire()
+    async with alone(hub_with(tmp_path, world, link, next_link), world=world) as host:
+        await host.heard(CloudReached)
+        await asyncio.sleep(20)
+        link.answers_pings = False
+        began = asyncio.get_running_loop().time()
+        await host.heard(CloudLost, timeout=60)
+        assert asyncio.get_running_loop().time() - began <= 45
+        await host.heard(CloudReached)
+
+
+async def test_state_reports_the_last_ping_latency(tmp_path: Path, world: Environment) -> None:
+    link, next_link = Wire(), Wire()
+    link.takes = 0.012
+    async with alone(hub_with(tmp_path, world, link, next_link), world=world) as host:
+        await host.heard(CloudReached)
+        assert (await host.ask(LinkState())).latency == 0.0, "none was answered yet"
+        await asyncio.sleep(1)
+        assert (await host.ask(LinkState())).latency == pytest.approx(0.012)
+        link.takes = 0.5
+        await asyncio.sleep(16)
+        assert (await host.ask(LinkState())).latency == pytest.approx(0.5)
+        link.answers_pings = False
+        await asyncio.sleep(20)
+        assert (await host.ask(LinkState())).latency == pytest.approx(0.5), "silence is no latency"
+        next_link.answers_pings = False
+        await host.heard(CloudLost, timeout=60)
+        await host.heard(CloudReached)
+        assert (await host.ask(LinkState())).latency == 0.0, "another link, another way"
+
+
+async def test_backoff_grows_and_state_reports_the_error(tmp_path: Path, world: Environment) -> None:
+    link = Wire()
+    async with alone(hub_with(tmp_path, world, 6, link), world=world) as host:
+        await asyncio.sleep(0.1)
+        state = await host.ask(LinkState())
+        assert not state.connected
+        assert state.trouble == "the cloud cannot be reached: 127.0.0.1:10000: connection refused"
+        assert "connection refused" in host.module.waits_for
+        await host.heard(CloudReached, timeout=120)
+        gaps = [round(later - earlier, 3) for earlier, later in itertools.pairwise(Played.last.dials)]
+        assert gaps == [0.25, 0.5, 1.0, 2.0, 4.0, 8.0]  # The test's random source returns 0.5.
+        assert host.module.waits_for == ""
+
+
+async def test_route_change_connects_immediately(tmp_path: Path, world: Environment) -> None:
+    hub = hub_with(tmp_path, world, 6, Wire())
+    async with alone(hub, world=world):
+        await asyncio.sleep(5)  # The next attempt is due at 7.75 s.
+        hub.nudge()
+        await asyncio.sleep(0.01)
+        assert Played.last.dials[-1] == pytest.approx(5.0)
+
+
+async def test_route_change_checks_the_connection(tmp_path: Path, world: Environment) -> None:
+    """The connection's route may be gone, so a dead peer must be detected after 5 s instead of 40 s."""
+    alive, dead = Wire(), Wire()
+    module = hub_with(tmp_path, world, alive, dead, Wire())
+    async with alone(module, name="edgehub", world=world) as host:
+        await host.heard(CloudReached)
+        await asyncio.sleep(1)
+        module.nudge()
+        await asyncio.sleep(1)
+        assert alive.operations() == ["keepalive", "keepalive"]
+        alive.say(None)
+        await host.heard(CloudReached)
+        await asyncio.sleep(1)
+        dead.answers_pings = False
+        began = asyncio.get_running_loop().time()
+        module.nudge()
+        await host.heard(CloudLost)
+        await host.heard(CloudLost)
+        assert asyncio.get_running_loop().time() - began == pytest.approx(5, abs=0.1)
+
+
+async def test_route_change_shortens_a_pending_ping_timeout(tmp_path: Path, world: Environment) -> None:
+    link = Wire()
+    module = hub_with(tmp_path, world, link, Wire())
+    async with alone(module, name="edgehub", world=world) as host:
+        await host.heard(CloudReached)
+        await asyncio.sleep(14)
+        link.answers_pings = False
+        await asyncio.sleep(2)  # The ping sent at 15 s would time out at 40 s.
+        began = asyncio.get_running_loop().time()
+        module.nudge()
+        await asyncio.sleep(3)
+        module.nudge()  # A second change must not extend the timeout.
+        await host.heard(CloudLost, timeout=60)
+        assert asyncio.get_running_loop().time() - began == pytest.approx(5, abs=0.1)
+
+
+async def test_route_change_while_connected_keeps_the_reconnect_window(tmp_path: Path, world: Environment) -> None:
+    first = Wire()
+    module = hub_with(tmp_path, world, first, Wire())
+    async with alone(module, name="edgehub", world=world) as host:
+        await host.heard(CloudReached)
+        module.nudge()
+        await asyncio.sleep(1)
+        first.spread = 100.0
+        began = asyncio.get_running_loop().time()
+        first.say(None)
+        await host.heard(CloudReached, timeout=200)
+        assert Played.last.dials[-1] - began == pytest.approx(100 * world.random(), abs=0.1)
+
+
+async def test_route_change_while_connecting_keeps_the_reconnect_window(tmp_path: Path, world: Environment) -> None:
+    """This happens at every boot, when addresses come up during the first connection attempt."""
+    first = Wire()
+    first.opens_after = 0.5
+    module = hub_with(tmp_path, world, first, Wire())
+    async with alone(module, name="edgehub", world=world) as host:
+        await asyncio.sleep(0.2)
+        module.nudge()
+        await host.heard(CloudReached)
+        await asyncio.sleep(3600)
+        first.spread = 100.0
+        first.say(None)
+        await host.heard(CloudReached, timeout=200)
+        assert Played.last.dials == pytest.approx([0.0, 3600.5 + 100 * world.random()])
+
+
+async def test_reconnect_window_is_respected(tmp_path: Path, world: Environment) -> None:
+    link = Wire()
+    link.spread = 40.0
+    async with alone(hub_with(tmp_path, world, link, Wire()), world=world) as host:
+        await host.heard(CloudReached)
+        link.say(None)
+        await host.heard(CloudLost)
+        await host.heard(CloudReached, timeout=60)
+        assert Played.last.dials == [0.0, 20.0]
+
+
+async def test_report_is_resent_every_20_seconds_and_on_reconnect(tmp_path: Path, world: Environment) -> None:
+    first, second = Wire(), Wire()
+    async with alone(hub_with(tmp_path, world, first, second), world=world) as host:
+        await host.heard(CloudReached)
+        await asyncio.sleep(1)
+        await host.send(SendToCloud(body=report(1)))
+        await host.send(SendToCloud(body=report(2)))
+        await asyncio.sleep(44)
+        said = [wire.from_edge(data).body for data in first.reports()]
+        assert said == [report(1), report(2), report(2), report(2)]
+        first.say(None)
+        await host.heard(CloudLost)
+        await host.heard(CloudReached)
+        await asyncio.sleep(0.1)
+        assert [wire.from_edge(data).body for data in second.reports()] == [report(2)]
+        seen = ReportAck(job="job-1", uid=UID, attempt=0, revision=2)
+        second.say(wire.to_edge(seen, "edge-a", "m", 1.0))
+        assert await host.heard(ReportAck) == seen
+        await asyncio.sleep(100)
+        assert len(second.reports()) == 1
+
+
+@pytest.mark.long
+async def test_report_is_sent_after_a_month_offline(tmp_path: Path, world: Environment) -> None:
+    """The agent restarts halfway through the month, and keeps retrying at the maximum backoff."""
+    config = Config(longest_delay=Duration(3600))
+    done = report(7, final=True)
+    Played.script = []
+    async with alone(EdgeHub(config, world, Journal(tmp_path), Played), world=world) as host:
+        await host.send(SendToCloud(body=done))
+        await asyncio.sleep(15 * 86400)
+        assert 15 * 24 < len(Played.last.dials) < 15 * 24 * 4
+        assert (await host.ask(LinkState())).waiting == 1
+    link = Wire()
+    Played.script = [700, link]
+    async with alone(EdgeHub(config, world, Journal(tmp_path), Played), world=world) as host:
+        await host.heard(CloudReached, timeout=30 * 86400)
+        assert asyncio.get_running_loop().time() > 25 * 86400
+        await asyncio.sleep(1)
+        assert [wire.from_edge(data).body for data in link.reports()] == [done]
+
+
+async def test_lease_request_is_not_queued_or_resent(tmp_path: Path, world: Environment) -> None:
+    link = Wire()
+    asking = LeaseRequest(job="job-1", uid=UID, attempt=0, action="Upgrade")
+    async with alone(hub_with(tmp_path, world, 1, link), world=world) as host:
+        await host.send(SendToCloud(body=asking))
+        await host.heard(CloudReached)
+        await asyncio.sleep(60)
+        assert "Hello" not in link.operations()
+        await host.send(SendToCloud(body=asking))
+        await asyncio.sleep(60)
+        assert link.operations().count("Hello") == 1
+
+
+@pytest.mark.parametrize("error", [ConnectionResetError(104, "Connection reset by peer"), BrokenPipeError(32, "x")])
+def test_connection_reset_message_names_likely_causes(error: OSError) -> None:
+    assert "it does not lead, or a firewall" in _phrase(error)
+
+
+async def test_report_is_sent_despite_a_journal_error(tmp_path: Path, world: Environment) -> None:
+    (tmp_path / "file").write_bytes(b"")
+    link = Wire()
+    Played.script = [link]
+    hub = EdgeHub(Config(), world, Journal(tmp_path / "file" / "journal"), Played)
+    async with alone(hub, world=world) as host:
+        await host.heard(CloudReached)
+        await host.send(SendToCloud(body=report(1)))
+        await asyncio.sleep(1)
+        assert len(link.reports()) == 1
+        assert hub.counters["journal_failures"] == 1
+
+
+async def test_backpressure_pauses_reading_without_disconnecting(tmp_path: Path, world: Environment) -> None:
+    link = Wire()
+    link.takes = 0.012
+    async with alone(hub_with(tmp_path, world, link), world=world) as host:
+        await host.heard(CloudReached)
+        await asyncio.sleep(1)
+        inbox = host.endpoint.inbox
+        capacity, inbox.capacity = inbox.capacity, 0
+        inbox.open_gate()
+        for attempt in range(3):
+            task = StartTask(job="job-1", uid=UID, attempt=attempt, spec=TASK.spec, lease_seconds=1.0)
+            link.say(wire.to_edge(task, "edge-a", f"m-{attempt}", 1.0))
+        link.answers_pings = False  # Pongs are not received while the socket is not read.
+        await asyncio.sleep(120)
+        assert host.all_of(CloudLost) == []
+        assert (await host.ask(LinkState())).latency == pytest.approx(0.012), "that of the last answer, not of silence"
+        inbox.capacity = capacity
+        inbox._admit_waiters()
+        link.answers_pings = True
+        assert [(await host.heard(StartTask)).attempt for _ in range(3)] == [0, 1, 2]
+
+
+def test_import_loads_no_cloud_libraries() -> None:
+    """The edge process must stay small. `cryptography` and `httpx` are loaded only to join or renew."""
+    code = (
+        "import sys; import modules.edgehub, modules.edgehub.module\n"
+        "bad = ('starlette', 'uvicorn', 'kubernetes_asyncio', 'aiohttp', 'grpc', 'picows', 'cryptography', 'httpx',"
+        " 'jwt')\n"
+        "print([name for name in bad if name in sys.modules])"
+    )
+    environment = {**os.environ, "PYTHONPATH": str(TOP)}
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, env=environment, check=True)
+    assert done.stdout.strip() == "[]"

@@ -1,0 +1,246 @@
+"""Membership changes are applied one at a time and once, with a probe before and after each."""
+
+import asyncio
+
+import pytest
+
+from beehive.environment import Environment
+from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition, RecordEvent
+from modules.etcdmanager.actions import Evict, MoveLeader, Promote, Remove
+from modules.etcdmanager.changes import Outcome
+from modules.etcdmanager.config import Config
+from modules.etcdmanager.learners import Clock
+from modules.etcdmanager.module import EtcdManager
+from modules.etcdmanager.node_writer import REFUSED
+from modules.etcdmanager.progress import key, read_k3s, write_own
+from modules.etcdmanager.snapshot import SILENT, Probe, Progress
+from tests.support.etcd.nodes import ApiSide, node
+from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster
+from tests.support.fakes.peers import Peers, alone
+from tests.support.fakes.virtual_time import START
+
+__all__ = ["cluster"]
+
+pytestmark = pytest.mark.virtual_time
+
+CONFIG = Config(endpoints=("https://127.0.0.1:1",))
+DEAD = Probe(trouble="it is dead", state=SILENT)
+FOUR = tuple(node(f"server-{number}", f"m-{number}") for number in range(1, 5))
+
+
+async def begin(peers: Peers, *nodes: object) -> ApiSide:
+    side = ApiSide(*(nodes or FOUR))  # type: ignore[arg-type]
+    side.behind(peers)
+    peers.publish(LeadershipChanged(until=1e12))
+    await asyncio.sleep(1)
+    return side
+
+
+class TestLearners:
+    async def test_promotion_is_visible_in_same_cycle(self, world: Environment, cluster: ScriptedCluster) -> None:
+        cluster.add(4, learner=True)
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            side = await begin(peers)
+            assert cluster.orders == [Promote(4, "m-4")]
+            assert side.reasons()["server-4"] == "MemberNotLearner"
+            assert len(peers.all_of(PatchNodeCondition)) == 4
+            assert cluster.looks == 3
+
+    async def test_change_is_dropped_if_second_probe_differs(
+        self, world: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        cluster.add(4, learner=True)
+        once = cluster.look
+
+        async def dies(*arguments: object) -> object:
+            look = await once(*arguments)  # type: ignore[arg-type]
+            cluster.probes[4] = DEAD
+            return look
+
+        monkeypatch.setattr(cluster, "look", dies)
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            await begin(peers)
+            assert cluster.orders == []
+
+    async def test_no_change_without_confirmed_member_list(self, world: Environment, cluster: ScriptedCluster) -> None:
+        cluster.add(4, learner=True)
+        cluster.fenced = False
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            await begin(peers)
+            await asyncio.sleep(100)
+            assert cluster.orders == []
+
+    async def test_lagging_learner_is_retried_next_cycle(self, world: Environment, cluster: ScriptedCluster) -> None:
+        cluster.add(4, learner=True)
+        cluster.outcomes = [Outcome("wait", "in sync")]
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            side = await begin(peers)
+            assert side.reasons()["server-4"] == "MemberIsLearner"
+            assert side.report is not None
+            assert side.report.troubles == ()
+            await asyncio.sleep(15)
+            assert cluster.orders == [Promote(4, "m-4")] * 2
+            assert side.reasons()["server-4"] == "MemberNotLearner"
+
+    async def test_each_cycle_commits_entry_while_learner_exists(
+        self, world: Environment, cluster: ScriptedCluster
+    ) -> None:
+        """A learner that joined from a snapshot would hang on an idle cluster."""
+        cluster.add(4, learner=True)
+        cluster.probes[4] = DEAD
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            await begin(peers)
+            await asyncio.sleep(60)
+            assert cluster.kept == 5
+
+    async def test_stalled_learner_is_evicted_after_five_minutes(
+        self, world: Environment, cluster: ScriptedCluster
+    ) -> None:
+        cluster.add(4, learner=True)
+        cluster.probes[4] = DEAD
+        cluster.progress = Progress({1: 100, 4: 7})
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            side = await begin(peers)
+            await asyncio.sleep(300)
+            assert cluster.orders == []
+            await asyncio.sleep(15)
+            assert cluster.orders == [Evict(4, "m-4")]
+            assert side.reasons()["server-4"] == "NotAMember"
+            assert cluster.own == {key(4): write_own(Clock("m-4", 7, 0, START))}
+            await asyncio.sleep(15)
+            assert cluster.own == {}
+
+    @pytest.mark.parametrize("where", ["k3s", "own"])
+    async def test_stall_time_is_restored_from_progress_record(
+        self, world: Environment, cluster: ScriptedCluster, where: str
+    ) -> None:
+        cluster.add(4, learner=True)
+        cluster.probes[4] = DEAD
+        text = b'{"id":4,"name":"m-4","raftAppliedIndex":7,"lastProgress":"2025-12-31T23:56:00Z"}\n'
+        if where == "k3s":
+            cluster.k3s = text
+        else:
+            cluster.own = {key(4): write_own(read_k3s(text, START)[0][4])}
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            await begin(peers)
+            await asyncio.sleep(75)
+            assert cluster.orders == [Evict(4, "m-4")]
+
+    async def test_corrupt_progress_record_is_reported_and_ignored(
+        self, world: Environment, cluster: ScriptedCluster
+    ) -> None:
+        cluster.k3s = b"garbage"
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            side = await begin(peers)
+            assert set(side.reasons().values()) == {"MemberNotLearner", "NotAMember"}
+            assert side.report is not None
+            assert side.report.troubles[0].startswith("the progress record of K3s cannot be read")
+
+
+class TestOpenOutcome:
+    async def test_unanswered_removal_is_not_resent_or_probed(
+        self, world: Environment, cluster: ScriptedCluster
+    ) -> None:
+        """A `Status` call makes a member panic if its removal was just applied."""
+        cluster.outcomes = [Outcome("unknown", "did not answer in 5 s")] * 9
+        carry_out = cluster.carry_out
+
+        async def without_an_answer(order: Evict, leader: object) -> Outcome:
+            cluster.fenced = False
+            return await carry_out(order, leader)  # type: ignore[arg-type]
+
+        cluster.carry_out = without_an_answer  # type: ignore[assignment,method-assign]
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
+            assert cluster.orders == [Remove(3, "m-3", "server-3")]
+            await asyncio.sleep(100)
+            assert cluster.orders == [Remove(3, "m-3", "server-3")]
+            assert set(cluster.probed[2:]) == {frozenset({1, 2})}
+            assert side.annotations("server-3")["etcd.k3s.cattle.io/remove"] == "true"
+            cluster.apply(Remove(3, "m-3", "server-3"))
+            cluster.fenced = True
+            await asyncio.sleep(15)
+            assert len(cluster.orders) == 1
+            assert side.annotations("server-3")["etcd.k3s.cattle.io/removed-node-name"] == "m-3"
+
+    async def test_lost_removal_is_resent_after_confirmed_list(
+        self, world: Environment, cluster: ScriptedCluster
+    ) -> None:
+        cluster.outcomes = [Outcome("unknown", "did not answer in 5 s")]
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
+            assert side.report is not None
+            assert side.report.troubles == ("remove member m-3, as its Node asks: unknown: did not answer in 5 s",)
+            await asyncio.sleep(15)
+            assert cluster.orders == [Remove(3, "m-3", "server-3")] * 2
+
+    async def test_no_change_if_lease_expires_during_probe(
+        self, world: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        cluster.add(4, learner=True)
+        once = cluster.look
+
+        async def slow(*arguments: object) -> object:
+            await asyncio.sleep(3)
+            return await once(*arguments)  # type: ignore[arg-type]
+
+        monkeypatch.setattr(cluster, "look", slow)
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            ApiSide(*FOUR).behind(peers)
+            peers.publish(LeadershipChanged(until=asyncio.get_running_loop().time() + 5))
+            await asyncio.sleep(30)
+            assert cluster.orders == []
+
+
+class TestRemoval:
+    async def test_removal_is_recorded_on_node(self, world: Environment, cluster: ScriptedCluster) -> None:
+        asked = node("server-3", "m-3", remove="True", node_address="10.0.0.3")
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            side = await begin(peers, *FOUR[:2], asked)
+            await asyncio.sleep(15)
+            assert cluster.orders == [Remove(3, "m-3", "server-3")]
+            said = {name.rpartition("/")[2]: value for name, value in side.annotations("server-3").items()}
+            assert said == {"removed-node-name": "m-3", "etcd-observer": "true"}
+            assert side.reasons()["server-3"] == "NotAMember"
+            assert (await peers.heard(RecordEvent)).note == "etcd member m-3 was removed"
+            await asyncio.sleep(1_000)
+            assert len(cluster.orders) == 1
+            assert len(peers.all_of(RecordEvent)) == 1
+
+    async def test_leader_is_moved_before_its_removal(self, world: Environment, cluster: ScriptedCluster) -> None:
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            await begin(peers, node("server-1", "m-1", remove="true"), *FOUR[1:3])
+            assert cluster.orders == [MoveLeader(3, "m-3")]
+            await asyncio.sleep(15)
+            assert cluster.orders == [MoveLeader(3, "m-3"), Remove(1, "m-1", "server-1")]
+
+    async def test_refused_removal_is_annotated_until_possible(
+        self, world: Environment, cluster: ScriptedCluster
+    ) -> None:
+        cluster.probes[2] = DEAD
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
+            why = "of the 2 voters that would stay 1 are healthy, 2 are needed"
+            assert side.annotations("server-3")[REFUSED] == why
+            assert (await peers.heard(RecordEvent)).note == f"etcd member not removed: {why}"
+            await asyncio.sleep(60)
+            assert len(peers.all_of(RecordEvent)) == 1
+            del cluster.probes[2]
+            await asyncio.sleep(30)
+            assert cluster.orders == [Remove(3, "m-3", "server-3")]
+            assert REFUSED not in side.annotations("server-3")
+
+    @pytest.mark.parametrize("value", ["false", "", "yes", "1"])
+    async def test_other_annotation_values_do_not_remove(
+        self, world: Environment, cluster: ScriptedCluster, value: str
+    ) -> None:
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            await begin(peers, *FOUR[:2], node("server-3", "m-3", remove=value))
+            assert cluster.orders == []
+
+    async def test_rejoined_node_can_be_removed_again(self, world: Environment, cluster: ScriptedCluster) -> None:
+        """K3s treats a second removal request as the Node rejoining."""
+        again = node("server-3", "m-3", remove="true", removed_node_name="m-3-old")
+        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            await begin(peers, *FOUR[:2], again)
+            assert cluster.orders == [Remove(3, "m-3", "server-3")]

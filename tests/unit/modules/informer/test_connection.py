@@ -1,0 +1,70 @@
+"""How the process environment affects the connection to kube-apiserver."""
+
+import json
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+
+from modules.demo.apiserver.server import Server
+from modules.informer import Config
+from modules.informer.client import Client
+from modules.informer.connection import Connection
+from tests.support.contracts.faults import Proxy, answers
+from tests.support.informer import kubeconfig
+
+
+@pytest.fixture
+def token(tmp_path: Path) -> str:
+    path = tmp_path / "token"
+    path.write_text("ours\n")
+    return str(path)
+
+
+async def test_netrc_does_not_override_token(
+    proxy: Proxy, token: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A host may have a `default` netrc entry for other tools."""
+    netrc = tmp_path / "netrc"
+    netrc.write_text("default login somebody password else\n")
+    netrc.chmod(0o600)
+    monkeypatch.setenv("NETRC", str(netrc))
+    shown: list[str] = []
+
+    async def act(request: web.Request) -> web.StreamResponse:
+        shown.append(request.headers["Authorization"])
+        return await answers(200, "{}")(request)
+
+    proxy.fail(lambda _: True, act)
+    async with Connection(Config(server=proxy.address, token_file=token)) as connection:
+        assert (await Client(connection, 5).get("/version")).status == 200
+    assert shown == ["Bearer ours"]
+
+
+@pytest.mark.parametrize(
+    ("environment", "passes"),
+    [
+        ({"http_proxy": "{proxy}"}, True),
+        ({"HTTP_PROXY": "{proxy}"}, True),
+        ({"http_proxy": "{proxy}", "no_proxy": "10.0.0.0/8,127.0.0.1"}, False),
+        ({"http_proxy": "{proxy}", "NO_PROXY": "*"}, False),
+        ({"https_proxy": "{proxy}"}, False),
+        ({}, False),
+    ],
+)
+async def test_proxy_from_environment(server: Server, proxy: Proxy, environment: dict[str, str], passes: bool) -> None:
+    named = {key: value.format(proxy=proxy.address) for key, value in environment.items()}
+    async with Connection(Config(server=server.address), named) as connection:
+        assert (await Client(connection, 5).get("/version")).status == 200
+        await Client(connection, 5).create("/nothing", b"{}")
+    assert proxy.count("/version") == proxy.count("/nothing") == passes
+
+
+async def test_credential_plugin_may_exceed_request_timeout(server: Server, tmp_path: Path) -> None:
+    """A kubeconfig's credential plugin may wait for a browser login."""
+    version = "client.authentication.k8s.io/v1beta1"
+    said = json.dumps({"apiVersion": version, "kind": "ExecCredential", "status": {"token": "ours"}})
+    plugin = {"apiVersion": version, "command": "sh", "args": ["-c", 'sleep 2.5; echo "$0"', said]}
+    async with Connection(kubeconfig(tmp_path, {"server": server.address}, {"exec": plugin})) as connection:
+        assert (await Client(connection, 2).get("/version")).status == 200
+        assert connection.headers() == {"Authorization": "Bearer ours"}

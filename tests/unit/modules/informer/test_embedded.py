@@ -1,0 +1,21 @@
+"""The informer on the embedded API server."""
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from modules.demo.apiserver.server import Server
+from modules.informer import Config
+from tests.support.contracts.informer import InformerContract
+from tests.support.contracts.informer_others import InformerOthersContract
+from tests.support.contracts.place import Place
+
+
+@pytest.fixture
+async def place(server: Server) -> AsyncIterator[Place]:
+    async with Place(Config(server=server.address)) as opened:
+        yield opened
+
+
+class TestOnTheEmbeddedServer(InformerContract, InformerOthersContract):
+    """The contract tests that tests/integration/informer/test_informer.py runs against kube-apiserver."""

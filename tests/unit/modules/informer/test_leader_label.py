@@ -1,0 +1,77 @@
+"""The label `beehive/role: leader` must be on the leader's Pod only. The tests use the embedded API server."""
+
+import asyncio
+import contextlib
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any
+
+from modules.demo.apiserver.server import Server
+from modules.informer.client import Client
+from modules.informer.config import Config
+from modules.informer.connection import Connection
+from modules.informer.leader_label import Role
+from tests.support.informer import Pods
+
+
+@contextlib.asynccontextmanager
+async def pods(server: Server) -> AsyncIterator[Pods]:
+    async with Connection(Config(server=server.address)) as connection:
+        yield Pods(Client(connection, 10))
+
+
+@contextlib.asynccontextmanager
+async def running(role: Role) -> AsyncIterator[None]:
+    task = asyncio.create_task(role.run())
+    try:
+        yield
+    finally:
+        task.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await task
+
+
+async def until(look: Callable[[], Awaitable[list[str]]], wanted: list[str]) -> None:
+    async with asyncio.timeout(10):
+        while await look() != wanted:  # noqa: ASYNC110 - polls the API server
+            await asyncio.sleep(0.01)
+
+
+async def test_label_follows_leadership(server: Server) -> None:
+    async with pods(server) as known:
+        await known.made("one", "leader")
+        await known.made("two")
+        one, two = (Role(known.client, "kubeedge", name, lambda: math.inf) for name in ("one", "two"))
+        async with running(one), running(two):
+            await until(known.leaders, [])
+            one.tell(True)
+            await until(known.leaders, ["one"])
+            one.tell(False)
+            two.tell(True)
+            await until(known.leaders, ["two"])
+            two.tell(False)
+            await until(known.leaders, [])
+
+
+async def test_new_leader_removes_label_from_dead_pod(server: Server) -> None:
+    async with pods(server) as known:
+        await known.made("dead", "leader")
+        await known.made("new")
+        role = Role(known.client, "kubeedge", "new", lambda: math.inf)
+        async with running(role):
+            role.tell(True)
+            await until(known.leaders, ["new"])
+
+
+async def test_labeling_is_retried_until_pod_exists(server: Server, monkeypatch: Any, caplog: Any) -> None:
+    monkeypatch.setattr("modules.informer.leader_label._AGAIN", 0.01)
+    async with pods(server) as known:
+        role = Role(known.client, "kubeedge", "late", lambda: math.inf)
+        async with running(role):
+            role.tell(True)
+            async with asyncio.timeout(10):
+                while "may not find the leader" not in caplog.text:  # noqa: ASYNC110
+                    await asyncio.sleep(0.01)
+            await known.made("late")
+            await until(known.leaders, ["late"])
+        assert caplog.text.count("may not find the leader") == 1, "the same trouble is said once"

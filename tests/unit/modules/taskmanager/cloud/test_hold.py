@@ -1,0 +1,157 @@
+"""A job that is more than 24 hours old when the controller first sees it is held until it is resumed."""
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from beehive.api.meta import condition
+from beehive.api.nodeupgradejob import FINALIZER, JobStatus, NodeUpgradeJobSpec
+from beehive.environment import rfc3339
+from beehive.messages.kubernetes import Jobs, PatchJob, PatchNode, RecordEvent
+from modules.console.job import actions
+from modules.console.job.explain import reasons
+from tests.support.fakes.jobs import phases
+from tests.support.taskmanager.controller import Cluster, away
+from tests.vectors import vector
+
+pytestmark = pytest.mark.virtual_time
+DAY = 24 * 3600
+COMMAND = "beehive job resume north"
+both_kinds = pytest.mark.parametrize("begun", [False, True], ids=["never-started", "in-progress"])
+
+
+def left_over(world, begun, age=DAY + 60):
+    """Build a cluster with a job left by KubeEdge. If `begun`, edge-a is in progress and edge-b has failed."""
+    cluster = Cluster(world, "edge-a", "edge-b")
+    spec = NodeUpgradeJobSpec(version="v1.23.1", node_names=("edge-a", "edge-b"), failure_tolerate="0.5")
+    job = cluster.store.add_job("north", spec)
+    if begun:
+        status = msgspec.convert(vector("cr_v1alpha2_nodeupgradejob_in_progress")["status"], JobStatus)
+        cluster.store.jobs["north"] = replace(
+            job, status=status, metadata=replace(job.metadata, finalizers=(FINALIZER,))
+        )
+    backdate(cluster, age)
+    cluster.connect("edge-a", "edge-b")
+    return cluster
+
+
+def backdate(cluster, age):
+    job = cluster.store.jobs["north"]
+    metadata = replace(job.metadata, creation_timestamp=rfc3339(cluster.world.now() - age))
+    cluster.store.jobs["north"] = replace(job, metadata=metadata)
+
+
+def touched(cluster):
+    return bool(cluster.started() or cluster.writes(PatchNode))
+
+
+def suspension(cluster):
+    said = condition(cluster.status().conditions, "Suspended")
+    return said.status, said.reason
+
+
+@both_kinds
+async def test_old_job_is_held_with_an_explanation(world, begun):
+    cluster = left_over(world, begun)
+    async with cluster.planner():
+        await cluster.rest(1000)
+        assert not touched(cluster)
+        assert phases(cluster.status())["edge-a"] == ("InProgress" if begun else "Pending"), "it does not time out"
+        assert suspension(cluster) == ("True", "Held")
+        assert condition(cluster.status().conditions, "Progressing").status == "False"
+        (event,) = cluster.peers.all_of(RecordEvent)
+        assert (event.reason, event.warning) == ("Held", True)
+        described = " ".join(reasons(cluster.store.jobs["north"], world.now()))
+        for text in (cluster.status().waiting, event.note, described):
+            assert "more than 24 hours old" in text
+            assert COMMAND in text
+
+
+@both_kinds
+async def test_hold_and_release_survive_leader_changes(world, begun):
+    cluster = left_over(world, begun)
+    async with cluster.planner():
+        await cluster.rest()
+    async with cluster.planner():
+        await cluster.rest(1000)
+        assert (touched(cluster), cluster.events()) == (False, [])
+        cluster.edit("north", **actions.resume(cluster.store.jobs["north"]))
+        await cluster.rest()
+        assert (cluster.started(), cluster.is_cordoned("edge-a")) == (["edge-a#1"], True)
+        assert cluster.events() == ["Released"]
+    async with cluster.planner():
+        await cluster.rest()
+        assert suspension(cluster) == ("False", "Running")
+        cluster.edit("north", suspend=True)
+        await cluster.rest()
+        assert (suspension(cluster), cluster.is_cordoned("edge-a")) == (("True", "Suspended"), True)
+
+
+@both_kinds
+async def test_a_release_before_the_first_status_write_counts(world, begun):
+    cluster = left_over(world, begun)
+    cluster.tampers = lambda write: None if isinstance(write, PatchJob | PatchNode) else away(write)
+    async with cluster.planner():
+        await cluster.rest()
+        assert (cluster.store.jobs["north"].spec.suspend, touched(cluster)) == (True, False)
+        cluster.edit("north", suspend=False)
+    cluster.tampers = None
+    async with cluster.planner():
+        await cluster.rest()
+        assert cluster.started() == ["edge-a#1"]
+
+
+@both_kinds
+async def test_no_node_is_touched_while_the_hold_cannot_be_written(world, begun):
+    cluster = left_over(world, begun)
+    cluster.tampers = lambda write: away(write) if isinstance(write, PatchJob) else None
+    async with cluster.planner():
+        await cluster.rest(100)
+        assert cluster.store.writes == []
+        cluster.tampers = None
+        await cluster.rest(100)
+        assert (suspension(cluster), touched(cluster)) == (("True", "Held"), False)
+
+
+@both_kinds
+async def test_aborting_a_held_job_ends_it_without_touching_a_node(world, begun):
+    cluster = left_over(world, begun)
+    async with cluster.planner():
+        await cluster.rest()
+        cluster.edit("north", abort=True)
+        await cluster.rest()
+        assert (cluster.status().phase, cluster.status().reason, touched(cluster)) == ("Failure", "Aborted", False)
+
+
+@both_kinds
+async def test_a_job_just_under_the_limit_starts(world, begun):
+    cluster = left_over(world, begun, age=DAY - 60)
+    async with cluster.planner():
+        await cluster.rest(120)
+        assert (cluster.started(), cluster.store.jobs["north"].spec.suspend) == (["edge-a#1"], False)
+
+
+@pytest.mark.parametrize("pruned", [False, True])
+async def test_old_job_started_by_beehive_continues(world, pruned):
+    """This also applies if the cache holds the job as KubeEdge's CRD returned it, without observedGeneration."""
+    cluster = left_over(world, begun=False, age=0)
+    async with cluster.planner():
+        await cluster.rest()
+    backdate(cluster, 30 * DAY)
+    if pruned:
+        job = cluster.store.jobs["north"]
+        cached = replace(job, status=replace(job.status, observed_generation=0, conditions=None))
+        cluster.lists = lambda _: Jobs((cached,))
+    async with cluster.planner():
+        await cluster.rest()
+        assert not cluster.store.jobs["north"].spec.suspend
+        assert (cluster.is_cordoned("edge-a"), cluster.writes(PatchNode)) == (True, 1)
+
+
+async def test_an_old_job_that_has_ended_is_not_held(world):
+    cluster = left_over(world, begun=False)
+    status = msgspec.convert(vector("cr_v1alpha2_nodeupgradejob_failure")["status"], JobStatus)
+    cluster.store.jobs["north"] = replace(cluster.store.jobs["north"], status=status)
+    async with cluster.planner():
+        await cluster.rest()
+        assert cluster.store.writes == []

@@ -1,0 +1,212 @@
+"""The controller's cost for a large fleet: the number of reconciles, and the CPU time between yields."""
+
+import asyncio
+import gc
+import logging
+import statistics
+import time
+from collections import Counter
+from typing import Any
+
+import msgspec
+import pytest
+
+from beehive.environment import Environment
+from beehive.messages.kubernetes import PatchJobStatus, PatchNode
+from beehive.messages.tasks import StartTask
+from modules.taskmanager.cloud.plan.commands import lease, start_task
+from modules.taskmanager.cloud.reconciler import Reconciler
+from tests.support.fakes.edges import names
+from tests.support.fakes.jobs import a_report, phases, success
+from tests.support.taskmanager.controller import Cluster, Write
+
+pytestmark = pytest.mark.virtual_time
+_LONGEST = 100
+"""The longest run without a yield, as a multiple of the time to copy 5,000 entries (about 1 ms of CPU)."""
+
+
+@pytest.fixture
+def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """Record the time of each reconcile."""
+    found: list[float] = []
+    plain = Reconciler.look
+
+    async def look(self: Reconciler) -> None:
+        found.append(asyncio.get_running_loop().time())
+        await plain(self)
+
+    monkeypatch.setattr(Reconciler, "look", look)
+    return found
+
+
+@pytest.fixture
+def turns(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """Record the CPU seconds that the controller's task uses between yields."""
+    found: list[float] = []
+    plain = asyncio.Handle._run
+
+    def run(self: asyncio.Handle) -> None:
+        begun = time.thread_time()
+        plain(self)
+        task = getattr(self._callback, "__self__", None)  # type: ignore[attr-defined]
+        if isinstance(task, asyncio.Task) and "CloudTaskManager" in getattr(task.get_coro(), "__qualname__", ""):
+            found.append(time.thread_time() - begun)
+
+    monkeypatch.setattr(asyncio.Handle, "_run", run)
+    return found
+
+
+async def play(cluster: Cluster, seconds: float, counted: list[float]) -> None:
+    """Connect the whole fleet and run one job on it, with the final reports spread over `seconds`."""
+    nodes = tuple(cluster.store.nodes)
+    cluster.connect(*nodes)
+    await cluster.rest(1)
+    counted.clear()
+    job = cluster.apply(*nodes, concurrency=len(nodes), failure_tolerate="100%", timeout_seconds=1800)
+    await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
+    assert sum(isinstance(body, StartTask) for _, body in cluster.told) == len(nodes)
+    for node in nodes:
+        await cluster.say(node, success(uid=job.metadata.uid))
+        await asyncio.sleep(seconds / len(nodes))
+    await cluster.until(lambda: cluster.status().phase == "Completed", "the job has ended")
+    await cluster.until(lambda: len(cluster.seen()) == len(nodes), "every word is acknowledged")
+
+
+async def test_reconciles_scale_with_writes_not_reports(world: Environment, looks: list[float]) -> None:
+    cluster = Cluster(world, *names(200))
+    async with cluster.planner():
+        await play(cluster, 20, looks)
+    assert cluster.writes() <= 30, "a write a second"
+    assert len(looks) <= 2 * cluster.writes() + 10, f"{len(looks)} looks, {cluster.writes()} writes"
+
+
+@pytest.mark.parametrize(("count", "marked"), [(500, 500), (600, 75)])
+async def test_dispatch_log_follows_cordons_and_survives_lease_loss(
+    world: Environment, caplog: pytest.LogCaptureFixture, count: int, marked: int
+) -> None:
+    caplog.set_level(logging.INFO)
+    nodes, logged = names(count), list[int]()
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+
+    def deposed_at_the_first_cordon(request: Write) -> None:
+        if isinstance(request, PatchNode):
+            logged.append(caplog.messages.count("node dispatched"))
+            cluster.lead(0)
+
+    cluster.tampers = deposed_at_the_first_cordon
+    async with cluster.planner():
+        cluster.apply(*nodes, concurrency=len(nodes))
+        await cluster.rest()
+    assert logged[0] == 0
+    assert caplog.messages.count("node dispatched") == marked
+
+
+async def test_cordon_window_grows_up_to_the_limit(world: Environment) -> None:
+    nodes, begun = names(116), Counter[int]()
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+
+    async def takes_a_while(request: Write) -> None:
+        if isinstance(request, PatchNode):
+            begun[round(10 * world.now())] += 1
+            await asyncio.sleep(0.1)
+
+    cluster.tampers = takes_a_while
+    async with cluster.planner():
+        cluster.apply(*nodes, concurrency=len(nodes))
+        await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
+    assert list(begun.values()) == [2, 4, 8, 14, 24, 32, 32]
+
+
+async def test_batch_gets_identical_starts_with_rounded_down_lease(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it is told")
+    job, entry = cluster.store.jobs["north"], cluster.entry("a")
+    told = {now: start_task(job, entry, now) for now in (world.now() + nth / 1000 for nth in range(1000))}
+    assert len(set(told.values())) <= 11
+    assert all(-1e-6 < lease(job, entry, now) - one.lease_seconds < 0.101 for now, one in told.items())
+
+
+@pytest.mark.long
+async def test_status_write_volume_for_600_nodes(world: Environment, looks: list[float]) -> None:
+    """Count the exact bytes that are sent, and those that the API server stores again as a result."""
+    cluster = Cluster(world, *names(600))
+    sent = stored = 0
+
+    def measure(request: Write) -> object:
+        nonlocal sent, stored
+        if not isinstance(request, PatchJobStatus):
+            return None
+        answer = cluster.commit(request)
+        sent += len(msgspec.json.encode(request.operations))
+        stored += len(msgspec.json.encode(cluster.store.jobs[request.name]))
+        return answer
+
+    cluster.tampers = measure
+    async with cluster.planner(inbox=20_000):
+        await play(cluster, 20, looks)
+    assert sent <= 2_000 * 600, f"{sent / 600:.0f} bytes sent for each node"
+    assert stored <= 20_000 * 600, f"{stored / 600:.0f} bytes rewritten for each node"
+
+
+@pytest.mark.long
+async def test_event_loop_is_not_blocked_with_5000_nodes(world: Environment, turns: list[float]) -> None:
+    """Take the best of three runs. The garbage collector is off, as its cost depends on what other tests left."""
+    longest = []
+    for _ in range(3):
+        cluster = Cluster(world, *names(5000))
+        gc.disable()
+        try:
+            async with cluster.planner(inbox=100_000):
+                await play(cluster, 3, turns)
+        finally:
+            gc.enable()
+        assert len(turns) > 100
+        longest.append(max(turns) / yardstick(cluster))
+        if longest[-1] <= _LONGEST:
+            return
+    raise AssertionError(f"the loop stood still for {longest} times as long as making 5,000 entries anew")
+
+
+def yardstick(cluster: Cluster) -> float:
+    """Return the CPU seconds that it takes to copy every entry of the job."""
+    entries = cluster.status().node_status or ()
+    assert len(entries) == 5000
+    took = []
+    for _ in range(5):
+        begun = time.thread_time()
+        assert len([msgspec.structs.replace(entry, revision=entry.revision + 1) for entry in entries]) == 5000
+        took.append(time.thread_time() - begun)
+    return statistics.median(took)
+
+
+async def test_free_report_counts_while_waiting_job_is_written(
+    world: Environment,
+) -> None:
+    """The node signals only once that it is free, here by a final report for a deleted job. The waiting job is being
+    written at that moment and must still learn of it.
+    """
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    mine: dict[str, Any] = {"uid": "uid-of-north"}
+    async with cluster.planner():
+        cluster.apply("a", "b", concurrency=2, timeout_seconds=3600)
+        await cluster.until(lambda: len(cluster.started()) == 2, "they are told")
+        await cluster.say("a", a_report(1, code="Busy", reason="busy with job south, attempt 1", **mine))
+        await cluster.until(lambda: phases(cluster.status())["a"] == "Pending/Busy", "it is set back")
+        writing: list[PatchJobStatus] = []
+
+        async def late(request: PatchJobStatus) -> object:
+            writing.append(request)
+            await asyncio.sleep(0.5)
+            return cluster.commit(request)
+
+        cluster.tampers = lambda request: late(request) if isinstance(request, PatchJobStatus) else None
+        await cluster.say("b", a_report(2, action="BackUp", **mine))
+        await cluster.until(lambda: writing, "the write with b's progress is under way")
+        await cluster.say("a", success(job="south", uid="uid-of-south"))
+        await cluster.until(lambda: cluster.started().count("a#1") == 2, "it is told again", limit=15)

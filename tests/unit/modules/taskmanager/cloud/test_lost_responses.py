@@ -1,0 +1,118 @@
+"""The API server applies writes but its responses are lost, as with a timeout or a 504. The stored state counts."""
+
+import itertools
+from typing import Any
+
+import pytest
+
+from beehive.config import Duration
+from beehive.environment import Environment
+from beehive.messages.kubernetes import Patched, PatchJobStatus
+from modules.taskmanager.config import CloudConfig
+from tests.support.fakes.jobs import NEW, OLD, phases, success
+from tests.support.taskmanager.controller import Cluster, Write, away
+
+pytestmark = pytest.mark.virtual_time
+MINE: dict[str, Any] = {"uid": "uid-of-north"}
+
+
+class Deaf:
+    """A write hook that drops the responses to the status writes of `north` with these numbers, counted from 1."""
+
+    def __init__(self, cluster: Cluster, *numbers: int, watched: bool = True) -> None:
+        self.cluster, self.numbers, self.watched = cluster, numbers, watched
+        self.refuses = False
+        """Whether the writes themselves are lost too."""
+        self.lost = self.writes = 0
+
+    def __call__(self, request: Write) -> object:
+        if not isinstance(request, PatchJobStatus) or request.name != "north":
+            return None
+        self.writes += 1
+        if self.refuses:
+            return away(request)
+        if self.writes not in self.numbers:
+            return None
+        answer = self.cluster.commit(request) if self.watched else self.cluster.store.patched(request)
+        self.lost += isinstance(answer, Patched)
+        return away(request)
+
+    def next(self) -> None:
+        """Drop the response to the next write."""
+        self.numbers = (self.writes + 1,)
+
+
+async def must_go_well(world: Environment, first: int, watched: bool) -> int:
+    """Run the job, dropping the responses to write `first` and the next one. Return how many of those were stored."""
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    cluster.tampers = deaf = Deaf(cluster, first, first + 1, watched=watched)
+    async with cluster.planner():
+        cluster.apply("a", "b", timeout_seconds=60)
+        await cluster.until(lambda: cluster.started() == ["a#1"], "the first is told", limit=20)
+        await cluster.say("a", success(**MINE))
+        await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the second is told", limit=20)
+        await cluster.say("b", success(**MINE))
+        await cluster.until(lambda: cluster.status().phase == "Completed", "it ends", limit=20)
+        await cluster.rest(60)
+        assert cluster.started() == ["a#1", "b#1"]
+        assert sorted(cluster.seen()) == ["a#1.4", "b#1.4"]
+        assert cluster.events().count("Completed") == 1
+        assert cluster.manager.warning == ""
+        assert [cluster.history(node) for node in "ab"] == [f"{OLD}->{NEW}"] * 2
+    return deaf.lost
+
+
+@pytest.mark.parametrize("watched", [True, False], ids=["the watch tells it", "a refusal tells it"])
+async def test_two_lost_responses_at_any_point(world: Environment, watched: bool) -> None:
+    for first in itertools.count(1):
+        if not await must_go_well(world, first, watched):
+            assert first > 3, "Init, the first mark, its word with the second mark, the last word"
+            return
+
+
+async def test_unanswered_final_write_releases_the_nodes(world: Environment) -> None:
+    """An earlier write was never applied, and its claims on the nodes must not remain."""
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.planner():
+        cluster.apply("a", "b", concurrency=2, timeout_seconds=3600)
+        await cluster.until(lambda: len(cluster.started()) == 2, "both are told")
+        cluster.tampers = deaf = Deaf(cluster)
+        deaf.refuses = True
+        await cluster.say("a", success(**MINE))
+        await cluster.rest(3)
+        deaf.refuses = False
+        deaf.next()
+        await cluster.say("b", success(**MINE))
+        await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
+        cluster.apply("a", "b", name="south", version="v1.24.0", concurrency=2)
+        await cluster.until(lambda: len(cluster.started()) == 4, "the younger job has them", limit=10)
+
+
+async def test_late_success_with_lost_response_reaches_history(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a", timeout_seconds=60)
+        await cluster.until(lambda: phases(cluster.status()) == {"a": "Unknown/TimedOut"}, "its time is over")
+        await cluster.rest()
+        cluster.tampers = deaf = Deaf(cluster)
+        deaf.next()
+        await cluster.say("a", success(**MINE))
+        await cluster.until(lambda: cluster.history("a") == f"{OLD}->{NEW}", "its history tells it", limit=60)
+        assert phases(cluster.status()) == {"a": "Successful"}
+
+
+async def test_stored_reports_are_acked_without_another_write(world: Environment) -> None:
+    """With 5,000 nodes on a slow server, the next write may be a minute away, and the ack does not need it."""
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.planner(CloudConfig(burst=3, flush=Duration(300))):
+        cluster.apply("a", "b", concurrency=2)
+        await cluster.until(lambda: len(cluster.started()) == 2, "both are told")
+        cluster.tampers = Deaf(cluster, 1)
+        await cluster.say("a", success(**MINE))
+        await cluster.until(lambda: phases(cluster.status())["a"] == "Successful", "its word stands")
+        await cluster.rest(5)
+        assert cluster.seen() == ["a#1.4"]

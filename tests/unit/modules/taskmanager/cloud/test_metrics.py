@@ -1,0 +1,71 @@
+"""The controller's metrics: step durations, pending reports and reconcile errors."""
+
+import pytest
+
+from beehive.environment import Environment
+from beehive.messages.kubernetes import PatchJobStatus, Rejected
+from modules.taskmanager.cloud import metrics
+from tests.support.fakes.jobs import START, a_report, result, rolled_back, success
+from tests.support.taskmanager.controller import Cluster, away
+
+pytestmark = pytest.mark.virtual_time
+
+
+def test_step_duration_starts_at_the_previous_step() -> None:
+    flow = (result("Check", at=START + 4), result("BackUp", at=START + 6), result("Upgrade", ok=False, at=START + 40))
+    assert list(metrics.steps(flow, told=START)) == [
+        ("Check", "ok", 4.0), ("BackUp", "ok", 2.0), ("Upgrade", "failed", 34.0),
+    ]  # fmt: skip
+    assert [step for step, _, _ in metrics.steps(flow, told=None)] == ["BackUp", "Upgrade"]
+    assert list(metrics.steps(flow[2:], told=START)) == [], "how long it took without the steps before, nobody knows"
+
+
+def test_clock_jumps_give_zero_and_unknown_steps_are_skipped() -> None:
+    flow = (result("Check", at=START + 4), result("BackUp", at=START - 900))
+    assert list(metrics.steps(flow, told=START + 9)) == [("Check", "ok", 0.0), ("BackUp", "ok", 0.0)]
+    odd = (result("Check"), result("Dance"))
+    assert [step for step, _, _ in metrics.steps(odd, told=START)] == ["Check"]
+
+
+async def test_steps_are_observed_once_per_finished_attempt(world: Environment) -> None:
+    cluster = Cluster(world, "a", "b")
+    async with cluster.planner():
+        cluster.connect("a", "b")
+        cluster.apply("a", "b", concurrency=2, failure_tolerate="100%")
+        await cluster.until(lambda: len(cluster.started()) == 2, "both are told")
+        await cluster.say(
+            "a", a_report(2, uid="uid-of-north", action="Upgrade", results=(result("Check"), result("BackUp")))
+        )
+        await cluster.until(lambda: cluster.entry("a").revision == 2, "a word on the way is written")
+        await cluster.say("a", success(0, uid="uid-of-north", results=(result("Upgrade"),)))
+        await cluster.say("a", success(uid="uid-of-north"))
+        await cluster.say("a", success(5, uid="uid-of-north"))
+        await cluster.say("b", rolled_back(uid="uid-of-north"))
+        await cluster.until(lambda: len(cluster.seen()) >= 2, "both are written")
+        await cluster.say("a", success(uid="uid-of-north"))
+        await cluster.rest(60)
+        spreads = cluster.manager.figures.histograms(metrics.STEP)
+        assert len(spreads) == 10
+        counts = {labels: spread.buckets[-1][1] for labels, spread in spreads.items()}
+        assert {labels: count for labels, count in counts.items() if count} == {
+            ("Check", "ok"): 2, ("BackUp", "ok"): 2, ("Upgrade", "ok"): 1, ("Upgrade", "failed"): 1,
+            ("RollBack", "ok"): 1,
+        }  # fmt: skip
+
+
+async def test_pending_reports_and_write_errors_are_counted(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    async with cluster.planner():
+        cluster.connect("a")
+        cluster.apply("a", timeout_seconds=3600)
+        await cluster.until(lambda: len(cluster.started()) == 1, "it is told")
+        read = cluster.manager.figures
+        assert read.numbers(metrics.ERRORS) == {("plan",): 0, ("refused",): 0, ("unanswered",): 0, ("unread",): 0}
+        cluster.tampers = lambda request: away(request) if isinstance(request, PatchJobStatus) else None
+        await cluster.say("a", success(uid="uid-of-north"))
+        await cluster.rest(60)
+        assert read.numbers(metrics.PENDING_REPORTS) == {(): 1}
+        assert read.numbers(metrics.ERRORS)["unanswered",] > 1
+        cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchJobStatus) else None
+        await cluster.until(lambda: read.numbers(metrics.ERRORS)["refused",] > 0, "it is refused", limit=120)
+        cluster.tampers = None

@@ -1,0 +1,132 @@
+"""Races: events that happen during a write, or so close together that they share one."""
+
+import asyncio
+
+import pytest
+
+from beehive.environment import Environment
+from beehive.messages.kubernetes import PatchJobStatus, PatchNode, StoreRestored
+from modules.taskmanager.config import CloudConfig
+from tests.support.fakes.jobs import NEW, OLD, a_report, phases, rolled_back, success
+from tests.support.taskmanager.controller import Cluster, Write, away
+
+pytestmark = pytest.mark.virtual_time
+UID = "uid-of-north"
+
+
+@pytest.fixture
+async def cluster(world: Environment) -> Cluster:
+    made = Cluster(world, "a", "b")
+    made.connect("a", "b")
+    return made
+
+
+@pytest.mark.parametrize("how", ["abort", "delete"])
+@pytest.mark.parametrize("gap", [0, 2])
+async def test_no_start_after_abort_or_deletion(cluster: Cluster, how: str, gap: float) -> None:
+    """The cordon of `b` is applied `gap` seconds after the stop, while a status write hangs throughout."""
+
+    async def slow(write: Write) -> None:
+        if isinstance(write, PatchNode) and write.name == "b" and not cluster.is_cordoned("b"):
+            await asyncio.sleep(2)
+            cluster.edit("north", abort=True) if how == "abort" else cluster.delete()
+            await asyncio.sleep(gap)
+        if isinstance(write, PatchJobStatus) and cluster.started():
+            await asyncio.sleep(8)
+
+    cluster.tampers = slow
+    async with cluster.planner():
+        cluster.apply("a", "b", concurrency=2)
+        await cluster.rest(1.5)
+        await cluster.say("a", a_report(1, uid=UID))
+        await cluster.rest(4)
+        assert cluster.started() == ["a#1"]
+        assert "a#1" in cluster.cancelled()
+
+
+async def test_retry_ignores_a_node_that_fails_in_the_same_write(cluster: Cluster) -> None:
+    async with cluster.planner(CloudConfig()):
+        cluster.apply("a", "b", failure_tolerate="0")
+        await cluster.until(cluster.started, "it is told")
+        await cluster.say("a", a_report(1, uid=UID))
+        await cluster.rest(0.2)
+        cluster.edit("north", retry=1)
+        await cluster.say("a", rolled_back(uid=UID))
+        await cluster.rest(20)
+        assert cluster.started() == ["a#1"]
+        assert phases(cluster.status()) == {"a": "Failure/RolledBack", "b": "Skipped/BudgetExceeded"}
+
+
+@pytest.mark.parametrize("fate", ["answered", "first one lost", "answers lost"])
+async def test_success_during_uncordon_is_recorded_once(cluster: Cluster, fate: str) -> None:
+    patches: list[Write] = []
+
+    async def slow(write: Write) -> object:
+        if not isinstance(write, PatchNode):
+            return None
+        patches.append(write)
+        await asyncio.sleep(2)
+        if fate == "first one lost" and len(patches) == 1:
+            return away(write)
+        answer = cluster.commit(write)
+        return away(write) if fate == "answers lost" else answer
+
+    async with cluster.planner():
+        cluster.apply("a", timeout_seconds=10)
+        await cluster.until(cluster.started, "it is told")
+        cluster.tampers = slow
+        await cluster.until(lambda: patches, "its time is over")
+        await cluster.say("a", success(uid=UID))
+        await cluster.rest(120)
+        assert cluster.history("a") == f"{OLD}->{NEW}"
+
+
+async def test_administrator_cordon_after_manual_uncordon_stays(cluster: Cluster) -> None:
+    async with cluster.planner():
+        cluster.apply("a")
+        for flag in (False, True):
+            await cluster.rest()
+            cluster.change_node("a", unschedulable=flag)
+    async with cluster.planner():
+        await cluster.say("a", success(uid=UID))
+        await cluster.rest()
+        assert (cluster.is_cordoned("a"), cluster.holds_annotation("a")) == (True, False)
+
+
+async def test_unnoticed_node_restore_causes_backoff(cluster: Cluster) -> None:
+    cluster.tampers = lambda _: asyncio.sleep(0.05)
+    async with cluster.planner():
+        backup = cluster.store.nodes["a"]
+        cluster.change_node("a", annotations={"x": "y"})
+        await cluster.rest()
+        cluster.store.nodes["a"] = backup
+        cluster.apply("a")
+        await cluster.rest(20)
+        assert len(cluster.peers.all_of(PatchNode)) < 20
+        assert "restored" in cluster.manager.warning
+
+
+async def test_unnoticed_job_restore_raises_a_warning(cluster: Cluster) -> None:
+    async with cluster.planner():
+        backup = cluster.apply("a")
+        await cluster.rest()
+        cluster.store.jobs["north"] = backup
+        await cluster.say("a", success(uid=UID))
+        await cluster.rest(20)
+        assert "restored" in cluster.manager.warning
+
+
+@pytest.mark.parametrize("lapsed", [False, True])
+async def test_etcd_restore_restarts_agents_but_not_edgecore(cluster: Cluster, lapsed: bool) -> None:
+    cluster.connect("b", legacy=True)
+    async with cluster.planner():
+        backup = cluster.apply("a", "b", concurrency=2)
+        await cluster.rest()
+        if lapsed:
+            cluster.lead(0)
+            await cluster.rest(20)
+        cluster.store.jobs["north"] = backup
+        cluster.peers.publish(StoreRestored())
+        cluster.lead()
+        await cluster.rest()
+        assert (cluster.status().in_progress, cluster.started()) == (2, ["a#1", "b#1", "a#1"])

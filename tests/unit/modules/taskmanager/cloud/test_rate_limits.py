@@ -1,0 +1,133 @@
+"""Reconciles, patches and log lines are paced by their cost, without delaying urgent work for long."""
+
+import asyncio
+
+import pytest
+
+from beehive.environment import Environment
+from beehive.messages.kubernetes import PatchJobStatus
+from modules.taskmanager.cloud.plan import Plan
+from modules.taskmanager.cloud.reconciler import Reconciler
+from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.config import CloudConfig
+from tests.support.fakes.edges import names
+from tests.support.fakes.jobs import a_report, success
+from tests.support.fakes.virtual_time import VirtualLoop
+from tests.support.taskmanager.controller import Cluster, Write
+
+pytestmark = pytest.mark.virtual_time
+COST = 0.03
+"""The simulated duration of each plan, in seconds."""
+
+
+@pytest.fixture
+def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """Make each plan take `COST` seconds, and return the list of their start times."""
+    plain, began = Reconciler._plan, []
+
+    async def plan(self: Reconciler) -> Plan:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, VirtualLoop)
+        began.append(loop.time())
+        loop._leaping.now += COST
+        return await plain(self)
+
+    monkeypatch.setattr(Reconciler, "_plan", plan)
+    return began
+
+
+async def test_first_node_starts_without_reconcile_pauses(world: Environment, looks: list[float]) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        await cluster.rest()
+        looks.clear()
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it is told")
+        assert asyncio.get_running_loop().time() - looks[0] < 5 * COST, "finalizer, Init, mark, and what follows"
+
+
+async def test_busy_jobs_use_under_a_fifth_of_the_time(world: Environment, looks: list[float]) -> None:
+    nodes = names(40)
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+    cluster.tampers = lambda write: asyncio.sleep(0.02 * nodes.index(write.name))  # staggers the responses
+    async with cluster.planner():
+        uids = {node: cluster.apply(node, name=node).metadata.uid for node in nodes}
+        await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
+        looks.clear()
+        for revision in range(1, 21):
+            for node, uid in uids.items():
+                await cluster.say(node, a_report(revision, action="Check", job=node, uid=uid))
+            await cluster.rest(1)
+        assert cluster.writes() > 10 * len(nodes)
+        assert len(looks) * COST < (looks[-1] - looks[0]) / 5
+
+
+async def test_pause_after_a_frozen_reconcile_is_capped(world: Environment) -> None:
+    alarm = RequeueTimer(world.now)
+    began = alarm.began()
+    await asyncio.sleep(5)
+    alarm.ended(began)
+    alarm.soon()
+    await asyncio.sleep(3)
+    assert alarm.is_due()
+
+
+@pytest.mark.parametrize("hanging", [slice(2), slice(100, 120)])
+async def test_hanging_cordons_delay_others_only_briefly(world: Environment, hanging: slice) -> None:
+    nodes = names(300)
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+    cluster.tampers = lambda write: asyncio.sleep(10 if write.name in nodes[hanging] else 0.01)
+    async with cluster.planner():
+        cluster.apply(*nodes, concurrency=len(nodes))
+        await cluster.rest(2)
+        assert len(cluster.started()) == len(nodes) - len(nodes[hanging])
+
+
+async def test_final_events_do_not_wait_for_the_log(world: Environment) -> None:
+    """The next leader would not emit them."""
+    nodes = names(300)
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+    async with cluster.planner(inbox=10_000):
+        uid = cluster.apply(*nodes, concurrency=len(nodes)).metadata.uid
+        await cluster.rest()
+        for node in nodes:
+            await cluster.say(node, success(uid=uid))
+        await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
+        await cluster.rest(0.001)
+    assert (cluster.events()[-1], cluster.events("Node").count("Upgraded")) == ("Completed", len(nodes))
+
+
+async def test_first_cordons_precede_node_events(world: Environment) -> None:
+    nodes = names(20)
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+    async with cluster.planner():
+        cluster.apply(*nodes, concurrency=len(nodes))
+        await cluster.until(cluster.started, "the first is told")
+        assert not cluster.events("Node")
+        await cluster.rest(0.1)
+        assert len(cluster.events("Node")) == len(nodes)
+
+
+@pytest.mark.parametrize(("concurrency", "writes"), [(500, [(0, 0), (0, 0)]), (560, [(0, 0), (0, 0), (70, 70)])])
+async def test_an_eighth_of_a_large_batch_starts_first(
+    world: Environment, concurrency: int, writes: list[tuple[int, int]]
+) -> None:
+    """`writes` lists how many nodes were assigned and how many started when each status write began."""
+    nodes, found = names(600), []
+    cluster = Cluster(world, *nodes)
+    cluster.connect(*nodes)
+
+    def note(write: Write) -> None:
+        if isinstance(write, PatchJobStatus):
+            found.append((cluster.status().in_progress, len(cluster.started())))
+
+    cluster.tampers = note
+    async with cluster.planner(CloudConfig(), inbox=10_000):
+        cluster.apply(*nodes, concurrency=concurrency)
+        await cluster.rest(0.2)
+        assert (found, len(cluster.started())) == (writes, concurrency)

@@ -1,0 +1,142 @@
+"""Every assigned node is eventually started, whatever the API server does meanwhile.
+
+Two jobs compete for the same hosts, which are also upgraded by hand at random. For a minute, writes are lost or get no
+response, and sessions drop. Hosts are fast and no deadline is near, so both jobs should end soon afterwards. A node
+that was assigned but never started would delay its job for an hour.
+"""
+
+import asyncio
+import random
+
+import msgspec
+import pytest
+
+from beehive.environment import Environment
+from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
+from tests.support.fakes.jobs import a_report, success
+from tests.support.taskmanager.controller import Cluster, Write, away
+
+pytestmark = pytest.mark.virtual_time
+NODES = ("a", "b", "c")
+VERSIONS = {"north": "v1.23.0", "south": "v1.24.0"}
+Key = tuple[str, int]
+
+
+class Host:
+    """A fake host that runs one attempt at a time, each only once. It reports Busy meanwhile, and free afterwards."""
+
+    def __init__(self, cluster: Cluster, node: str, dice: random.Random) -> None:
+        self.cluster, self.node, self.dice = cluster, node, dice
+        self.runs: list[Key] = []
+        self._ends_at = 0.0
+        self._by_hand = False
+        self._revision = 0
+        """The last revision reported before the current attempt began."""
+        self._words: dict[Key, TaskReport] = {}
+        """The last report of each attempt."""
+        self._unseen: set[Key] = set()
+
+    async def live(self) -> None:
+        """Simulate one second: advance the current work and resend unacknowledged reports."""
+        now = self.cluster.world.now()
+        if self._ends_at and now >= self._ends_at:
+            self._ends_at = 0.0
+            if not self._by_hand:
+                uid, attempt = self.runs[-1]
+                name = uid.removeprefix("uid-of-")
+                word = success(self._revision + 4, job=name, uid=uid, attempt=attempt, to_version=VERSIONS[name])
+                self._say(word)
+            for word in [word for word in self._words.values() if word.code == "Busy"]:
+                self._say(msgspec.structs.replace(word, revision=word.revision + 1, code=""))
+        elif not self._ends_at and self.dice.random() < 0.1:
+            self._by_hand, self._ends_at = True, now + self.dice.choice([0.5, 2])
+        if self.node in self.cluster.sessions:
+            for key in sorted(self._unseen):
+                await self.cluster.say(self.node, self._words[key])
+
+    def hear(self, order: object) -> None:
+        if isinstance(order, StartTask):
+            self._start(order, (order.uid, order.attempt))
+        elif isinstance(order, ReportAck):
+            word = self._words.get((order.uid, order.attempt))
+            if word and order.revision >= word.revision:
+                self._unseen.discard((order.uid, order.attempt))
+
+    def _start(self, order: StartTask, key: Key) -> None:
+        former = self._words.get(key)
+        revision = former.revision if former else 0
+        if key in self.runs:
+            self._unseen |= {key} & set(self._words)
+        elif self._ends_at:
+            self._say(a_report(revision + 1, job=order.job, uid=key[0], attempt=key[1], action="", code="Busy"))
+        else:
+            self._by_hand, self._revision = False, revision
+            self.runs.append(key)
+            self._words.pop(key, None)
+            self._unseen.discard(key)
+            self._ends_at = self.cluster.world.now() + self.dice.choice([0.5, 3, 12])
+
+    def _say(self, word: TaskReport) -> None:
+        self._words[word.uid, word.attempt] = word
+        self._unseen.add((word.uid, word.attempt))
+
+
+class Play:
+    """A randomised scenario with a cluster and its hosts."""
+
+    def __init__(self, world: Environment, seed: int) -> None:
+        self.dice = random.Random(seed)
+        self.cluster = Cluster(world, *NODES)
+        self.cluster.connect(*NODES)
+        self.hosts = {node: Host(self.cluster, node, self.dice) for node in NODES}
+        self._read = 0
+
+    def tamper(self, request: Write) -> object:
+        """Let half of the writes succeed, drop a quarter, and apply a quarter without a response."""
+        fate = self.dice.choice(["answered", "answered", "refused", "unanswered"])
+        if fate == "unanswered":
+            self.cluster.commit(request)
+        return None if fate == "answered" else away(request)
+
+    def cut(self) -> None:
+        """Randomly drop or restore one node's session."""
+        node = self.dice.choice(NODES)
+        if node not in self.cluster.sessions:
+            self.cluster.connect(node)
+        elif self.dice.random() < 0.1:
+            self.cluster.disconnect(node)
+
+    async def second(self) -> None:
+        self.cluster.hear()
+        for node, order in self.cluster.told[self._read :]:
+            self.hosts[node].hear(order)
+        self._read = len(self.cluster.told)
+        for host in self.hosts.values():
+            await host.live()
+        await asyncio.sleep(1)
+
+    def is_over(self) -> bool:
+        return all(job.status.phase == "Completed" for job in self.cluster.store.jobs.values())
+
+
+@pytest.mark.parametrize("seed", range(20))
+async def test_every_assigned_node_starts_and_both_jobs_end(world: Environment, seed: int) -> None:
+    play = Play(world, seed)
+    cluster = play.cluster
+    async with cluster.planner():
+        cluster.tampers = play.tamper
+        for name, version in VERSIONS.items():
+            cluster.apply(*NODES, name=name, version=version, concurrency=2, timeout_seconds=3600, on_offline="Wait")
+        for _ in range(60):
+            play.cut()
+            await play.second()
+        cluster.tampers = None
+        cluster.connect(*[node for node in NODES if node not in cluster.sessions])
+        for _ in range(180):
+            await play.second()
+            if play.is_over():
+                break
+        assert play.is_over(), {name: job.status for name, job in cluster.store.jobs.items()}
+        assert all(len(host.runs) == len(set(host.runs)) == 2 for host in play.hosts.values())
+        assert [order for _, order in cluster.told if isinstance(order, CancelTask)] == []
+        assert cluster.manager.warning == ""

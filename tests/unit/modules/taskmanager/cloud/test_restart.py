@@ -1,0 +1,417 @@
+"""A job continues from its status after the controller dies, loses its lease or loses the API server."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from beehive.environment import Environment
+from beehive.messages.fleet import ListOnline, Online
+from beehive.messages.kubernetes import JobChanged, Jobs, ListJobs, Nodes, PatchJobStatus, PatchNode, Rejected
+from beehive.messages.tasks import CancelTask, StartTask, TaskReport
+from tests.support.fakes.jobs import NEW, OLD, phases, rolled_back, success
+from tests.support.taskmanager.controller import Cluster, Write, away
+
+pytestmark = pytest.mark.virtual_time
+MINE: dict[str, Any] = {"uid": "uid-of-north"}
+NODES = ("a", "b", "c", "d")
+
+
+class Hosts:
+    """Fake nodes that outlive the controller. Each runs an attempt once and reports it until acknowledged."""
+
+    def __init__(self, cluster: Cluster, fails: str = "") -> None:
+        self.cluster = cluster
+        self.runs: list[str] = []
+        """The upgrades that actually ran, as node#attempt."""
+        self._fails = fails
+        self._results: dict[tuple[str, str, int], TaskReport] = {}
+        self._unseen: set[tuple[str, str, int]] = set()
+        self._read = 0
+
+    def listen(self) -> None:
+        """Process the controller's new messages."""
+        self.cluster.hear()
+        for node, body in self.cluster.told[self._read :]:
+            key = (node, body.uid, body.attempt)  # type: ignore[attr-defined]
+            if isinstance(body, StartTask):
+                if key not in self._results:
+                    self.runs.append(f"{node}#{body.attempt}")
+                    end = rolled_back if node in self._fails else success
+                    self._results[key] = end(4, uid=body.uid, attempt=body.attempt)
+                self._unseen.add(key)
+            elif not isinstance(body, CancelTask):
+                self._unseen.discard(key)
+        self._read = len(self.cluster.told)
+
+    async def live(self) -> None:
+        """Resend the unacknowledged reports every two seconds."""
+        while True:
+            self.listen()
+            for key in sorted(self._unseen):
+                await self.cluster.say(key[0], self._results[key])
+            await asyncio.sleep(2)
+
+
+async def until_dead_or(cluster: Cluster, hosts: Hosts, holds: Callable[[], bool]) -> None:
+    """Run the hosts until the controller is killed or the condition holds."""
+    living = asyncio.ensure_future(hosts.live())
+    try:
+        await cluster.until(lambda: cluster.dead_at is not None or holds(), "it ends or is killed", limit=2000)
+    finally:
+        living.cancel()
+
+
+def is_over(cluster: Cluster) -> bool:
+    """Return whether the job has ended and no node still has the cordon annotation."""
+    job = cluster.store.jobs.get("north")
+    return (
+        job is not None
+        and job.status.phase in ("Completed", "Failure")
+        and not any(cluster.holds_annotation(node) for node in NODES)
+    )
+
+
+async def played(world: Environment, kill_at: int, when: str) -> tuple[Cluster, Hosts, int]:
+    """Run a job of four nodes, kill the controller at write number `kill_at`, and let a second one finish."""
+    cluster = Cluster(world, *NODES)
+    cluster.connect(*NODES)
+    hosts = Hosts(cluster, fails="b")
+    count = 0
+
+    def tamper(request: Write) -> object:
+        nonlocal count
+        count += 1
+        if count != kill_at:
+            return None
+        if when == "after":
+            cluster.commit(request)
+        return cluster.kill()
+
+    cluster.tampers = tamper
+    async with cluster.planner():
+        cluster.apply(*NODES, concurrency=2, failure_tolerate="0.25")
+        await until_dead_or(cluster, hosts, lambda: is_over(cluster))
+    cluster.tampers = None
+    async with cluster.planner():
+        await until_dead_or(cluster, hosts, lambda: is_over(cluster))
+        await cluster.rest(10)
+    hosts.listen()
+    return cluster, hosts, count
+
+
+def must_be_right(cluster: Cluster, hosts: Hosts) -> None:
+    assert phases(cluster.status()) == {
+        "a": "Successful",
+        "b": "Failure/RolledBack",
+        "c": "Successful",
+        "d": "Successful",
+    }
+    assert cluster.status().phase == "Completed"
+    assert sorted(hosts.runs) == ["a#1", "b#1", "c#1", "d#1"], "each ran once"
+    assert not any(cluster.is_cordoned(node) or cluster.holds_annotation(node) for node in NODES)
+    assert [cluster.history(node) for node in NODES] == [f"{OLD}->{NEW}", "", f"{OLD}->{NEW}", f"{OLD}->{NEW}"]
+    assert not hosts._unseen, "every word is acknowledged"
+
+
+@pytest.mark.parametrize("when", ["before", "after"])
+async def test_job_finishes_after_a_kill_at_any_write(world: Environment, when: str) -> None:
+    _, _, writes = await played(world, 0, when)
+    assert writes >= 12, "finalizer, Init, marks, words, four cordons and four uncordons"
+    for kill_at in range(1, writes + 1):
+        cluster, hosts, _ = await played(world, kill_at, when)
+        must_be_right(cluster, hosts)
+
+
+@pytest.mark.parametrize("when", ["before", "after"])
+async def test_concurrency_limit_holds_across_kills(world: Environment, when: str) -> None:
+    for kill_at in range(1, 16, 2):
+        cluster, hosts, _ = await played(world, kill_at, when)
+        must_be_right(cluster, hosts)
+        assert cluster.most_in_flight <= 2
+
+
+async def test_next_leader_records_a_late_success(world: Environment) -> None:
+    """The history line is added once, and existing lines are not repeated."""
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.planner():
+        cluster.apply("b", name="south")
+        await cluster.until(lambda: cluster.started() == ["b#1"], "it is told")
+        await cluster.say("b", success(job="south", uid="uid-of-south"))
+        cluster.apply("a", timeout_seconds=60)
+        await cluster.until(lambda: cluster.status().unknown, "its time is over", limit=100)
+        await cluster.rest()
+        cluster.tampers = lambda request: cluster.kill() if isinstance(request, PatchNode) else None
+        await cluster.say("a", success(**MINE))
+        await cluster.until(lambda: cluster.dead_at is not None, "the leader is killed")
+    cluster.tampers = None
+    for _ in range(2):
+        async with cluster.planner():
+            await cluster.until(lambda: cluster.history("a") == f"{OLD}->{NEW}", "the next one tells it")
+            await cluster.rest()
+    assert [cluster.history(node) for node in "ab"] == [f"{OLD}->{NEW}"] * 2
+
+
+async def test_write_with_lost_response_is_not_duplicated(world: Environment) -> None:
+    """The write was stored, but the controller was told that the API server is unreachable."""
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    lost: list[PatchJobStatus] = []
+
+    def stands_but_says_nothing(request: Write) -> object:
+        if isinstance(request, PatchJobStatus) and cluster.status().phase == "Init" and not lost:
+            lost.append(request)
+            cluster.commit(request)
+            return away(request)
+        return None
+
+    cluster.tampers = stands_but_says_nothing
+    async with cluster.planner():
+        cluster.apply("a", "b")
+        await cluster.until(cluster.started, "it is told")
+        await cluster.rest(30)
+        assert cluster.started() == ["a#1"]
+        assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending"}
+
+
+async def test_reports_stored_by_an_unanswered_write_are_acked(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    lost: list[PatchJobStatus] = []
+
+    def stands_but_says_nothing(request: Write) -> object:
+        if isinstance(request, PatchJobStatus) and cluster.status().phase == "InProgress" and not lost:
+            lost.append(request)
+            cluster.commit(request)
+            return away(request)
+        return None
+
+    cluster.tampers = stands_but_says_nothing
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it is told")
+        await cluster.say("a", success(**MINE))
+        await cluster.say("a", success(**MINE), "", ticket=5)
+        await cluster.until(lambda: cluster.seen() == ["a#1.4"], "it is acknowledged when it is seen to stand")
+        assert cluster.answers() == [(5, "seen")]
+        assert cluster.status().phase == "Completed"
+        await cluster.until(lambda: cluster.history("a") == f"{OLD}->{NEW}", "and the rest follows")
+
+
+async def test_stale_watch_event_is_ignored(world: Environment) -> None:
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.planner():
+        old = cluster.apply("a", "b")
+        await cluster.until(cluster.started, "it is told")
+        asked = len(cluster.peers.all_of(PatchJobStatus))
+        cluster.peers.publish(JobChanged(job=old))
+        await cluster.rest(10)
+        assert len(cluster.peers.all_of(PatchJobStatus)) == asked, "nothing is planned from the past"
+        assert len(cluster.started()) == 1
+
+
+async def test_job_survives_a_five_minute_api_outage(world: Environment) -> None:
+    cluster = Cluster(world, *NODES)
+    cluster.connect(*NODES)
+    hosts = Hosts(cluster)
+    async with cluster.planner():
+        cluster.apply(*NODES, concurrency=4)
+        await cluster.until(lambda: len(cluster.started()) == 4, "all are told")
+        cluster.tampers = away
+        living = asyncio.ensure_future(hosts.live())
+        await cluster.rest(300)
+        assert cluster.seen() == []
+        assert cluster.status().in_progress == 4
+        cluster.tampers = None
+        await cluster.until(lambda: is_over(cluster), "it ends within seconds", limit=15)
+        living.cancel()
+        assert sorted(hosts.runs) == [f"{node}#1" for node in NODES]
+        assert cluster.status().successful == 4
+
+
+async def test_writes_back_off_during_an_outage(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it is told")
+        cluster.tampers = away
+        before = len(cluster.peers.all_of(PatchJobStatus))
+        await cluster.say("a", success(**MINE))
+        await cluster.rest(600)
+        tries = len(cluster.peers.all_of(PatchJobStatus)) - before
+        assert 55 <= tries <= 65, "one each 10 s"
+
+
+# ---- leadership --------------------------------------------------------------------------------------------------
+
+
+async def test_standby_does_nothing(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner(leads=False):
+        cluster.apply("a")
+        await cluster.rest(60)
+        assert cluster.peers.said == []
+        cluster.lead()
+        await cluster.until(cluster.started, "as leader it works")
+        assert [one.fresh for one in cluster.peers.all_of(ListJobs)] == [True]
+
+
+async def test_expired_lease_stops_all_activity(world: Environment) -> None:
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.planner(leads=False):
+        cluster.lead(15)
+        cluster.apply("a", "b")
+        await cluster.until(cluster.started, "it is told")
+        await cluster.rest(15)
+        said = len(cluster.peers.said)
+        await cluster.say("a", success(**MINE))
+        cluster.edit("north", suspend=True)
+        await cluster.rest(600)
+        assert len(cluster.peers.said) == said
+        cluster.lead()
+        await cluster.rest(5)
+        assert [one.fresh for one in cluster.peers.all_of(ListJobs)] == [True, True], "a new term reads afresh"
+        assert cluster.started() == ["a#1", "a#1"], "who is in flight is told again"
+
+
+async def test_lease_renewal_does_not_list_again(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner(leads=False):
+        for _ in range(20):
+            cluster.lead(15)
+            await cluster.rest(5)
+        assert len(cluster.peers.all_of(ListJobs)) == 1
+
+
+async def test_write_from_an_earlier_term_is_abandoned(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    gate = asyncio.Event()
+
+    async def slow(request: Write) -> object:
+        if isinstance(request, PatchJobStatus) and cluster.status().phase == "Init" and not gate.is_set():
+            await gate.wait()
+            return Rejected("too late")
+        return cluster.commit(request)
+
+    cluster.tampers = slow
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.rest(3)
+        cluster.lead(0)
+        await cluster.rest(1)
+        gate.set()
+        cluster.lead()
+        await cluster.until(cluster.started, "the new term works")
+        assert "StatusRefused" not in cluster.events()
+
+
+async def test_failed_list_is_reported_and_retried(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner(leads=False):
+
+        async def hangs(_: object) -> Nodes:
+            await asyncio.sleep(40)
+            return Nodes(tuple(cluster.store.nodes.values()))
+
+        cluster.peers.answer(ListJobs, hangs)
+        cluster.apply("a")
+        cluster.lead()
+        await cluster.rest(35)
+        assert "the list of jobs, nodes and sessions" in cluster.peers.module.waits_for
+        cluster.peers.answer(ListJobs, cluster._list_jobs)
+        await cluster.until(cluster.started, "it works when it can", limit=60)
+        assert cluster.peers.module.waits_for == ""
+
+
+async def test_report_before_the_first_list_is_not_acked(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it is told")
+    async with cluster.planner(leads=False):
+
+        async def hangs(_: object) -> object:
+            await asyncio.sleep(40)
+            return cluster._list_jobs(ListJobs())
+
+        cluster.peers.answer(ListJobs, hangs)
+        cluster.lead()
+        await cluster.say("a", success(**MINE))
+        await cluster.rest(35)
+        assert cluster.seen() == []
+        cluster.peers.answer(ListJobs, cluster._list_jobs)
+        await cluster.rest(60)
+        await cluster.say("a", success(**MINE))
+        await cluster.until(lambda: cluster.seen() == ["a#1.4"], "when it repeats itself it is")
+
+
+async def test_no_node_is_offline_before_the_hub_opens(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.open_since = 0.0
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.rest(300)
+        assert phases(cluster.status()) == {"a": "Pending"}
+        cluster.open_since = world.now()
+        cluster.connect("a")
+        await cluster.until(cluster.started, "it came in time", limit=5)
+
+
+async def test_disconnected_node_is_skipped_after_offline_after(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.open_since = world.now()
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.rest(1)
+        assert phases(cluster.status()) == {"a": "Pending"}
+        await cluster.until(lambda: cluster.status().phase == "Completed", "its time is over", limit=2)
+        assert phases(cluster.status()) == {"a": "Skipped/NotConnected"}
+
+
+async def test_takeover_from_a_stale_list_starts_no_extra_node(world: Environment) -> None:
+    """The list is older than the stored job, so the first write conflicts and the stored job takes over."""
+    cluster = Cluster(world, "a", "b")
+    cluster.connect("a", "b")
+    old: list[Jobs] = []
+
+    def remember(request: Write) -> None:
+        if isinstance(request, PatchJobStatus) and cluster.status().phase == "Init":
+            old.append(cluster._list_jobs(ListJobs()))
+
+    cluster.tampers = remember
+    async with cluster.planner():
+        cluster.apply("a", "b")
+        await cluster.until(cluster.started, "it is told")
+    assert old[0].items[0].status.phase == "Init"
+    async with cluster.planner(leads=False):
+        cluster.peers.answer(ListJobs, lambda _: old[0])
+        cluster.lead()
+        await cluster.rest(10)
+        assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending"}
+        assert cluster.started() == ["a#1", "a#1"]
+
+
+async def test_unresponsive_hub_does_not_block_the_controller(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.open_since = 0.0
+    cluster.connect("a")
+    async with cluster.planner():
+        await cluster.rest(1)
+
+        async def hangs(_: object) -> Online:
+            await asyncio.sleep(60)
+            return Online((), 0.0)
+
+        cluster.peers.answer(ListOnline, hangs)
+        cluster.apply("a")
+        await cluster.until(lambda: cluster.writes(PatchNode), "it is marked and cordoned", limit=60)

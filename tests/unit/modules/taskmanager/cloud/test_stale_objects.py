@@ -1,0 +1,106 @@
+"""Stale objects and responses from an earlier term change nothing and cause no write loops."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.environment import Environment
+from beehive.messages.kubernetes import (
+    Conflict,
+    JobChanged,
+    NodeChanged,
+    NotFound,
+    Patched,
+    PatchJobStatus,
+    PatchNode,
+    Rejected,
+)
+from beehive.messages.tasks import CancelTask
+from modules.taskmanager.cloud.results import LookedUp, NodeWritten, StatusWritten
+from tests.support.fakes.jobs import success
+from tests.support.taskmanager.controller import Cluster
+
+pytestmark = pytest.mark.virtual_time
+MINE: dict[str, Any] = {"uid": "uid-of-north"}
+
+
+async def test_responses_from_an_earlier_term_are_ignored(world: Environment) -> None:
+    """The responses were still in the inbox when the next term began and listed everything again."""
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a", timeout_seconds=3600)
+        await cluster.until(cluster.started, "it is told")
+        cluster.lead(0)
+        cluster.lead()
+        await cluster.rest(1)
+        told = len(cluster.peers.all_of(CancelTask))
+        for answer in (Rejected("no"), NotFound(), Patched(None)):
+            await cluster.peers.module.send(StatusWritten(term=1, uid="uid-of-north", answer=answer, took=9.0))
+        await cluster.peers.module.send(NodeWritten(term=1, node="a", answer=NotFound()))
+        await cluster.peers.module.send(LookedUp(term=1, jobs=None))
+        await cluster.rest(1)
+        assert cluster.events().count("StatusRefused") == 0
+        assert len(cluster.peers.all_of(CancelTask)) == told, "the job is not gone"
+        await cluster.say("a", success(**MINE))
+        await cluster.until(lambda: cluster.status().phase == "Completed", "the job goes on", limit=10)
+
+
+async def test_older_object_from_the_watch_causes_no_write(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    seen: list[NodeUpgradeJob] = []
+    async with cluster.planner():
+        cluster.tampers = lambda request: seen.append(cluster.store.jobs["north"])
+        cluster.apply("a", timeout_seconds=3600)
+        await cluster.until(cluster.started, "it is told")
+        await cluster.rest(3)
+        asked = len(cluster.peers.all_of(PatchJobStatus))
+        (older,) = [one for one in seen if one.status.phase == "Init"][:1]
+        cluster.peers.publish(JobChanged(job=older))
+        await cluster.rest(5)
+        assert len(cluster.peers.all_of(PatchJobStatus)) == asked
+        assert cluster.started() == ["a#1"]
+
+
+async def test_node_conflict_without_a_change_backs_off(world: Environment) -> None:
+    """The API server reports a conflict, but returns the same version that the patch was computed from."""
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+    tries: list[float] = []
+
+    def stale(request: object) -> object:
+        if not isinstance(request, PatchNode) or len(tries) >= 50:
+            return None
+        tries.append(world.now())
+        return Conflict(cluster.store.nodes["a"])
+
+    cluster.tampers = stale
+    async with cluster.planner():
+        cluster.apply("a", timeout_seconds=3600)
+        await cluster.until(lambda: tries, "it is tried")
+        await cluster.rest(60)
+        assert 4 <= len(tries) <= 10, f"{len(tries)} tries in a minute"
+        cluster.tampers = None
+        await cluster.until(lambda: cluster.started() == ["a#1"], "it stands at last", limit=40)
+
+
+async def test_one_patch_at_a_time_per_node(world: Environment) -> None:
+    cluster = Cluster(world, "a")
+    cluster.connect("a")
+
+    async def slowly(request: PatchNode) -> object:
+        await asyncio.sleep(5)
+        return cluster.commit(request)
+
+    cluster.tampers = lambda request: slowly(request) if isinstance(request, PatchNode) else None
+    async with cluster.planner():
+        cluster.apply("a", timeout_seconds=3600)
+        await cluster.until(lambda: cluster.peers.all_of(PatchNode), "it is under way")
+        for node in [cluster.store.nodes["a"]] * 3:
+            cluster.peers.publish(NodeChanged(node=node))
+        await cluster.rest(3)
+        assert len(cluster.peers.all_of(PatchNode)) == 1
+        await cluster.until(lambda: cluster.started() == ["a#1"], "it is told when that one stands")

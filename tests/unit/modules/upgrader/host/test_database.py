@@ -1,0 +1,77 @@
+"""Tests that data survives failures, whether the old version left it clean, in the WAL or in mid-transaction."""
+
+from pathlib import Path
+
+import pytest
+
+from beehive.messages.host import AttemptResult
+from modules.upgrader.host.database import restore_database
+from modules.upgrader.host.files import Files
+from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.tool.attempts import carry_out
+from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
+from tests.support.fakes.sqlite_data import OWNERS, leave, said
+
+LEFT = [("wal", False), ("delete", True), ("delete", False)]
+NAMES = ["rows in the log only", "killed in a transaction", "at rest"]
+
+
+@pytest.fixture(autouse=True)
+def quiet(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("CRITICAL", logger="beehive.tool")
+
+
+def full(*_: object) -> None:
+    """Raise ENOSPC, as a full disk does."""
+    raise OSError(28, "No space left on device")
+
+
+def upgraded(host: MemoryHost) -> AttemptResult:
+    host.files.directory(host.layout.etc)
+    with held(host.layout.lock, Holder()):
+        return carry_out(host, host.order())
+
+
+@pytest.mark.parametrize(("mode", "hot"), LEFT, ids=NAMES)
+def test_failed_restore_leaves_the_database_intact(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mode: str, hot: bool
+) -> None:
+    database = tmp_path / "edgecore.db"
+    leave(database, mode, hot)
+    files = Files()
+    monkeypatch.setattr(files, "copy", full)
+    with pytest.raises(OSError, match="No space"):
+        restore_database(files, tmp_path / "saved", database)
+    assert said(database) == OWNERS
+
+
+@pytest.mark.parametrize(("mode", "hot"), LEFT, ids=NAMES)
+def test_upgrade_preserves_the_data(tmp_path: Path, mode: str, hot: bool) -> None:
+    host = MemoryHost(tmp_path)
+    assert host.layout.database
+    leave(host.layout.database, mode, hot)
+    verdict = upgraded(host)
+    assert (verdict.step, host.memory.running) == ("Upgrade", NEW), verdict.reason
+    assert said(host.layout.database) == OWNERS
+
+
+@pytest.mark.parametrize(("mode", "hot"), LEFT, ids=NAMES)
+def test_failed_swap_keeps_the_old_version_and_its_data(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mode: str, hot: bool
+) -> None:
+    """The disk has no space for a copy of the binary or the data. No restore is needed, as nothing was started."""
+    host = MemoryHost(tmp_path)
+    assert host.layout.database
+    leave(host.layout.database, mode, hot)
+    copy = host.disk.copy
+
+    def tight(source: Path, target: Path, like: Path | None = None) -> None:
+        if target.name in (".edgecore.new", ".edgecore.db.new"):
+            full()
+        copy(source, target, like)
+
+    monkeypatch.setattr(host.disk, "copy", tight)
+    verdict = upgraded(host)
+    assert (verdict.ok, verdict.code, host.memory.running) == (True, "RolledBack", OLD), verdict.reason
+    assert "No space left on device" in verdict.reason
+    assert said(host.layout.database) == OWNERS
