@@ -30,6 +30,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "long: left out of `make check`, which must stay quick; `make test` runs it")
+    config.addinivalue_line("markers", "exhaustive: left out of `make test`; `make test-all` runs it")
     config.addinivalue_line("markers", "virtual_time: run on a loop that leaps from timer to timer")
 
 
