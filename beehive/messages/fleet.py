@@ -7,13 +7,20 @@ from beehive.messages.tasks import Downstream, Upstream
 
 
 class NodeOnline(Event, frozen=True, kw_only=True, gc=False, tag="fleet.node-online"):
-    """Published by cloudhub when a node's session starts. If it is lost, request ListOnline."""
+    """Published by cloudhub when a node's session starts, and again with the same epoch when `duplicate` changes.
+
+    If it is lost, request ListOnline.
+    """
 
     node: str
     epoch: int
     """A number that increases with each of the node's sessions, so that the end of an older one can be ignored."""
     legacy: bool = False
     """Whether the node is an upstream EdgeCore, which is sent one `Check` per attempt and nothing else."""
+    features: tuple[str, ...] = ()
+    """What the agent understands beyond the first release's protocol. See `tasks.FEATURES`."""
+    duplicate: bool = False
+    """Whether two hosts have recently been connected with this node's identity. Neither may be upgraded."""
 
 
 class NodeOffline(Event, frozen=True, kw_only=True, gc=False, tag="fleet.node-offline"):
@@ -56,7 +63,7 @@ class NodeMessage(Command, frozen=True, kw_only=True, gc=False, tag="fleet.heard
     message_id: str = ""
     """The ID that the acknowledgement must refer to."""
     ticket: int = 0
-    """Nonzero if the message came by HTTP POST and the request is waiting for an `PostResult`."""
+    """Nonzero if the message came by HTTP POST and the request is waiting for a `PostResult`."""
 
 
 class Session(Struct, frozen=True, gc=False):
@@ -67,6 +74,8 @@ class Session(Struct, frozen=True, gc=False):
     since: float
     """When the session started, in seconds since the epoch."""
     legacy: bool = False
+    features: tuple[str, ...] = ()
+    duplicate: bool = False
 
 
 class Online(Struct, frozen=True, gc=False):

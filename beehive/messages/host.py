@@ -18,6 +18,8 @@ class RunStep(Command, frozen=True, kw_only=True, gc=False, tag="host.run-step")
     step: str
     """One of `Check`, `WaitingConfirmation`, `BackUp`, `Upgrade` and `RollBack`."""
     spec: TaskSpec
+    revert: bool = False
+    """With `RollBack`: roll back even though the upgrade has succeeded, because the cloud found the Node unhealthy."""
 
 
 class WatchStep(Command, frozen=True, kw_only=True, gc=False, tag="host.watch-step"):
@@ -31,6 +33,8 @@ class WatchStep(Command, frozen=True, kw_only=True, gc=False, tag="host.watch-st
     attempt: int
     step: str
     spec: TaskSpec
+    revert: bool = False
+    """As in `RunStep`."""
 
 
 class StopStep(Command, frozen=True, kw_only=True, gc=False, tag="host.stop-step"):

@@ -10,6 +10,11 @@ from msgspec import Struct
 from beehive.api.nodeupgradejob import ActionResult
 from beehive.message import Command
 
+ROLLBACK_FEATURE = "rollback"
+"""The feature of an agent that understands `RollBackTask` and `TaskSpec.rollback`. No other agent may be sent them."""
+FEATURES = (ROLLBACK_FEATURE,)
+"""The features that this release's agent announces when it connects."""
+
 
 class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     """The part of a job's spec that one node needs. It never includes the node list or a registry's host or token."""
@@ -23,6 +28,8 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     allow_downgrade: bool = False
     upgrade_tool: str = "keadm"
     timeout_seconds: int = 300
+    rollback: bool = False
+    """Whether the host returns to `version` from its local backup, instead of installing it from the image."""
 
 
 class StartTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.start-task"):
@@ -53,11 +60,39 @@ class CancelTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.cancel
     reason: str = ""
 
 
-class SendSnapshot(Command, frozen=True, kw_only=True, gc=False, tag="tasks.send-snapshot"):
-    """A command from the cloud to repeat an attempt's current report. If it is lost, nothing changes.
+class RollBackTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.roll-back-task"):
+    """Sent by the cloud when the host reported success but its Node is unhealthy.
 
-    The current cloud never sends it, but agents still handle it.
+    The host reopens the attempt, rolls it back and sends a new final report. The command is idempotent. If it is lost,
+    the cloud sends it again.
     """
+
+    job: str
+    uid: str
+    attempt: int
+    revision: int
+    """The revision of the host's success report. The following reports have higher revisions."""
+    spec: TaskSpec
+    from_version: str = ""
+    """The version that the attempt replaced."""
+    reason: str = ""
+    """Why the Node counts as unhealthy."""
+
+
+class RejectTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.reject-task"):
+    """Sent by edgehub, never by the cloud, for a task that names an attempt but cannot be understood.
+
+    The attempt fails at once. If the command is lost, the attempt ends at its deadline.
+    """
+
+    job: str
+    uid: str
+    attempt: int
+    reason: str
+
+
+class SendSnapshot(Command, frozen=True, kw_only=True, gc=False, tag="tasks.send-snapshot"):
+    """A command that no release sends. Agents decode and ignore it, so nothing changes if it is lost."""
 
     job: str
     uid: str
@@ -119,4 +154,4 @@ class LeaseRequest(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hell
 
 
 Upstream: TypeAlias = TaskReport | LeaseRequest
-Downstream: TypeAlias = StartTask | CancelTask | SendSnapshot | ReportAck
+Downstream: TypeAlias = StartTask | CancelTask | RollBackTask | SendSnapshot | ReportAck

@@ -10,7 +10,9 @@ needs a default, or a newer peer rejects an older peer's frames.
 | StartTask | `Check` | the spec with KubeEdge's keys; always an image, never a node list, host or token | yes |
 | TaskReport | `UpdateNodeActionStatus` | KubeEdge's five keys, for the action that ended last | yes |
 | ReportAck | `response`, with `parent_msg_id` | `"OK"` | yes |
-| CancelTask, SendSnapshot, Hello | the type's name | null; sent only to peers with `Beehive-Protocol: 1` | yes |
+| CancelTask, SendSnapshot | the type's name | null; sent only to peers with `Beehive-Protocol: 1` | yes |
+| RollBackTask | the type's name | null; sent only to peers with `Beehive-Features: rollback` | yes |
+| LeaseRequest | `Hello` | null | yes |
 | none (handled by the hubs) | `CaChanged` | the digest of the cloud's new CA; also only to such peers | no |
 
 An upstream KubeEdge peer, called "legacy" in the code, sends no `beehive` key. Its report decodes to a TaskReport with

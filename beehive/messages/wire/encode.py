@@ -12,6 +12,7 @@ from beehive.messages.tasks import (
     Downstream,
     LeaseRequest,
     ReportAck,
+    RollBackTask,
     SendSnapshot,
     StartTask,
     TaskReport,
@@ -37,10 +38,11 @@ HELLO = "Hello"
 OPERATIONS: dict[type, str] = {
     StartTask: CHECK,
     CancelTask: "CancelTask",
+    RollBackTask: "RollBackTask",
     SendSnapshot: "SendSnapshot",
     ReportAck: RESPONSE,
 }
-"""The operation of each cloud-to-node message. CancelTask and SendSnapshot crash an upstream EdgeCore."""
+"""The operation of each cloud-to-node message. An upstream EdgeCore crashes on those that KubeEdge does not have."""
 _TASKMANAGER = "taskmanager"
 
 
