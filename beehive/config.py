@@ -2,7 +2,7 @@
 
 All problems are reported together, each with its line and path. A section is a Struct whose fields have defaults and
 docstrings; its keys are written in camelCase (`rename="camel"`). A section can define `problems()` to check settings
-against each other.
+against each other. A section that derives from `Settings` can list the former names of renamed settings.
 """
 
 import re
@@ -13,9 +13,21 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import ConfigError, Problem
-from beehive.settings import Duration, Port, Reader, did_you_mean, is_struct
+from beehive.settings import Duration, Port, Reader, Settings, did_you_mean, former_keys, is_struct
 
-__all__ = ["Duration", "Port", "SelfValidating", "Source", "build", "checked", "environment_names", "load", "where"]
+__all__ = [
+    "Duration",
+    "Port",
+    "SelfValidating",
+    "Settings",
+    "Source",
+    "build",
+    "checked",
+    "environment_names",
+    "former_paths",
+    "load",
+    "where",
+]
 
 S = TypeVar("S", bound=Struct)
 
@@ -59,7 +71,7 @@ def where(sections: Mapping[str, type[Struct]], source: Source, path: str) -> st
     """Return where a setting gets its value: `line 7`, the name of a variable or flag, or `default`."""
     reader = Reader()
     _loaded(sections, source, reader, others=True)
-    return reader.lines.get(path, "default")
+    return reader.lines.get(_all_former_paths(sections).get(path, path), "default")
 
 
 def _loaded(sections: Mapping[str, type[Struct]], source: Source, reader: Reader, others: bool) -> dict[str, Any]:
@@ -101,18 +113,19 @@ def _inconsistencies(section: Any, path: str, reader: Reader) -> Iterator[Proble
 def _report_unknown_flags(sections: Mapping[str, type[Struct]], source: Source, reader: Reader) -> None:
     known = {path for name, kind in sections.items() for path, _ in _leaves(kind, name)}
     for path in source.flags:
-        if path not in known:
+        if path not in known and path not in _all_former_paths(sections):
             reader.complain("flag", path, f"no such setting{did_you_mean(path, known)}")
 
 
 def _report_unknown_variables(sections: Mapping[str, type[Struct]], source: Source, reader: Reader) -> None:
     """Report variables that name no setting but start with a section's prefix or closely resemble a setting."""
     known = [name for section, kind in sections.items() for name in environment_names(kind, section)]
+    former = {_variable(path) for path in _all_former_paths(sections)}
     ours = tuple(f"BEEHIVE_{section.upper()}_" for section in sections)
     for name, value in source.environment.items():
         if not name.startswith("BEEHIVE_") or name in known or _is_service_link(name, value):
             continue
-        near = did_you_mean(name, known, cutoff=0.85)
+        near = did_you_mean(name, (one for one in known if one not in former), cutoff=0.85)
         if near or name.startswith(ours):
             reader.complain(name, "", f"no such setting{near}")
 
@@ -138,8 +151,28 @@ def build(kind: type[S], values: Mapping[str, Any]) -> S:
 
 
 def environment_names(kind: type[Struct], section: str) -> dict[str, str]:
-    """Map each setting's variable to its path, such as `BEEHIVE_CLOUDHUB_HTTPS_PORT` to `cloudhub.https.port`."""
-    return {"BEEHIVE_" + path.replace(".", "_").upper(): path for path, _ in _leaves(kind, section)}
+    """Map each setting's variable to its path, such as `BEEHIVE_CLOUDHUB_HTTPS_PORT` to `cloudhub.https.port`.
+
+    A renamed setting appears under both of its names.
+    """
+    return {_variable(path): path for path in (*dict(_leaves(kind, section)), *former_paths(kind, section))}
+
+
+def former_paths(kind: type[Struct], path: str) -> dict[str, str]:
+    """Map the former dotted path of each renamed setting in a section to its current path."""
+    found = {f"{path}.{former}": f"{path}.{current}" for former, current in former_keys(kind).items()}
+    for field in msgspec.structs.fields(kind):
+        if is_struct(field.type):
+            found |= former_paths(field.type, f"{path}.{field.encode_name}")
+    return found
+
+
+def _all_former_paths(sections: Mapping[str, type[Struct]]) -> dict[str, str]:
+    return {old: new for name, kind in sections.items() for old, new in former_paths(kind, name).items()}
+
+
+def _variable(path: str) -> str:
+    return "BEEHIVE_" + path.replace(".", "_").upper()
 
 
 def _leaves(kind: type[Struct], path: str) -> Iterator[tuple[str, Any]]:
@@ -152,14 +185,23 @@ def _leaves(kind: type[Struct], path: str) -> Iterator[tuple[str, Any]]:
 
 
 def _override(values: dict[str, Any], kind: type[Struct], section: str, source: Source, reader: Reader) -> None:
-    leaves = dict(_leaves(kind, section))
-    given = [(name, path, source.environment[name]) for name, path in environment_names(kind, section).items()
-            if name in source.environment and not _is_service_link(name, source.environment[name])]  # fmt: skip
-    given += [(f"--{path}", path, text) for path, text in source.flags.items() if path in leaves]
-    for where, path, text in given:
-        value = reader.text(text, leaves[path], where, path)
-        inner = values
-        *middle, last = path.split(".")[1:]
-        for key in middle:
-            inner = inner.setdefault(key, {})
-        inner[last] = value
+    """Apply the environment and then the flags to the values from the file."""
+    leaves, former = dict(_leaves(kind, section)), former_paths(kind, section)
+    variables = {
+        path: (name, source.environment[name])
+        for name, path in environment_names(kind, section).items()
+        if name in source.environment and not _is_service_link(name, source.environment[name])
+    }
+    flags = {path: (f"--{path}", text) for path, text in source.flags.items() if path in leaves or path in former}
+    for given in (variables, flags):
+        for written, (where, text) in given.items():
+            path = former.get(written, written)
+            if path != written and path in given:
+                reader.both_names(where, written, path, given[path][0])
+                continue
+            inner = values
+            *middle, last = path.split(".")[1:]
+            for key in middle:
+                inner = inner.setdefault(key, {})
+            inner[last] = reader.text(text, leaves[path], where, written)
+            reader.lines[path] = where

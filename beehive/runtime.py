@@ -38,29 +38,29 @@ loop serves only one connection, so a stall may be noticed later.
 
 
 class AdminConfig(Struct, frozen=True, kw_only=True, rename="camel"):
-    """The port for probes and Prometheus."""
+    """The admin port, which serves probes and metrics."""
 
     enable: bool = True
-    """Off: no probes, no metrics."""
+    """If false, the process serves no probes or metrics."""
     address: str = "127.0.0.1"
-    """Where it listens; 0.0.0.0 in a container, :: where there is IPv6."""
+    """Address to listen on. In a container, use `0.0.0.0`, or `::` for IPv6."""
     port: Port = 10350
     """The default becomes 10360 where this host's EdgeCore configuration claims 10350. 0 asks the kernel for a free
     port. The port in use is written to `admin.address` in the data directory."""
 
 
 class Config(Struct, frozen=True, kw_only=True, rename="camel"):
-    """Section `runtime`: what concerns the whole process."""
+    """The `runtime` section, which applies to the whole process."""
 
     data: str = "/var/lib/beehive"
-    """Directory of the journals and of what this process writes about itself."""
+    """Directory for the journals and the other state of this process."""
     log_format: Literal["text", "json"] = "text"
     """`text` or `json`."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
     """`debug`, `info`, `warning` or `error`."""
     blocked_after: Duration = Duration(2)
-    """The event loop stands still for so long: the log says which module holds it, and where. An edge looks only
-    every 30 times as long, once a minute by default, so that it wakes up rarely."""
+    """If the event loop is blocked for this long, the responsible module and its stack are logged. To wake up rarely,
+    the agent checks only at 30 times this interval, which is once a minute by default."""
     admin: AdminConfig = AdminConfig()
 
 

@@ -1,13 +1,15 @@
 """The types of settings, and a YAML reader that validates each value and reports errors with their line."""
 
 import difflib
+import inspect
+import operator
 import re
 from collections.abc import Iterable, Mapping
-from typing import Annotated, Any, Literal, get_args, get_origin
+from typing import Annotated, Any, ClassVar, Literal, get_args, get_origin
 
 import msgspec
 import yaml
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, StructMeta
 
 from beehive.errors import Problem
 
@@ -39,6 +41,48 @@ class Duration(float):
         raise ValueError(f'"{value}" is not a duration; write one like 30s, 5m or 1h')
 
 
+class _SettingsMeta(StructMeta):
+    """Makes the former names of renamed settings work as keyword arguments and attributes."""
+
+    FORMER_NAMES: Mapping[str, str]
+
+    def __init__(self, *_args: Any, **_options: Any) -> None:
+        for former, current in self.FORMER_NAMES.items():
+            setattr(self, former, property(operator.attrgetter(current)))
+
+    def __call__(self, *args: Any, **values: Any) -> Any:
+        for former, current in self.FORMER_NAMES.items():
+            if former in values:
+                if current in values:
+                    raise TypeError(f"{former} is the former name of {current}; pass only {current}")
+                values[current] = values.pop(former)
+        return super().__call__(*args, **values)
+
+    @property
+    def __signature__(self) -> inspect.Signature:
+        fields = super().__signature__.parameters
+        former = [fields[current].replace(name=name) for name, current in self.FORMER_NAMES.items()]
+        return inspect.Signature([*fields.values(), *former])
+
+
+class Settings(Struct, metaclass=_SettingsMeta, frozen=True, kw_only=True, rename="camel"):
+    """Base class for a group of settings of which some have been renamed."""
+
+    FORMER_NAMES: ClassVar[Mapping[str, str]] = {}
+    """Former attribute name -> current attribute name. The former name also works in files, variables and flags."""
+
+
+def former_keys(kind: type[Struct]) -> dict[str, str]:
+    """Map the former key of each renamed setting in a group to its current key."""
+    names = kind.FORMER_NAMES if issubclass(kind, Settings) else {}
+    return {_camel_case(former): _camel_case(current) for former, current in names.items()}
+
+
+def _camel_case(name: str) -> str:
+    first, *rest = name.split("_")
+    return first + "".join(part.title() for part in rest)
+
+
 _UNREADABLE = (yaml.YAMLError, ValueError, TypeError, RecursionError, OverflowError)
 """What PyYAML raises for input such as an impossible date, a mapping used as a key, or very deep nesting."""
 
@@ -54,6 +98,10 @@ class Reader:
     def complain(self, where: str, path: str, text: str) -> None:
         """Record a problem."""
         self.problems.append(Problem(where, path, text))
+
+    def both_names(self, where: str, former: str, current: str, other: str) -> None:
+        """Record that one source gives a setting under both its former and its current name."""
+        self.complain(where, former, f"is the former name of {current}, which is also set ({other}); remove one")
 
     def parse(self, text: str) -> yaml.Node | None:
         """Parse a file into a node tree. Return None if it is empty or invalid."""
@@ -92,9 +140,14 @@ class Reader:
         """Return the validated values that the file gives for a section, by key."""
         fields = {field.encode_name: field for field in msgspec.structs.fields(kind)}
         values: dict[str, Any] = {}
-        for name, (where, below) in self.mapping(node, path).items():
-            field, full = fields.get(name), join(path, name)
-            self.lines[full] = where
+        entries, former = self.mapping(node, path), former_keys(kind)
+        for key, (where, below) in entries.items():
+            name = former.get(key, key)
+            if name != key and name in entries:
+                self.both_names(where, join(path, key), join(path, name), entries[name][0])
+                continue
+            field, full = fields.get(name), join(path, key)
+            self.lines[join(path, name)] = where
             if field is None:
                 self.complain(where, full, f"no such setting{did_you_mean(name, fields)}")
             elif is_struct(field.type):

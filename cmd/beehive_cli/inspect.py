@@ -1,5 +1,7 @@
 """Commands that show what this program is: `routes`, `crd`, `config`, `version`, `completion`."""
 
+import functools
+import operator
 import platform
 from importlib.metadata import version as version_of
 from typing import Any
@@ -8,7 +10,7 @@ import click
 import msgspec
 import yaml
 
-from beehive.config import Duration, load
+from beehive.config import Duration, former_paths, load
 from beehive.runtime import sections
 from beehive_cli.serve import read
 from modules.console.routes import mermaid, table
@@ -66,9 +68,19 @@ def show(file: str | None, option: str | None, output: str) -> None:
     settings = load(sections(MODULES), read(_one(file, option), {}))
     plain = {name: msgspec.to_builtins(section, enc_hook=_spoken) for name, section in settings.items()}
     if output == "json":
+        _use_former_names(plain)
         click.echo(msgspec.json.format(msgspec.json.encode(plain), indent=2).decode())
     else:
         click.echo(yaml.safe_dump(plain, sort_keys=False), nl=False)
+
+
+def _use_former_names(plain: dict[str, Any]) -> None:
+    """Give renamed settings their released keys, on which scripts that read the JSON output rely."""
+    for name, kind in sections(MODULES).items():
+        for former, current in former_paths(kind, name).items():
+            *groups, key = current.split(".")
+            group = functools.reduce(operator.getitem, groups, plain)
+            group[former.rpartition(".")[2]] = group.pop(key)
 
 
 @click.command()

@@ -1,58 +1,64 @@
-"""Settings of the section `admission`."""
+"""The `admission` settings: the webhook's port, certificate and registration."""
+
+from typing import ClassVar
 
 from msgspec import Struct
 
-from beehive.config import Duration, Port
+from beehive.config import Duration, Port, Settings
 
 
 class Files(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A certificate that somebody else makes and renews, as PEM files; all three or none."""
+    """PEM files of a certificate that is issued and renewed outside Beehive. Give all three or none."""
 
     certificate: str = ""
-    """The server's certificate, with intermediates."""
+    """File with the server certificate and its intermediates."""
     key: str = ""
-    """Its private key."""
+    """File with the certificate's private key."""
     ca: str = ""
-    """The CA that the API server is to trust."""
+    """File with the CA certificate that the API server should trust."""
 
 
 class Register(Struct, frozen=True, kw_only=True, rename="camel"):
-    """How the API server reaches this webhook. With neither `service` nor `url` nothing is registered here."""
+    """How the API server reaches the webhook. Without `service` or `url`, this process does not register it."""
 
     name: str = "beehive"
-    """Name of the ValidatingWebhookConfiguration and the MutatingWebhookConfiguration (`configs/webhooks.yaml`). Their
-    webhooks are kept right, and so is the address of the conversion in the CRD."""
+    """Name of the ValidatingWebhookConfiguration and the MutatingWebhookConfiguration (`configs/webhooks.yaml`).
+    Beehive reconciles their webhooks and the conversion address in the CRD.
+    """
     service: str = ""
-    """Name of the Service in front of this process, for a cloud inside the cluster."""
+    """Name of the Service in front of this process, if it runs inside the cluster."""
     namespace: str = "kubeedge"
-    """Namespace of that Service."""
+    """Namespace of the webhook's Service."""
     service_port: Port = 443
-    """Port of that Service."""
+    """Port of the webhook's Service."""
     url: str = ""
-    """`https://host:port` instead, for a cloud outside the cluster."""
+    """The webhook's URL, `https://host:port`, if this process runs outside the cluster."""
 
 
-class Config(Struct, frozen=True, kw_only=True, rename="camel"):
-    """The webhook's socket and certificate."""
+class Config(Settings, frozen=True, kw_only=True):
+    """The webhook's port and certificate."""
 
-    address: str = "0.0.0.0"  # noqa: S104 - the API server is elsewhere
-    """Address of this host to listen on; `::` for IPv6."""
+    FORMER_NAMES: ClassVar = {"look": "resync_interval", "retry_first": "initial_backoff", "retry_cap": "max_backoff"}
+
+    address: str = "0.0.0.0"  # noqa: S104 - the API server connects from another host
+    """Address to listen on; use `::` for IPv6."""
     port: Port = 9443
-    """TCP port; 0 asks the kernel for a free one, and the log says which."""
+    """TCP port. With 0, the kernel chooses a free port, which is logged."""
     names: tuple[str, ...] = ("127.0.0.1", "localhost")
-    """Addresses and DNS names for the certificate, beside the Service's."""
+    """Addresses and DNS names in the certificate, in addition to the Service's."""
     secret: str = "beehive-admission"  # noqa: S105 - the Secret's name
-    """Secret, in the namespace of this process, that holds `ca.crt`, `ca.key`, `tls.crt`, `tls.key`; made when there is
-    none."""
+    """Secret that holds `ca.crt`, `ca.key`, `tls.crt` and `tls.key`, in the namespace of this process. It is created if
+    it is missing.
+    """
     files: Files = Files()
-    """Used instead of the Secret."""
+    """Certificate files to use instead of the Secret."""
     lifetime: Duration = Duration(365 * 86400)
-    """How long a certificate is good; it is renewed after two thirds of that; default 365d."""
-    look: Duration = Duration(60)
-    """Pause between two looks at the certificate and the registration; default 1m."""
-    retry_first: Duration = Duration(1)
-    """Pause after the API server was away; doubles up to `retryCap`; default 1s."""
-    retry_cap: Duration = Duration(30)
-    """The longest such pause; default 30s."""
+    """Validity of a new certificate. It is renewed after two thirds of this time."""
+    resync_interval: Duration = Duration(60)
+    """Interval at which the certificate and the registration are reconciled."""
+    initial_backoff: Duration = Duration(1)
+    """First retry delay while the API server is unavailable. It doubles up to `maxBackoff`."""
+    max_backoff: Duration = Duration(30)
+    """Longest retry delay while the API server is unavailable."""
     register: Register = Register()
-    """How the API server learns of this webhook."""
+    """How the webhook is registered with the API server."""

@@ -121,7 +121,7 @@ class Admission:
         trusted: tuple[bytes, ...] = (before.ca,)
         while True:
             await self._register(endpoint, trusted)
-            await asyncio.sleep(self._config.look)
+            await asyncio.sleep(self._config.resync_interval)
             found = await self._keys(endpoint)
             self.warning = self._unreachable
             trusted = (found.ca,)
@@ -146,7 +146,7 @@ class Admission:
         return {(name,): end - self._world.now() for name, end in self._ends.items()}
 
     async def _keys(self, endpoint: Endpoint) -> Keys:
-        for pause in doubling(self._config.retry_first, self._config.retry_cap):
+        for pause in doubling(self._config.initial_backoff, self._config.max_backoff):
             try:
                 found = await keys(self._config, endpoint.ask, self._world.now())
                 context(found.server)
@@ -175,7 +175,7 @@ class Admission:
             await self._registered(endpoint, request)
 
     async def _registered(self, endpoint: Endpoint, request: PatchObject) -> None:
-        for pause in doubling(self._config.retry_first, self._config.retry_cap):
+        for pause in doubling(self._config.initial_backoff, self._config.max_backoff):
             try:
                 answer = await asked(endpoint.ask, request)
             except UnavailableError as problem:

@@ -1,27 +1,29 @@
-"""The settings of the `cloudhub` section."""
+"""The `cloudhub` settings: the ports for edge hosts, their certificates and their limits."""
+
+from typing import ClassVar
 
 from msgspec import Struct
 
-from beehive.config import Duration, Port
+from beehive.config import Duration, Port, Settings
 
 
 class Listen(Struct, frozen=True, kw_only=True, rename="camel"):
-    """Where a port listens."""
+    """The address and port of a listener."""
 
-    address: str = "0.0.0.0"  # noqa: S104 - a hub is there to be reached
-    """Address of this host to listen on; `::` for IPv6."""
+    address: str = "0.0.0.0"  # noqa: S104 - edge hosts connect from the network
+    """Address to listen on; use `::` for IPv6."""
     port: Port = 0
-    """TCP port; 0 asks the kernel for a free one, and the log says which."""
+    """TCP port. With 0, the kernel chooses a free port, which is logged."""
 
 
 class Websocket(Listen, frozen=True, kw_only=True, rename="camel"):
-    """The port on which edges are connected."""
+    """The websocket port to which agents stay connected."""
 
     port: Port = 10000
 
 
 class Https(Listen, frozen=True, kw_only=True, rename="camel"):
-    """The port where edges join and renew their certificates."""
+    """The HTTPS port on which hosts join and renew their certificates."""
 
     port: Port = 10002
 
@@ -30,40 +32,52 @@ class Secrets(Struct, frozen=True, kw_only=True, rename="camel"):
     """Names of the Secrets, in the namespace of this process. KubeEdge's are `casecret` and `cloudcoresecret`."""
 
     ca: str = "beehive-ca"
-    """Holds `cadata` and `cakeydata`, DER. With KubeEdge's own Secret here its edges need no new certificate."""
+    """Secret with the CA: `cadata` and `cakeydata` in DER. If this names KubeEdge's Secret, its edge nodes need no new
+    certificates.
+    """
     server: str = "beehive-hub"
-    """Holds `cloudcoredata` and `cloudcorekeydata`, DER."""
+    """Secret with the hub's certificate: `cloudcoredata` and `cloudcorekeydata` in DER."""
     tokens: str = "beehive-tokens"
-    """Holds the key that signs join tokens, and what is known of each token."""
+    """Secret with the key that signs join tokens and a record of each token."""
     revoked: str = "beehive-revoked"
-    """Holds the list of nodes whose certificates count no more; there may be none."""
+    """Secret that lists the nodes whose certificates are revoked. It need not exist."""
 
 
-class Config(Struct, frozen=True, kw_only=True, rename="camel"):
-    """The edge-facing sockets."""
+class Config(Settings, frozen=True, kw_only=True):
+    """The listeners for edge hosts and their limits."""
+
+    FORMER_NAMES: ClassVar = {
+        "unread": "write_timeout",
+        "handshakes": "max_handshakes",
+        "handshakes_per_address": "max_handshakes_per_address",
+    }
 
     websocket: Websocket = Websocket()
     https: Https = Https()
     secrets: Secrets = Secrets()
     advertise: tuple[str, ...] = ("127.0.0.1", "localhost")
-    """Addresses and DNS names under which edges reach this hub; they become the SANs of its certificate."""
+    """Addresses and DNS names by which edge hosts reach the hub. They become the SANs of its certificate."""
     keepalive: Duration = Duration(30)
-    """A node that says nothing for so long is taken as gone. Edges say something every 15 s. Default 30s."""
+    """A node that sends nothing for this long is disconnected. Agents send a heartbeat every 15s by default."""
     certificate_lifetime: Duration = Duration(365 * 86400)
-    """How long an edge's certificate is good. Default 365d."""
-    unread: Duration = Duration(30)
-    """A node that does not read what it is told for so long is cut off. Default 30s."""
-    handshakes: int = 256
-    """So many connections are received at once on the websocket's port; the others wait. Default 256."""
-    handshakes_per_address: int = 64
-    """So many of them may come from one address (a site behind NAT is one). Default 64."""
+    """Validity of a certificate issued to an edge host."""
+    write_timeout: Duration = Duration(30)
+    """A node that does not read the messages sent to it for this long is disconnected."""
+    max_handshakes: int = 256
+    """Maximum number of concurrent handshakes on the websocket port. Further connections wait."""
+    max_handshakes_per_address: int = 64
+    """Maximum number of concurrent handshakes from one address. A site behind NAT counts as one address."""
     anonymous_per_second: float = 50.0
-    """Handshakes of one address on one port that fail or show no certificate; more wait. 0: no limit. Default 50."""
+    """Rate limit, per address and port, for handshakes that fail or present no client certificate. Further connections
+    wait. 0 disables the limit.
+    """
     anonymous_burst: int = 1000
-    """So many of them at once cost nothing. Default 1000."""
+    """Number of failed or anonymous handshakes that may exceed `anonymousPerSecond` in a burst."""
     messages_per_second: float = 100.0
-    """A node that says more, for longer than `message_burst` allows, is read more slowly; nothing is dropped."""
+    """Rate limit for one node's messages. A node that exceeds it and `messageBurst` is read more slowly; nothing is
+    dropped.
+    """
     message_burst: int = 500
-    """So many messages at once cost nothing. Default 500."""
+    """Number of messages that may exceed `messagesPerSecond` in a burst."""
     handshake_timeout: Duration = Duration(15)
-    """Time for TLS, and again for the websocket's upgrade. Default 15s."""
+    """Timeout for the TLS handshake, and separately for the websocket upgrade."""

@@ -202,7 +202,7 @@ class _Running:
         now = self._clock()
         if now >= self._next_sweep:
             self._next_sweep = now + min(1.0, self._config.keepalive / 4)
-            self._fleet.sweep(self._config.keepalive, self._config.unread)
+            self._fleet.sweep(self._config.keepalive, self._config.write_timeout)
         if self._fleet.sessions.last_epoch > self._reserved - BLOCK // 2:
             self._reserve()
 
@@ -245,10 +245,10 @@ class _Running:
         timeout = float(config.handshake_timeout)
         services = Services(self._enrolment, self._keyring, self._tickets, self._knows, self._world, fleet.refused)
         web = self._web = Web(application(services), self._keyring.https, timeout, fleet.handshake_failed)
-        reception = Reception(fleet, self._keyring, timeout, config.unread)
+        reception = Reception(fleet, self._keyring, timeout, config.write_timeout)
         websocket, https = self._gates
         pace = Pace(config.anonymous_per_second, config.anonymous_burst)
-        room = Room(config.handshakes, config.handshakes_per_address)
+        room = Room(config.max_handshakes, config.max_handshakes_per_address)
         websocket.open(room, HandshakeLimiter(reception.receive, pace, fleet.handshake_failed).receive)
         https.open(ROOM, HandshakeLimiter(web.receive, pace, fleet.handshake_failed).receive)
         self._open_since = self._world.now()

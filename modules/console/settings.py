@@ -8,25 +8,34 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.openapi import explained
-from beehive.config import Duration, environment_names
+from beehive.config import Duration, environment_names, former_paths
 from beehive.settings import is_struct
 
 _HEAD = """\
 # Settings
 
-A process reads a YAML file (`--config FILE`), then the environment, then its flags; what comes later wins. Nothing that
-is not listed here is taken: `beehive config check FILE` names every problem with its line, and a process that finds one
-ends with 78 and the same words. `beehive config show FILE` prints all settings as they are in force.
+A process reads a YAML file (`--config FILE`), then the environment, then its flags; a later source overrides an earlier
+one. Unknown settings are errors: `beehive config check FILE` lists every problem with its line, and a process that
+finds one prints the same messages and exits with code 78. `beehive config show FILE` prints the effective settings.
 
-`cloudhub.websocket.port` is, in a file, `cloudhub: {websocket: {port: 10000}}`; in the environment
-`BEEHIVE_CLOUDHUB_WEBSOCKET_PORT=10000`; as a flag `--set cloudhub.websocket.port=10000`. Durations have a unit:
-`250ms`, `30s`, `5m`, `1h`, `7d`. A file may hold the sections of both modes; each process uses those of its own
-modules, and all are checked. The variables that Kubernetes makes of Services (`BEEHIVE_…_SERVICE_HOST`,
-`BEEHIVE_…_PORT=tcp://…`) are left alone; any other variable that is named below a section or nearly like a setting,
-and is none, is refused.
+`cloudhub.websocket.port` is written as `cloudhub: {websocket: {port: 10000}}` in a file, as
+`BEEHIVE_CLOUDHUB_WEBSOCKET_PORT=10000` in the environment, and as `--set cloudhub.websocket.port=10000` on the command
+line. Durations need a unit: `250ms`, `30s`, `5m`, `1h`, `7d`. A file may hold the sections of both modes; each process
+validates all of them and uses those of its own modules. The variables that Kubernetes injects for Services
+(`BEEHIVE_…_SERVICE_HOST`, `BEEHIVE_…_PORT=tcp://…`) are ignored. Any other unknown variable is rejected if it has a
+section's prefix or closely resembles a setting.
 
-Made from the code by `make docs`.
+`make docs` generates this page from the code.
 """
+_FORMER = """
+## Former names
+
+These names still work in files, variables and flags. It is an error to give both names of a setting in the same source.
+`beehive config show` prints the current names, but with `-o json` it keeps the former ones. Release 0.1.0 knows only
+the former names, so keep them in the file of a host whose agent may still be rolled back to that release.
+
+| Former name | Current name |
+|---|---|"""
 
 
 def paper(sections: Mapping[str, type[Struct]]) -> str:
@@ -37,6 +46,9 @@ def paper(sections: Mapping[str, type[Struct]]) -> str:
         rows = [f"| `{path}` | `{names[path]}` | {default} | {text} |" for path, default, text in _leaves(kind, name)]
         if rows:
             parts += [f"\n## {name}\n", "| Setting | Environment | Default | Meaning |", "|---|---|---|---|", *rows]
+    parts.append(_FORMER)
+    for name, kind in sections.items():
+        parts += [f"| `{former}` | `{current}` |" for former, current in former_paths(kind, name).items()]
     return "\n".join(parts) + "\n"
 
 

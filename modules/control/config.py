@@ -1,25 +1,28 @@
 """The `control` settings: where the agent listens for local requests, and who may send them."""
 
 from pathlib import Path
+from typing import ClassVar
 
-from msgspec import Struct
-
-from beehive.config import Duration
+from beehive.config import Duration, Settings
 
 
-class Config(Struct, frozen=True, kw_only=True, rename="camel"):
-    """Local control."""
+class Config(Settings, frozen=True, kw_only=True):
+    """The agent's local control socket and its optional HTTP endpoint."""
+
+    FORMER_NAMES: ClassVar = {"patience": "timeout"}
 
     socket: str = ""
-    """The UNIX socket of `beehive edge status|confirm|reject|logs`; empty: `control.sock` in `runtime.data`. A group
-    needs one in a folder that it can enter, such as `/run/beehive/control.sock`."""
+    """Path of the UNIX socket for `beehive edge status|confirm|reject|logs`. If empty, it is `control.sock` in
+    `runtime.data`. With `group`, use a directory that the group can enter, such as `/run/beehive/control.sock`.
+    """
     group: str = ""
-    """A group whose members may speak beside root; empty: nobody else."""
+    """Group whose members may use the socket in addition to root. If empty, only root may."""
     http: str = ""
-    """KubeEdge's own way to confirm, `POST /api/v1/taskupgrade/confirm-upgrade`: a loopback
-    address, such as `127.0.0.1:10550`. It knows nobody who asks: any user of this host can confirm. Empty: off."""
-    patience: Duration = Duration(5)
-    """How long one who connects may take to ask, and a module to answer; default 5s."""
+    """Loopback address, such as `127.0.0.1:10550`, for KubeEdge's `POST /api/v1/taskupgrade/confirm-upgrade`. The
+    endpoint has no authentication, so any user of this host can confirm. If empty, it is disabled.
+    """
+    timeout: Duration = Duration(5)
+    """Time allowed for a client to send its request, and for a module to respond to it."""
 
 
 def place_of(config: Config, data: Path) -> Path:

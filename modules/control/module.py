@@ -99,7 +99,7 @@ class Control:
     async def _serve(self, endpoint: Endpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._busy += 1
         try:
-            async with asyncio.timeout(3 * self._config.patience):
+            async with asyncio.timeout(3 * self._config.timeout):
                 answer = await self._answered(endpoint, reader, writer)
                 if answer:
                     writer.write(encode(answer))
@@ -122,7 +122,7 @@ class Control:
         if self._busy > _MOST_AT_ONCE:
             return Answer(problem=f"{_MOST_AT_ONCE} others are asking this agent just now; ask again in a moment")
         try:
-            async with asyncio.timeout(self._config.patience):
+            async with asyncio.timeout(self._config.timeout):
                 line = await reader.readuntil(b"\n")
             asked = question(line)
         except asyncio.IncompleteReadError:
@@ -130,7 +130,7 @@ class Control:
         except asyncio.LimitOverrunError:
             return Answer(problem=f"a question has at most {LONGEST} bytes")
         except TimeoutError:
-            return Answer(problem=f"no question came within {self._config.patience:g} s")
+            return Answer(problem=f"no question came within {self._config.timeout:g} s")
         except ValueError as error:
             return Answer(problem=str(error))
         return await self._answer(endpoint, asked)
@@ -172,7 +172,7 @@ class Control:
     async def _ask(self, endpoint: Endpoint, request: Request[R], whom: str) -> R | str:
         """Send a request to another module, and return its response or an error message."""
         try:
-            return await endpoint.ask(request, timeout=self._config.patience)
+            return await endpoint.ask(request, timeout=self._config.timeout)
         except BeehiveError as error:
             return f"the agent cannot say anything about {whom}: {error}"
 

@@ -44,7 +44,7 @@ class Host:
         return {
             "runtime": {"data": str(self.directory / "var/lib/beehive"), "admin": {"port": 0}},
             "edgehub": {
-                "servers": [f"127.0.0.1:{self._cloud.websocket_port}"], "longestDelay": "1s",
+                "servers": [f"127.0.0.1:{self._cloud.websocket_port}"], "maxBackoff": "1s",
                 "identity": str(self.directory / "etc/beehive/pki"),
             },
             "upgrader": {

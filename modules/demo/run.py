@@ -78,7 +78,7 @@ def _tell(name: str, played: Played, stage: Stage, as_json: bool) -> None:
     for text in folded(told, columns()):
         console.print(text)
     if not played.wrong():
-        ways = [(f"--scene {scene}", SCENES[scene].title) for scene in _others(name)]
+        ways = [(f"--scenario {scene}", SCENES[scene].title) for scene in _others(name)]
         for option, what in (*ways, ("--keep", "leave it running, with a kubeconfig for kubectl")):
             for text in beside(f"   beehive demo {option:<16}  ", what, columns() or _UNCUT):
                 console.print(text)

@@ -7,22 +7,25 @@ from msgspec import Struct
 
 from beehive.api.limits import REGISTRY_HOST
 from beehive.config import Duration
-from beehive.config import checked as judged
+from beehive.config import checked as validated
 from modules.digests.request import address
 
 _HOST = re.compile(REGISTRY_HOST)
 
 
 class Config(Struct, frozen=True, kw_only=True, rename="camel"):
-    """Whoever may create jobs must not thereby send requests of this process anywhere: no registry is asked that is not
-    listed."""
+    """The registry allowlist. It stops the author of a job from directing this process's requests to arbitrary
+    hosts.
+    """
 
     hosts: tuple[str, ...] = ()
-    """Registries that may be asked over HTTPS: `registry.example.org`, `10.0.0.5:5000`. Exact names; default none."""
+    """Registries that may be queried over HTTPS, such as `registry.example.org` or `10.0.0.5:5000`. Names must match
+    exactly.
+    """
     ca_file: str = ""
-    """PEM of the CAs of their certificates, instead of the system's. Read at each look-up."""
+    """PEM file with the CAs to trust instead of the system's. It is read for each lookup."""
     timeout: Duration = Duration(20)
-    """How long one look-up may take in all; default 20s."""
+    """Timeout for one complete lookup."""
 
     def allows(self, host: str) -> bool:
         """Return whether a registry is on the allowlist."""
@@ -34,7 +37,7 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
             if not _HOST.fullmatch(host):
                 yield (
                     "hosts",
-                    f"{host[:60]!r} is no host; write registry.example.org or 10.0.0.5:5000, without a scheme",
+                    f"{host[:60]!r} is not a host; write registry.example.org or 10.0.0.5:5000, without a scheme",
                 )
         if self.timeout <= 0:
             yield "timeout", "must be more than 0s"
@@ -42,4 +45,4 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
 
 def checked(config: Config) -> Config:
     """Return the validated settings. Raises ConfigError listing every problem."""
-    return judged(config, "digests")
+    return validated(config, "digests")

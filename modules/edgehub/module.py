@@ -137,7 +137,9 @@ class EdgeHub:
     async def _keep_link(self, endpoint: Endpoint) -> None:
         """Drive the state machine in `reconnect.py`, with one connection attempt at a time."""
         config = self._config
-        delays = reconnect.Delays(self._world.random, config.first_delay, config.longest_delay, config.quiet_after)
+        delays = reconnect.Delays(
+            self._world.random, config.initial_backoff, config.max_backoff, config.backoff_reset_after
+        )
         clock = asyncio.get_running_loop().time
         state: reconnect.State = reconnect.begin(clock())
         while True:

@@ -111,7 +111,7 @@ class Session:
         return True
 
     async def _repeat(self, endpoint: Endpoint, config: Config) -> None:
-        """Send all unacknowledged reports now and every `repeat` seconds. Sleep while the outbox is empty."""
+        """Send all unacknowledged reports now and every `resend_interval`. Sleep while the outbox is empty."""
         if self._connection.legacy:
             await self._expand(endpoint)
         while True:
@@ -120,7 +120,7 @@ class Session:
             self._more.clear()
             if not len(self._outbox):
                 await self._more.wait()
-            await asyncio.sleep(config.repeat)
+            await asyncio.sleep(config.resend_interval)
 
     async def _expand(self, endpoint: Endpoint) -> None:
         """Send each result to KubeEdge's CloudCore once, in order and with a pause, as it acknowledges nothing."""

@@ -44,7 +44,7 @@ class Executor:
         self._world = world
         self._etcd = etcd
         self._changes = Changes(config, etcd.channels)
-        self.patience = Patience(float(config.stall), config.promotion_lag)
+        self.patience = Patience(float(config.learner_stall_timeout), config.promotion_lag)
         self.memory = Memory()
 
     async def look(self, nodes: Mapping[str, str], wishes: frozenset[str]) -> tuple[Look, Evaluation, tuple[str, ...]]:

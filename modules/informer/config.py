@@ -1,79 +1,86 @@
-"""Settings of the informer."""
+"""The `informer` settings: the connection to kube-apiserver and leader election."""
 
 from collections.abc import Iterator
+from typing import ClassVar
 from urllib.parse import urlsplit
 
 from msgspec import Struct
 
-from beehive.config import Duration
-from beehive.config import checked as judged
+from beehive.config import Duration, Settings
+from beehive.config import checked as validated
 
 
 class Lease(Struct, frozen=True, kw_only=True, rename="camel"):
-    """The Lease by which one process is chosen to plan, dispatch and write."""
+    """The Lease that elects the one process which plans, dispatches and writes."""
 
     name: str = "beehive"
-    """Name of the Lease in our namespace."""
+    """Name of the Lease in `informer.namespace`."""
     identity: str = ""
-    """How this process calls itself in the Lease; default: the host's name and a random id of this process."""
+    """Holder identity of this process. If empty, it is the host name and a random ID."""
     duration: Duration = Duration(15)
-    """Others take over when a holder was silent for this long; at least 1s, rounded up to whole seconds."""
+    """Another process takes over if the holder does not renew for this long. It is at least 1s and is rounded up to
+    whole seconds.
+    """
     renew_deadline: Duration = Duration(10)
-    """The holder stops writing when it could not renew for this long; less than `duration`. Default 10s."""
+    """The holder stops writing if it cannot renew for this long. It must be less than `duration`."""
     retry_period: Duration = Duration(2)
-    """Time between two looks at the Lease, and between two renewals. Default 2s."""
+    """Interval between attempts to acquire or renew the Lease."""
 
     def problems(self) -> Iterator[tuple[str, str]]:
-        """Settings that do not fit each other."""
+        """Yield the key and error message of each invalid setting."""
         if not 0 < self.retry_period < self.renew_deadline < self.duration:
             yield "duration", "retryPeriod must be less than renewDeadline, and that less than duration"
         if self.duration < 1:
             yield "duration", "must be at least 1s"
 
 
-class Config(Struct, frozen=True, kw_only=True, rename="camel"):
-    """Where kube-apiserver is, who we are there, and how patient we are with it.
+class Config(Settings, frozen=True, kw_only=True):
+    """The address of kube-apiserver, the credentials and the timeouts.
 
-    Without `server` and `kubeconfig`: the Pod's own ServiceAccount, else `$KUBECONFIG`, else `~/.kube/config`.
+    Without `server` and `kubeconfig`, the informer uses the Pod's ServiceAccount, then `$KUBECONFIG`, then
+    `~/.kube/config`.
     """
 
+    FORMER_NAMES: ClassVar = {"writes": "max_concurrent_writes"}
+
     server: str = ""
-    """URL of kube-apiserver, such as `https://10.0.0.1:6443`; then `tokenFile` and `caFile` say how to reach it."""
+    """URL of kube-apiserver, such as `https://10.0.0.1:6443`. Use it with `tokenFile` and `caFile`."""
     token_file: str = ""
-    """File with a bearer token, read again when it changes; only with `server`."""
+    """File with a bearer token, which is reloaded when it changes. It requires `server`."""
     ca_file: str = ""
-    """File with the CA certificates that kube-apiserver's certificate must come from; default: the system's."""
+    """File with the CAs to trust for kube-apiserver's certificate. If empty, the system's are used."""
     kubeconfig: str = ""
-    """A kubeconfig file, instead of `server`."""
+    """Path of a kubeconfig file to use instead of `server`."""
     context: str = ""
-    """A context in the kubeconfig; default: its current one."""
+    """Context in the kubeconfig. If empty, its current context is used."""
     namespace: str = "kubeedge"
-    """Where our Secrets and our Lease are."""
+    """Namespace of Beehive's Secrets and its Lease."""
     pod: str = ""
-    """Name of the Pod of this process; then its label `beehive/role` says whether it leads, and the hub's Service
-    selects by it. Empty outside a cluster."""
+    """Name of this process's Pod. If set, the Pod's label `beehive/role` shows whether it leads, and the hub's Service
+    selects on that label. Leave it empty outside a cluster.
+    """
     leader_election: bool = True
-    """False: this process leads without asking; only where no second one can exist."""
+    """If false, this process leads without a Lease. Use that only where no second process can exist."""
     lease: Lease = Lease()
     request_timeout: Duration = Duration(8)
-    """A request that was not answered after this counts as unanswered. Default 8s."""
+    """Timeout for one request to kube-apiserver."""
     list_timeout: Duration = Duration(60)
-    """The same for one page of a list. Default 60s."""
+    """Timeout for one page of a list."""
     watch_timeout: Duration = Duration(30)
-    """A watch is renewed after this; half of it more without a byte and the connection counts as dead. Default 30s."""
-    writes: int = 32
-    """Writes to Nodes in flight at once."""
+    """A watch is restarted after this long. Its connection counts as dead after 1.5 times as long without data."""
+    max_concurrent_writes: int = 32
+    """Maximum number of concurrent writes to Nodes."""
 
     def problems(self) -> Iterator[tuple[str, str]]:
-        """Settings that do not fit each other."""
+        """Yield the key and error message of each invalid setting."""
         if self.server and self.kubeconfig:
             yield "server", "give server or kubeconfig, not both"
         if self.server and not _is_url(self.server):
             yield "server", f'"{self.server}" is not the URL of an API server; write one like https://10.0.0.1:6443'
         if (self.token_file or self.ca_file) and not self.server:
             yield "server", "tokenFile and caFile need it; give the URL"
-        if self.writes < 1:
-            yield "writes", "must be at least 1"
+        if self.max_concurrent_writes < 1:
+            yield "maxConcurrentWrites", "must be at least 1"
         for name in ("request_timeout", "list_timeout", "watch_timeout"):
             if getattr(self, name) < 0.1:
                 first, _, second = name.partition("_")
@@ -89,5 +96,5 @@ def _is_url(text: str) -> bool:
 
 
 def checked(config: Config) -> Config:
-    """The same, if its settings fit each other. Raises ConfigError with all problems."""
-    return judged(config, "informer")
+    """Return the validated settings. Raises ConfigError listing every problem."""
+    return validated(config, "informer")

@@ -134,7 +134,7 @@ class _Work:
         grant = self._leadership.grant
         self._role = Role(client, config.namespace, config.pod, grant) if config.pod else None
         jobs = Writer(self._jobs, client, grant, self._tell_jobs)
-        nodes = Writer(self._nodes, client, grant, self._tell_nodes, config.writes)
+        nodes = Writer(self._nodes, client, grant, self._tell_nodes, config.max_concurrent_writes)
         self._recorder = Recorder(client, world, grant, nodes.is_busy)
         clock = asyncio.get_running_loop().time
         self._exhibit = Exhibit(figures, contest, self._recorder, world, lambda: grant() > clock())

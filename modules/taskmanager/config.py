@@ -1,52 +1,65 @@
 """The settings of the `taskmanager` section. `cloud` applies in cloud mode, and `edge` in edge mode."""
 
-from typing import Annotated
+from typing import Annotated, ClassVar
 
 from msgspec import Meta, Struct
 
-from beehive.config import Duration
+from beehive.config import Duration, Settings
 
 
-class CloudConfig(Struct, frozen=True, kw_only=True, rename="camel"):
-    """How patiently the planner looks on."""
+class CloudConfig(Settings, frozen=True, kw_only=True):
+    """Timeouts and rate limits of the job controller."""
+
+    FORMER_NAMES: ClassVar = {
+        "retry_first": "initial_backoff",
+        "retry_cap": "max_backoff",
+        "ask_timeout": "request_timeout",
+        "cordons_at_once": "max_concurrent_cordons",
+    }
 
     offline_after: Duration = Duration(90)
-    """A node without a session for this long counts as offline when its turn comes; default 90s."""
+    """A node that has had no session for this long counts as offline when its turn comes."""
     flush: Duration = Duration(1)
-    """The shortest time in which a job earns one more status write, and the longest that reports are gathered;
-    default 1s."""
+    """Minimum average interval between a job's status writes, and the longest time for which reports are batched."""
     burst: Annotated[int, Meta(ge=1, title="a number of writes; give 1 or more")] = 3
-    """Status writes that a job may make in quick succession before it must earn them; default 3."""
-    retry_first: Duration = Duration(1)
-    """Pause after the API server was away; doubles up to `retryCap`; default 1s."""
-    retry_cap: Duration = Duration(10)
-    """The longest pause between tries while the API server is away; default 10s."""
-    ask_timeout: Duration = Duration(30)
-    """How long an answer from the API server is waited for; default 30s."""
-    cordons_at_once: Annotated[int, Meta(ge=1, title="a number of patches; give 1 or more")] = 32
-    """Node patches under way at the same time; default 32."""
+    """Number of status writes that a job may make in quick succession before `flush` limits it."""
+    initial_backoff: Duration = Duration(1)
+    """First retry delay while the API server is unavailable. It doubles up to `maxBackoff`."""
+    max_backoff: Duration = Duration(10)
+    """Longest retry delay while the API server is unavailable."""
+    request_timeout: Duration = Duration(30)
+    """Time to wait for the result of a request to the API server."""
+    max_concurrent_cordons: Annotated[int, Meta(ge=1, title="a number of patches; give 1 or more")] = 32
+    """Maximum number of concurrent Node patches."""
 
 
-class EdgeConfig(Struct, frozen=True, kw_only=True, rename="camel"):
-    """How the node's runner waits and repeats."""
+class EdgeConfig(Settings, frozen=True, kw_only=True):
+    """Timeouts and retry intervals of the agent's state machine."""
+
+    FORMER_NAMES: ClassVar = {
+        "ask_again": "lease_retry_interval",
+        "stop_again": "stop_retry_interval",
+        "save_again": "save_retry_interval",
+    }
 
     confirmation_limit: Duration = Duration(3600)
-    """How long the node's owner may take to confirm before the upgrade is given up; default 1h. It ends with
-    `ConfirmationExpired`."""
-    ask_again: Duration = Duration(30)
-    """Pause between two questions whether an upgrade may begin whose lease has ended; default 30s."""
-    stop_again: Duration = Duration(10)
-    """Pause after which a cancelled action that has not ended is told again; default 10s."""
+    """Time that the host's administrator has to confirm an upgrade. After it, the attempt ends with
+    `ConfirmationExpired`.
+    """
+    lease_retry_interval: Duration = Duration(30)
+    """Interval between requests for a new task lease, when the lease expired before the upgrade could start."""
+    stop_retry_interval: Duration = Duration(10)
+    """Interval at which the stop command is resent to a cancelled action that is still running."""
     inspect_timeout: Duration = Duration(60)
-    """How long the evidence after a restart is waited for; default 60s."""
-    save_again: Duration = Duration(5)
-    """Pause after the journal could not be written (disk full); default 5s."""
+    """Time to wait for the host's observed state after a restart."""
+    save_retry_interval: Duration = Duration(5)
+    """Retry interval after a failed write to the journal, for example on a full disk."""
 
 
 class Config(Struct, frozen=True, kw_only=True, rename="camel"):
-    """The section `taskmanager`."""
+    """The `taskmanager` section."""
 
     cloud: CloudConfig = CloudConfig()
-    """The planner, in mode cloud."""
+    """The job controller, in cloud mode."""
     edge: EdgeConfig = EdgeConfig()
-    """The node's runner, in mode edge."""
+    """The agent's state machine, in edge mode."""

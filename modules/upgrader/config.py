@@ -1,11 +1,11 @@
 """The `upgrader` settings: the host's paths and its administrator's policy. keadm reads the same section."""
 
-from typing import Any, Literal
+from typing import Any, ClassVar, Literal
 
 import msgspec
 from msgspec import Struct
 
-from beehive.config import Duration
+from beehive.config import Duration, Settings
 
 
 class Target(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -110,8 +110,10 @@ class Provider(Struct, frozen=True, kw_only=True, rename="camel"):
     """How long it may take, then it is ended; default 10m."""
 
 
-class Cloud(Struct, frozen=True, kw_only=True, rename="camel"):
+class Cloud(Settings, frozen=True, kw_only=True):
     """Whom the tool tells its verdict, beside its own record and the report file."""
+
+    FORMER_NAMES: ClassVar = {"patience": "timeout"}
 
     identity: str = "/etc/beehive/pki"
     """Below `upgrader.root`: the directory that `edgehub.identity` names. Where none is, nobody is told."""
@@ -119,7 +121,7 @@ class Cloud(Struct, frozen=True, kw_only=True, rename="camel"):
     """URL of the hub's HTTPS port; empty for where this host joined."""
     ca_file: str = ""
     """File with more CAs that may have signed the hub's certificate, PEM; empty for the identity's CA alone."""
-    patience: Duration = Duration(60)
+    timeout: Duration = Duration(60)
     """How long it is tried, after the verdict stands and everything runs; default 60s."""
 
 
@@ -158,12 +160,17 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
 
 def to_json(config: Config) -> bytes:
     """Encode the settings for the request file that keadm reads."""
-    return msgspec.json.encode(config, enc_hook=float)
+    settings = msgspec.to_builtins(config, enc_hook=float)
+    settings["cloud"]["patience"] = settings["cloud"].pop("timeout")  # A released keadm knows only the former name.
+    return msgspec.json.encode(settings)
 
 
 def from_json(data: bytes) -> Config:
     """Decode the output of `to_json`. Raises msgspec.ValidationError or msgspec.DecodeError."""
-    return msgspec.json.decode(data, type=Config, dec_hook=_duration)
+    settings = msgspec.json.decode(data, type=dict[str, Any])
+    if isinstance(cloud := settings.get("cloud"), dict) and "patience" in cloud:
+        cloud["timeout"] = cloud.pop("patience")
+    return msgspec.convert(settings, Config, dec_hook=_duration)
 
 
 def _duration(kind: type, value: Any) -> Any:

@@ -4,13 +4,14 @@ import ast
 import re
 from collections.abc import Iterator
 
-from beehive.config import Source, environment_names, load
+from beehive.config import Source, environment_names, former_paths, load
 from beehive.runtime import sections
 from modules.registry import MODULES
 from tests.support.source_tree import SOURCE, TOP, relative, tracked
 
 SECTIONS = sections(MODULES)
 SETTINGS = {path for name, kind in SECTIONS.items() for path in environment_names(kind, name).values()}
+SETTINGS -= {path for name, kind in SECTIONS.items() for path in former_paths(kind, name)}
 NAMED = re.compile(rf"(?<![\w./-])(?:{'|'.join(SECTIONS)})(?:\.[a-z]\w*)+")
 OTHERS = ("control.sock", "admission.k8s.io")
 """A file name and an API group that look like settings."""

@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 from msgspec import inspect
 
+from modules.upgrader.config import from_json, to_json
 from tests.compat.internals import internal
 
 FORMATS = {
@@ -45,7 +46,7 @@ _SCALARS = {inspect.BoolType: True, inspect.IntType: 7, inspect.FloatType: 2.5}
 def samples(name: str) -> list[Any]:
     """JSON values of a format in which every field is set, and which together use every value of every enum."""
     described = inspect.type_info(internal(FORMATS[name][0]))
-    encoded = (msgspec.json.encode(_filled(described, name, n), enc_hook=float) for n in range(_VARIANTS))
+    encoded = (encode(name, _filled(described, name, n)) for n in range(_VARIANTS))
     return [json.loads(one) for one in dict.fromkeys(encoded)]
 
 
@@ -83,9 +84,17 @@ def _filled(kind: Any, name: str, variant: int) -> Any:
 
 def reread(name: str, value: Any) -> Any:
     """The JSON value after this source has read and written it."""
-    kind = internal(FORMATS[name][0])
-    read = msgspec.json.decode(json.dumps(value), type=kind, dec_hook=lambda custom, plain: custom(plain))
-    return json.loads(msgspec.json.encode(read, enc_hook=float))
+    if name == "keadm-settings":
+        read = from_json(json.dumps(value).encode())
+    else:
+        kind = internal(FORMATS[name][0])
+        read = msgspec.json.decode(json.dumps(value), type=kind, dec_hook=lambda custom, plain: custom(plain))
+    return json.loads(encode(name, read))
+
+
+def encode(name: str, value: Any) -> bytes:
+    """Encode a value as this source stores it."""
+    return to_json(value) if name == "keadm-settings" else msgspec.json.encode(value, enc_hook=float)
 
 
 def lost(before: Any, after: Any, path: str = "$") -> Iterator[str]:

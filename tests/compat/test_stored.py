@@ -45,7 +45,7 @@ def test_the_files_of_a_released_host_are_read_whole():
         if name == "keadm-request":
             _, settings = internal("modules.upgrader.tool.request:read_request")(path)
             assert (
-                list(formats.lost(value["settings"], json.loads(msgspec.json.encode(settings, enc_hook=float)))) == []
+                list(formats.lost(value["settings"], json.loads(formats.encode("keadm-settings", settings)))) == []
             )
 
 

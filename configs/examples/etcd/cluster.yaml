@@ -11,7 +11,7 @@ etcdmanager:
   caFile: /etc/beehive/etcd/ca.crt
   certFile: /etc/beehive/etcd/tls.crt
   keyFile: /etc/beehive/etcd/tls.key
-  stall: 5m # a learner that makes no progress for longer is removed
+  learnerStallTimeout: 5m # a learner that makes no progress for longer is removed
   promotionLag: 1000 # log entries that it may lag behind and still be promoted
   # kubeadm calls members as their Nodes:
   # nameAnnotation: metadata.name

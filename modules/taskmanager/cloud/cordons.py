@@ -32,7 +32,7 @@ _FIRST_WINDOW = 2
 needs its own connection and the first node should not wait for dozens of TLS handshakes.
 """
 _HANGS = 1.0
-"""Seconds after which an unanswered patch no longer occupies the window. It still counts against `cordons_at_once`."""
+"""Seconds after which an unanswered patch no longer occupies the window. It still counts against the limit."""
 _LASTING = 2
 """The number of failed tries after which the job's status reports a cordon failure."""
 
@@ -175,13 +175,13 @@ class CordonReconciler:
                 self._try(name)
         if not self._under_way:
             self._window = _FIRST_WINDOW
-        elif self._queue and len(self._under_way) < self._config.cordons_at_once:
+        elif self._queue and len(self._under_way) < self._config.max_concurrent_cordons:
             self._alarm.soon(next(reversed(self._under_way.values())).hangs_at)
 
     def _most(self, now: float) -> int:
         """Return the limit on concurrent patches, or 0 until half the window is free, because batches cost less CPU."""
         hanging = len(list(takewhile(lambda one: one.hangs_at <= now, self._under_way.values())))
-        window = min(self._window, self._config.cordons_at_once - hanging)
+        window = min(self._window, self._config.max_concurrent_cordons - hanging)
         return hanging + window if len(self._under_way) - hanging <= window // 2 else 0
 
     def _concerned(self) -> Iterator[str]:
@@ -286,7 +286,7 @@ class CordonReconciler:
     def _postpone(self, name: str, why: str, refused: bool) -> None:
         former = self._trouble.get(name)
         tries = former.tries + 1 if former else 1
-        delays = doubling(self._config.retry_first, self._config.retry_cap)
+        delays = doubling(self._config.initial_backoff, self._config.max_backoff)
         pause = next(delay for index, delay in enumerate(delays, 1) if index == min(tries, 16))
         told = former.told if former and tries.bit_count() > 1 else why
         self._trouble[name] = Trouble(why, told, tries, self._alarm.now + pause, refused and self._is_overdue(name))

@@ -28,7 +28,7 @@ class _Question:
         self.at = 0.0
         """The earliest time of the next try, on the event loop's clock."""
         self.asked = False
-        self.delays = doubling(config.retry_first, config.retry_cap)
+        self.delays = doubling(config.initial_backoff, config.max_backoff)
 
 
 class DigestResolver:

@@ -70,7 +70,7 @@ class JobState:
         """This leader removed the finalizer after the job finished. It does not do so twice: KubeEdge's controller, if
         it still runs, adds the same finalizer back, and both would write without end."""
         self._config = config
-        self._delays = doubling(config.retry_first, config.retry_cap)
+        self._delays = doubling(config.initial_backoff, config.max_backoff)
         self._refusal = ""
         self._places: dict[str, int] | None = None
 
@@ -210,7 +210,7 @@ class JobState:
     def _stands(self) -> None:
         self.settled()
         self.denied, self._refusal, self.trouble = None, "", ""
-        self._delays = doubling(self._config.retry_first, self._config.retry_cap)
+        self._delays = doubling(self._config.initial_backoff, self._config.max_backoff)
 
     def settled(self) -> None:
         """Record that the outcome of all earlier writes is known."""

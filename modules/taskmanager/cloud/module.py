@@ -117,7 +117,7 @@ class CloudTaskManager:
         self._term.telling.legacy_told = legacy_told  # a restored etcd may have lost these assignments
         if not self._endpoint.may_hear(QuorumEvaluated):
             self._term.books.judge(())
-        self._delays = doubling(self._config.retry_first, self._config.retry_cap)
+        self._delays = doubling(self._config.initial_backoff, self._config.max_backoff)
         self._read_at, self._fresh = self._loop.time(), True
 
     def _begin_again(self) -> None:
@@ -201,9 +201,9 @@ class CloudTaskManager:
             self._term.alarm.soon(self._read_at)
             return False
         try:
-            jobs = await self._endpoint.ask(ListJobs(fresh=self._fresh), self._config.ask_timeout)
-            nodes = await self._endpoint.ask(ListNodes(), self._config.ask_timeout)
-            online = await self._endpoint.ask(ListOnline(), self._config.ask_timeout)
+            jobs = await self._endpoint.ask(ListJobs(fresh=self._fresh), self._config.request_timeout)
+            nodes = await self._endpoint.ask(ListNodes(), self._config.request_timeout)
+            online = await self._endpoint.ask(ListOnline(), self._config.request_timeout)
         except (RequestTimeoutError, PeerFailedError, UndeliverableError) as error:
             self.figures.add(shown.ERRORS, "unread")
             self._read_at = self._loop.time() + next(self._delays)

@@ -52,7 +52,7 @@ class Reconciler:
         self._world = world
         self.alarm = RequeueTimer(world.now)
         self._aside = JobErrorBoundary(self.alarm, world, figures)
-        self.background = AsyncRequests(number, endpoint, group, config.ask_timeout)
+        self.background = AsyncRequests(number, endpoint, group, config.request_timeout)
         self.books = ClusterCache(config)
         self._breath = Yielder(leads)
         self.telling = Dispatcher(endpoint, self.books, world, figures, self._breath)

@@ -52,8 +52,8 @@ class EdgeTaskManager:
         self._config, self._world, self._journal, self._moment = config, world, journal, moment
         self._policy = Policy(
             confirmation_limit=float(config.confirmation_limit),  # msgspec cannot encode a subclass of float
-            ask_again=config.ask_again,
-            stop_again=config.stop_again,
+            ask_again=config.lease_retry_interval,
+            stop_again=config.stop_retry_interval,
         )
         self._record = Record()
         self._saved: Record | None = None
@@ -118,7 +118,7 @@ class EdgeTaskManager:
             except OSError as error:
                 endpoint.waiting_for(f"the journal in {self._journal.directory}: {error.strerror or error}")
                 _log.warning("cannot save what comes next, so nothing is done: %s", error)
-                await asyncio.sleep(self._config.save_again)
+                await asyncio.sleep(self._config.save_retry_interval)
             else:
                 endpoint.ready()
                 self._saved = record

@@ -106,7 +106,7 @@ def tell(host: Host, order: Order, verdict: AttemptResult, *, now: Callable[[], 
         _log.info("the cloud is not told: %s", error)
         return False
     body = msgspec.json.encode(word_of(identity.node, order, verdict))
-    end, pause = time.monotonic() + host.config.cloud.patience, _FIRST_PAUSE
+    end, pause = time.monotonic() + host.config.cloud.timeout, _FIRST_PAUSE
     while True:
         answer = post(identity, body, min(_ONE_TRY, max(0.1, end - time.monotonic())))
         if is_final(answer.status):

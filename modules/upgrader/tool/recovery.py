@@ -240,7 +240,7 @@ def _launch(host: Host, record: Record) -> None:
 
 
 def _tell_again(host: Host) -> None:
-    """Start keadm's unit to post a result that the cloud has not acknowledged, for `cloud.patience` seconds."""
+    """Start keadm's unit to post a result that the cloud has not acknowledged, for `cloud.timeout` seconds."""
     with contextlib.suppress(OSError):
         untold = unanswered(host.layout)
         if untold and (host.layout.identity / "identity.json").exists():

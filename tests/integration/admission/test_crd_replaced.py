@@ -48,7 +48,12 @@ def cloud(own_apiserver, tmp_path):
     token.write_text(own_apiserver.service_account_token("beehive", "kubeedge", TOP / "configs/rbac.yaml"))
     informer = {"server": own_apiserver.url, "tokenFile": str(token), "caFile": str(own_apiserver.ca_file)}
     port = reserved_port(own_apiserver)
-    admission = {"address": "127.0.0.1", "port": port, "look": "1s", "register": {"url": f"https://127.0.0.1:{port}"}}
+    admission = {
+        "address": "127.0.0.1",
+        "port": port,
+        "resyncInterval": "1s",
+        "register": {"url": f"https://127.0.0.1:{port}"},
+    }
     made = Cloud(tmp_path / "cloud", informer, admission=admission)
     yield made
     made.end()

@@ -66,7 +66,7 @@ NOTES = {"powercut": "its power was cut", "offline": "it was away, and came back
 
 @pytest.mark.parametrize("scene", list(TOLD))
 def test_scenario_ends_as_described(tmp_path: Path, scene: str) -> None:
-    done = demo("--json", "--scene", scene, directory=tmp_path)
+    done = demo("--json", "--scenario", scene, directory=tmp_path)
     assert done.returncode == 0, done.stderr
     told = json.loads(done.stdout)
     assert (told["scene"], told["asTold"]) == (scene, True)
@@ -80,17 +80,17 @@ def test_scenario_ends_as_described(tmp_path: Path, scene: str) -> None:
 
 
 def test_a_bad_rollout_stops_itself(tmp_path: Path) -> None:
-    done = demo("--scene", "budget", directory=tmp_path)
+    done = demo("--scenario", "budget", directory=tmp_path)
     assert done.returncode == 0, done.stderr
     assert "Job demo is Failure (BudgetExceeded)." in done.stdout
     assert "2 rolled back, 3 skipped" in done.stdout
     assert "It ended as told, and every host runs a complete version. Try next:" in done.stdout
-    assert "beehive demo --scene abort" in done.stdout
+    assert "beehive demo --scenario abort" in done.stdout
     assert left_behind(tmp_path) == []
 
 
 def test_abort_leaves_unstarted_hosts_unchanged(tmp_path: Path) -> None:
-    done = demo("--scene", "abort", directory=tmp_path)
+    done = demo("--scenario", "abort", directory=tmp_path)
     assert done.returncode == 0, done.stderr
     assert "Job demo is Failure (Aborted)." in done.stdout
     table = {line.split()[0]: line.split()[1] for line in done.stdout.splitlines() if line.startswith(" edge-")}

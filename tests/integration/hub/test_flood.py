@@ -64,7 +64,11 @@ async def test_thousand_handshakes_do_not_starve_connected_nodes(tmp_path: Path)
 
 @pytest.mark.parametrize("first", [b"", b"\x16\x03\x01\x02\x00\x01"], ids=["mute", "half a ClientHello"])
 async def test_slow_handshakes_occupy_only_their_address_slots(tmp_path: Path, first: bytes) -> None:
-    settings: dict[str, Any] = {"handshakes": 20, "handshakes_per_address": 10, "handshake_timeout": Duration(2)}
+    settings: dict[str, Any] = {
+        "max_handshakes": 20,
+        "max_handshakes_per_address": 10,
+        "handshake_timeout": Duration(2),
+    }
     async with connected(tmp_path, **settings) as (cloud, websocket):
         dribblers = await dumb(cloud.server, 40, first)
         assert await echo(websocket) < 1.0

@@ -141,7 +141,7 @@ async def test_nothing_is_lost_and_nothing_done_twice(
     fault: Fault, tmp_path: Path, proxies: httpx.Client, rows: list[str]
 ) -> None:
     loop = asyncio.get_running_loop()
-    quick = {"heartbeat": Duration(0.5), "dead_after": Duration(2), "longest_delay": Duration(1)}
+    quick = {"heartbeat": Duration(0.5), "dead_after": Duration(2), "max_backoff": Duration(1)}
     async with hub(tmp_path, keepalive=Duration(2)) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")

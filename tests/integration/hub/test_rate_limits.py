@@ -22,7 +22,7 @@ from tests.support.hub.peers import connected, echo
 __all__ = ["anyio_backend"]
 
 
-SLOW: dict[str, Any] = {"handshakes_per_address": 2, "anonymous_per_second": 10.0, "anonymous_burst": 2}
+SLOW: dict[str, Any] = {"max_handshakes_per_address": 2, "anonymous_per_second": 10.0, "anonymous_burst": 2}
 
 
 async def knock(port: int, context: ssl.SSLContext | None, address: str = "127.0.0.1") -> None:

@@ -167,7 +167,7 @@ async def test_fleet_moves_to_new_leader(tmp_path: Path) -> None:
         async with contextlib.AsyncExitStack() as edges:
             hosts = []
             for name in names:
-                quick = {"longest_delay": Duration(1)}
+                quick = {"max_backoff": Duration(1)}
                 _, host = await edges.enter_async_context(edge(tmp_path / name, one.server, two.server, **quick))
                 hosts.append(host)
             for leader, follower in ((one, two), (two, one)):

@@ -145,7 +145,7 @@ async def test_send_buffer_is_limited_to_256_kib(tmp_path: Path) -> None:
 
 @on_both_loops
 async def test_node_below_buffer_limit_is_disconnected_after_timeout(tmp_path: Path) -> None:
-    async with two(tmp_path, unread=Duration(1.5)) as (cloud, _, peer, quick):
+    async with two(tmp_path, write_timeout=Duration(1.5)) as (cloud, _, peer, quick):
         await tell(cloud, lambda: lying(peer) < 20 * KIB)
         began = asyncio.get_running_loop().time()
         times = []
@@ -165,7 +165,7 @@ async def test_hub_disconnects_stalled_node_without_kernel_timeout(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(socket, "TCP_USER_TIMEOUT", socket.TCP_KEEPINTVL)
-    async with two(tmp_path, unread=Duration(1.5)) as (cloud, _, peer, _):
+    async with two(tmp_path, write_timeout=Duration(1.5)) as (cloud, _, peer, _):
         await tell(cloud, lambda: lying(peer) < 20 * KIB)
         assert (await cloud.peers.heard(NodeOffline)).node == "slow"
         assert (cloud.counted("cut_slow"), cloud.counted("cut_mute")) == (1, 0)
@@ -173,7 +173,7 @@ async def test_hub_disconnects_stalled_node_without_kernel_timeout(
 
 async def test_kernel_timeout_disconnects_node_when_hub_buffers_nothing(tmp_path: Path) -> None:
     """The node's receive window is closed, so `TCP_USER_TIMEOUT` ends the connection despite the keepalives."""
-    async with two(tmp_path, unread=Duration(1.5)) as (cloud, _, peer, _):
+    async with two(tmp_path, write_timeout=Duration(1.5)) as (cloud, _, peer, _):
         for _ in range(12):
             await cloud.peers.send(SendToNode(node="slow", body=BIG))
         await until(lambda: cloud.counted("frames_out") == 12, "all was said")
@@ -183,7 +183,7 @@ async def test_kernel_timeout_disconnects_node_when_hub_buffers_nothing(tmp_path
 
 
 async def test_slow_reader_stays_connected(tmp_path: Path) -> None:
-    async with two(tmp_path, receives=64 * KIB, unread=Duration(3.0)) as (cloud, slow, peer, _):
+    async with two(tmp_path, receives=64 * KIB, write_timeout=Duration(3.0)) as (cloud, slow, peer, _):
         for _ in range(3):  # longer than the timeout in total
             await tell(cloud, lambda: lying(peer) < 20 * KIB)
             await asyncio.sleep(1.2)

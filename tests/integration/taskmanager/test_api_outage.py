@@ -30,7 +30,7 @@ _SHIPPED = "BEEHIVE_AWAY" in os.environ
 _OUTAGE = float(os.environ.get("BEEHIVE_AWAY", "9"))
 _BACK = 15.0
 """Seconds allowed for pending reports to be stored: one reconcile, a backoff of up to 10 s, and machine load."""
-_QUICK = {"cloud": {"retryFirst": "500ms", "retryCap": "3s", "askTimeout": "5s", "offlineAfter": "60s"}}
+_QUICK = {"cloud": {"initialBackoff": "500ms", "maxBackoff": "3s", "requestTimeout": "5s", "offlineAfter": "60s"}}
 
 
 @pytest.fixture(scope="module")

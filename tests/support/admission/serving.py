@@ -57,7 +57,7 @@ class Secrets:
 
 
 def config(**more: Any) -> Config:
-    return Config(address="127.0.0.1", port=0, retry_first=Duration(0.01), retry_cap=Duration(0.05), **more)
+    return Config(address="127.0.0.1", port=0, initial_backoff=Duration(0.01), max_backoff=Duration(0.05), **more)
 
 
 def answering(peers: Peers, secrets: Secrets, nodes: Nodes = Nodes(()), jobs: Jobs = Jobs(())) -> None:  # noqa: B008

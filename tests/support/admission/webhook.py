@@ -68,7 +68,7 @@ async def webhook(
     """Run the admission module until the API server calls it. It registers with `token`, and stays registered."""
     port = port or free_ports(1)[0]
     config = Config(
-        address="127.0.0.1", port=port, retry_first=Duration(0.05), look=Duration(0.5),
+        address="127.0.0.1", port=port, initial_backoff=Duration(0.05), resync_interval=Duration(0.5),
         register=Register(url=f"https://127.0.0.1:{port}"),
     )  # fmt: skip
     module = Admission(config, Environment())

@@ -262,7 +262,7 @@ class InformerContract:
 
     async def test_many_writes_at_once_are_all_answered(self, place: Place) -> None:
         nodes = [await place.node() for _ in range(60)]
-        async with leading(place, writes=16) as peers:
+        async with leading(place, max_concurrent_writes=16) as peers:
             cordon = (op("add", "/spec/unschedulable", True),)
             asks = [peers.ask(PatchNode(**guards(node), operations=cordon), timeout=30) for node in nodes]
             answers = await asyncio.gather(*asks)

@@ -161,7 +161,8 @@ async def hub(directory: Path, secrets: Secrets | None = None, **settings: Any) 
 async def edge(directory: Path, *servers: str, **settings: Any) -> AsyncIterator[tuple[EdgeHub, Peers]]:
     """Run an EdgeHub with short delays. Its identity is in `directory`."""
     values: dict[str, Any] = {
-        "servers": servers, "identity": str(directory), "first_delay": Duration(0.02), "repeat": Duration(0.2)
+        "servers": servers, "identity": str(directory), "initial_backoff": Duration(0.02),
+        "resend_interval": Duration(0.2),
     }  # fmt: skip
     module = EdgeHub(EdgeConfig(**(values | settings)), Environment(), Journal(directory / "journal"))
     async with alone(module, name="edgehub") as peers:

@@ -37,7 +37,7 @@ from tests import TOP
         (["--mode", "cloud", "--set", "nonsense"], '"nonsense" is not PATH=VALUE'),
         (["--mode", "cloud", "--log-format", "xml"], '"xml" is not a log format.'),
         (["token", "create", "--ttl", "24"], '"24" has no unit; write 24s'),
-        (["demo", "--scene", "rolout"], "rollout"),
+        (["demo", "--scenario", "rolout"], "rollout"),
         (["edge", "join"], "--cloud"),
     ],
 )

@@ -12,7 +12,7 @@ from tests.support.fakes.peers import alone
 
 async def test_api_outage_keeps_webhook_ready() -> None:
     secrets = Secrets()
-    module = Admission(config(look=Duration(0.05)), WORLD)
+    module = Admission(config(resync_interval=Duration(0.05)), WORLD)
     async with alone(module, name="admission", world=WORLD) as peers:
         answering(peers, secrets)
         await until(lambda: module.webhook is not None and peers.module.waits_for == "")
@@ -32,7 +32,7 @@ async def test_missing_key_file_warns_until_restored(tmp_path: Path) -> None:
     for name, data in content.items():
         (tmp_path / name).write_bytes(data)
     files = Files(**{name: str(tmp_path / name) for name in content})
-    module = Admission(config(files=files, look=Duration(0.05)), WORLD)
+    module = Admission(config(files=files, resync_interval=Duration(0.05)), WORLD)
     async with alone(module, name="admission", world=WORLD) as peers:
         answering(peers, Secrets())
         await until(lambda: module.webhook is not None and peers.module.waits_for == "")

@@ -53,7 +53,7 @@ async def test_corrupt_secret_is_regenerated_keeping_other_keys() -> None:
 
 async def test_certificate_is_renewed_without_restart(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
-    settings, now = config(look=Duration(0.05)), WORLD.now()
+    settings, now = config(resync_interval=Duration(0.05)), WORLD.now()
     lifetime, ca = settings.lifetime, make_ca(now)
     in_use = make_server(ca, (*settings.names, *service_names(settings.register)), now - 0.3 * lifetime, lifetime)
     secrets = Secrets(
@@ -147,7 +147,7 @@ async def test_port_in_use_fails_with_port_number() -> None:
 async def test_new_ca_is_registered_before_use() -> None:
     """The registration trusts the served certificate at every moment, so no call fails during the change."""
     secrets = Secrets()
-    module = Admission(config(look=Duration(0.05), register=Register(url="https://127.0.0.1:9443")), WORLD)
+    module = Admission(config(resync_interval=Duration(0.05), register=Register(url="https://127.0.0.1:9443")), WORLD)
     bundles: list[tuple[bytes, bytes]] = []
     async with alone(module, name="admission", world=WORLD) as peers:
         answering(peers, secrets)
@@ -236,7 +236,7 @@ async def test_registrations_and_certificate_use_service() -> None:
     [(NotFound(), f"there is no {CRD}: the API server does not ask"), (Rejected("forbidden"), "kept right: forbidden")],
 )
 async def test_registration_error_is_logged_once(answer: object, told: str, caplog: pytest.LogCaptureFixture) -> None:
-    module = Admission(config(register=Register(url="https://127.0.0.1:9443/"), look=Duration(0.01)), WORLD)
+    module = Admission(config(register=Register(url="https://127.0.0.1:9443/"), resync_interval=Duration(0.01)), WORLD)
     async with alone(module, name="admission", world=WORLD) as peers:
         answering(peers, Secrets())
         peers.answer(PatchObject, lambda _: answer)

@@ -41,7 +41,7 @@ def place(tmp_path: Path) -> Path:
 @contextlib.asynccontextmanager
 async def serving(place: Path, **settings: object) -> AsyncIterator[Peers]:
     """Run the module with fake peers that answer all its requests."""
-    async with alone(Control(Config(patience=Duration(1), **settings), place)) as peers:  # type: ignore[arg-type]
+    async with alone(Control(Config(timeout=Duration(1), **settings), place)) as peers:  # type: ignore[arg-type]
         peers.answer(GetHostState, lambda _: NODE)
         peers.answer(ListAttempts, lambda _: IN_HAND)
         peers.answer(LinkState, lambda _: LINK)

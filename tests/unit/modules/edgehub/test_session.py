@@ -193,7 +193,7 @@ async def test_report_is_resent_every_20_seconds_and_on_reconnect(tmp_path: Path
 @pytest.mark.long
 async def test_report_is_sent_after_a_month_offline(tmp_path: Path, world: Environment) -> None:
     """The agent restarts halfway through the month, and keeps retrying at the maximum backoff."""
-    config = Config(longest_delay=Duration(3600))
+    config = Config(max_backoff=Duration(3600))
     done = report(7, final=True)
     Played.script = []
     async with alone(EdgeHub(config, world, Journal(tmp_path), Played), world=world) as host:

@@ -48,7 +48,7 @@ def test_settings_are_read_from_yaml() -> None:
         (Config(lease=Lease(duration=Duration(0.5), renew_deadline=Duration(0.3), retry_period=Duration(0.1))), "1s"),
         (Config(server="http://a", kubeconfig="b"), "not both"),
         (Config(token_file="/t"), "give the URL"),
-        (Config(writes=0), "informer.writes: must be at least 1"),
+        (Config(max_concurrent_writes=0), "informer.maxConcurrentWrites: must be at least 1"),
         (Config(request_timeout=Duration(0)), "informer.requestTimeout"),
         (Config(watch_timeout=Duration(0)), "informer.watchTimeout"),
     ],
@@ -60,7 +60,7 @@ def test_inconsistent_settings_are_rejected(config: Config, said: str) -> None:
 
 def test_all_setting_problems_are_reported_together() -> None:
     with pytest.raises(ConfigError, match="2 problems"):
-        checked(Config(server="http://a", kubeconfig="b", writes=0))
+        checked(Config(server="http://a", kubeconfig="b", max_concurrent_writes=0))
 
 
 # ---- connection -----------------------------------------------------------------------------------------------------

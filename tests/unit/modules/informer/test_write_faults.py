@@ -149,7 +149,7 @@ async def test_slow_write_does_not_block_others(place: Place, proxy: Proxy) -> N
 
 async def test_cancelled_write_is_not_sent(place: Place, proxy: Proxy) -> None:
     first, second = await place.node(), await place.node()
-    async with leading(place, writes=1, request_timeout=Duration(5), lease=SLOW) as peers:
+    async with leading(place, max_concurrent_writes=1, request_timeout=Duration(5), lease=SLOW) as peers:
         gate = asyncio.Event()
 
         async def later(request: web.Request) -> web.StreamResponse:

@@ -122,7 +122,7 @@ async def test_reboot_expires_the_lease_and_requests_a_new_one(
         peers.publish(done(CHECK))
         await peers.heard(RunStep)
     clock.boot = "boot-2"
-    async with alone(edge(ask_again=Duration(30)), world=world, ready=False) as peers:
+    async with alone(edge(lease_retry_interval=Duration(30)), world=world, ready=False) as peers:
         peers.answer(Inspect, lambda _: OLD)
         assert (await peers.heard(RunStep)).step == BACK_UP
         peers.publish(done(BACK_UP))
@@ -143,7 +143,9 @@ async def test_lease_requests_survive_a_wall_clock_jump(
     jumping = Environment(
         now=lambda: 1.8e9 + loop.time() - (365 * 86400 if loop.time() > 50 else 0), new_id=world.new_id
     )
-    module = EdgeTaskManager(EdgeConfig(ask_again=Duration(30)), jumping, Journal(tmp_path / "journal"), clock)
+    module = EdgeTaskManager(
+        EdgeConfig(lease_retry_interval=Duration(30)), jumping, Journal(tmp_path / "journal"), clock
+    )
     async with alone(module, world=jumping) as peers:
         await peers.send(start(lease=0.0))
         peers.publish(done(CHECK))
@@ -157,7 +159,7 @@ async def test_lease_requests_survive_a_wall_clock_jump(
 async def test_cancelled_action_is_stopped_until_it_ends(
     edge: Callable[..., EdgeTaskManager], world: Environment
 ) -> None:
-    async with alone(edge(stop_again=Duration(10)), world=world) as peers:
+    async with alone(edge(stop_retry_interval=Duration(10)), world=world) as peers:
         await peers.send(start())
         await peers.send(start_task_cancel())
         for _ in range(3):
@@ -205,7 +207,7 @@ class Full(Journal):
 async def test_full_disk_delays_actions_and_loses_nothing(
     tmp_path: Path, world: Environment, clock: Clock, caplog: pytest.LogCaptureFixture
 ) -> None:
-    module = EdgeTaskManager(EdgeConfig(save_again=Duration(5)), world, Full(tmp_path / "j", 3), clock)
+    module = EdgeTaskManager(EdgeConfig(save_retry_interval=Duration(5)), world, Full(tmp_path / "j", 3), clock)
     async with alone(module, world=world) as peers:
         await peers.send(start())
         await asyncio.sleep(12)

@@ -44,7 +44,7 @@ LOST = AttemptResult("RollBack", False, "RollbackFailed", "rollback failed", OLD
 def host_of(root: Path, patience: float = 20.0, **cloud: Any) -> Host:
     """Return a simulated host with the given cloud settings."""
     made = MemoryHost(root)
-    made.config = msgspec.structs.replace(made.config, cloud=Cloud(patience=Duration(patience), **cloud))
+    made.config = msgspec.structs.replace(made.config, cloud=Cloud(timeout=Duration(patience), **cloud))
     return made
 
 
@@ -130,7 +130,7 @@ async def test_nothing_is_posted_to_an_untrusted_cloud(tmp_path: Path) -> None:
         await ours.lead()
         await other.lead()
         await joined(ours, host)
-        host.config = msgspec.structs.replace(host.config, cloud=Cloud(patience=Duration(1), url=other.url))
+        host.config = msgspec.structs.replace(host.config, cloud=Cloud(timeout=Duration(1), url=other.url))
         assert await asyncio.to_thread(tell, host, ORDER, GOOD) is False
         with pytest.raises(AssertionError, match="no Heard within"):
             await other.peers.heard(NodeMessage, 0.2)
@@ -252,7 +252,7 @@ async def test_result_is_stored_and_lock_released_before_posting(edge: Make, tmp
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await joined(cloud, host.host)
-        request = asked(host, patience=Duration(30))
+        request = asked(host, timeout=Duration(30))
         tool = asyncio.create_task(asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]))
         heard = await cloud.peers.heard(NodeMessage, 30)
         record = load_record(host.layout, attempt_key(UID, 2))

@@ -120,7 +120,7 @@ async def test_restarted_keadm_only_posts_the_result(edge: Make, tmp_path: Path)
         await cloud.lead()
         await joined(cloud, host.host)
         cloud.grant(0)  # A standby rejects all requests.
-        request = asked(host, patience=Duration(30))
+        request = asked(host, timeout=Duration(30))
         argv = (sys.executable, "-m", "modules.upgrader.tool", "upgrade", "edge", "--force", "--request", request)
         tool = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         await asyncio.to_thread(wait_for, lambda: (record_of(host) or TOLD).told and host.layout.report.exists())
@@ -177,7 +177,7 @@ async def test_the_result_of_a_cloudcores_job_is_not_posted(edge, tmp_path):
         await cloud.lead()
         await joined(cloud, host.host)
         usual = msgspec.json.decode(
-            await asyncio.to_thread(Path(asked(host, patience=Duration(1))).read_bytes), type=Request
+            await asyncio.to_thread(Path(asked(host, timeout=Duration(1))).read_bytes), type=Request
         )
         write_request(host.host.files, host.layout, replace(usual, uid=order.uid, attempt=order.attempt))
         request = str(host.layout.request(unit_key(order.uid, order.attempt)))

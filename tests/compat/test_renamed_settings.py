@@ -1,0 +1,91 @@
+"""A renamed setting still works under its released name."""
+
+import json
+from functools import reduce
+
+import pytest
+from click.testing import CliRunner
+
+from beehive.config import Duration, Source, former_paths, load, where
+from beehive.errors import ConfigError
+from beehive.runtime import sections
+from beehive_cli.root import beehive
+from modules.demo import run as demo
+from modules.edgehub.config import Config as EdgehubConfig
+from modules.registry import MODULES
+from modules.upgrader import config as upgrader
+
+SECTIONS = sections(MODULES)
+RENAMED = {old: new for name, kind in SECTIONS.items() for old, new in former_paths(kind, name).items()}
+
+
+def source(kind, values):
+    """Return a source of the given kind that sets each dotted path to its value."""
+    if kind == "flags":
+        return Source(flags={path: str(value) for path, value in values.items()})
+    if kind == "environment":
+        return Source(environment={f"BEEHIVE_{path.replace('.', '_').upper()}": str(v) for path, v in values.items()})
+    tree = {}
+    for path, value in values.items():
+        *groups, key = path.split(".")
+        reduce(lambda group, name: group.setdefault(name, {}), groups, tree)[key] = value
+    return Source(text=json.dumps(tree, indent=1))
+
+
+@pytest.mark.parametrize("kind", ["file", "environment", "flags"])
+def test_former_name_sets_the_same_value(kind):
+    assert len(RENAMED) >= 21
+    defaults = load(SECTIONS, Source())
+    for former, current in RENAMED.items():
+        value = 77 if "Concurrent" in current or "Handshakes" in current else "77s"
+        given = source(kind, {former: value})
+        assert load(SECTIONS, given) == load(SECTIONS, source(kind, {current: value})) != defaults
+        assert where(SECTIONS, given, former) == where(SECTIONS, given, current) != "default"
+
+
+@pytest.mark.parametrize("kind", ["file", "environment", "flags"])
+def test_both_names_in_one_source_are_rejected(kind):
+    with pytest.raises(
+        ConfigError, match=r"edgehub\.repeat: is the former name of edgehub\.resendInterval.*remove one"
+    ):
+        load(SECTIONS, source(kind, {"edgehub.repeat": "1s", "edgehub.resendInterval": "2s"}))
+
+
+def test_later_source_overrides_either_name():
+    given = Source(text="edgehub: {resendInterval: 1s}", environment={"BEEHIVE_EDGEHUB_REPEAT": "2s"})
+    assert load(SECTIONS, given)["edgehub"].resend_interval == 2
+
+
+def test_invalid_value_is_reported_under_the_name_that_was_written():
+    with pytest.raises(ConfigError, match=r"edgehub\.repeat: .*has no unit"):
+        load(SECTIONS, Source(text="edgehub: {repeat: 1}"))
+
+
+def test_former_name_is_a_keyword_and_an_attribute():
+    config = EdgehubConfig(repeat=Duration(3))
+    assert config.repeat == config.resend_interval == 3
+    with pytest.raises(TypeError, match="repeat is the former name of resend_interval"):
+        EdgehubConfig(repeat=Duration(3), resend_interval=Duration(3))
+
+
+def test_keadm_request_keeps_the_released_key():
+    config = upgrader.Config(cloud=upgrader.Cloud(timeout=Duration(7)))
+    encoded = upgrader.to_json(config)
+    assert json.loads(encoded)["cloud"]["patience"] == 7
+    assert upgrader.from_json(encoded) == config
+
+
+def test_json_output_keeps_the_released_keys_and_can_be_loaded():
+    text = CliRunner().invoke(beehive, ["config", "show", "-o", "json"]).stdout
+    assert json.loads(text)["taskmanager"]["cloud"]["retryCap"] == "10s"
+    assert load(SECTIONS, Source(text=text)) == load(SECTIONS, Source())
+
+
+def test_scene_is_a_hidden_alias_of_scenario(monkeypatch):
+    started = []
+    monkeypatch.setattr(demo, "run", lambda name, **_: started.append(name))
+    for flag in ("--scene", "--scenario"):
+        CliRunner().invoke(beehive, ["demo", flag, "abort"])
+    both = CliRunner().invoke(beehive, ["demo", "--scene", "abort", "--scenario", "budget"])
+    assert (started, both.exit_code) == (["abort", "abort"], 2)
+    assert "--scene " not in CliRunner().invoke(beehive, ["demo", "--help"]).stdout
