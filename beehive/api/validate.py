@@ -73,7 +73,7 @@ def _words(spec: NodeUpgradeJobSpec) -> Iterator[str]:
 
 def _nodes(names: tuple[str, ...]) -> Iterator[str]:
     if len(names) > limits.MOST_NODES:
-        yield f"spec.nodeNames: {len(names)} nodes; a job has at most {limits.MOST_NODES}, so make several jobs"
+        yield f"spec.nodeNames: {len(names)} nodes; a job has at most {limits.MOST_NODES}; split it into several jobs"
     wrong = [name for name in names if not is_text(name, limits.SUBDOMAIN, limits.LONGEST_NAME)]
     for name in wrong[:3]:
         yield f"spec.nodeNames: {_quoted(name)} cannot be the name of a node"
@@ -137,7 +137,7 @@ def size_problems(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> list[str]:
         return []
     return [
         f"spec.nodeNames: the status of {len(names)} nodes with names of up to {max(map(len, names))} characters "
-        "would not fit into one object; make several jobs"
+        "would not fit into one object; split it into several jobs"
     ]
 
 

@@ -37,19 +37,19 @@ _CONTROLLERS = frozenset(
 )
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]+")
 """Characters that move a terminal's cursor, break a line, change the text direction or cannot be encoded."""
-LONGEST_REASON = 256
-_LONGEST_VERSION = 63
-_LONGEST_WORD = 40
+MAX_REASON_LENGTH = 256
+_MAX_VERSION_LENGTH = 63
+_MAX_QUOTED_LENGTH = 40
 
 
-def is_final(said: str) -> bool:
+def is_final(code: str) -> bool:
     """Return whether a node may use this code in a final report. The empty code means success."""
-    return not said or said in _SKIPS or said in _FAILURES
+    return not code or code in _SKIPS or code in _FAILURES
 
 
-def quoted(word: str) -> str:
+def quoted(text: str) -> str:
     """Shorten, escape and quote an untrusted string for use in a message."""
-    return repr(word if len(word) <= _LONGEST_WORD else f"{word[:_LONGEST_WORD]}…")
+    return repr(text if len(text) <= _MAX_QUOTED_LENGTH else f"{text[:_MAX_QUOTED_LENGTH]}…")
 
 
 def phase_of(code: str) -> str:
@@ -59,17 +59,17 @@ def phase_of(code: str) -> str:
     return SKIPPED if code in _SKIPS else FAILURE
 
 
-def is_own_word(phase: str, code: str) -> bool:
+def is_reported_by_node(phase: str, code: str) -> bool:
     """Return whether this phase and code come from the node's final report. Only a retry reopens such an entry."""
     return phase == SUCCESSFUL or (phase in (FAILURE, SKIPPED) and code not in _CONTROLLERS)
 
 
-def sentence(text: str, longest: int = LONGEST_REASON) -> str:
+def one_line(text: str, max_length: int = MAX_REASON_LENGTH) -> str:
     """Reduce untrusted text to one line of at most `longest` characters."""
     if not text:
         return ""
     line = (text if text.isprintable() else _CONTROL.sub(" ", text)).strip()
-    return shortened(line, longest)
+    return shortened(line, max_length)
 
 
 def nodes(count: int) -> str:
@@ -77,9 +77,9 @@ def nodes(count: int) -> str:
     return "1 node" if count == 1 else f"{count:,} nodes"
 
 
-def version_word(text: str) -> str:
+def clean_version(text: str) -> str:
     """Sanitise an untrusted version string for display."""
-    return sentence(text, _LONGEST_VERSION)
+    return one_line(text, _MAX_VERSION_LENGTH)
 
 
 def explain(phase: str, code: str, version: str) -> str:
@@ -87,22 +87,22 @@ def explain(phase: str, code: str, version: str) -> str:
     if phase == SUCCESSFUL:
         return f"upgraded to {version}"
     if phase == IN_PROGRESS and code == WAITING:
-        return "waits for its owner's confirmation"
-    return _SENTENCES.get(code, code).format(version=version)
+        return "waiting for the host administrator's confirmation"
+    return _MESSAGES.get(code, code).format(version=version)
 
 
-_SENTENCES = {
+_MESSAGES = {
     ABORTED: "the job was aborted before the upgrade began",
     ALREADY_AT_VERSION: "already at {version}",
     NEWER: "runs a newer version, and allowDowngrade is false",
-    REJECTED: "its owner rejected the upgrade",
-    NOT_FOUND: "there is no such node",
+    REJECTED: "the host administrator rejected the upgrade",
+    NOT_FOUND: "the Node does not exist",
     NOT_AN_EDGE_NODE: "the node is not an edge node (label node-role.kubernetes.io/edge)",
-    NOT_CONNECTED: "not connected when its turn came",
-    NOT_READY: "not ready when its turn came",
-    BUDGET_EXCEEDED: "not started: too many nodes of this job failed before",
-    TIMED_OUT: "no word within its time",
-    QUORUM_AT_RISK: "its loss now would cost the etcd quorum",
-    CANCELLING: "works on an attempt that was set back; it was told to stop",
+    NOT_CONNECTED: "not connected when it was due to start",
+    NOT_READY: "not Ready when it was due to start",
+    BUDGET_EXCEEDED: "not started because the job's failure budget was exceeded",
+    TIMED_OUT: "no report before the deadline",
+    QUORUM_AT_RISK: "etcd needs this node for its quorum",
+    CANCELLING: "still running an attempt that was requeued; a cancel was sent",
     UNEXPLAINED: "failed without a known reason",
 }

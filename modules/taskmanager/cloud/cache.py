@@ -12,7 +12,7 @@ from beehive.messages.fleet import NodeOffline, NodeOnline, Online, Session
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.job_state import JobState, is_older
 from modules.taskmanager.cloud.plan import Fleet
-from modules.taskmanager.cloud.plan.cordon import is_ours
+from modules.taskmanager.cloud.plan.cordon import has_cordon
 from modules.taskmanager.config import CloudConfig
 
 
@@ -20,9 +20,9 @@ class ClusterCache:
     """An in-memory view of the jobs, nodes and sessions, rebuilt at the start of each leader term."""
 
     def __init__(self, config: CloudConfig) -> None:
-        self.desks: dict[str, JobState] = {}
+        self.states: dict[str, JobState] = {}
         self.nodes: dict[str, Node] = {}
-        self.ours: dict[str, None] = {}
+        self.cordoned: dict[str, None] = {}
         """The nodes that carry Beehive's cordon annotation, in the order in which the annotation was first observed."""
         self.sessions: dict[str, Session] = {}
         self._online: dict[str, bool] = {}
@@ -40,20 +40,20 @@ class ClusterCache:
 
     def adopt_job(self, job: NodeUpgradeJob, now: float) -> JobState:
         """Cache the job unless a newer version is cached, and return its state. `now` is on the event loop's clock."""
-        desk = self.desks.get(job.metadata.uid)
-        if desk is None:
-            desk = self.desks[job.metadata.uid] = JobState(job, self._config, now)
+        state = self.states.get(job.metadata.uid)
+        if state is None:
+            state = self.states[job.metadata.uid] = JobState(job, self._config, now)
         else:
-            desk.adopt(job)
-        return desk
+            state.adopt(job)
+        return state
 
     def named(self, name: str) -> JobState | None:
         """Return the most recently created job with this name."""
-        found = [desk for desk in self.desks.values() if desk.job.metadata.name == name]
-        return max(found, key=lambda desk: desk.job.metadata.creation_timestamp or "") if found else None
+        found = [state for state in self.states.values() if state.job.metadata.name == name]
+        return max(found, key=lambda state: state.job.metadata.creation_timestamp or "") if found else None
 
     def jobs(self) -> dict[str, NodeUpgradeJob]:
-        return {uid: desk.job for uid, desk in self.desks.items()}
+        return {uid: state.job for uid, state in self.states.items()}
 
     # ---- nodes -------------------------------------------------------------------------------------------------
 
@@ -63,21 +63,21 @@ class ClusterCache:
         if known is not None and known.metadata.uid == node.metadata.uid and is_older(node, known):
             return
         self.nodes[name] = node
-        if is_ours(node):
-            self.ours.setdefault(name)
+        if has_cordon(node):
+            self.cordoned.setdefault(name)
         else:
-            self.ours.pop(name, None)
+            self.cordoned.pop(name, None)
 
     def drop_node(self, name: str, uid: str = "") -> None:
         """Remove a deleted node. If `uid` is given, remove the node only if it still has that UID."""
         known = self.nodes.get(name)
         if known is not None and uid in ("", known.metadata.uid):
             del self.nodes[name]
-            self.ours.pop(name, None)
+            self.cordoned.pop(name, None)
 
     def replace_nodes(self, nodes: Iterable[Node]) -> None:
         """Replace all nodes with a full list, at startup or after missed events. Keep any cached node that is newer."""
-        old, self.nodes, self.ours = self.nodes, {}, {}
+        old, self.nodes, self.cordoned = self.nodes, {}, {}
         for node in nodes:
             former = old.get(node.metadata.name)
             same = former is not None and former.metadata.uid == node.metadata.uid and is_older(node, former)
@@ -117,23 +117,23 @@ class ClusterCache:
         since = max(self.open_since, self._watching_since) if self.open_since else 0.0
         return Fleet(self._online, self._lost, since, self._config.offline_after)
 
-    def judge(self, critical: Iterable[str]) -> bool:
+    def set_critical(self, critical: Iterable[str]) -> bool:
         """Record the nodes that etcd needs for its quorum. Return whether the set changed."""
         before, self.critical = self.critical, frozenset(critical)
         return before != self.critical
 
     def in_flight(self) -> Iterator[tuple[JobState, NodeEntry]]:
         """Yield every stored InProgress entry with its job."""
-        for desk in self.desks.values():
-            for entry in desk.in_flight():
-                yield desk, entry
+        for state in self.states.values():
+            for entry in state.in_flight():
+                yield state, entry
 
     def unwritten(self) -> float:
         """Count the reports that no status holds yet. A metrics scrape calls this from another thread."""
-        return sum(len(words) for desk in tuple(self.desks.values()) for words in tuple(desk.said.values()))
+        return sum(len(queue) for state in tuple(self.states.values()) for queue in tuple(state.pending.values()))
 
     def reports(self, held: Container[str]) -> Mapping[str, Mapping[str, tuple[TaskReport, ...]]]:
         """Return the unwritten reports by job UID. Skip the `held` jobs, which may have thousands and are not
         planned.
         """
-        return {uid: desk.reports() for uid, desk in self.desks.items() if desk.said and uid not in held}
+        return {uid: state.reports() for uid, state in self.states.items() if state.pending and uid not in held}

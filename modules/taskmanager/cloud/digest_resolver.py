@@ -7,19 +7,17 @@ from beehive.backoff import doubling
 from beehive.messages.images import Digests, LookUpDigests, NoDigests
 from beehive.messages.kubernetes import RecordEvent, Unreachable
 from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.job_state import JobState
-from modules.taskmanager.cloud.plan import registry_to_ask
-from modules.taskmanager.cloud.quarantine import JobErrorBoundary
-from modules.taskmanager.cloud.requests import AsyncRequests
+from modules.taskmanager.cloud.job_state import JobErrorBoundary, JobState
+from modules.taskmanager.cloud.plan import registry_to_query
+from modules.taskmanager.cloud.requests import AsyncRequests, DigestsFound
 from modules.taskmanager.cloud.requeue import RequeueTimer
-from modules.taskmanager.cloud.results import DigestsFound
 from modules.taskmanager.config import CloudConfig
 
 _TRIES = 5
 """How often a lookup is tried while it fails with transient errors. After that, the job fails with the last error."""
 
 
-class _Question:
+class _Lookup:
     """The state of one job's digest lookup."""
 
     def __init__(self, config: CloudConfig) -> None:
@@ -27,7 +25,7 @@ class _Question:
         self.tries = 0
         self.at = 0.0
         """The earliest time of the next try, on the event loop's clock."""
-        self.asked = False
+        self.running = False
         self.delays = doubling(config.initial_backoff, config.max_backoff)
 
 
@@ -36,73 +34,73 @@ class DigestResolver:
 
     def __init__(
         self,
-        books: ClusterCache,
-        background: AsyncRequests,
-        alarm: RequeueTimer,
-        aside: JobErrorBoundary,
+        cache: ClusterCache,
+        requests: AsyncRequests,
+        timer: RequeueTimer,
+        boundary: JobErrorBoundary,
         config: CloudConfig,
     ) -> None:
-        self._books = books
-        self._background = background
-        self._alarm = alarm
-        self._aside = aside
+        self._cache = cache
+        self._requests = requests
+        self._timer = timer
+        self._boundary = boundary
         self._config = config
-        self._questions: dict[str, _Question] = {}
+        self._lookups: dict[str, _Lookup] = {}
 
-    def look(self) -> dict[str, Mapping[str, str] | str]:
+    def reconcile(self) -> dict[str, Mapping[str, str] | str]:
         """Start the lookups that are due. Return the finished ones by job UID, each as digests or an error message."""
-        found = ((desk, self._registry_of(desk)) for desk in self._books.desks.values() if not desk.is_aside)
-        wanting = {desk.uid: (desk, registry) for desk, registry in found if registry}
-        self._questions = {uid: self._questions.get(uid) or _Question(self._config) for uid in wanting}
-        for uid, question in self._questions.items():
-            if question.found is not None or question.asked:
+        found = ((state, self._registry_of(state)) for state in self._cache.states.values() if not state.is_quarantined)
+        wanting = {state.uid: (state, registry) for state, registry in found if registry}
+        self._lookups = {uid: self._lookups.get(uid) or _Lookup(self._config) for uid in wanting}
+        for uid, lookup in self._lookups.items():
+            if lookup.found is not None or lookup.running:
                 continue
-            if question.at > self._alarm.now:
-                self._alarm.soon(question.at)
+            if lookup.at > self._timer.now:
+                self._timer.soon(lookup.at)
             else:
-                self._ask(*wanting[uid], question)
-        return {uid: one.found for uid, one in self._questions.items() if one.found is not None}
+                self._start(*wanting[uid], lookup)
+        return {uid: one.found for uid, one in self._lookups.items() if one.found is not None}
 
-    def _registry_of(self, desk: JobState) -> RegistryAPI | None:
+    def _registry_of(self, state: JobState) -> RegistryAPI | None:
         registry = None
-        with self._aside.job(desk):
-            registry = registry_to_ask(desk.job)
+        with self._boundary.job(state):
+            registry = registry_to_query(state.job)
         return registry  # noqa: RET504 - the error boundary may swallow an exception
 
-    def _ask(self, desk: JobState, registry: RegistryAPI, question: _Question) -> None:
-        spec, uid, term = desk.job.spec, desk.uid, self._background.term
-        question.asked, question.tries = True, question.tries + 1
+    def _start(self, state: JobState, registry: RegistryAPI, lookup: _Lookup) -> None:
+        spec, uid, term = state.job.spec, state.uid, self._requests.term
+        lookup.running, lookup.tries = True, lookup.tries + 1
         request = LookUpDigests(host=registry.host, token=registry.token, image=spec.image, version=spec.version)
 
         def then(answer: Digests | NoDigests | Unreachable, _: float) -> DigestsFound:
             found = NoDigests(answer.reason, may_pass=True) if isinstance(answer, Unreachable) else answer
             return DigestsFound(term=term, uid=uid, answer=found)
 
-        self._background.ask(request, then)
+        self._requests.ask(request, then)
 
-    def answered(self, note: DigestsFound) -> None:
+    def handle_response(self, result: DigestsFound) -> None:
         """Handle the response to a lookup."""
-        question = self._questions.get(note.uid)
-        if question is None:
+        lookup = self._lookups.get(result.uid)
+        if lookup is None:
             return
-        question.asked = False
-        match note.answer:
+        lookup.running = False
+        match result.answer:
             case Digests(by_architecture=digests):
-                question.found = digests
-            case NoDigests(reason=why, may_pass=True) if question.tries >= _TRIES:
-                question.found = f"{why}; asked {question.tries} times"
+                lookup.found = digests
+            case NoDigests(reason=why, may_pass=True) if lookup.tries >= _TRIES:
+                lookup.found = f"{why}; gave up after {lookup.tries} tries"
             case NoDigests(reason=why, may_pass=True):
-                question.at = self._alarm.now + next(question.delays)
-                self._tell(note.uid, f"{why}; it is asked again")
+                lookup.at = self._timer.now + next(lookup.delays)
+                self._record_delay(result.uid, f"{why}; retrying")
             case NoDigests(reason=why):
-                question.found = why
+                lookup.found = why
 
-    def _tell(self, uid: str, why: str) -> None:
+    def _record_delay(self, uid: str, why: str) -> None:
         """Emit an Event that explains why the job's start is delayed."""
-        if desk := self._books.desks.get(uid):
-            name = desk.job.metadata.name
-            note = f"the start waits for the image's digests: {why}"
+        if state := self._cache.states.get(uid):
+            name = state.job.metadata.name
+            note = f"waiting for the image's digests: {why}"
             event = RecordEvent(
                 kind="NodeUpgradeJob", name=name, uid=uid, warning=True, reason="DigestsAwaited", note=note
             )
-            self._background.tell((event,))
+            self._requests.record_events((event,))

@@ -14,54 +14,54 @@ from modules.taskmanager.cloud.plan.events import Line, events, log_lines
 from modules.taskmanager.cloud.requests import AsyncRequests
 
 log = logging.getLogger(__name__)
-_WAVE = 8
+_LARGE_BATCH = 8
 """The number of newly assigned nodes whose Events would take the open connections away from the first cordons."""
-_TURN, _PAUSE = 128, 0.04
+_LINES_PER_BATCH, _BATCH_DELAY = 128, 0.04
 """The log lines per batch, and the seconds before a large batch in which cordons and nodes get the CPU."""
 
 
 class EventRecorder:
     """The recorder of one leader term. An exception loses only one write's remaining output; the job continues."""
 
-    def __init__(self, books: ClusterCache, background: AsyncRequests, world: Environment) -> None:
-        self._books, self._background = books, background
-        self._seam = ErrorBoundary("the story of a job", world, log)
-        self._untold: deque[Iterator[Line]] = deque()
+    def __init__(self, cache: ClusterCache, requests: AsyncRequests, environment: Environment) -> None:
+        self._cache, self._requests = cache, requests
+        self._boundary = ErrorBoundary("the Events of a job", environment, log)
+        self._unlogged: deque[Iterator[Line]] = deque()
         self._in_order = asyncio.Lock()
 
-    def tell(self, before: JobStatus, job: NodeUpgradeJob) -> None:
+    def record(self, before: JobStatus, job: NodeUpgradeJob) -> None:
         """Record the change from the status `before` to the job's stored status. Writes are recorded in order."""
-        self._background.start(self._tell_events(before, job))
-        self._untold.append(self._lines(before, job))
-        if len(self._untold) == 1:
-            self._background.start(self._log_all())
+        self._requests.start(self._record_events(before, job))
+        self._unlogged.append(self._lines(before, job))
+        if len(self._unlogged) == 1:
+            self._requests.start(self._log_all())
 
-    async def _tell_events(self, before: JobStatus, job: NodeUpgradeJob) -> None:
+    async def _record_events(self, before: JobStatus, job: NodeUpgradeJob) -> None:
         """Emit the Events promptly, since the next leader will not. Only the first cordons of a large batch go
         first.
         """
         async with self._in_order:
-            if job.status.in_progress - before.in_progress >= _WAVE:
-                await asyncio.sleep(_PAUSE)
-            with self._seam.guarding(job=job.metadata.name):
-                self._background.tell(events(before, job, self._books.nodes))
+            if job.status.in_progress - before.in_progress >= _LARGE_BATCH:
+                await asyncio.sleep(_BATCH_DELAY)
+            with self._boundary.guarding(job=job.metadata.name):
+                self._requests.record_events(events(before, job, self._cache.nodes))
 
     async def _log_all(self) -> None:
-        some: list[Line] = []
+        batch: list[Line] = []
         try:
-            while self._untold:
-                while some := list(islice(self._untold[0], _TURN)):
-                    await asyncio.sleep(_PAUSE if len(some) > _TURN // 4 else 0)
-                    _log(some)
-                self._untold.popleft()
+            while self._unlogged:
+                while batch := list(islice(self._unlogged[0], _LINES_PER_BATCH)):
+                    await asyncio.sleep(_BATCH_DELAY if len(batch) > _LINES_PER_BATCH // 4 else 0)
+                    _log(batch)
+                self._unlogged.popleft()
         finally:  # if the term has ended, the remaining lines can still be logged
-            _log(chain(some, *self._untold))
+            _log(chain(batch, *self._unlogged))
 
     def _lines(self, before: JobStatus, job: NodeUpgradeJob) -> Iterator[Line]:
-        with self._seam.guarding(job=job.metadata.name):
+        with self._boundary.guarding(job=job.metadata.name):
             yield from log_lines(before, job)
 
 
 def _log(lines: Iterable[Line]) -> None:
     for line in lines:
-        log.log(logging.WARNING if line.warning else logging.INFO, line.text, extra=line.about)
+        log.log(logging.WARNING if line.warning else logging.INFO, line.text, extra=line.fields)

@@ -10,7 +10,7 @@ from modules.taskmanager.cloud.job_writer import JobWriter
 from modules.taskmanager.cloud.plan.cordon import cordon_of
 from modules.taskmanager.cloud.requeue import RequeueTimer
 
-_PATIENCE = 30.0
+_DELETION_TIMEOUT = 30.0
 """Seconds that a deletion waits for the job's nodes to be uncordoned. Remaining nodes are uncordoned afterwards."""
 _MAX_RELEASES = 4
 """Concurrent writes to finished jobs. An earlier version may have left hundreds of them, each of up to 1 MiB."""
@@ -19,15 +19,15 @@ _MAX_RELEASES = 4
 class FinalizerWriter:
     """The writer of job finalizers for one leader term."""
 
-    def __init__(self, books: ClusterCache, writing: JobWriter, alarm: RequeueTimer, world: Environment) -> None:
+    def __init__(self, cache: ClusterCache, writer: JobWriter, timer: RequeueTimer, environment: Environment) -> None:
         self._deletion_waits = False
         """Whether a deletion is waiting for nodes to be uncordoned."""
         self._awaited: dict[str, str] = {}
         """By UID of a finished job, the last of the nodes that are still cordoned for it."""
-        self._books = books
-        self._writing = writing
-        self._alarm = alarm
-        self._world = world
+        self._cache = cache
+        self._writer = writer
+        self._timer = timer
+        self._environment = environment
 
     @property
     def waits(self) -> bool:
@@ -37,63 +37,63 @@ class FinalizerWriter:
         """
         return self._deletion_waits or not all(self._is_cordoned(node, uid) for uid, node in self._awaited.items())
 
-    def look(self) -> None:
+    def reconcile(self) -> None:
         """Add the finalizer to active jobs and remove it from deleted ones. Runs before the jobs are planned."""
         self._deletion_waits = False
-        for desk in self._books.desks.values():
-            if not desk.writing:
-                self._tend(desk)
+        for state in self._cache.states.values():
+            if not state.writing:
+                self._reconcile_job(state)
 
     def release_finished(self) -> None:
         """Remove the finalizer from finished jobs whose cordons are undone.
 
         Runs after the status writes were started, so that a rejected removal never blocks a late report.
         """
-        finished = [desk for desk in self._books.desks.values() if not desk.active and not desk.deleting]
-        free = _MAX_RELEASES - sum(desk.writing for desk in finished)
+        finished = [state for state in self._cache.states.values() if not state.active and not state.deleting]
+        free = _MAX_RELEASES - sum(state.writing for state in finished)
         self._awaited = {}
-        for desk in finished:
-            if desk.released or desk.writing or desk.unanswered or desk.said:
+        for state in finished:
+            if state.released or state.writing or state.unanswered or state.pending:
                 continue
-            if not desk.is_ours:
-                if desk.releasing:  # the removal was applied, but its response was lost
-                    desk.released, desk.trouble = True, ""
-            elif desk.not_before > self._alarm.now:
-                self._alarm.soon(desk.not_before)
-            elif node := self._last_cordoned(desk):
-                self._awaited[desk.uid] = node
+            if not state.has_finalizer:
+                if state.releasing:  # the removal was applied, but its response was lost
+                    state.released, state.error = True, ""
+            elif state.not_before > self._timer.now:
+                self._timer.soon(state.not_before)
+            elif node := self._last_cordoned(state):
+                self._awaited[state.uid] = node
             elif free > 0:
                 free -= 1
-                desk.releasing = True
-                self._writing.finalizer(desk, there=False)
+                state.releasing = True
+                self._writer.finalizer(state, present=False)
 
-    def _tend(self, desk: JobState) -> None:
-        if desk.active:
-            desk.releasing = desk.released = False
-        if desk.not_before > self._alarm.now:
-            self._alarm.soon(desk.not_before)
-        elif not desk.deleting and not desk.is_ours and desk.active:
-            self._writing.finalizer(desk, there=True)
-        elif desk.deleting and desk.is_ours and self._is_cleared(desk):
-            self._writing.finalizer(desk, there=False)
+    def _reconcile_job(self, state: JobState) -> None:
+        if state.active:
+            state.releasing = state.released = False
+        if state.not_before > self._timer.now:
+            self._timer.soon(state.not_before)
+        elif not state.deleting and not state.has_finalizer and state.active:
+            self._writer.finalizer(state, present=True)
+        elif state.deleting and state.has_finalizer and self._is_cleared(state):
+            self._writer.finalizer(state, present=False)
 
-    def _last_cordoned(self, desk: JobState) -> str | None:
-        return next((name for name in reversed(self._books.ours) if self._is_cordoned(name, desk.uid)), None)
+    def _last_cordoned(self, state: JobState) -> str | None:
+        return next((name for name in reversed(self._cache.cordoned) if self._is_cordoned(name, state.uid)), None)
 
     def _is_cordoned(self, name: str, uid: str) -> bool:
-        cordon = cordon_of(self._books.nodes[name]) if name in self._books.ours else None
+        cordon = cordon_of(self._cache.nodes[name]) if name in self._cache.cordoned else None
         return cordon is not None and cordon.uid == uid
 
-    def _is_cleared(self, desk: JobState) -> bool:
+    def _is_cleared(self, state: JobState) -> bool:
         """Return whether the job's nodes are all uncordoned or the wait has timed out, so that no deletion hangs."""
-        if self._last_cordoned(desk) is None:
+        if self._last_cordoned(state) is None:
             return True
         try:
-            over = from_rfc3339(desk.job.metadata.deletion_timestamp or "") + _PATIENCE
+            over = from_rfc3339(state.job.metadata.deletion_timestamp or "") + _DELETION_TIMEOUT
         except ValueError:
             return True
-        left = over - self._world.now()
+        left = over - self._environment.now()
         self._deletion_waits = self._deletion_waits or left > 0
         if left > 0:
-            self._alarm.soon(self._alarm.now + left)
+            self._timer.soon(self._timer.now + left)
         return left <= 0

@@ -1,7 +1,9 @@
-"""The controller's state for one job: its unwritten reports, and the writes whose outcome is unknown."""
+"""The controller's state for one job: its unwritten reports, the writes whose outcome is unknown, its quarantine."""
 
+import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -18,23 +20,28 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
 )
 from beehive.backoff import doubling
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
 from beehive.messages.fleet import NodeMessage
 from beehive.messages.tasks import TaskReport
+from beehive.module_metrics import ModuleMetrics
+from modules.taskmanager.cloud.metrics import ERRORS
 from modules.taskmanager.cloud.plan import begins
 from modules.taskmanager.cloud.plan.phases import is_retried
 from modules.taskmanager.cloud.plan.rate_limit import Bucket
+from modules.taskmanager.cloud.requeue import RequeueTimer
 from modules.taskmanager.config import CloudConfig
 
-MOST_SAID = 64
+MAX_PENDING_REPORTS = 64
 """The most unwritten reports kept per node and job. Further reports are not acknowledged, so the node repeats them."""
-SET_BACK = "it is older in the API server than it was, as when etcd was restored; everything is read anew"
+RESTORED = "the API server returned an older version, as when etcd was restored; all objects are listed again"
 
 
 class PendingReport(Struct, frozen=True):
     """A report that no status holds yet, and the message that carried it."""
 
     report: TaskReport
-    heard: NodeMessage
+    message: NodeMessage
 
 
 class JobState:
@@ -47,20 +54,20 @@ class JobState:
         """The earliest time of the next write, on the event loop's clock. It is used mainly for backoff."""
         self.base = job.status
         """The stored status when the last write began. The watch may deliver that write before its response arrives."""
-        self.decided_on = ""
+        self.base_version = ""
         """The resourceVersion from which the last write was computed. The watch may deliver a newer one first."""
         self.writing = False
         """Whether a write awaits its response. The job is not planned until the response arrives."""
         self.unanswered: list[JobStatus] = []
         """Statuses that may or may not have been stored. Of tries that differ only in timestamps, the last is kept."""
-        self.said: dict[str, deque[PendingReport]] = {}
+        self.pending: dict[str, deque[PendingReport]] = {}
         self.in_write: dict[str, int] = {}
         """By node, how many of its reports the current write includes."""
-        self.denied: JobStatus | None = None
+        self.rejected_status: JobStatus | None = None
         """A status that the API server rejected permanently. The same status is not submitted again."""
-        self.trouble = ""
+        self.error = ""
         """Why the last write failed, if an operator should know. It is empty after a successful write."""
-        self.aside = -1
+        self.quarantined_generation = -1
         """The generation for which the job is quarantined because planning raised an exception, or -1."""
         self.incident = ""
         """The incident ID under which that exception was logged."""
@@ -71,8 +78,8 @@ class JobState:
         it still runs, adds the same finalizer back, and both would write without end."""
         self._config = config
         self._delays = doubling(config.initial_backoff, config.max_backoff)
-        self._refusal = ""
-        self._places: dict[str, int] | None = None
+        self._rejection = ""
+        self._indexes: dict[str, int] | None = None
 
     @property
     def uid(self) -> str:
@@ -88,19 +95,19 @@ class JobState:
         return self.deleting or self.job.spec.abort
 
     @property
-    def is_ours(self) -> bool:
+    def has_finalizer(self) -> bool:
         """Whether the job carries Beehive's finalizer."""
         return FINALIZER in (self.job.metadata.finalizers or ())
 
     @property
-    def is_aside(self) -> bool:
+    def is_quarantined(self) -> bool:
         """Whether the job is quarantined: planning raised an exception, and the spec has not changed since."""
-        return self.aside == self.job.metadata.generation
+        return self.quarantined_generation == self.job.metadata.generation
 
     @property
     def is_stuck(self) -> bool:
         """Whether other jobs should not wait for this one: it is quarantined, rejected permanently or cannot start."""
-        return self.is_aside or self.denied is not None or (bool(self.trouble) and begins(self.job))
+        return self.is_quarantined or self.rejected_status is not None or (bool(self.error) and begins(self.job))
 
     @property
     def open(self) -> bool:
@@ -123,10 +130,10 @@ class JobState:
     def entry(self, node: str) -> NodeEntry | None:
         """Return the node's entry in the stored status."""
         entries = self.job.status.node_status or ()
-        if self._places is None:
-            self._places = {entry.node_name: index for index, entry in enumerate(entries)}
-        place = self._places.get(node)
-        return None if place is None else entries[place]
+        if self._indexes is None:
+            self._indexes = {entry.node_name: index for index, entry in enumerate(entries)}
+        index = self._indexes.get(node)
+        return None if index is None else entries[index]
 
     def in_flight(self) -> list[NodeEntry]:
         """Return the stored InProgress entries, or none if the job has ended."""
@@ -138,66 +145,66 @@ class JobState:
         if is_older(job, self.job):
             return False
         if job.status.node_status is not self.job.status.node_status:
-            self._places = None
+            self._indexes = None
         self.job = job
         return True
 
-    def hear(self, said: PendingReport) -> bool:
+    def add_report(self, pending: PendingReport) -> bool:
         """Keep a report until it is written. Return False if too many of this node's reports are pending.
 
         A duplicate replaces the original, so that a long outage costs no memory; one acknowledgement covers both.
         Reports that came by HTTP POST are all kept, because each needs its own response.
         """
-        words = self.said.setdefault(said.heard.node, deque())
-        for index, one in enumerate(words):
-            if one.report == said.report and not (one.heard.ticket or said.heard.ticket):
-                words[index] = said
+        queue = self.pending.setdefault(pending.message.node, deque())
+        for index, one in enumerate(queue):
+            if one.report == pending.report and not (one.message.ticket or pending.message.ticket):
+                queue[index] = pending
                 return True
-        if len(words) >= MOST_SAID:
+        if len(queue) >= MAX_PENDING_REPORTS:
             return False
-        words.append(said)
+        queue.append(pending)
         return True
 
     def reports(self) -> dict[str, tuple[TaskReport, ...]]:
         """Return the unwritten reports by node."""
-        return {node: tuple(one.report for one in words) for node, words in self.said.items()}
+        return {node: tuple(one.report for one in queue) for node, queue in self.pending.items()}
 
     def begin_write(self, status: JobStatus, planned: bool = True) -> None:
         """Record the start of a status write. A `planned` status includes all reports received so far."""
         self.begin()
         self.base = self.job.status
-        self.in_write = {node: len(words) for node, words in self.said.items()} if planned else {}
+        self.in_write = {node: len(queue) for node, queue in self.pending.items()} if planned else {}
         if self.unanswered and is_alike(self.unanswered[-1], status):
             self.unanswered.pop()
         self.unanswered.append(status)
 
     def begin(self) -> None:
         """Record the start of any write to the job."""
-        self.writing, self.decided_on = True, self.job.metadata.resource_version
+        self.writing, self.base_version = True, self.job.metadata.resource_version
 
-    def is_news(self, job: NodeUpgradeJob) -> bool:
+    def has_changed(self, job: NodeUpgradeJob) -> bool:
         """Return whether the job differs from the one that the last write was computed from.
 
         The same resourceVersion can read differently once Beehive's CRD replaces one that lacks fields.
         """
-        return job.metadata.resource_version != self.decided_on or job.status != self.job.status
+        return job.metadata.resource_version != self.base_version or job.status != self.job.status
 
     def written(self) -> list[PendingReport]:
         """Record a successful write, and return the reports that it stored so that they can be acknowledged."""
-        seen = []
+        stored = []
         for node, count in self.in_write.items():
-            words = self.said[node]
-            seen += [words.popleft() for _ in range(count)]
-            if not words:
-                del self.said[node]
-        self._stands()
-        return seen
+            queue = self.pending[node]
+            stored += [queue.popleft() for _ in range(count)]
+            if not queue:
+                del self.pending[node]
+        self._stored()
+        return stored
 
     def found(self) -> bool:
-        """Return whether an unanswered write proves to be stored. Its reports remain here for `take_standing`."""
+        """Return whether an unanswered write proves to be stored. Its reports remain here for `take_stored`."""
         if self.writing or not self._is_unanswered():
             return False
-        self._stands()
+        self._stored()
         return True
 
     def _is_unanswered(self) -> bool:
@@ -207,9 +214,9 @@ class JobState:
             status is not self.base and any(is_alike(one, status) for one in self.unanswered)
         )
 
-    def _stands(self) -> None:
+    def _stored(self) -> None:
         self.settled()
-        self.denied, self._refusal, self.trouble = None, "", ""
+        self.rejected_status, self._rejection, self.error = None, "", ""
         self._delays = doubling(self._config.initial_backoff, self._config.max_backoff)
 
     def settled(self) -> None:
@@ -218,11 +225,11 @@ class JobState:
         self.in_write = {}
         self.unanswered = []
 
-    def overtaken(self) -> None:
+    def conflicted(self) -> None:
         """Record a conflict. The stored status is another writer's, or comes from an earlier unanswered write."""
-        stands = self._is_unanswered()
+        is_stored = self._is_unanswered()
         self.settled()
-        if stands:
+        if is_stored:
             self.unanswered = [self.job.status]
 
     def unknown(self, now: float) -> None:
@@ -231,28 +238,28 @@ class JobState:
         self.in_write = {}
         self.not_before = now + next(self._delays)
 
-    def refused(self, now: float, why: str, for_good: bool) -> bool:
+    def rejected(self, now: float, why: str, permanent: bool) -> bool:
         """Record that the last write was rejected, and back off. Return whether the reason is new."""
-        self.denied = self.unanswered[-1] if self.unanswered and for_good else None
+        self.rejected_status = self.unanswered[-1] if self.unanswered and permanent else None
         self.settled()
         self.not_before = now + next(self._delays)
-        news, self._refusal = why != self._refusal, why
-        return news
+        is_new, self._rejection = why != self._rejection, why
+        return is_new
 
-    def take_standing(self, stands: Callable[[PendingReport], bool]) -> tuple[PendingReport, ...]:
+    def take_stored(self, is_stored: Callable[[PendingReport], bool]) -> tuple[PendingReport, ...]:
         """Remove and return the reports that are already stored, stopping at each node's first that is not."""
-        seen: list[PendingReport] = []
-        for node, words in list(self.said.items()):
-            while words and stands(words[0]):
-                seen.append(words.popleft())
-            if not words:
-                del self.said[node]
-        return tuple(seen)
+        stored: list[PendingReport] = []
+        for node, queue in list(self.pending.items()):
+            while queue and is_stored(queue[0]):
+                stored.append(queue.popleft())
+            if not queue:
+                del self.pending[node]
+        return tuple(stored)
 
-    def drop_said(self) -> list[PendingReport]:
+    def drop_pending(self) -> list[PendingReport]:
         """Remove and return all pending reports, when no write is going to store them."""
-        everything = [one for words in self.said.values() for one in words]
-        self.said = {}
+        everything = [one for queue in self.pending.values() for one in queue]
+        self.pending = {}
         self.in_write = {}
         return everything
 
@@ -262,10 +269,10 @@ def is_older(one: NodeUpgradeJob | Node, other: NodeUpgradeJob | Node) -> bool:
     return went_back(one, other.metadata.resource_version)
 
 
-def went_back(one: NodeUpgradeJob | Node, theirs: str) -> bool:
+def went_back(one: NodeUpgradeJob | Node, resource_version: str) -> bool:
     """Return whether the object is older than the given resourceVersion."""
-    mine = one.metadata.resource_version
-    return mine.isdecimal() and theirs.isdecimal() and int(mine) < int(theirs)
+    own = one.metadata.resource_version
+    return own.isdecimal() and resource_version.isdecimal() and int(own) < int(resource_version)
 
 
 def is_alike(one: JobStatus, other: JobStatus) -> bool:
@@ -275,5 +282,30 @@ def is_alike(one: JobStatus, other: JobStatus) -> bool:
 
 def _timeless(status: JobStatus) -> JobStatus:
     entries = tuple(replace(entry, since="") for entry in status.node_status or ())
-    said = tuple(replace(one, last_transition_time="") for one in status.conditions or ())
-    return replace(status, start_time=None, completion_time=None, node_status=entries, conditions=said)
+    pending = tuple(replace(one, last_transition_time="") for one in status.conditions or ())
+    return replace(status, start_time=None, completion_time=None, node_status=entries, conditions=pending)
+
+
+log = logging.getLogger(__name__)
+
+
+class JobErrorBoundary:
+    """The error boundary around each job's work, so that an exception in one job does not affect the others.
+
+    A guarded block must not await, or the boundary would also catch the LeadershipLostError that ends a term.
+    """
+
+    def __init__(self, timer: RequeueTimer, environment: Environment, metrics: ModuleMetrics) -> None:
+        self._timer = timer
+        self._metrics = metrics
+        self._plans = ErrorBoundary("the plan of a job", environment, log)
+
+    @contextmanager
+    def job(self, state: JobState) -> Iterator[None]:
+        """Quarantine the job until its spec changes if the block raises. The next reconcile reports that on the job."""
+        with self._plans.guarding(job=state.job.metadata.name) as guard:
+            yield
+        if guard.incident and not state.is_quarantined:
+            state.quarantined_generation, state.incident = state.job.metadata.generation, guard.incident
+            self._metrics.add(ERRORS, "plan")
+            self._timer.soon()

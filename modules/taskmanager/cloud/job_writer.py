@@ -23,16 +23,14 @@ from beehive.messages.kubernetes import (
 )
 from beehive.module_metrics import ModuleMetrics
 from beehive.text import shortened
-from modules.taskmanager.cloud import metrics as shown
 from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.job_state import SET_BACK, JobState, PendingReport, is_alike, went_back
+from modules.taskmanager.cloud.job_state import RESTORED, JobErrorBoundary, JobState, PendingReport, is_alike, went_back
+from modules.taskmanager.cloud.metrics import ERRORS
 from modules.taskmanager.cloud.plan.hold import hold_patch
 from modules.taskmanager.cloud.plan.scheduler import head_start
 from modules.taskmanager.cloud.plan.status_patch import status_patch
 from modules.taskmanager.cloud.plan.summary import PROGRESSING
-from modules.taskmanager.cloud.quarantine import JobErrorBoundary
-from modules.taskmanager.cloud.requests import AsyncRequests
-from modules.taskmanager.cloud.results import JobWritten, StatusWritten
+from modules.taskmanager.cloud.requests import AsyncRequests, JobWritten, StatusWritten
 
 log = logging.getLogger(__name__)
 _HEAD_START = 0.03
@@ -42,13 +40,13 @@ _HEAD_START = 0.03
 class Written(msgspec.Struct, frozen=True):
     """A completed status write: the job, its previous status, and the reports that the write stored."""
 
-    desk: JobState
+    state: JobState
     before: JobStatus
-    seen: tuple[PendingReport, ...]
+    stored: tuple[PendingReport, ...]
 
     def moved(self) -> list[tuple[NodeEntry, NodeEntry]]:
         """Return the old and new version of each entry whose phase changed."""
-        pairs = zip(self.before.node_status or (), self.desk.job.status.node_status or (), strict=False)
+        pairs = zip(self.before.node_status or (), self.state.job.status.node_status or (), strict=False)
         return [(old, new) for old, new in pairs if old is not new and old.phase != new.phase]
 
 
@@ -56,116 +54,116 @@ class JobWriter:
     """The writer of jobs for one leader term."""
 
     def __init__(
-        self, books: ClusterCache, background: AsyncRequests, figures: ModuleMetrics, aside: JobErrorBoundary
+        self, cache: ClusterCache, requests: AsyncRequests, metrics: ModuleMetrics, boundary: JobErrorBoundary
     ) -> None:
-        self._aside = aside
-        self._books = books
-        self._figures = figures
-        self._background = background
+        self._boundary = boundary
+        self._cache = cache
+        self._metrics = metrics
+        self._requests = requests
 
     def now(self) -> float:
         """Return the time on the event loop's clock."""
         return asyncio.get_running_loop().time()
 
-    def status(self, desk: JobState, status: JobStatus, planned: bool = True) -> None:
+    def status(self, state: JobState, status: JobStatus, planned: bool = True) -> None:
         """Start writing the status, unless it was rejected permanently before or the rate limit is reached."""
-        if desk.denied is not None and is_alike(desk.denied, status):
+        if state.rejected_status is not None and is_alike(state.rejected_status, status):
             return
-        if not desk.bucket.take(self.now()):
+        if not state.bucket.take(self.now()):
             return
-        with self._aside.job(desk):
-            operations = status_patch(desk.job.status, status)
-            desk.begin_write(status, planned)
-            self._patch_status(desk, operations)
+        with self._boundary.job(state):
+            operations = status_patch(state.job.status, status)
+            state.begin_write(status, planned)
+            self._patch_status(state, operations)
 
-    def _patch_status(self, desk: JobState, operations: tuple[PatchOperation, ...]) -> None:
-        meta, term = desk.job.metadata, self._background.term
+    def _patch_status(self, state: JobState, operations: tuple[PatchOperation, ...]) -> None:
+        meta, term = state.job.metadata, self._requests.term
         request = PatchJobStatus(
             name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=operations
         )
-        self._background.ask(
+        self._requests.ask(
             request, lambda answer, took: StatusWritten(term=term, uid=meta.uid, answer=answer, took=took)
         )
 
-    def set_aside(self, desk: JobState, now: float) -> None:
+    def report_quarantine(self, state: JobState, now: float) -> None:
         """Write a condition that reports the job's quarantine, unless it is stored already. `now` is wall-clock
         time.
         """
-        why = "its plan failed inside the controller; nothing is started until its spec changes"
-        said = Condition(
+        why = "the controller raised an internal error for this job; no node is started until its spec changes"
+        quarantine = Condition(
             type=PROGRESSING,
             status="False",
             reason="SetAside",
-            message=f"{why} (log mark {desk.incident})",
+            message=f"{why} (incident {state.incident})",
             last_transition_time=rfc3339(now),
-            observed_generation=desk.job.metadata.generation,
+            observed_generation=state.job.metadata.generation,
         )
-        conditions = set_condition(desk.job.status.conditions or (), said)
-        if conditions != desk.job.status.conditions:
-            waiting = said.message if desk.open else ""
-            status = msgspec.structs.replace(desk.job.status, conditions=conditions, waiting=waiting)
-            self.status(desk, status, planned=False)
+        conditions = set_condition(state.job.status.conditions or (), quarantine)
+        if conditions != state.job.status.conditions:
+            waiting = quarantine.message if state.open else ""
+            status = msgspec.structs.replace(state.job.status, conditions=conditions, waiting=waiting)
+            self.status(state, status, planned=False)
 
-    def finalizer(self, desk: JobState, there: bool) -> None:
+    def finalizer(self, state: JobState, present: bool) -> None:
         """Add Beehive's finalizer to the job if `there` is true, and remove it otherwise."""
-        present = desk.job.metadata.finalizers or ()
-        if there:
-            where = "/metadata/finalizers/-" if present else "/metadata/finalizers"
-            operation = PatchOperation(op="add", path=where, value=FINALIZER if present else [FINALIZER])
+        finalizers = state.job.metadata.finalizers or ()
+        if present:
+            where = "/metadata/finalizers/-" if finalizers else "/metadata/finalizers"
+            operation = PatchOperation(op="add", path=where, value=FINALIZER if finalizers else [FINALIZER])
         else:
-            operation = PatchOperation(op="remove", path=f"/metadata/finalizers/{present.index(FINALIZER)}")
-        self._patch_job(desk, (operation,))
+            operation = PatchOperation(op="remove", path=f"/metadata/finalizers/{finalizers.index(FINALIZER)}")
+        self._patch_job(state, (operation,))
 
-    def hold(self, desk: JobState, now: float) -> None:
+    def hold(self, state: JobState, now: float) -> None:
         """Suspend a job that is too old to start without an operator's approval. `now` is wall-clock time."""
-        self._patch_job(desk, hold_patch(desk.job, now))
+        self._patch_job(state, hold_patch(state.job, now))
 
-    def _patch_job(self, desk: JobState, operations: tuple[PatchOperation, ...]) -> None:
-        meta, term = desk.job.metadata, self._background.term
-        desk.begin()
+    def _patch_job(self, state: JobState, operations: tuple[PatchOperation, ...]) -> None:
+        meta, term = state.job.metadata, self._requests.term
+        state.begin()
         request = PatchJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
-        self._background.ask(request, lambda answer, _: JobWritten(term=term, uid=meta.uid, answer=answer))
+        self._requests.ask(request, lambda answer, _: JobWritten(term=term, uid=meta.uid, answer=answer))
 
-    def answered(self, desk: JobState, answer: WriteResult, gone: Callable[[JobState], None]) -> Written | None:
+    def handle_response(self, state: JobState, answer: WriteResult, gone: Callable[[JobState], None]) -> Written | None:
         """Handle the response to a write, and return the write if it succeeded. Call `gone` if the job is deleted."""
         match answer:
             case Patched(object=NodeUpgradeJob() as job):
-                desk.adopt(job)
-                if head_start(job.spec, desk.base):
-                    desk.not_before = self.now() + _HEAD_START
-                return Written(desk, desk.base, tuple(desk.written()))
-            case Conflict(object=NodeUpgradeJob() as job) if went_back(job, desk.decided_on):
-                desk.trouble = SET_BACK
-                desk.unknown(self.now())
-            case Conflict(object=NodeUpgradeJob() as job) if desk.is_news(job):
-                desk.adopt(job)
-                desk.overtaken()
+                state.adopt(job)
+                if head_start(job.spec, state.base):
+                    state.not_before = self.now() + _HEAD_START
+                return Written(state, state.base, tuple(state.written()))
+            case Conflict(object=NodeUpgradeJob() as job) if went_back(job, state.base_version):
+                state.error = RESTORED
+                state.unknown(self.now())
+            case Conflict(object=NodeUpgradeJob() as job) if state.has_changed(job):
+                state.adopt(job)
+                state.conflicted()
             case NotFound():
-                desk.settled()
-                gone(desk)
+                state.settled()
+                gone(state)
             case Rejected(reason=why, may_pass=may_pass):
-                desk.trouble = why
-                self._denied(desk, why, for_good=not may_pass)
+                state.error = why
+                self._rejected(state, why, permanent=not may_pass)
             case Unreachable(reason=why):
-                self._figures.add(shown.ERRORS, "unanswered")
-                log.warning("job %s cannot be written for now: %s", desk.job.metadata.name, why)
-                desk.trouble = why
-                desk.unknown(self.now())
+                self._metrics.add(ERRORS, "unanswered")
+                log.warning("writing job %s failed and will be retried: %s", state.job.metadata.name, why)
+                state.error = why
+                state.unknown(self.now())
             case _:
-                desk.unknown(self.now())
+                state.unknown(self.now())
         return None
 
-    def _denied(self, desk: JobState, why: str, for_good: bool) -> None:
-        name = desk.job.metadata.name
-        self._figures.add(shown.ERRORS, "refused")
-        if desk.refused(self.now(), why, for_good):
-            log.error("the API server refuses to store what job %s came to: %s", name, why)
+    def _rejected(self, state: JobState, why: str, permanent: bool) -> None:
+        name = state.job.metadata.name
+        self._metrics.add(ERRORS, "refused")
+        if state.rejected(self.now(), why, permanent):
+            log.error("the API server rejected a write to job %s: %s", name, why)
             event = RecordEvent(
                 kind="NodeUpgradeJob",
                 name=name,
-                uid=desk.uid,
+                uid=state.uid,
                 warning=True,
                 reason="StatusRefused",
                 note=shortened(why, 1000),
             )
-            self._background.tell((event,))
+            self._requests.record_events((event,))

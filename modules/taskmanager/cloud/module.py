@@ -1,6 +1,6 @@
 """The controller's message loop, which tracks leadership, fills the cache and triggers reconciles.
 
-Slow calls run in the background, and their responses return as messages to this module (`results.py`). The controller
+Slow calls run in the background, and their responses return as messages to this module (`requests.py`). The controller
 acts only within the leader lease from the last `LeadershipChanged`. Each new leader term starts by listing all jobs,
 nodes and sessions again.
 """
@@ -32,13 +32,13 @@ from beehive.messages.kubernetes import (
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
-from modules.taskmanager.cloud import metrics as shown
+from modules.taskmanager.cloud.metrics import ALL, ERRORS, INITIAL_SERIES
 from modules.taskmanager.cloud.reconciler import Reconciler
-from modules.taskmanager.cloud.results import DigestsFound, JobWritten, LookedUp, NodeWritten, StatusWritten
+from modules.taskmanager.cloud.requests import DigestsFound, JobsListed, JobWritten, NodeWritten, StatusWritten
 from modules.taskmanager.cloud.yielder import LeadershipLostError
 from modules.taskmanager.config import CloudConfig
 
-_NOTES = (StatusWritten, JobWritten, NodeWritten, LookedUp, DigestsFound)
+_RESULTS = (StatusWritten, JobWritten, NodeWritten, JobsListed, DigestsFound)
 
 
 class CloudTaskManager:
@@ -46,36 +46,36 @@ class CloudTaskManager:
 
     accepts: Kinds = (
         JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline, NodeMessage,
-        QuorumEvaluated, StoreRestored, Lagged, *_NOTES,
+        QuorumEvaluated, StoreRestored, Lagged, *_RESULTS,
     )  # fmt: skip
-    sends: Kinds = (SendToNode, PostResult, RecordEvent, *_NOTES)
+    sends: Kinds = (SendToNode, PostResult, RecordEvent, *_RESULTS)
     asks: Kinds = (ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests)
 
-    def __init__(self, config: CloudConfig, world: Environment) -> None:
+    def __init__(self, config: CloudConfig, environment: Environment) -> None:
         self._config = config
-        self._world = world
-        self._number = 0
-        self._term: Reconciler
+        self._environment = environment
+        self._term = 0
+        self._reconciler: Reconciler
         self._until = 0.0
         """The end of the leader lease, on the event loop's clock."""
-        self._read_at: float | None = None
+        self._list_at: float | None = None
         """When to list all jobs, nodes and sessions, on the event loop's clock. It is None while the cache is in
         sync.
         """
         self._fresh = True
-        self.figures = ModuleMetrics(*shown.ALL)
-        for metric, labels in shown.FROM_THE_START:
+        self.figures = ModuleMetrics(*ALL)
+        for metric, labels in INITIAL_SERIES:
             self.figures.begin(metric, *labels)
 
     @property
     def warning(self) -> str:
         """A description of the job and Node writes that are failing, or an empty string."""
-        if not self._number:
+        if not self._term:
             return ""
-        desks = tuple(self._term.books.desks.values())
-        jobs = [(desk.job.metadata.name, desk.trouble) for desk in desks if desk.trouble]
-        kinds = {"job": jobs, "node": self._term.node_troubles()}
-        return "; ".join(_unwritten(kind, troubles) for kind, troubles in kinds.items() if troubles)
+        states = tuple(self._reconciler.cache.states.values())
+        jobs = [(state.job.metadata.name, state.error) for state in states if state.error]
+        kinds = {"job": jobs, "node": self._reconciler.node_errors()}
+        return "; ".join(_unwritten(kind, errors) for kind, errors in kinds.items() if errors)
 
     async def run(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
@@ -83,158 +83,158 @@ class CloudTaskManager:
         async with asyncio.TaskGroup() as self._group:
             self._begin()
             endpoint.ready()
-            async for envelope in endpoint.messages(until=self._alarm):
+            async for envelope in endpoint.messages(until=self._next_reconcile):
                 with contextlib.suppress(LeadershipLostError):
                     if envelope is not None:
-                        await self._take(envelope.body)
-                    if self._leads() and self._term.alarm.is_due():
-                        await self._look()
-            self._term.background.end()
+                        await self._handle(envelope.body)
+                    if self._leads() and self._reconciler.timer.is_due():
+                        await self._reconcile()
+            self._reconciler.requests.end()
 
     # ---- leadership --------------------------------------------------------------------------------------------
 
     def _leads(self) -> bool:
         return self._until > self._loop.time()
 
-    def _alarm(self) -> float | None:
-        return self._term.alarm.next() if self._leads() else None
+    def _next_reconcile(self) -> float | None:
+        return self._reconciler.timer.next() if self._leads() else None
 
-    def _grant(self, until: float) -> None:
+    def _update_lease(self, until: float) -> None:
         """Extend the current term if the lease was renewed without a gap. Otherwise start a new term."""
         led, self._until = self._leads(), until
         if not (led and self._leads()):
-            self._term.background.end()
+            self._reconciler.requests.end()
             self._begin()
-        self._term.alarm.soon()
+        self._reconciler.timer.soon()
 
     def _begin(self) -> None:
         """Start a new term with an empty cache, and schedule a full list."""
-        legacy_told = self._term.telling.legacy_told if self._number else set()
-        self._number += 1
-        self._term = Reconciler(
-            self._number, self._endpoint, self._group, self._config, self._world, self.figures, self._leads
+        legacy_started = self._reconciler.dispatcher.legacy_started if self._term else set()
+        self._term += 1
+        self._reconciler = Reconciler(
+            self._term, self._endpoint, self._group, self._config, self._environment, self.figures, self._leads
         )
-        self._term.telling.legacy_told = legacy_told  # a restored etcd may have lost these assignments
+        self._reconciler.dispatcher.legacy_started = legacy_started  # a restored etcd may have lost these assignments
         if not self._endpoint.may_hear(QuorumEvaluated):
-            self._term.books.judge(())
+            self._reconciler.cache.set_critical(())
         self._delays = doubling(self._config.initial_backoff, self._config.max_backoff)
-        self._read_at, self._fresh = self._loop.time(), True
+        self._list_at, self._fresh = self._loop.time(), True
 
     def _begin_again(self) -> None:
         """Start a new term after an etcd restore, keeping only what did not come from the API server."""
-        former = self._term
-        former.background.end()
+        former = self._reconciler
+        former.requests.end()
         self._begin()
-        self._term.books.critical = former.books.critical
+        self._reconciler.cache.critical = former.cache.critical
 
     # ---- messages ----------------------------------------------------------------------------------------------
 
-    async def _take(self, body: Message) -> None:
+    async def _handle(self, body: Message) -> None:
         if isinstance(body, LeadershipChanged):
-            self._grant(body.until)
+            self._update_lease(body.until)
         elif self._leads():
-            await self._take_as_leader(body)
+            await self._handle_as_leader(body)
         elif isinstance(body, NodeMessage):
-            await self._term.telling.not_yet(body)
+            await self._reconciler.dispatcher.defer(body)
 
-    async def _take_as_leader(self, body: Message) -> None:
+    async def _handle_as_leader(self, body: Message) -> None:
         match body:
-            case StatusWritten() | JobWritten() | NodeWritten() | LookedUp() | DigestsFound():
-                if body.term == self._number:
-                    await self._term.take(body)
+            case StatusWritten() | JobWritten() | NodeWritten() | JobsListed() | DigestsFound():
+                if body.term == self._term:
+                    await self._reconciler.handle_response(body)
             case NodeMessage():
-                await self._hear(body)
+                await self._handle_node_message(body)
             case NodeChanged(node=node):
-                self._term.node_changed(node)
+                self._reconciler.node_changed(node)
             case JobChanged(job=job):
-                self._term.job_changed(job)
+                self._reconciler.job_changed(job)
             case QuorumEvaluated(critical_nodes=critical):
-                if self._term.books.judge(critical):
-                    self._term.alarm.soon()
+                if self._reconciler.cache.set_critical(critical):
+                    self._reconciler.timer.soon()
             case Lagged():
-                self._read_at = self._loop.time()
-                self._term.alarm.soon()
+                self._list_at = self._loop.time()
+                self._reconciler.timer.soon()
             case _:
-                await self._take_news(body)
-                self._term.alarm.soon()
+                await self._handle_event(body)
+                self._reconciler.timer.soon()
 
-    async def _hear(self, heard: NodeMessage) -> None:
-        if self._read_at is not None:
-            self._term.alarm.soon()
-            if not await self._read():
-                await self._term.telling.not_yet(heard)
+    async def _handle_node_message(self, message: NodeMessage) -> None:
+        if self._list_at is not None:
+            self._reconciler.timer.soon()
+            if not await self._list_all():
+                await self._reconciler.dispatcher.defer(message)
                 return
-        await self._term.hear(heard)
+        await self._reconciler.handle_node_message(message)
 
-    async def _take_news(self, body: Message) -> None:
-        books, wall = self._term.books, self._world.now()
+    async def _handle_event(self, body: Message) -> None:
+        cache, wall = self._reconciler.cache, self._environment.now()
         match body:
             case JobGone(uid=uid):
-                if uid in books.desks:
-                    await self._term.gone(books.desks[uid])
+                if uid in cache.states:
+                    await self._reconciler.gone(cache.states[uid])
             case NodeGone(name=name, uid=uid):
-                books.drop_node(name, uid)
+                cache.drop_node(name, uid)
             case NodeOnline():
-                books.went_online(body, wall)
+                cache.went_online(body, wall)
             case NodeOffline():
-                books.went_offline(body, wall)
+                cache.went_offline(body, wall)
             case StoreRestored():
                 self._begin_again()
 
     # ---- listing and reconciling ------------------------------------------------------------------------------------
 
-    async def _look(self) -> None:
-        if self._read_at is not None and not await self._read():
+    async def _reconcile(self) -> None:
+        if self._list_at is not None and not await self._list_all():
             return
-        if not self._term.books.open_since:
-            await self._see_hub()
+        if not self._reconciler.cache.open_since:
+            await self._poll_hub()
         if self._leads():
-            await self._term.look()
+            await self._reconciler.reconcile()
 
-    async def _read(self) -> bool:
+    async def _list_all(self) -> bool:
         """List all jobs, nodes and sessions, at the start of a term or after missed events.
 
         Return False if the list failed or is backing off. A retry is scheduled in both cases.
         """
-        if self._read_at is not None and self._read_at > self._loop.time():
-            self._term.alarm.began()
-            self._term.alarm.soon(self._read_at)
+        if self._list_at is not None and self._list_at > self._loop.time():
+            self._reconciler.timer.began()
+            self._reconciler.timer.soon(self._list_at)
             return False
         try:
             jobs = await self._endpoint.ask(ListJobs(fresh=self._fresh), self._config.request_timeout)
             nodes = await self._endpoint.ask(ListNodes(), self._config.request_timeout)
             online = await self._endpoint.ask(ListOnline(), self._config.request_timeout)
         except (RequestTimeoutError, PeerFailedError, UndeliverableError) as error:
-            self.figures.add(shown.ERRORS, "unread")
-            self._read_at = self._loop.time() + next(self._delays)
-            self._term.alarm.began()
-            self._term.alarm.soon(self._read_at)
+            self.figures.add(ERRORS, "unread")
+            self._list_at = self._loop.time() + next(self._delays)
+            self._reconciler.timer.began()
+            self._reconciler.timer.soon(self._list_at)
             self._endpoint.waiting_for(f"the list of jobs, nodes and sessions: {error}")
             return False
-        books = self._term.books
+        cache = self._reconciler.cache
         listed = {job.metadata.uid for job in jobs.items}
-        for uid in [uid for uid in books.desks if uid not in listed]:
-            await self._term.gone(books.desks[uid])
+        for uid in [uid for uid in cache.states if uid not in listed]:
+            await self._reconciler.gone(cache.states[uid])
         for job in jobs.items:
-            books.adopt_job(job, self._loop.time())
-        books.replace_nodes(nodes.items)
-        books.replace_sessions(online, self._world.now())
+            cache.adopt_job(job, self._loop.time())
+        cache.replace_nodes(nodes.items)
+        cache.replace_sessions(online, self._environment.now())
         if self._fresh:
-            await self._term.inherit()
-        self._read_at, self._fresh = None, False
+            await self._reconciler.inherit()
+        self._list_at, self._fresh = None, False
         self._endpoint.ready()
         return True
 
-    async def _see_hub(self) -> None:
+    async def _poll_hub(self) -> None:
         """Poll CloudHub until it accepts connections, which it does once it leads. No node is offline before that."""
         with contextlib.suppress(RequestTimeoutError, PeerFailedError, UndeliverableError):
             online = await self._endpoint.ask(ListOnline(), 5.0)
-            self._term.books.replace_sessions(online, self._world.now())
-        if not self._term.books.open_since:
-            self._term.alarm.soon(self._loop.time() + 1.0)
+            self._reconciler.cache.replace_sessions(online, self._environment.now())
+        if not self._reconciler.cache.open_since:
+            self._reconciler.timer.soon(self._loop.time() + 1.0)
 
 
-def _unwritten(kind: str, troubles: list[tuple[str, str]]) -> str:
-    name, why = troubles[0]
-    more = f" (and {len(troubles) - 1} more)" if len(troubles) > 1 else ""
+def _unwritten(kind: str, errors: list[tuple[str, str]]) -> str:
+    name, why = errors[0]
+    more = f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""
     return f"{kind} {name} cannot be written{more}: {why}"

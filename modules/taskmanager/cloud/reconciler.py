@@ -1,7 +1,7 @@
 """The reconcile logic of one leader term.
 
 `look` is one reconcile: it plans the jobs, starts their writes, and cordons and starts the nodes whose assignments are
-stored. `take` handles the response to a write, and then acknowledges the reports that it stored.
+stored. `handle_response` handles the response to a write, and then acknowledges the reports that it stored.
 """
 
 import asyncio
@@ -16,29 +16,35 @@ from beehive.messages.tasks import LeaseRequest
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager import codes
-from modules.taskmanager.cloud import metrics as shown
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.cordons import CordonReconciler
 from modules.taskmanager.cloud.digest_resolver import DigestResolver
 from modules.taskmanager.cloud.dispatcher import Dispatcher
 from modules.taskmanager.cloud.event_recorder import EventRecorder
 from modules.taskmanager.cloud.finalizer import FinalizerWriter
-from modules.taskmanager.cloud.job_state import JobState, PendingReport
+from modules.taskmanager.cloud.job_state import JobErrorBoundary, JobState, PendingReport
 from modules.taskmanager.cloud.job_writer import JobWriter, Written
+from modules.taskmanager.cloud.metrics import PENDING_REPORTS
 from modules.taskmanager.cloud.plan import PendingUpdates, Plan, Planner
 from modules.taskmanager.cloud.plan.commands import start_task
-from modules.taskmanager.cloud.plan.eligibility import stands_otherwise
+from modules.taskmanager.cloud.plan.gates import eligibility_changed
 from modules.taskmanager.cloud.plan.hold import needs_hold
 from modules.taskmanager.cloud.plan.reports import is_free
-from modules.taskmanager.cloud.quarantine import JobErrorBoundary
+from modules.taskmanager.cloud.preparation import Preparations
 from modules.taskmanager.cloud.report_handler import ReportHandler
-from modules.taskmanager.cloud.requests import AsyncRequests
+from modules.taskmanager.cloud.requests import (
+    AsyncRequests,
+    DigestsFound,
+    JobsListed,
+    JobWritten,
+    NodeWritten,
+    StatusWritten,
+)
 from modules.taskmanager.cloud.requeue import RequeueTimer
-from modules.taskmanager.cloud.results import DigestsFound, JobWritten, LookedUp, NodeWritten, StatusWritten
 from modules.taskmanager.cloud.yielder import Yielder
 from modules.taskmanager.config import CloudConfig
 
-_GATHER = 0.05
+_BATCH_WINDOW = 0.05
 """Seconds for which reports are collected before a reconcile, so that those of one batch share a write."""
 
 
@@ -46,227 +52,230 @@ class Reconciler:
     """The controller's state for one leader term. It is discarded when the lease ends."""
 
     def __init__(
-        self, number: int, endpoint: Endpoint, group: asyncio.TaskGroup, config: CloudConfig, world: Environment,
-        figures: ModuleMetrics, leads: Callable[[], bool],
+        self, number: int, endpoint: Endpoint, group: asyncio.TaskGroup, config: CloudConfig, environment: Environment,
+        metrics: ModuleMetrics, leads: Callable[[], bool],
     ) -> None:  # fmt: skip
-        self._world = world
-        self.alarm = RequeueTimer(world.now)
-        self._aside = JobErrorBoundary(self.alarm, world, figures)
-        self.background = AsyncRequests(number, endpoint, group, config.request_timeout)
-        self.books = ClusterCache(config)
-        self._breath = Yielder(leads)
-        self.telling = Dispatcher(endpoint, self.books, world, figures, self._breath)
-        self.listening = ReportHandler(self.books, self.telling, self.background, self.alarm, self._aside)
-        self._cordons = CordonReconciler(self.books, self.background, self.alarm, config, world)
-        self.node_troubles = self._cordons.troubles
-        self._writing = JobWriter(self.books, self.background, figures, self._aside)
-        figures.derived(shown.PENDING_REPORTS, self.books.unwritten)
+        self._environment = environment
+        self.timer = RequeueTimer(environment.now)
+        self._boundary = JobErrorBoundary(self.timer, environment, metrics)
+        self.requests = AsyncRequests(number, endpoint, group, config.request_timeout)
+        self.cache = ClusterCache(config)
+        self._yielder = Yielder(leads)
+        self.dispatcher = Dispatcher(endpoint, self.cache, environment, metrics, self._yielder)
+        self.handler = ReportHandler(self.cache, self.dispatcher, self.requests, self.timer, self._boundary)
+        self._cordons = CordonReconciler(self.cache, self.requests, self.timer, config, environment)
+        self._preparations = Preparations((self._cordons,), self.cache, environment)
+        self.node_errors = self._cordons.errors
+        self._writer = JobWriter(self.cache, self.requests, metrics, self._boundary)
+        metrics.derived(PENDING_REPORTS, self.cache.unwritten)
         self._startable: dict[str, tuple[str, int]] = {}
         """By node, the job UID and attempt of its stored assignment."""
-        self._lookups = DigestResolver(self.books, self.background, self.alarm, self._aside, config)
-        self._finalizing = FinalizerWriter(self.books, self._writing, self.alarm, world)
-        self._narrator = EventRecorder(self.books, self.background, world)
+        self._lookups = DigestResolver(self.cache, self.requests, self.timer, self._boundary, config)
+        self._finalizers = FinalizerWriter(self.cache, self._writer, self.timer, environment)
+        self._recorder = EventRecorder(self.cache, self.requests, environment)
         self._planned: set[str] = set()
         """The UIDs of the jobs that the last reconcile planned."""
 
     async def inherit(self) -> None:
         """Take over the previous leader's work, which is known only from the job statuses and the Nodes."""
-        self.telling.inherit()
+        self.dispatcher.inherit()
         newest: dict[str, tuple[JobState, NodeEntry]] = {}
-        for desk in self.books.desks.values():
-            async for entry in self._breath.between(desk.job.status.node_status or ()):
+        for state in self.cache.states.values():
+            async for entry in self._yielder.between(state.job.status.node_status or ()):
                 known = newest.get(entry.node_name)
                 if entry.phase == SUCCESSFUL and (known is None or known[1].since < entry.since):
-                    newest[entry.node_name] = desk, entry
-        for desk, entry in newest.values():
-            if not self._cordons.is_told(entry, desk):
-                self._cordons.succeeded_late(desk, entry)
+                    newest[entry.node_name] = state, entry
+        for state, entry in newest.values():
+            if not self._cordons.is_in_history(entry, state):
+                self._cordons.succeeded_late(state, entry)
 
     # ---- messages from nodes ----------------------------------------------------------------------------------------
 
-    async def hear(self, heard: NodeMessage) -> None:
+    async def handle_node_message(self, message: NodeMessage) -> None:
         """Handle a node's message, and schedule a reconcile for the earliest time at which it can have an effect."""
-        desk = await self.listening.hear(heard)
-        soon = self.alarm.now + _GATHER
-        if isinstance(heard.body, LeaseRequest) or self._is_awaited(heard.node):
-            self.alarm.soon(soon)
-        elif desk is not None and not desk.writing:
-            self.alarm.soon(max(soon, desk.not_before, desk.bucket.next_at(self.alarm.now)))
+        state = await self.handler.handle(message)
+        soon = self.timer.now + _BATCH_WINDOW
+        if isinstance(message.body, LeaseRequest) or self._is_awaited(message.node):
+            self.timer.soon(soon)
+        elif state is not None and not state.writing:
+            self.timer.soon(max(soon, state.not_before, state.bucket.next_at(self.timer.now)))
 
     def _is_awaited(self, node: str) -> bool:
         """Return whether the node has reported that it is free and a job is waiting for that."""
-        if node not in self.listening.free:
+        if node not in self.handler.free:
             return False
-        entries = (desk.entry(node) for desk in self.books.desks.values())
+        entries = (state.entry(node) for state in self.cache.states.values())
         return any(entry is not None and entry.reason_code == codes.BUSY for entry in entries)
 
     # ---- responses and watch events ---------------------------------------------------------------------------------
 
-    async def take(self, note: StatusWritten | JobWritten | NodeWritten | LookedUp | DigestsFound) -> None:
+    async def handle_response(
+        self, result: StatusWritten | JobWritten | NodeWritten | JobsListed | DigestsFound
+    ) -> None:
         """Handle the response to a background request of this term."""
-        match note:
+        match result:
             case NodeWritten():
-                self._cordons.answered(note.node, note.answer)
-                await self._tell(note.node)
-                if self._finalizing.waits:
-                    self.alarm.soon()
+                self._cordons.handle_response(result.node, result.answer)
+                await self._start(result.node)
+                if self._finalizers.waits or self._preparations.awaits_later_step(result.node, self._cordons):
+                    self.timer.soon()
                 return
             case DigestsFound():
-                self._lookups.answered(note)
-            case LookedUp():
-                await self.listening.looked_up(note)
+                self._lookups.handle_response(result)
+            case JobsListed():
+                await self.handler.handle_list(result)
             case _:
-                if desk := self.books.desks.get(note.uid):
-                    await self._written(desk, note)
-        self.alarm.soon()
+                if state := self.cache.states.get(result.uid):
+                    await self._written(state, result)
+        self.timer.soon()
 
     def job_changed(self, job: NodeUpgradeJob) -> None:
         """Cache a changed job and schedule a reconcile, unless the change is probably the controller's own write."""
-        desk = self.books.desks.get(job.metadata.uid)
-        known = desk is not None and desk.job.metadata.resource_version == job.metadata.resource_version
-        desk = self.books.adopt_job(job, self.alarm.now)
-        if not known and (desk.stopped or not desk.writing):
-            self.alarm.soon()
+        state = self.cache.states.get(job.metadata.uid)
+        known = state is not None and state.job.metadata.resource_version == job.metadata.resource_version
+        state = self.cache.adopt_job(job, self.timer.now)
+        if not known and (state.stopped or not state.writing):
+            self.timer.soon()
 
     def node_changed(self, node: Node) -> None:
         """Cache a changed Node. Schedule a full reconcile if it can affect a job; otherwise check only its cordon."""
         name = node.metadata.name
-        before = self.books.nodes.get(name)
-        self.books.adopt_node(node)
-        if before is None or stands_otherwise(before, self.books.nodes[name]) or self._finalizing.waits:
-            self.alarm.soon()
+        before = self.cache.nodes.get(name)
+        self.cache.adopt_node(node)
+        if before is None or eligibility_changed(before, self.cache.nodes[name]) or self._finalizers.waits:
+            self.timer.soon()
         else:
             self._cordons.touch(name)
 
-    async def _written(self, desk: JobState, note: StatusWritten | JobWritten) -> None:
+    async def _written(self, state: JobState, result: StatusWritten | JobWritten) -> None:
         lost: list[JobState] = []
-        if isinstance(note, StatusWritten) and isinstance(note.answer, Patched):  # failures skew the latency
-            desk.bucket.wrote(note.answer.took or note.took)
-        if isinstance(note, JobWritten) and isinstance(note.answer, Patched):
-            desk.released = not desk.active
-        written = self._writing.answered(desk, note.answer, lost.append)
+        if isinstance(result, StatusWritten) and isinstance(result.answer, Patched):  # failures skew the latency
+            state.bucket.wrote(result.answer.took or result.took)
+        if isinstance(result, JobWritten) and isinstance(result.answer, Patched):
+            state.released = not state.active
+        written = self._writer.handle_response(state, result.answer, lost.append)
         if written is not None:
-            self.alarm.hurry()
-        if written is not None and isinstance(note, StatusWritten):
-            await self._follow(written)
+            self.timer.hurry()
+        if written is not None and isinstance(result, StatusWritten):
+            await self._after_write(written)
         elif written is not None:
-            desk.base = desk.job.status  # do not keep a second copy of a large status
+            state.base = state.job.status  # do not keep a second copy of a large status
         for one in lost:
             await self.gone(one)
 
-    async def gone(self, desk: JobState) -> None:
+    async def gone(self, state: JobState) -> None:
         """Forget a deleted job, cancel its nodes and acknowledge its reports. The next reconcile uncordons the
         nodes.
         """
-        self.books.desks.pop(desk.uid, None)
-        self.telling.forget_gone_jobs()
-        for entry in desk.job.status.node_status or ():
+        self.cache.states.pop(state.uid, None)
+        self.dispatcher.forget_gone_jobs()
+        for entry in state.job.status.node_status or ():
             if entry.phase == IN_PROGRESS:
-                await self.telling.cancel(desk, entry, "the job is gone")
-        for said in desk.drop_said():
-            await self.telling.seen(said.heard, said.report, None, "unknown")
+                await self.dispatcher.cancel(state, entry, "the job was deleted")
+        for pending in state.drop_pending():
+            await self.dispatcher.acknowledge(pending.message, pending.report, None, "unknown")
 
-    async def _follow(self, written: Written) -> None:
+    async def _after_write(self, written: Written) -> None:
         """Follow up a status write: acknowledge its reports, cancel the nodes that the controller ended, emit
         Events.
         """
-        desk = written.desk
-        desk.base = desk.job.status  # release the previous status, since ended jobs stay cached
-        await self.telling.count(written.seen)
-        await self._acknowledge(desk, written.seen)
+        state = written.state
+        state.base = state.job.status  # release the previous status, since ended jobs stay cached
+        await self.dispatcher.observe_steps(written.stored)
+        await self._acknowledge(state, written.stored)
         for old, new in written.moved():
-            if old.phase == IN_PROGRESS and not _is_own_word(old, new):
-                await self.telling.cancel(desk, new, "its time is over")
+            if old.phase == IN_PROGRESS and not _is_reported_by_node(old, new):
+                await self.dispatcher.cancel(state, new, "the deadline has passed")
             if new.phase == SUCCESSFUL and old.phase != IN_PROGRESS:
-                self._cordons.succeeded_late(desk, new)
-        self._narrator.tell(written.before, desk.job)
-        await self._breath.take()
+                self._cordons.succeeded_late(state, new)
+        self._recorder.record(written.before, state.job)
+        await self._yielder.pause()
 
     # ---- reconciling ------------------------------------------------------------------------------------------------
 
-    async def look(self) -> None:
+    async def reconcile(self) -> None:
         """Run one reconcile: plan the writable jobs, start their writes, and act on the stored statuses."""
-        began = self.alarm.began()
-        self.listening.look_up()
-        for desk in [desk for desk in self.books.desks.values() if desk.found()]:
-            await self._follow(Written(desk, desk.base, self.listening.standing(desk)))
-            self._cordons.assign()  # the assignments may be overdue, so the planner must know that none was dispatched
+        began = self.timer.began()
+        self.handler.list_jobs()
+        for state in [state for state in self.cache.states.values() if state.found()]:
+            await self._after_write(Written(state, state.base, self.handler.take_stored(state)))
+            self._preparations.assign()  # the planner must know that no overdue assignment was dispatched
         planned = await self._plan()
-        self.alarm.plan_at = planned.look_again
-        await self._breath.take()
+        self.timer.plan_at = planned.requeue_at
+        await self._yielder.pause()
         for uid, status in planned.statuses.items():
-            self.telling.told_elsewhere(self.books.desks[uid])
-            self._writing.status(self.books.desks[uid], status)
-        for desk in self.books.desks.values():
-            if desk.is_aside and not desk.deleting and self._may_write(desk):
-                self._writing.set_aside(desk, self._world.now())
+            self.dispatcher.assume_started(self.cache.states[uid])
+            self._writer.status(self.cache.states[uid], status)
+        for state in self.cache.states.values():
+            if state.is_quarantined and not state.deleting and self._may_write(state):
+                self._writer.report_quarantine(state, self._environment.now())
         await self._acknowledge_repeated(planned)
         await self._act(planned)
-        self._finalizing.release_finished()
-        self.alarm.ended(began)
+        self._finalizers.release_finished()
+        self.timer.ended(began)
 
     async def _plan(self) -> Plan:
-        books = self.books
+        cache = self.cache
         self._hold_old_jobs()
-        self._finalizing.look()
-        digests = self._lookups.look()
-        held = frozenset(uid for uid, desk in books.desks.items() if self._is_held(desk))
-        news = PendingUpdates(
-            reports=books.reports(held),
-            cordons=self._cordons.take_refusals(),
-            held_up=self._cordons.held_up(),
-            cordoned_at=self._cordons.stood_at,
-            free=frozenset(self.listening.free),
-            critical=books.critical,
+        self._finalizers.reconcile()
+        digests = self._lookups.reconcile()
+        held = frozenset(uid for uid, state in cache.states.items() if self._is_held(state))
+        updates = PendingUpdates(
+            reports=cache.reports(held),
+            cordons=self._preparations.take_rejections(),
+            delayed=self._preparations.delays(),
+            cordoned_at=self._preparations.prepared_at,
+            free=frozenset(self.handler.free),
+            critical=cache.critical,
             digests=digests,
-            unanswered={uid: tuple(desk.unanswered) for uid, desk in books.desks.items() if desk.unanswered},
+            unanswered={uid: tuple(state.unanswered) for uid, state in cache.states.items() if state.unanswered},
             held=held,
-            stuck=frozenset(uid for uid, desk in books.desks.items() if desk.is_stuck),
+            stuck=frozenset(uid for uid, state in cache.states.items() if state.is_stuck),
         )
-        one = Planner(books.jobs(), books.nodes, books.fleet(), news, self._world.now())
+        one = Planner(cache.jobs(), cache.nodes, cache.fleet(), updates, self._environment.now())
         for step, job in one.steps():
-            with self._aside.job(books.desks[job.metadata.uid]):
+            with self._boundary.job(cache.states[job.metadata.uid]):
                 step(job)
-            await self._breath.after(len(news.reports.get(job.metadata.uid, ())))
-        self._planned = {uid for uid, desk in books.desks.items() if not desk.is_aside} - news.held
-        if not news.held:  # otherwise an unplanned job still needs to know which nodes are free
-            self.listening.free.clear()
+            await self._yielder.after(len(updates.reports.get(job.metadata.uid, ())))
+        self._planned = {uid for uid, state in cache.states.items() if not state.is_quarantined} - updates.held
+        if not updates.held:  # otherwise an unplanned job still needs to know which nodes are free
+            self.handler.free.clear()
         return one.result()
 
     def _hold_old_jobs(self) -> None:
         """Hold the jobs that are too old. The hold is the first write to such a job, and precedes any planning."""
-        now = self._world.now()
-        for desk in self.books.desks.values():
-            if needs_hold(desk.job, now) and self._may_write(desk):
-                self._writing.hold(desk, now)
+        now = self._environment.now()
+        for state in self.cache.states.values():
+            if needs_hold(state.job, now) and self._may_write(state):
+                self._writer.hold(state, now)
 
-    async def _acknowledge(self, desk: JobState, words: Iterable[PendingReport]) -> None:
-        async for said in self._breath.between(words):
-            if is_free(said.report):  # the node refused its last start, so a new assignment must be sent again
-                self.telling.forget(said.heard.node)
-            await self.telling.seen(said.heard, said.report, desk)
-            await self.listening.check_pace(said.heard, said.report, desk)
+    async def _acknowledge(self, state: JobState, reports: Iterable[PendingReport]) -> None:
+        async for pending in self._yielder.between(reports):
+            if is_free(pending.report):  # the node refused its last start, so a new assignment must be sent again
+                self.dispatcher.forget(pending.message.node)
+            await self.dispatcher.acknowledge(pending.message, pending.report, state)
+            await self.handler.cancel_if_unassigned(pending.message, pending.report, state)
 
     async def _acknowledge_repeated(self, planned: Plan) -> None:
         """Acknowledge the reports that were planned but changed nothing, since an earlier write has stored them."""
-        for desk in self.books.desks.values():
-            if desk.said and desk.uid in self._planned and desk.uid not in planned.statuses:
-                await self._acknowledge(desk, desk.drop_said())
+        for state in self.cache.states.values():
+            if state.pending and state.uid in self._planned and state.uid not in planned.statuses:
+                await self._acknowledge(state, state.drop_pending())
 
-    def _is_held(self, desk: JobState) -> bool:
+    def _is_held(self, state: JobState) -> bool:
         """Return whether the job must be left out of this plan. A reconcile follows when that changes."""
-        if desk.deleting or desk.is_aside or (desk.active and not desk.is_ours):
+        if state.deleting or state.is_quarantined or (state.active and not state.has_finalizer):
             return True
-        return not self._may_write(desk) or needs_hold(desk.job, self._world.now())
+        return not self._may_write(state) or needs_hold(state.job, self._environment.now())
 
-    def _may_write(self, desk: JobState) -> bool:
+    def _may_write(self, state: JobState) -> bool:
         """Return whether the job may be written now. If it is merely too early, schedule a reconcile for later."""
-        if desk.writing:
+        if state.writing:
             return False
-        now = self.alarm.now
-        at = max(desk.not_before, desk.bucket.next_at(now))
+        now = self.timer.now
+        at = max(state.not_before, state.bucket.next_at(now))
         if at > now + 1e-6:
-            self.alarm.soon(at)
+            self.timer.soon(at)
             return False
         return True
 
@@ -274,37 +283,39 @@ class Reconciler:
 
     async def _act(self, planned: Plan) -> None:
         """Cordon the assigned nodes, uncordon the others, send the starts that are due, and cancel stopped jobs."""
-        self._cordons.assign()
-        await self._breath.take()
-        self._cordons.mend()
+        self._preparations.assign()
+        await self._yielder.pause()
+        self._preparations.reconcile()
         self._startable = {one.node: (one.uid, one.attempt) for one in planned.start}
-        self.telling.keep(self._startable)
-        untold = [node for node, mark in self._startable.items() if not self.telling.has_started(node, *mark)]
-        async for node in self._breath.between(filter(self._cordons.stands, untold)):
-            await self._tell(node)
-        for desk in list(self.books.desks.values()):
-            if desk.stopped:
-                why = "the job is being deleted" if desk.deleting else "the job was aborted"
-                for entry in desk.in_flight():
-                    await self.telling.cancel(desk, entry, why)
+        self.dispatcher.keep(self._startable)
+        unstarted = [
+            node for node, assignment in self._startable.items() if not self.dispatcher.has_started(node, *assignment)
+        ]
+        async for node in self._yielder.between(filter(self._preparations.is_ready, unstarted)):
+            await self._start(node)
+        for state in list(self.cache.states.values()):
+            if state.stopped:
+                why = "the job is being deleted" if state.deleting else "the job was aborted"
+                for entry in state.in_flight():
+                    await self.dispatcher.cancel(state, entry, why)
 
-    async def _tell(self, node: str) -> None:
-        """Send a start to the node if its assignment is stored and its cordon is applied."""
+    async def _start(self, node: str) -> None:
+        """Send a start to the node if its assignment is stored and it is prepared."""
         key = self._startable.get(node)
-        desk = self.books.desks.get(key[0]) if key else None
-        entry = desk.entry(node) if desk else None
-        owner = self._cordons.owners.get(node)
-        if desk is None or desk.stopped or entry is None or owner is None or not self._cordons.stands(node):
+        state = self.cache.states.get(key[0]) if key else None
+        entry = state.entry(node) if state else None
+        owner = self._preparations.owners.get(node)
+        if state is None or state.stopped or entry is None or owner is None or not self._preparations.is_ready(node):
             return
-        if entry.phase == IN_PROGRESS and key == (owner.uid, owner.attempt) == (desk.uid, entry.attempt):
-            order = None
-            with self._aside.job(desk):
-                order = start_task(desk.job, entry, self._world.now())
-            if order is not None:
-                await self.telling.start(desk, entry, order)
+        if entry.phase == IN_PROGRESS and key == (owner.uid, owner.attempt) == (state.uid, entry.attempt):
+            command = None
+            with self._boundary.job(state):
+                command = start_task(state.job, entry, self._environment.now())
+            if command is not None:
+                await self.dispatcher.start(state, entry, command)
 
 
-def _is_own_word(old: NodeEntry, new: NodeEntry) -> bool:
+def _is_reported_by_node(old: NodeEntry, new: NodeEntry) -> bool:
     """Return whether the node's own report caused the change, by ending the entry or by requeueing it as busy."""
-    set_back = new.phase == PENDING and new.revision > old.revision
-    return set_back or codes.is_own_word(new.phase, new.reason_code)
+    requeued = new.phase == PENDING and new.revision > old.revision
+    return requeued or codes.is_reported_by_node(new.phase, new.reason_code)

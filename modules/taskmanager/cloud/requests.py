@@ -1,16 +1,21 @@
-"""Run requests in the background, and deliver their responses as messages to the controller's own inbox."""
+"""Run requests in the background, and deliver their responses as messages to the controller's own inbox.
+
+Each such message carries the leader term in which the request began, so that outdated responses are ignored.
+"""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
+from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Command, Request
-from beehive.messages.kubernetes import RecordEvent, Unreachable
+from beehive.messages.images import DigestsResult
+from beehive.messages.kubernetes import RecordEvent, Unreachable, WriteResult
 from beehive.module import Endpoint
 
 R = TypeVar("R")
-_PATIENCE = 86400.0
+_DELIVERY_TIMEOUT = 86400.0
 """Seconds that a response waits for space in the controller's inbox. In practice it is never dropped."""
 
 
@@ -28,10 +33,10 @@ class AsyncRequests:
         """Start a request. `then` turns its response and duration in seconds into the message for the controller."""
         self.start(self._ask(request, then))
 
-    def tell(self, events: Iterable[RecordEvent]) -> None:
+    def record_events(self, events: Iterable[RecordEvent]) -> None:
         """Send Events to the informer in the background. If its inbox stays full, the remaining Events are dropped."""
-        if told := tuple(events):
-            self.start(self._tell(told))
+        if batch := tuple(events):
+            self.start(self._record_events(batch))
 
     def end(self) -> None:
         """Cancel all background work at the end of the term."""
@@ -53,13 +58,54 @@ class AsyncRequests:
         except (RequestTimeoutError, PeerFailedError, UndeliverableError) as error:
             answer = Unreachable(str(error))
         try:
-            await self._endpoint.send(then(answer, loop.time() - began), _PATIENCE)
+            await self._endpoint.send(then(answer, loop.time() - began), _DELIVERY_TIMEOUT)
         except UndeliverableError:
             return  # the inbox is closed because the module is stopping
 
-    async def _tell(self, events: tuple[RecordEvent, ...]) -> None:
+    async def _record_events(self, events: tuple[RecordEvent, ...]) -> None:
         for event in events:
             try:
                 await self._endpoint.send(event)
             except (InboxFullError, UndeliverableError):
                 return
+
+
+class StatusWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.status-written"):
+    """The response to a PatchJobStatus. It is lost only if the module stops, and a restart lists all jobs again."""
+
+    term: int
+    uid: str
+    answer: WriteResult
+    took: float
+    """The duration of the request, in seconds."""
+
+
+class JobWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.job-written"):
+    """The response to a PatchJob (finalizer or hold). If it is lost, a restart lists all jobs again."""
+
+    term: int
+    uid: str
+    answer: WriteResult
+
+
+class NodeWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.node-written"):
+    """The response to a PatchNode (cordon, uncordon or history). If it is lost, a restart lists all nodes again."""
+
+    term: int
+    node: str
+    answer: WriteResult
+
+
+class DigestsFound(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.digests-found"):
+    """The response to a LookUpDigests. If it is lost, a restart repeats the lookup."""
+
+    term: int
+    uid: str
+    answer: DigestsResult
+
+
+class JobsListed(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.looked-up"):
+    """A fresh list of all jobs, or None if the list failed. If it is lost, the node repeats its report."""
+
+    term: int
+    jobs: tuple[NodeUpgradeJob, ...] | None

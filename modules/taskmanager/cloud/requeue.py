@@ -3,13 +3,13 @@
 import asyncio
 from collections.abc import Callable
 
-_GATHER = 5.0
+_DELAY_FACTOR = 5.0
 """The pause after a reconcile, as a multiple of its duration. This limits the share of time spent reconciling."""
-_LONGEST = 2.5
+_MAX_DELAY = 2.5
 """The longest pause, in seconds. A reconcile that would earn more was probably frozen rather than expensive."""
 _CREDIT = 1.0
 """Seconds of pause that urgent reconciles may defer. The deferred pauses are taken afterwards."""
-_TRIFLE = 2e-6
+_CLOCK_MARGIN = 2e-6
 """A margin in seconds that exceeds the wall clock's rounding error."""
 
 
@@ -21,9 +21,9 @@ class RequeueTimer:
         """The wall-clock time at which the plan next changes through time alone."""
         self._wall = wall
         self._loop = asyncio.get_running_loop()
-        self._look_at: float | None = None
+        self._reconcile_at: float | None = None
         self._not_before = 0.0
-        self._rested_at = 0.0
+        self._delay_ends_at = 0.0
         """The time at which the pauses earned by all reconciles so far are over."""
 
     @property
@@ -34,29 +34,31 @@ class RequeueTimer:
     def soon(self, at: float | None = None) -> None:
         """Request a reconcile at the given time on the event loop's clock, or by default as soon as possible."""
         moment = self.now if at is None else at
-        self._look_at = moment if self._look_at is None else min(self._look_at, moment)
+        self._reconcile_at = moment if self._reconcile_at is None else min(self._reconcile_at, moment)
 
     def hurry(self) -> None:
         """Request a reconcile that may defer its pause, because a write has finished and the next step is ready."""
         self.soon()
-        self._not_before = self._rested_at - _CREDIT
+        self._not_before = self._delay_ends_at - _CREDIT
 
     def began(self) -> float:
         """Record the start of a reconcile, which satisfies all requests so far. Return the start time."""
-        self._look_at = None
+        self._reconcile_at = None
         return self.now
 
     def ended(self, began: float) -> None:
         """Record the end of a reconcile, and start the pause in which further changes are collected."""
         took = self.now - began
-        self._not_before = self._rested_at = max(self._rested_at, began) + took + min(_LONGEST, _GATHER * took)
+        self._not_before = self._delay_ends_at = (
+            max(self._delay_ends_at, began) + took + min(_MAX_DELAY, _DELAY_FACTOR * took)
+        )
 
     def next(self) -> float | None:
         """Return the wall-clock time of the next reconcile, slightly late so that rounding cannot wake the loop
         early.
         """
         left = self._left()
-        return None if left is None else self._wall() + (left + _TRIFLE if left > 0 else 0.0)
+        return None if left is None else self._wall() + (left + _CLOCK_MARGIN if left > 0 else 0.0)
 
     def is_due(self) -> bool:
         left = self._left()
@@ -65,7 +67,7 @@ class RequeueTimer:
     def _left(self) -> float | None:
         """Return the seconds until the next reconcile. This runs twice for each message, so it must be cheap."""
         now = self._loop.time()
-        left = None if self._look_at is None else self._look_at - now
+        left = None if self._reconcile_at is None else self._reconcile_at - now
         if self.plan_at is not None:
             planned = self.plan_at - self._wall()
             left = planned if left is None or planned < left else left

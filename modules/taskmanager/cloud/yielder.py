@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from typing import TypeVar
 
 T = TypeVar("T")
-_BREATH = 250
+_NODES_PER_YIELD = 250
 """The number of nodes to process between yields. Each takes about 50 µs."""
 
 
@@ -29,19 +29,19 @@ class Yielder:
         if not self._leads():
             raise LeadershipLostError
 
-    async def take(self) -> None:
+    async def pause(self) -> None:
         """Yield to the event loop once. Raise LeadershipLostError if the lease has ended."""
         await asyncio.sleep(0)
         self.check()
 
     async def after(self, nodes: int) -> None:
         """Yield to the event loop if the preceding work covered many nodes. May raise LeadershipLostError."""
-        if nodes >= _BREATH:
-            await self.take()
+        if nodes >= _NODES_PER_YIELD:
+            await self.pause()
 
     async def between(self, items: Iterable[T]) -> AsyncIterator[T]:
         """Iterate over the items, yielding to the event loop at intervals. May raise LeadershipLostError."""
         for count, item in enumerate(items, 1):
             yield item
-            if count % _BREATH == 0:
-                await self.take()
+            if count % _NODES_PER_YIELD == 0:
+                await self.pause()

@@ -45,7 +45,7 @@ def _under_way(attempt: Attempt) -> str:
         return "its lease ended before the upgrade began; it asks the cloud whether it may begin"
     if attempt.interruptions:
         return f"was interrupted {times(attempt.interruptions)}"
-    return codes.sentence(attempt.note)
+    return codes.one_line(attempt.note)
 
 
 def times(count: int) -> str:
@@ -64,7 +64,7 @@ def final(attempt: Attempt, code: str, reason: str) -> TaskReport:
         results=attempt.results,
         final=True,
         code=code,
-        reason=codes.sentence(reason),
+        reason=codes.one_line(reason),
         from_version=attempt.from_version,
         to_version=attempt.to_version,
     )
@@ -73,7 +73,7 @@ def final(attempt: Attempt, code: str, reason: str) -> TaskReport:
 def busy(job: str, uid: str, attempt: int, revision: int, holder: str) -> TaskReport:
     """Build the report that an attempt was not started because the node is busy. `holder` says with what."""
     return TaskReport(
-        job=job, uid=uid, attempt=attempt, revision=revision, action="", code=codes.BUSY, reason=codes.sentence(holder)
+        job=job, uid=uid, attempt=attempt, revision=revision, action="", code=codes.BUSY, reason=codes.one_line(holder)
     )
 
 

@@ -172,7 +172,7 @@ def _rolled_back(record: Record, attempt: Attempt, done: StepDone, now: Moment) 
 def with_result(attempt: Attempt, action: str, good: bool, reason: str, now: Moment) -> Attempt:
     """Return the attempt with one more action result."""
     result = ActionResult(
-        action=action, status="True" if good else "False", reason=codes.sentence(reason), time=rfc3339(now.wall)
+        action=action, status="True" if good else "False", reason=codes.one_line(reason), time=rfc3339(now.wall)
     )
     return _replace(attempt, results=(*attempt.results, result))
 

@@ -54,7 +54,7 @@ async def test_rejects_what_the_schema_cannot_check(apiserver: ApiServer, token:
         too_large = job("large", nodeNames=[f"{i:05}-{'x' * 80}" for i in range(5000)])
         refusal = await call(apiserver, "POST", JOBS, too_large)
         assert refusal.status == 422
-        assert "would not fit into one object; make several jobs" in refusal.json()["message"]
+        assert "would not fit into one object; split it into several jobs" in refusal.json()["message"]
 
 
 async def test_valid_jobs_and_allowed_updates_are_admitted(apiserver: ApiServer, token: str) -> None:

@@ -31,7 +31,7 @@ def test_job_reports_kubeedge_crd_and_continues_with_beehive_crd(own_apiserver: 
             field.apply_job("north", NODES, concurrency=2)
             field.wait(lambda: is_told(field), "it is said")
             time.sleep(5)  # allow several more attempts
-            assert cloud.log.read_text().count("the API server refuses to store what job north came to") == 1
+            assert cloud.log.read_text().count("the API server rejected a write to job north") == 1
             assert not field.held_nodes()
             own_apiserver.apply(crd())
             assert field.wait_for_end("north")["phase"] == "Completed", "nobody had to touch the job"

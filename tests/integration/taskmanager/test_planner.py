@@ -67,8 +67,8 @@ def test_job_that_raises_is_quarantined_and_others_continue(field: Field) -> Non
         field.wait(lambda: condition(field, "trips", "Progressing"), "it is said on the job")
         said = condition(field, "trips", "Progressing")
         assert (said["status"], said["reason"]) == ("False", "SetAside")
-        assert "nothing is started until its spec changes (log mark " in said["message"]
-        mark = said["message"].rpartition("log mark ")[2].rstrip(")")
+        assert "no node is started until its spec changes (incident " in said["message"]
+        mark = said["message"].rpartition("incident ")[2].rstrip(")")
         assert mark in cloud.log.read_text(), "who reads the log finds it"
         cloud.process.must_run()
         field.server.kubectl("patch", "nuj", "trips", "--type=merge", "-p", '{"spec":{"suspend":true}}')
@@ -95,7 +95,7 @@ WORDS = {
     "edge-0008": ("Exploded\x1b[2J", "boom", NEW),
 }
 EVERY = {
-    "ghost": ("Failure", "NotFound", "there is no such node"),
+    "ghost": ("Failure", "NotFound", "the Node does not exist"),
     "server": ("Failure", "NotAnEdgeNode", "the node is not an edge node (label node-role.kubernetes.io/edge)"),
     "there": ("Skipped", "AlreadyAtVersion", "already at v1.23.0"),
     "newer": ("Skipped", "Newer", "runs v9.0.0, which is newer, and allowDowngrade is false"),
@@ -108,11 +108,12 @@ EVERY = {
     "edge-0005": ("Failure", "ConfirmationExpired", WORDS["edge-0005"][1]),
     "edge-0006": ("Failure", "Interrupted", WORDS["edge-0006"][1]),
     "edge-0007": ("Failure", "Unexplained",
-                  "reports a successful upgrade but names 'v1.22.0'; the job wants v1.23.0"),
+                  "reports a successful upgrade but names 'v1.22.0'; expected v1.23.0"),
     "edge-0008": ("Failure", "Unexplained",
-                  "ended with 'Exploded\\x1b[2J', which is no code that a node may give; it says: boom"),
-    "edge-0009": ("Unknown", "TimedOut", "no word for 12 s"),
-    "edge-0010": ("Skipped", "BudgetExceeded", "not started: too many nodes of this job failed before"),
+                  "ended with 'Exploded\\x1b[2J', which is not a reason code that a node may report; "
+                  "its message: boom"),
+    "edge-0009": ("Unknown", "TimedOut", "no report for 12 s"),
+    "edge-0010": ("Skipped", "BudgetExceeded", "not started because the job's failure budget was exceeded"),
 }  # fmt: skip
 
 

@@ -5,8 +5,8 @@ in the API server.
 
 * `planner` plans all jobs in order, and `model` defines its input and output.
 * `phases` computes one job's next status. Start reading there.
-* `reports` merges one report into an entry, and `pending_reports` does so for a whole job.
-* `scheduler` picks the nodes to start, `eligibility` checks them, and `deadline` times them out.
+* `reports` merges the nodes' reports into their entries.
+* `scheduler` picks the nodes to start, `gates` decide whether each may start, and `deadline` times them out.
 * `hold` suspends jobs that are already old when Beehive first sees them.
 * `entries` has helpers for node entries, `size` limits their size, and `summary` derives counters and conditions.
 * `status_patch`, `cordon`, `commands` and `events` build the job patches, Node patches, node commands and Events.
@@ -14,7 +14,7 @@ in the API server.
 """
 
 from modules.taskmanager.cloud.plan.model import Fleet, PendingUpdates, Plan, Start
-from modules.taskmanager.cloud.plan.phases import begins, registry_to_ask
+from modules.taskmanager.cloud.plan.phases import begins, registry_to_query
 from modules.taskmanager.cloud.plan.planner import Planner, plan
 
-__all__ = ["Fleet", "PendingUpdates", "Plan", "Planner", "Start", "begins", "plan", "registry_to_ask"]
+__all__ = ["Fleet", "PendingUpdates", "Plan", "Planner", "Start", "begins", "plan", "registry_to_query"]

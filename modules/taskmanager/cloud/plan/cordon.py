@@ -16,7 +16,7 @@ from beehive.messages.kubernetes import PatchOperation
 
 Patch = tuple[PatchOperation, ...]
 _cordon = msgspec.json.Decoder(Cordon).decode
-_LONGEST_NOTE = 2048
+_MAX_ANNOTATION_LENGTH = 2048
 """The longest annotation that is parsed, in characters. A node can edit its own annotations, and results are cached."""
 
 
@@ -36,7 +36,7 @@ class Change(Struct, frozen=True):
     new: str
 
 
-def is_ours(node: Node) -> bool:
+def has_cordon(node: Node) -> bool:
     """Return whether the node has Beehive's cordon annotation, even an invalid one."""
     return CORDON in (node.metadata.annotations or {})
 
@@ -44,11 +44,11 @@ def is_ours(node: Node) -> bool:
 def cordon_of(node: Node) -> Cordon | None:
     """Parse the node's cordon annotation. Return None if it is missing or invalid."""
     text = (node.metadata.annotations or {}).get(CORDON)
-    return None if text is None or len(text) > _LONGEST_NOTE else _read(text)
+    return None if text is None or len(text) > _MAX_ANNOTATION_LENGTH else _decode(text)
 
 
 @lru_cache(maxsize=16384)
-def _read(text: str) -> Cordon | None:
+def _decode(text: str) -> Cordon | None:
     """Decode an annotation. The result is cached because every reconcile reads it for each InProgress node."""
     try:
         return _cordon(text.encode())
@@ -56,12 +56,12 @@ def _read(text: str) -> Cordon | None:
         return None
 
 
-def stands(node: Node | None, owner: Owner) -> bool:
+def is_applied(node: Node | None, owner: Owner) -> bool:
     """Return whether the cordon for this entry was applied. A deleted Node needs no cordon, so it counts as applied."""
     if node is None:
         return True
-    held = cordon_of(node)
-    return held is not None and (held.uid, held.attempt) == (owner.uid, owner.attempt)
+    cordon = cordon_of(node)
+    return cordon is not None and (cordon.uid, cordon.attempt) == (owner.uid, owner.attempt)
 
 
 def patch_of(node: Node, owner: Owner | None, success: Change | None) -> Patch:
@@ -71,46 +71,46 @@ def patch_of(node: Node, owner: Owner | None, success: Change | None) -> Patch:
     to the history annotation.
     """
     if owner is not None:
-        return _lifted(node) if stands(node, owner) else (*_cordoned(node, owner), *_history(node, success))
-    return (*_uncordoned(node), *_history(node, success)) if is_ours(node) else ()
+        return _lifted(node) if is_applied(node, owner) else (*_cordoned(node, owner), *_history(node, success))
+    return (*_uncordoned(node), *_history(node, success)) if has_cordon(node) else ()
 
 
 def late_history(node: Node, change: Change) -> Patch:
     """Return the patch that records a success reported after the uncordon, unless the history already ends with it."""
-    told = (node.metadata.annotations or {}).get(HISTORY, "").endswith(f"{change.old}->{change.new}")
-    return () if told else (*_annotations(node), *_history(node, change))
+    recorded = (node.metadata.annotations or {}).get(HISTORY, "").endswith(f"{change.old}->{change.new}")
+    return () if recorded else (*_annotations(node), *_history(node, change))
 
 
 def _cordoned(node: Node, owner: Owner) -> Patch:
-    held, now = cordon_of(node), node.spec.unschedulable
-    was = now and not _is_our_flag(held)
+    cordon, now = cordon_of(node), node.spec.unschedulable
+    was = now and not _owns_flag(cordon)
     value = Cordon(
         job=owner.job, uid=owner.uid, attempt=owner.attempt, was_unschedulable=was, from_version=owner.from_version
     )
-    note = _annotate(CORDON, msgspec.json.encode(value).decode())
+    annotation = _annotate(CORDON, msgspec.json.encode(value).decode())
     flag = () if now else (PatchOperation(op="add", path="/spec/unschedulable", value=True),)
-    return (*_annotations(node), note, *flag)
+    return (*_annotations(node), annotation, *flag)
 
 
 def _lifted(node: Node) -> Patch:
     """Record that someone else uncordoned the node, so that a cordon they add later is not removed at the end."""
-    held = cordon_of(node)
-    if held is None or node.spec.unschedulable or not _is_our_flag(held):
+    cordon = cordon_of(node)
+    if cordon is None or node.spec.unschedulable or not _owns_flag(cordon):
         return ()
-    return (_annotate(CORDON, msgspec.json.encode(msgspec.structs.replace(held, lifted=True)).decode()),)
+    return (_annotate(CORDON, msgspec.json.encode(msgspec.structs.replace(cordon, lifted=True)).decode()),)
 
 
-def _is_our_flag(held: Cordon | None) -> bool:
-    return held is not None and not (held.was_unschedulable or held.lifted)
+def _owns_flag(cordon: Cordon | None) -> bool:
+    return cordon is not None and not (cordon.was_unschedulable or cordon.lifted)
 
 
 def _uncordoned(node: Node) -> Patch:
-    held = cordon_of(node)
-    note = PatchOperation(op="remove", path=_path(CORDON))
+    cordon = cordon_of(node)
+    annotation = PatchOperation(op="remove", path=_path(CORDON))
     kept = KEEP_CORDONED in (node.metadata.annotations or {})
-    if not _is_our_flag(held) or kept or not node.spec.unschedulable:
-        return (note,)
-    return (note, PatchOperation(op="remove", path="/spec/unschedulable"))
+    if not _owns_flag(cordon) or kept or not node.spec.unschedulable:
+        return (annotation,)
+    return (annotation, PatchOperation(op="remove", path="/spec/unschedulable"))
 
 
 def _history(node: Node, success: Change | None) -> Patch:

@@ -8,7 +8,6 @@ from beehive.api.nodeupgradejob import (
     FAILURE,
     IN_PROGRESS,
     PENDING,
-    SKIPPED,
     SUCCESSFUL,
     UNKNOWN,
     NodeEntry,
@@ -17,80 +16,75 @@ from beehive.api.nodeupgradejob import (
 )
 from beehive.api.version import same
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.eligibility import offline
 from modules.taskmanager.cloud.plan.entries import moved, since
-from modules.taskmanager.cloud.plan.model import PlanContext
+from modules.taskmanager.cloud.plan.gates import ended, offline, on_offline
+from modules.taskmanager.cloud.plan.model import End, PlanContext
 
-OWNERS_LIMIT = 3600
+DEFAULT_CONFIRMATION_SECONDS = 3600
 """Seconds that a node is assumed to wait for its administrator's confirmation if it reported no limit."""
 
 
 def deadline(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> float:
     """Return the deadline of an InProgress entry, in seconds since the epoch."""
-    waits = (entry.wait_seconds or OWNERS_LIMIT) if entry.reason_code == codes.WAITING else 0
+    waits = (entry.wait_seconds or DEFAULT_CONFIRMATION_SECONDS) if entry.reason_code == codes.WAITING else 0
     return since(entry) + waits + (spec.timeout_seconds or DEFAULT_TIMEOUT)
 
 
-def expire(job: NodeUpgradeJob, entries: list[NodeEntry], scene: PlanContext) -> None:
+def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:
     """Time out the overdue entries, and schedule a reconcile for the deadlines of the others.
 
     Nothing times out until `offline_after` after CloudHub opened. Nodes could not report while there was no leader or
     the hub was closed, and a false timeout could exhaust the failure budget irreversibly.
     """
-    fleet = scene.fleet
+    fleet = context.fleet
     if not fleet.open_since:
         return
     for index, entry in enumerate(entries):
         if entry.phase != IN_PROGRESS:
             continue
         at = max(deadline(entry, job.spec), fleet.open_since + fleet.offline_after)
-        if at <= scene.now:
-            at = _since_cordon(entry, job.spec, scene)
-        if at <= scene.now:
-            entries[index] = _overdue(entry, job.spec, scene)
+        if at <= context.now:
+            at = _since_cordon(entry, job.spec, context)
+        if at <= context.now:
+            entries[index] = _overdue(entry, job.spec, context)
         else:
-            scene.alarms.append(at)
+            context.requeue_times.append(at)
 
 
-def _since_cordon(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: PlanContext) -> float:
+def _since_cordon(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> float:
     """Return the deadline counted from the cordon, since a node is started only once it is cordoned.
 
     Return 0.0 if this leader did not cordon the node, the job is aborted or the cordon was rejected.
     """
-    stood = scene.news.cordoned_at.get(entry.node_name)
-    if stood is None or spec.abort or entry.node_name in scene.news.cordons:
+    cordoned_at = context.updates.cordoned_at.get(entry.node_name)
+    if cordoned_at is None or spec.abort or entry.node_name in context.updates.cordons:
         return 0.0
-    return min(stood, scene.now) + (spec.timeout_seconds or DEFAULT_TIMEOUT)
+    return min(cordoned_at, context.now) + (spec.timeout_seconds or DEFAULT_TIMEOUT)
 
 
-def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: PlanContext) -> NodeEntry:
-    refused = scene.news.cordons.get(entry.node_name)
-    untold = scene.news.cordoned_at.get(entry.node_name) == math.inf
-    if untold or (refused is not None and not entry.revision):
-        text = codes.sentence(f"it could not be cordoned: {refused or 'the API server did not take the patch'}")
-        return moved(entry, scene.now, FAILURE, codes.CORDON_FAILED, text)
-    if _is_believed(entry, spec, scene):
-        return moved(entry, scene.now, SUCCESSFUL, "", "its node shows the version; it did not report")
-    gone = scene.fleet.gone_since(entry.node_name)
+def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> NodeEntry:
+    rejection = context.updates.cordons.get(entry.node_name)
+    unstarted = context.updates.cordoned_at.get(entry.node_name) == math.inf
+    if unstarted or (rejection is not None and not entry.revision):
+        text = codes.one_line(
+            f"the Node could not be cordoned: {rejection or 'the API server did not accept the patch'}"
+        )
+        return moved(entry, context.now, FAILURE, codes.CORDON_FAILED, text)
+    if _is_upgraded_edgecore(entry, spec, context):
+        return moved(entry, context.now, SUCCESSFUL, "", "the Node shows the version, but the host sent no report")
+    gone = context.fleet.gone_since(entry.node_name)
     if entry.revision or gone is None:
-        return moved(entry, scene.now, UNKNOWN, codes.TIMED_OUT, _silence(spec))
-    return unreachable(entry, spec, scene, codes.NOT_CONNECTED, offline(entry.node_name, scene)[1])
+        return moved(entry, context.now, UNKNOWN, codes.TIMED_OUT, _timeout_message(spec))
+    decision = on_offline(spec, codes.NOT_CONNECTED, offline(entry.node_name, context)[1])
+    return ended(entry, decision, context.now) if isinstance(decision, End) else moved(entry, context.now, PENDING)
 
 
-def _silence(spec: NodeUpgradeJobSpec) -> str:
-    return f"no word for {spec.timeout_seconds or DEFAULT_TIMEOUT} s"
+def _timeout_message(spec: NodeUpgradeJobSpec) -> str:
+    return f"no report for {spec.timeout_seconds or DEFAULT_TIMEOUT} s"
 
 
-def unreachable(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: PlanContext, code: str, why: str) -> NodeEntry:
-    """Apply `onOffline` to an unreachable node's entry. `Wait` keeps the entry Pending or returns it to Pending."""
-    if spec.on_offline == "Wait":
-        return entry if entry.phase == PENDING else moved(entry, scene.now, PENDING)
-    phase = FAILURE if spec.on_offline == "Fail" else SKIPPED
-    return moved(entry, scene.now, phase, code, f"{why}; onOffline is {spec.on_offline}")
-
-
-def _is_believed(entry: NodeEntry, spec: NodeUpgradeJobSpec, scene: PlanContext) -> bool:
+def _is_upgraded_edgecore(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> bool:
     """Return whether the node is an upstream EdgeCore that is Ready at the target version; its report may be lost."""
-    node = scene.nodes.get(entry.node_name)
-    legacy = scene.fleet.online.get(entry.node_name, False)
+    node = context.nodes.get(entry.node_name)
+    legacy = context.fleet.online.get(entry.node_name, False)
     return legacy and node is not None and is_ready(node) and same(version_of(node), spec.version)

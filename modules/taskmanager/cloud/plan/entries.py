@@ -27,11 +27,11 @@ def moved(entry: NodeEntry, now: float, phase: str, code: str = "", reason: str 
 
 def since(entry: NodeEntry) -> float:
     """Return `entry.since` in seconds since the epoch. An invalid time gives 0.0, so the entry expires, not hangs."""
-    return _moment(entry.since)
+    return _parse_time(entry.since)
 
 
 @lru_cache(maxsize=1024)  # the entries of one write share their timestamp
-def _moment(text: str) -> float:
+def _parse_time(text: str) -> float:
     try:
         return from_rfc3339(text)
     except (ValueError, OverflowError):
@@ -59,7 +59,7 @@ class Budget:
         self.total = len(entries)
         phases = [entry.phase for entry in entries]
         self.failed = phases.count(FAILURE) + phases.count(UNKNOWN)
-        self._cut = codes.BUDGET_EXCEEDED in [entry.reason_code for entry in entries]
+        self._was_exceeded = codes.BUDGET_EXCEEDED in [entry.reason_code for entry in entries]
 
     def count(self, entry: NodeEntry) -> None:
         """Count the entry if it has just become Failure or Unknown."""
@@ -67,4 +67,4 @@ class Budget:
 
     @property
     def exceeded(self) -> bool:
-        return self._cut or self.tolerance.exceeded(self.failed, self.total)
+        return self._was_exceeded or self.tolerance.exceeded(self.failed, self.total)

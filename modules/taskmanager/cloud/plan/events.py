@@ -27,7 +27,7 @@ from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.hold import HELD, hold_message, shows_hold
 from modules.taskmanager.cloud.plan.summary import some
 
-_EACH = 3
+_MAX_SINGLE_FAILURE_EVENTS = 3
 """The number of failures that get an Event each. After that, there is one Event for each tenth of the job's nodes."""
 _CLOSED = (SUCCESSFUL, FAILURE, UNKNOWN, SKIPPED)
 _ENDED = (COMPLETED, FAILURE)
@@ -36,25 +36,25 @@ _ENDED = (COMPLETED, FAILURE)
 def events(before: JobStatus, job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> tuple[RecordEvent, ...]:
     """Return the Events for the write that changed `before` to `job.status`. The job's end follows its progress."""
     changed = tuple(_changed(before, job.status))
-    head, progress = tuple(_head(before, job)), tuple(_progress(before, job, changed))
-    told = (*progress, *head) if job.status.phase in _ENDED else (*head, *progress)
-    return (*told, *_of_nodes(job, changed, nodes))
+    summary, progress = tuple(_summary(before, job)), tuple(_progress(before, job, changed))
+    ordered = (*progress, *summary) if job.status.phase in _ENDED else (*summary, *progress)
+    return (*ordered, *_of_nodes(job, changed, nodes))
 
 
 def _changed(before: JobStatus, after: JobStatus) -> Iterator[tuple[NodeEntry | None, NodeEntry]]:
     old = before.node_status or ()
     for index, entry in enumerate(after.node_status or ()):
         former = old[index] if index < len(old) else None
-        if former is not entry and (former is None or former.phase != entry.phase or _ends_anew(former, entry)):
+        if former is not entry and (former is None or former.phase != entry.phase or _has_new_result(former, entry)):
             yield former, entry
 
 
-def _ends_anew(former: NodeEntry, entry: NodeEntry) -> bool:
+def _has_new_result(former: NodeEntry, entry: NodeEntry) -> bool:
     """Return whether a finished entry got a new result in the same phase, from a late report or another attempt."""
     return entry.phase in _CLOSED and (former.reason_code, former.attempt) != (entry.reason_code, entry.attempt)
 
 
-def _was_judged(before: JobStatus, after: JobStatus) -> bool:
+def _was_validated(before: JobStatus, after: JobStatus) -> bool:
     """Return whether this write initialised or rejected the job, either a new job or an Invalid one that is retried."""
     retried = before.reason == codes.INVALID and after.observed_retry > before.observed_retry
     return retried or before.phase == NEW != after.phase
@@ -65,16 +65,16 @@ def _was_held(before: JobStatus, after: JobStatus) -> bool:
     return shows_hold(after) and not shows_hold(before) and after.phase not in _ENDED
 
 
-def _head(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
+def _summary(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
     status, spec = job.status, job.spec
     if shows_hold(before) and not shows_hold(status):
         yield _on_job(job, "Released", "the hold was released")
-    if _was_judged(before, status) and status.reason == codes.INVALID:
-        wrong = next((one.message for one in status.conditions or () if one.type == "Accepted"), "")
-        yield _on_job(job, codes.INVALID, wrong, warning=True)
+    if _was_validated(before, status) and status.reason == codes.INVALID:
+        message = next((one.message for one in status.conditions or () if one.type == "Accepted"), "")
+        yield _on_job(job, codes.INVALID, message, warning=True)
     elif _was_held(before, status):
         yield _on_job(job, HELD, hold_message(job), warning=True)
-    elif _was_judged(before, status):
+    elif _was_validated(before, status):
         text = f"{codes.nodes(status.total)}, {spec.concurrency} at a time, tolerance {spec.failure_tolerate or '0.1'}"
         yield _on_job(job, "Started", text)
     elif status.phase != before.phase and status.phase in _ENDED:
@@ -82,23 +82,23 @@ def _head(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
         text = f"{status.successful} upgraded, {status.failed + status.unknown} failed, {status.skipped} skipped"
         yield _on_job(job, status.reason or status.phase, text, warning=failed)
     elif before.phase in _ENDED and status.phase == IN_PROGRESS:
-        yield _on_job(job, "Retried", f"{codes.nodes(status.pending + status.in_progress)} to do again")
+        yield _on_job(job, "Retried", f"{codes.nodes(status.pending + status.in_progress)} to retry")
 
 
 def _progress(
     before: JobStatus, job: NodeUpgradeJob, changed: Sequence[tuple[NodeEntry | None, NodeEntry]]
 ) -> Iterator[RecordEvent]:
     status = job.status
-    good = [entry.node_name for _, entry in changed if entry.phase == SUCCESSFUL]
-    if good and _passed_tenth(before.successful, status.successful, status.total):
-        yield _on_job(job, "NodesUpgraded", f"{some(good)} upgraded to {job.spec.version}; {status.done} done")
-    bad = [entry for former, entry in changed if former and entry.phase in (FAILURE, UNKNOWN)]
+    upgraded = [entry.node_name for _, entry in changed if entry.phase == SUCCESSFUL]
+    if upgraded and _passed_tenth(before.successful, status.successful, status.total):
+        yield _on_job(job, "NodesUpgraded", f"{some(upgraded)} upgraded to {job.spec.version}; {status.done} done")
+    failures = [entry for former, entry in changed if former and entry.phase in (FAILURE, UNKNOWN)]
     failed, was = status.failed + status.unknown, before.failed + before.unknown
-    if bad and failed <= _EACH:
-        for entry in bad:
-            yield _on_job(job, "NodeFailed", f"{entry.node_name}: {_why(entry, job)}", warning=True)
-    elif bad and (was < _EACH or _passed_tenth(was, failed, status.total)):
-        text = f"{some([entry.node_name for entry in bad])}; {failed} failed so far"
+    if failures and failed <= _MAX_SINGLE_FAILURE_EVENTS:
+        for entry in failures:
+            yield _on_job(job, "NodeFailed", f"{entry.node_name}: {_message(entry, job)}", warning=True)
+    elif failures and (was < _MAX_SINGLE_FAILURE_EVENTS or _passed_tenth(was, failed, status.total)):
+        text = f"{some([entry.node_name for entry in failures])}; {failed} failed so far"
         yield _on_job(job, "NodesFailed", text, warning=True)
 
 
@@ -106,7 +106,7 @@ class Line(Struct, frozen=True):
     """A log message with its structured fields."""
 
     text: str
-    about: dict[str, object]
+    fields: dict[str, object]
     warning: bool = False
 
 
@@ -115,28 +115,28 @@ def log_lines(before: JobStatus, job: NodeUpgradeJob) -> Iterator[Line]:
     status, name = job.status, job.metadata.name
     if _was_held(before, status):
         yield Line("job held", {"job": name, "reason": hold_message(job)}, warning=True)
-    elif _was_judged(before, status):
+    elif _was_validated(before, status):
         yield Line(
             "job began", {"job": name, "version": job.spec.version, "nodes": status.total, "phase": status.phase}
         )
     for former, entry in _changed(before, status):
         if former is not None and (entry.phase == IN_PROGRESS or entry.phase in _CLOSED):
             yield _of_entry(job, entry)
-    if status.phase in _ENDED and (status.phase != before.phase or _was_judged(before, status)):
+    if status.phase in _ENDED and (status.phase != before.phase or _was_validated(before, status)):
         counts = {"upgraded": status.successful, "failed": status.failed + status.unknown, "skipped": status.skipped}
-        about = {"job": name, "phase": status.phase, "reason": status.reason, **counts}
-        yield Line("job ended", {key: value for key, value in about.items() if value != ""}, status.phase == FAILURE)
+        fields = {"job": name, "phase": status.phase, "reason": status.reason, **counts}
+        yield Line("job ended", {key: value for key, value in fields.items() if value != ""}, status.phase == FAILURE)
 
 
 def _of_entry(job: NodeUpgradeJob, entry: NodeEntry) -> Line:
-    about: dict[str, object] = {"job": job.metadata.name, "node": entry.node_name, "attempt": entry.attempt}
+    fields: dict[str, object] = {"job": job.metadata.name, "node": entry.node_name, "attempt": entry.attempt}
     if entry.phase == IN_PROGRESS:
-        return Line("node dispatched", {**about, "version": job.spec.version})
+        return Line("node dispatched", {**fields, "version": job.spec.version})
     if entry.phase == SUCCESSFUL:
-        return Line("node upgraded", {**about, "version": job.spec.version})
+        return Line("node upgraded", {**fields, "version": job.spec.version})
     text = "node skipped" if entry.phase == SKIPPED else "node failed"
-    about = {**about, "code": entry.reason_code, "reason": _why(entry, job)}
-    return Line(text, about, entry.phase != SKIPPED)
+    fields = {**fields, "code": entry.reason_code, "reason": _message(entry, job)}
+    return Line(text, fields, entry.phase != SKIPPED)
 
 
 def _passed_tenth(was: int, now: int, total: int) -> bool:
@@ -155,10 +155,10 @@ def _of_nodes(
         elif entry.phase in _CLOSED:
             failed = entry.phase in (FAILURE, UNKNOWN)
             reason = {SUCCESSFUL: "Upgraded", SKIPPED: "UpgradeSkipped"}.get(entry.phase, "UpgradeFailed")
-            yield _on_node(node, reason, f"job {job.metadata.name}: {_why(entry, job)}", warning=failed)
+            yield _on_node(node, reason, f"job {job.metadata.name}: {_message(entry, job)}", warning=failed)
 
 
-def _why(entry: NodeEntry, job: NodeUpgradeJob) -> str:
+def _message(entry: NodeEntry, job: NodeUpgradeJob) -> str:
     return entry.reason or codes.explain(entry.phase, entry.reason_code, job.spec.version)
 
 

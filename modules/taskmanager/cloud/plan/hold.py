@@ -37,8 +37,8 @@ def is_on_hold(job: NodeUpgradeJob) -> bool:
 
 def shows_hold(status: JobStatus) -> bool:
     """Return whether this status reports the hold."""
-    said = condition(status.conditions or (), "Suspended")
-    return said is not None and said.reason == HELD
+    suspended = condition(status.conditions or (), "Suspended")
+    return suspended is not None and suspended.reason == HELD
 
 
 def hold_message(job: NodeUpgradeJob) -> str:
@@ -54,10 +54,10 @@ def hold_patch(job: NodeUpgradeJob, now: float) -> tuple[PatchOperation, ...]:
 
     The test fails for a job of ours that was cached under KubeEdge's CRD, which hides `observedGeneration`.
     """
-    unseen = PatchOperation(op="test", path="/status/observedGeneration", value=0)
+    unobserved = PatchOperation(op="test", path="/status/observedGeneration", value=0)
     annotations = {**(job.metadata.annotations or {}), HELD_AT: rfc3339(now)}
     return (
-        *(() if job.status.phase == NEW else (unseen,)),
+        *(() if job.status.phase == NEW else (unobserved,)),
         PatchOperation(op="add", path="/metadata/annotations", value=annotations),
         PatchOperation(op="add", path="/spec/suspend", value=True),
     )

@@ -1,6 +1,7 @@
 """The planner's input and output types."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from typing import TypeAlias
 
 from msgspec import Struct
 
@@ -31,11 +32,11 @@ class PendingUpdates(Struct, frozen=True):
     reports: Mapping[str, Mapping[str, tuple[TaskReport, ...]]] = {}
     """The unwritten reports by job UID and node, in any order."""
     cordons: Mapping[str, str] = {}
-    """By node, why its cordon was rejected."""
-    held_up: Mapping[str, str] = {}
-    """By assigned node, why its cordon has failed so far. The cordon is still being retried."""
+    """By node, why its cordon or another preparation step was rejected."""
+    delayed: Mapping[str, str] = {}
+    """By assigned node, why a preparation step has failed so far. The step is still being retried."""
     cordoned_at: Mapping[str, float] = {}
-    """By assigned node, when this leader cordoned it, in seconds since the epoch, or infinity while that is pending."""
+    """By assigned node, when this leader prepared it, in seconds since the epoch, or infinity while that is pending."""
     free: frozenset[str] = frozenset()
     """The nodes that were busy and have reported that they are free."""
     critical: frozenset[str] | None = frozenset()
@@ -66,7 +67,7 @@ class Plan(Struct, frozen=True):
     statuses: Mapping[str, JobStatus]
     """The new status by job UID, for the jobs whose status changes."""
     start: tuple[Start, ...]
-    look_again: float | None
+    requeue_at: float | None
     """When the plan next changes through time alone, in seconds since the epoch, or None if it never does."""
 
 
@@ -80,18 +81,19 @@ class Holder(Struct, frozen=True):
 class PlanContext:
     """The input and the node claims that all jobs share during one planning pass."""
 
-    def __init__(self, nodes: Mapping[str, Node], fleet: Fleet, news: PendingUpdates, now: float) -> None:
+    def __init__(self, nodes: Mapping[str, Node], fleet: Fleet, updates: PendingUpdates, now: float) -> None:
         self.nodes = nodes
         self.fleet = fleet
-        self.news = news
+        self.updates = updates
         self.now = now
         self.taken: dict[str, Holder] = {}
         """By node, the job that has it InProgress: in the stored status, in an unanswered write or in this plan."""
         self.wanted: dict[str, Holder] = {}
         """By node, the oldest job that is waiting to start it."""
-        self.heard: dict[str, Sequence[NodeEntry]] = {}
+        self.merged: dict[str, Sequence[NodeEntry]] = {}
         """By UID of each job to be planned, its entries with the pending reports merged in."""
-        self.alarms: list[float] = []
+        self.requeue_times: list[float] = []
+        """The times, in seconds since the epoch, at which the plan changes without any new input."""
 
     def taken_by_other(self, node: str, job: NodeUpgradeJob) -> str:
         """Return the name of another job that has this node InProgress, or an empty string."""
@@ -100,6 +102,38 @@ class PlanContext:
     def wanted_by_older(self, node: str, job: NodeUpgradeJob) -> str:
         """Return the name of an older job that is waiting to start this node, or an empty string."""
         return _other(self.wanted.get(node), job)
+
+
+class Allow(Struct, frozen=True):
+    """A gate's decision that it has no objection to starting the node."""
+
+
+ALLOW = Allow()
+
+
+class Wait(Struct, frozen=True):
+    """A gate's decision that the node stays Pending. It takes no slot, and the next node is considered."""
+
+    reason: str
+    """The message for `status.waiting`. Nodes with the same message are listed together."""
+    until: float | None = None
+    """When to evaluate the gates again, in seconds since the epoch. None waits for a change of the planner's input."""
+    code: str = ""
+    """A reason code to store in the entry, together with `reason`. Without one, the entry does not change."""
+
+
+class End(Struct, frozen=True):
+    """A gate's decision that the node is not started in this attempt."""
+
+    phase: str
+    """Skipped, or Failure to count the node against the failure budget."""
+    code: str
+    reason: str
+
+
+Decision: TypeAlias = Allow | Wait | End
+Gate: TypeAlias = Callable[[NodeUpgradeJob, NodeEntry, PlanContext], Decision]
+"""A pure function that decides whether a Pending node may start now. `gates.GATES` lists them in order."""
 
 
 def _other(holder: Holder | None, job: NodeUpgradeJob) -> str:

@@ -33,11 +33,11 @@ from beehive.api.validate import problems
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.deadline import expire
-from modules.taskmanager.cloud.plan.eligibility import first_entries
 from modules.taskmanager.cloud.plan.entries import OPEN, Budget, attempt_of, entries_of, moved
+from modules.taskmanager.cloud.plan.gates import first_entries
 from modules.taskmanager.cloud.plan.hold import is_on_hold
 from modules.taskmanager.cloud.plan.model import PlanContext
-from modules.taskmanager.cloud.plan.scheduler import mark
+from modules.taskmanager.cloud.plan.scheduler import assign
 from modules.taskmanager.cloud.plan.size import all_fitted
 from modules.taskmanager.cloud.plan.summary import Note, accepted, conditions, counted, waiting
 
@@ -45,43 +45,43 @@ _replace = msgspec.structs.replace
 Phase = Callable[[NodeUpgradeJob, PlanContext], JobStatus]
 
 
-def next_status(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
+def next_status(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     """Return the job's next status, which equals the stored one if there is nothing to do."""
-    return _new(job, scene) if begins(job) else PHASES[job.status.phase](job, scene)
+    return _new(job, context) if begins(job) else PHASES[job.status.phase](job, context)
 
 
 # ---- new ---------------------------------------------------------------------------------------------------------
 
 
-def _new(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
-    digests = scene.news.digests.get(job.metadata.uid)
-    if registry_to_ask(job) and digests is None:
+def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
+    digests = context.updates.digests.get(job.metadata.uid)
+    if registry_to_query(job) and digests is None:
         return job.status
-    wrong = problems(job.spec) or (
+    errors = problems(job.spec) or (
         [f"spec.imageDigestGatter.registryAPI: {digests}"] if isinstance(digests, str) else []
     )
-    names = () if wrong else selected(job.spec, scene.nodes)
+    names = () if errors else selected(job.spec, context.nodes)
     if len(names) > MOST_NODES:
-        wrong = [f"spec.labelSelector: {len(names)} nodes; a job has at most {MOST_NODES}, so make several jobs"]
+        errors = [f"spec.labelSelector: {len(names)} nodes; a job has at most {MOST_NODES}; split it into several jobs"]
     elif not fits(beside(job.spec, job.metadata), names, job.spec.require_confirmation):
-        wrong = [f"the status of {len(names)} nodes would not fit into one object; make several jobs"]
+        errors = [f"the status of {len(names)} nodes would not fit into one object; split it into several jobs"]
     begun = JobStatus(
         phase=INIT,
         observed_generation=job.metadata.generation,
         observed_retry=job.spec.retry,
         conditions=job.status.conditions,
-        start_time=rfc3339(scene.now),
+        start_time=rfc3339(context.now),
         digests=None if isinstance(digests, str) or not digests else dict(digests),
     )
-    if wrong:
-        return _refused(job, begun, wrong, scene.now)
-    entries = first_entries(names, job.spec, scene)
+    if errors:
+        return _invalid(job, begun, errors, context.now)
+    entries = first_entries(names, job, context)
     status = counted(begun, all_fitted(entries, (), job))
-    status = _replace(status, conditions=accepted(job, status, (), scene.now))
-    return _replace(status, conditions=conditions(job, status, scene.now))
+    status = _replace(status, conditions=accepted(job, status, (), context.now))
+    return _replace(status, conditions=conditions(job, status, context.now))
 
 
-def registry_to_ask(job: NodeUpgradeJob) -> RegistryAPI | None:
+def registry_to_query(job: NodeUpgradeJob) -> RegistryAPI | None:
     """Return the registry to query, if a valid new job names one instead of digests. Such a job never runs unpinned."""
     pins = job.spec.image_digest_gatter
     if not begins(job) or pins is None or pins.by_architecture():
@@ -94,49 +94,51 @@ def begins(job: NodeUpgradeJob) -> bool:
     return job.status.phase == NEW or (job.status.reason == codes.INVALID and is_retried(job))
 
 
-def _refused(job: NodeUpgradeJob, status: JobStatus, wrong: Sequence[str], now: float) -> JobStatus:
+def _invalid(job: NodeUpgradeJob, status: JobStatus, errors: Sequence[str], now: float) -> JobStatus:
     status = _replace(status, phase=FAILURE, reason=codes.INVALID, completion_time=rfc3339(now), done="0/0")
-    status = _replace(status, conditions=accepted(job, status, wrong, now))
+    status = _replace(status, conditions=accepted(job, status, errors, now))
     return _replace(status, conditions=conditions(job, status, now))
 
 
 # ---- open --------------------------------------------------------------------------------------------------------
 
 
-def _open(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
+def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     if is_on_hold(job):
-        return _on_hold(job, scene)
+        return _on_hold(job, context)
     old = entries_of(job.status)
-    entries = list(scene.heard[job.metadata.uid])
-    _adopt(job, entries, scene.now)
+    entries = list(context.merged[job.metadata.uid])
+    _adopt(job, entries, context.now)
     if is_retried(job):
-        _try_again(job, entries, scene.now)
-    expire(job, entries, scene)
-    _settle(entries, scene)
-    _stop(job, entries, scene.now)
-    notes = [] if job.spec.suspend or job.spec.abort else mark(job, entries, scene)
-    _stop(job, entries, scene.now)
+        _retry(job, entries, context.now)
+    expire(job, entries, context)
+    _clear_quorum_risk(entries, context)
+    _skip_pending(job, entries, context.now)
+    notes = [] if job.spec.suspend or job.spec.abort else assign(job, entries, context)
+    _skip_pending(job, entries, context.now)
     status = counted(job.status, all_fitted(entries, old, job))
-    return _headed(job, status, [*_held_up(entries, scene), *notes], scene.now)
+    return _summarised(job, status, [*_delayed(entries, context), *notes], context.now)
 
 
-def _on_hold(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
+def _on_hold(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     """Plan a held job. Its entries are not adopted and do not time out. An abort skips all open ones at once, since
     Beehive started none of them.
     """
-    entries = list(scene.heard[job.metadata.uid])
+    entries = list(context.merged[job.metadata.uid])
     if job.spec.abort:
         why = codes.explain(SKIPPED, codes.ABORTED, job.spec.version)
-        entries = [moved(one, scene.now, SKIPPED, codes.ABORTED, why) if one.phase in OPEN else one for one in entries]
+        entries = [
+            moved(one, context.now, SKIPPED, codes.ABORTED, why) if one.phase in OPEN else one for one in entries
+        ]
     status = counted(job.status, all_fitted(entries, entries_of(job.status), job))
-    return _headed(job, status, (), scene.now)
+    return _summarised(job, status, (), context.now)
 
 
-def _held_up(entries: Sequence[NodeEntry], scene: PlanContext) -> list[Note]:
-    """Return a note for each assigned node that is waiting for a failing cordon."""
-    why = scene.news.held_up
-    untold = (one.node_name for one in entries if one.phase == IN_PROGRESS and not one.revision)
-    return [Note(node, f"not cordoned, so not started: {why[node]}") for node in untold if node in why] if why else []
+def _delayed(entries: Sequence[NodeEntry], context: PlanContext) -> list[Note]:
+    """Return a note for each assigned node that is waiting for a failing preparation step."""
+    why = context.updates.delayed
+    unstarted = (one.node_name for one in entries if one.phase == IN_PROGRESS and not one.revision)
+    return [Note(node, why[node]) for node in unstarted if node in why] if why else []
 
 
 def _adopt(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
@@ -154,10 +156,10 @@ def is_retried(job: NodeUpgradeJob) -> bool:
     return job.spec.retry > job.status.observed_retry and not job.spec.abort
 
 
-def _try_again(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
+def _retry(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
     """Apply a retry to the entries. Leave those stored as InProgress alone, whatever their nodes reported since."""
-    for index, (entry, stood) in enumerate(zip(entries, entries_of(job.status), strict=True)):
-        if stood.phase == IN_PROGRESS:
+    for index, (entry, stored) in enumerate(zip(entries, entries_of(job.status), strict=True)):
+        if stored.phase == IN_PROGRESS:
             continue
         again = entry.phase in (FAILURE, UNKNOWN) or (entry.phase == SKIPPED and entry.reason_code in codes.RETRIED)
         if again:
@@ -168,17 +170,17 @@ def _try_again(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> Non
             entries[index] = _replace(entry, attempt=job.spec.retry + 1, revision=0, reason_code="", reason="")
 
 
-def _settle(entries: list[NodeEntry], scene: PlanContext) -> None:
+def _clear_quorum_risk(entries: list[NodeEntry], context: PlanContext) -> None:
     """Clear QuorumAtRisk from the nodes that etcd no longer needs for its quorum."""
-    critical = scene.news.critical
+    critical = context.updates.critical
     if critical is None:
         return
     for index, entry in enumerate(entries):
         if entry.reason_code == codes.QUORUM_AT_RISK and entry.node_name not in critical:
-            entries[index] = moved(entry, scene.now, PENDING)
+            entries[index] = moved(entry, context.now, PENDING)
 
 
-def _stop(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
+def _skip_pending(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
     """Skip all Pending entries if the job is aborted or its failure budget is exceeded."""
     if job.spec.abort:
         code = codes.ABORTED
@@ -191,7 +193,7 @@ def _stop(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
             entries[index] = moved(entry, now, SKIPPED, code, codes.explain(SKIPPED, code, job.spec.version))
 
 
-def _headed(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note], now: float) -> JobStatus:
+def _summarised(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note], now: float) -> JobStatus:
     """Derive the job's phase, reason, waiting message and conditions from its entries."""
     phase, reason = _end(job, entries_of(status))
     ended = phase != IN_PROGRESS
@@ -220,14 +222,14 @@ def _end(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> tuple[str, str]:
 # ---- ended -------------------------------------------------------------------------------------------------------
 
 
-def _ended(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
+def _ended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     if is_retried(job):
-        return _reopened(job, scene)
-    status = _observed(job, job.status, scene.now)
-    if job.metadata.uid not in scene.news.reports:
+        return _reopened(job, context)
+    status = _observed(job, job.status, context.now)
+    if job.metadata.uid not in context.updates.reports:
         return status
     old = entries_of(status)
-    entries = list(scene.heard[job.metadata.uid])
+    entries = list(context.merged[job.metadata.uid])
     if all(new is entry for new, entry in zip(entries, old, strict=True)):
         return status
     return counted(status, all_fitted(entries, old, job))
@@ -245,15 +247,15 @@ def _observed(job: NodeUpgradeJob, status: JobStatus, now: float) -> JobStatus:
     return _replace(status, conditions=conditions(job, status, now))
 
 
-def _reopened(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:
+def _reopened(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     old = entries_of(job.status)
-    entries = list(scene.heard[job.metadata.uid])
-    _adopt(job, entries, scene.now)
-    _try_again(job, entries, scene.now)
+    entries = list(context.merged[job.metadata.uid])
+    _adopt(job, entries, context.now)
+    _retry(job, entries, context.now)
     status = counted(job.status, all_fitted(entries, old, job))
     if not status.pending:
-        return _observed(job, _replace(status, observed_retry=job.spec.retry), scene.now)
-    return _headed(job, status, (), scene.now)
+        return _observed(job, _replace(status, observed_retry=job.spec.retry), context.now)
+    return _summarised(job, status, (), context.now)
 
 
 PHASES: Mapping[str, Phase] = {NEW: _new, INIT: _open, IN_PROGRESS: _open, COMPLETED: _ended, FAILURE: _ended}

@@ -8,18 +8,18 @@ from beehive.api.nodeupgradejob import COMPLETED, FAILURE, FINALIZER, IN_PROGRES
 from beehive.api.selection import selected
 from modules.taskmanager.cloud.plan.entries import entries_of
 from modules.taskmanager.cloud.plan.model import Fleet, Holder, PendingUpdates, Plan, PlanContext, Start
-from modules.taskmanager.cloud.plan.pending_reports import heard
 from modules.taskmanager.cloud.plan.phases import begins, next_status
+from modules.taskmanager.cloud.plan.reports import merged_entries
 
 
 def plan(
-    jobs: Mapping[str, NodeUpgradeJob], nodes: Mapping[str, Node], online: Fleet, news: PendingUpdates, now: float
+    jobs: Mapping[str, NodeUpgradeJob], nodes: Mapping[str, Node], fleet: Fleet, updates: PendingUpdates, now: float
 ) -> Plan:
     """Plan all jobs in one call. `jobs` holds the stored objects by UID.
 
     An exception in any job propagates. To isolate jobs from each other, run the steps of a `Planner` one by one.
     """
-    one = Planner(jobs, nodes, online, news, now)
+    one = Planner(jobs, nodes, fleet, updates, now)
     for step, job in one.steps():
         step(job)
     return one.result()
@@ -32,65 +32,68 @@ class Planner:
         self,
         jobs: Mapping[str, NodeUpgradeJob],
         nodes: Mapping[str, Node],
-        online: Fleet,
-        news: PendingUpdates,
+        fleet: Fleet,
+        updates: PendingUpdates,
         now: float,
     ) -> None:
-        self._order = sorted(jobs.values(), key=lambda job: (job.metadata.uid in news.stuck, *age(job)))
-        self._news = news
-        self._scene = PlanContext(nodes, online, news, now)
+        self._order = sorted(jobs.values(), key=lambda job: (job.metadata.uid in updates.stuck, *age(job)))
+        self._updates = updates
+        self._context = PlanContext(nodes, fleet, updates, now)
         self._statuses: dict[str, JobStatus] = {}
         self._start: list[Start] = []
 
     def steps(self) -> Iterator[tuple[Callable[[NodeUpgradeJob], None], NodeUpgradeJob]]:
         """Return (step, job) pairs in the order to run them. All jobs claim their nodes before the first is planned."""
-        return product((self._hold, self._want, self._hear, self._take, self._note_starts), self._order)
+        return product(
+            (self._claim_running, self._claim_pending, self._merge_reports, self._plan_job, self._collect_starts),
+            self._order,
+        )
 
     def result(self) -> Plan:
         """Return the plan that the steps produced."""
-        return Plan(self._statuses, tuple(self._start), min(self._scene.alarms, default=None))
+        return Plan(self._statuses, tuple(self._start), min(self._context.requeue_times, default=None))
 
-    def _hear(self, job: NodeUpgradeJob) -> None:
+    def _merge_reports(self, job: NodeUpgradeJob) -> None:
         """Merge the job's pending reports, unless the job cannot be written now or is being deleted."""
         uid = job.metadata.uid
-        if uid not in self._news.held and not job.metadata.deletion_timestamp:
-            self._scene.heard[uid] = heard(job, self._news.reports.get(uid, {}), self._scene.now)
+        if uid not in self._updates.held and not job.metadata.deletion_timestamp:
+            self._context.merged[uid] = merged_entries(job, self._updates.reports.get(uid, {}), self._context.now)
 
-    def _take(self, job: NodeUpgradeJob) -> None:
+    def _plan_job(self, job: NodeUpgradeJob) -> None:
         """Compute the job's next status if its reports were merged, since the write acknowledges all of them."""
         uid = job.metadata.uid
-        if uid not in self._scene.heard:
+        if uid not in self._context.merged:
             return
-        status = next_status(job, self._scene)
+        status = next_status(job, self._context)
         if status != job.status:
             self._statuses[uid] = status
 
-    def _hold(self, job: NodeUpgradeJob) -> None:
+    def _claim_running(self, job: NodeUpgradeJob) -> None:
         """Claim the nodes that the job has, or may have, InProgress.
 
         A deleted job claims nothing once Beehive's finalizer is removed, however long other finalizers keep it.
         """
         if not job.metadata.deletion_timestamp or FINALIZER in (job.metadata.finalizers or ()):
-            _claim(self._scene.taken, self._nodes_in(IN_PROGRESS, job), job)
+            _claim(self._context.taken, self._nodes_in(IN_PROGRESS, job), job)
 
-    def _want(self, job: NodeUpgradeJob) -> None:
+    def _claim_pending(self, job: NodeUpgradeJob) -> None:
         """Register the job's interest in its Pending nodes or, before Init, in the nodes that it would select."""
         if not (job.spec.suspend or job.spec.abort or job.metadata.deletion_timestamp):
-            names = selected(job.spec, self._scene.nodes) if begins(job) else self._nodes_in(PENDING, job)
-            _claim(self._scene.wanted, names, job)
+            names = selected(job.spec, self._context.nodes) if begins(job) else self._nodes_in(PENDING, job)
+            _claim(self._context.wanted, names, job)
 
     def _nodes_in(self, phase: str, job: NodeUpgradeJob) -> list[str]:
         """Return the nodes in this phase, according to the stored status or any unanswered write."""
-        statuses = (job.status, *self._news.unanswered.get(job.metadata.uid, ()))
+        statuses = (job.status, *self._updates.unanswered.get(job.metadata.uid, ()))
         still_open = (status for status in statuses if status.phase not in (COMPLETED, FAILURE))
         return [entry.node_name for status in still_open for entry in entries_of(status) if entry.phase == phase]
 
-    def _note_starts(self, job: NodeUpgradeJob) -> None:
+    def _collect_starts(self, job: NodeUpgradeJob) -> None:
         """Collect the stored assignments, except those that this plan or an unanswered write withdraws."""
         uid = job.metadata.uid
         if job.spec.abort or job.metadata.deletion_timestamp or job.status.phase != IN_PROGRESS:
             return
-        later = [*self._news.unanswered.get(uid, ())]
+        later = [*self._updates.unanswered.get(uid, ())]
         if uid in self._statuses:
             later.append(self._statuses[uid])
         closed = {
@@ -100,8 +103,8 @@ class Planner:
             if entry.phase != IN_PROGRESS
         }
         for entry in entries_of(job.status):
-            ours = entry.attempt > 0  # otherwise another controller assigned it, and it must be adopted first
-            if entry.phase == IN_PROGRESS and ours and (entry.node_name, entry.attempt) not in closed:
+            adopted = entry.attempt > 0  # otherwise another controller assigned it, and it must be adopted first
+            if entry.phase == IN_PROGRESS and adopted and (entry.node_name, entry.attempt) not in closed:
                 self._start.append(Start(uid, entry.node_name, entry.attempt))
 
 

@@ -1,8 +1,8 @@
 """The rate limit on a job's status writes, which allows a short burst and then one write per period."""
 
-_DUTY = 10
-"""The period is this multiple of the write latency, up to `_LONGEST`, to limit one job's load on the API server."""
-_LONGEST = 10.0
+_LATENCY_FACTOR = 10
+"""The period is this multiple of the write latency, up to `_MAX_PERIOD`, to limit one job's load on the API server."""
+_MAX_PERIOD = 10.0
 """The longest period in seconds, unless a write itself takes longer. Only another write can show that the API server
 has recovered.
 """
@@ -13,8 +13,8 @@ class Bucket:
 
     def __init__(self, burst: int, period: float, now: float) -> None:
         self._burst = float(max(1, burst))
-        self._shortest = max(period, 0.001)
-        self._period = self._shortest
+        self._min_period = max(period, 0.001)
+        self._period = self._min_period
         self._tokens = self._burst
         self._at = now
 
@@ -33,7 +33,7 @@ class Bucket:
 
     def wrote(self, took: float) -> None:
         """Adapt the period to the latency of the last write, so that a slow API server gets fewer writes."""
-        self._period = max(self._shortest, took, min(_LONGEST, _DUTY * took))
+        self._period = max(self._min_period, took, min(_MAX_PERIOD, _LATENCY_FACTOR * took))
 
     def _refill(self, now: float) -> None:
         earned = max(0.0, now - self._at) / self._period

@@ -7,12 +7,14 @@ needs a higher revision if the node did.
 A final report is validated first, so that a node cannot make another version count as a success. Its reason code must
 be one that nodes may use, and a claim to run the job's version must name that version.
 
-The merge leaves `since` unchanged. The planner sets it to the time of the write.
+`merge` leaves `since` unchanged. `merged_entries` sets it to the time of the write.
 """
 
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
+from operator import attrgetter
 
-import msgspec
+from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import (
     BACK_UP,
@@ -32,29 +34,61 @@ from beehive.api.version import agent_version, image_tag
 from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.entries import entries_of
 
 LEGACY_ATTEMPT = -1
 """The attempt in reports from an upstream EdgeCore, which has no attempts. They apply to the InProgress entry."""
 _ACTIONS = (CHECK, WAITING_CONFIRMATION, BACK_UP, UPGRADE, ROLL_BACK)
-_MOST_RESULTS = 16
-_LONGEST_TIME = 40
-_LONGEST_WAIT = 7 * 86400
-_MOST_REVISION = 2**62
-_replace = msgspec.structs.replace
+_MAX_RESULTS = 16
+_MAX_TIME_LENGTH = 40
+_MAX_WAIT_SECONDS = 7 * 86400
+_MAX_REVISION = 2**62
+_REVISION = attrgetter("revision")
 
 
-def fold(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
-    """Return the entry with the report merged in, or the same object if the report is ignored."""
-    wanted = job.spec.version
+def merged_entries(job: NodeUpgradeJob, reports: Mapping[str, Sequence[TaskReport]], now: float) -> Sequence[NodeEntry]:
+    """Return the job's entries with each node's reports merged in. An unchanged entry is the same object."""
+    old = entries_of(job.status)
+    if not reports:
+        return old
+    return [
+        _merged(entry, reports[entry.node_name], job, now) if entry.node_name in reports else entry for entry in old
+    ]
+
+
+def _merged(entry: NodeEntry, reports: Sequence[TaskReport], job: NodeUpgradeJob, now: float) -> NodeEntry:
+    merged = entry
+    for report in sorted(reports, key=_REVISION, reverse=True):  # newest first, which makes the older ones cheap
+        merged = merge(merged, report, job)
+    if merged == entry:
+        return entry
+    if entry.phase == PENDING and merged.phase == IN_PROGRESS:
+        text = codes.explain(PENDING, codes.CANCELLING, "")
+        merged = replace(
+            entry, reason_code=codes.CANCELLING, reason=text, revision=merged.revision, action_flow=merged.action_flow
+        )
+    return replace(merged, since=rfc3339(now))
+
+
+def applies(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> bool:
+    """Return whether the report would change the entry, without computing the result."""
     if report.attempt == LEGACY_ATTEMPT:
-        return _fold_legacy(entry, report, wanted) if _later_than_dispatch(entry, report, job) else entry
-    if report.attempt != entry.attempt or not 0 <= report.revision <= _MOST_REVISION:
-        return entry
+        return _applies_legacy(entry, report, job)
+    if report.attempt != entry.attempt or not 0 <= report.revision <= _MAX_REVISION:
+        return False
     if report.final:
-        news = report.revision > entry.revision or not _closed_by_node(entry)
-        return _closed(entry, report, flow_of(report.results), wanted) if news else entry
-    if entry.phase not in (PENDING, IN_PROGRESS) or report.revision <= entry.revision:
+        return report.revision > entry.revision or not _closed_by_node(entry)
+    return entry.phase in (PENDING, IN_PROGRESS) and report.revision > entry.revision
+
+
+def merge(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
+    """Return the entry with the report merged in, or the same object if the report is ignored."""
+    if not applies(entry, report, job):
         return entry
+    if report.attempt == LEGACY_ATTEMPT:
+        return _merge_legacy(entry, report, job.spec.version)
+    if report.final:
+        return _closed(entry, report, flow_of(report.results), job.spec.version)
     return _in_flight(entry, report)
 
 
@@ -65,13 +99,13 @@ def is_free(report: TaskReport) -> bool:
 
 def flow_of(results: tuple[ActionResult, ...]) -> tuple[ActionResult, ...]:
     """Sanitise results for storage: known actions only, a True or False status, a one-line reason and a valid time."""
-    return tuple(_clean(one) for one in results[:_MOST_RESULTS] if one.action in _ACTIONS)
+    return tuple(_clean(one) for one in results[:_MAX_RESULTS] if one.action in _ACTIONS)
 
 
 def _clean(one: ActionResult) -> ActionResult:
     status = "True" if one.status == "True" else "False"
-    time = _time(one.time) if len(one.time) <= _LONGEST_TIME else ""  # limits the size of the cache keys
-    return ActionResult(action=one.action, status=status, reason=codes.sentence(one.reason), time=time)
+    time = _time(one.time) if len(one.time) <= _MAX_TIME_LENGTH else ""  # limits the size of the cache keys
+    return ActionResult(action=one.action, status=status, reason=codes.one_line(one.reason), time=time)
 
 
 @lru_cache(maxsize=4096)
@@ -84,37 +118,40 @@ def _time(text: str) -> str:
 
 
 def _closed_by_node(entry: NodeEntry) -> bool:
-    return codes.is_own_word(entry.phase, entry.reason_code)
+    return codes.is_reported_by_node(entry.phase, entry.reason_code)
 
 
 def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...], wanted: str) -> NodeEntry:
-    code, reason = _judged(report, wanted)
-    return _replace(
+    code, reason = _validated(report, wanted)
+    return replace(
         entry,
         phase=codes.phase_of(code),
         reason_code=code,
-        reason=codes.sentence(reason),
+        reason=codes.one_line(reason),
         action_flow=flow or None,
-        historic_version=codes.version_word(report.from_version) or entry.historic_version,
-        current_version=codes.version_word(report.to_version),
+        historic_version=codes.clean_version(report.from_version) or entry.historic_version,
+        current_version=codes.clean_version(report.to_version),
         revision=report.revision,
         wait_seconds=0,
     )
 
 
-def _judged(report: TaskReport, wanted: str) -> tuple[str, str]:
+def _validated(report: TaskReport, wanted: str) -> tuple[str, str]:
     """Validate a final report, and return the reason code and message to store."""
-    code, own = report.code, f"; it says: {report.reason}" if report.reason else ""
+    code, own = report.code, f"; its message: {report.reason}" if report.reason else ""
     if not codes.is_final(code):
-        return codes.UNEXPLAINED, f"ended with {codes.quoted(code)}, which is no code that a node may give{own}"
-    if code in ("", codes.ALREADY_AT_VERSION) and not _is_there(report, wanted):
+        return (
+            codes.UNEXPLAINED,
+            f"ended with {codes.quoted(code)}, which is not a reason code that a node may report{own}",
+        )
+    if code in ("", codes.ALREADY_AT_VERSION) and not _has_version(report, wanted):
         runs = f"names {codes.quoted(report.to_version)}" if report.to_version else "names no version"
         what = "a successful upgrade" if not code else codes.ALREADY_AT_VERSION
-        return codes.UNEXPLAINED, f"reports {what} but {runs}; the job wants {wanted}{own}"
+        return codes.UNEXPLAINED, f"reports {what} but {runs}; expected {wanted}{own}"
     return code, report.reason
 
 
-def _is_there(report: TaskReport, wanted: str) -> bool:
+def _has_version(report: TaskReport, wanted: str) -> bool:
     """Return whether the report is consistent with the job's version.
 
     Two kinds of report may name no version: that of an upstream EdgeCore that was not restarted, and AlreadyAtVersion
@@ -127,39 +164,45 @@ def _is_there(report: TaskReport, wanted: str) -> bool:
 
 def _in_flight(entry: NodeEntry, report: TaskReport) -> NodeEntry:
     busy, waiting = report.code == codes.BUSY, report.code == codes.WAITING
-    return _replace(
+    return replace(
         entry,
         phase=PENDING if busy or is_free(report) else IN_PROGRESS,
         reason_code=report.code if busy or waiting else "",
-        reason=codes.sentence(report.reason),
+        reason=codes.one_line(report.reason),
         action_flow=flow_of(report.results) or None,
-        historic_version=codes.version_word(report.from_version) or entry.historic_version,
-        current_version=codes.version_word(report.to_version),
+        historic_version=codes.clean_version(report.from_version) or entry.historic_version,
+        current_version=codes.clean_version(report.to_version),
         revision=report.revision,
         wait_seconds=_wait(report.wait_seconds) if waiting else 0,
     )
 
 
 def _wait(seconds: float) -> int:
-    return int(min(seconds, _LONGEST_WAIT)) if seconds > 0 else 0
+    return int(min(seconds, _MAX_WAIT_SECONDS)) if seconds > 0 else 0
 
 
 # ---- upstream EdgeCore ----------------------------------------------------------------------------------------------
 
 
-def _fold_legacy(entry: NodeEntry, report: TaskReport, wanted: str) -> NodeEntry:
+def _applies_legacy(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> bool:
+    if entry.phase not in (IN_PROGRESS, UNKNOWN) or not _later_than_dispatch(entry, report, job):
+        return False
+    return report.final or (entry.phase == IN_PROGRESS and bool(_new_results(entry, report)))
+
+
+def _new_results(entry: NodeEntry, report: TaskReport) -> dict[str, ActionResult]:
+    known = {one.action for one in entry.action_flow or ()}
+    return {one.action: one for one in flow_of(report.results) if one.action not in known}
+
+
+def _merge_legacy(entry: NodeEntry, report: TaskReport, wanted: str) -> NodeEntry:
     """Merge a report from an upstream EdgeCore. Each covers one action, so the results are collected in flow order."""
-    if entry.phase not in (IN_PROGRESS, UNKNOWN):
-        return entry
-    known = {one.action: one for one in entry.action_flow or ()}
-    told = {one.action: one for one in flow_of(report.results) if one.action not in known}
-    merged = {**known, **told}
-    flow = tuple(merged[action] for action in _ACTIONS if action in merged)
+    added = _new_results(entry, report)
+    results = {one.action: one for one in entry.action_flow or ()} | added
+    flow = tuple(results[action] for action in _ACTIONS if action in results)
     if report.final:
-        return _closed(entry, _renumbered(report, entry.revision + 1), flow, wanted)
-    if not told or entry.phase == UNKNOWN:
-        return entry
-    return _replace(entry, action_flow=flow, reason_code="", reason="", revision=entry.revision + len(told))
+        return _closed(entry, replace(report, revision=entry.revision + 1), flow, wanted)
+    return replace(entry, action_flow=flow, reason_code="", reason="", revision=entry.revision + len(added))
 
 
 def _later_than_dispatch(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> bool:
@@ -176,7 +219,3 @@ def _dispatched(entry: NodeEntry, job: NodeUpgradeJob) -> float:
         return min(from_rfc3339(checked or job.status.start_time or ""), from_rfc3339(entry.since))
     silent_for = (job.spec.timeout_seconds or DEFAULT_TIMEOUT) if entry.phase == UNKNOWN else 0
     return from_rfc3339(entry.since) - silent_for
-
-
-def _renumbered(report: TaskReport, revision: int) -> TaskReport:
-    return _replace(report, revision=revision)

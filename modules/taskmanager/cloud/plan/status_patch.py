@@ -22,7 +22,7 @@ def status_patch(before: JobStatus, after: JobStatus) -> Patch:
         return ()
     if before.phase == NEW:
         return (PatchOperation(op="add", path="/status", value=_status(after)),)
-    return (*_unobserved(before), *_head(before, after), *_entries(before, after))
+    return (*_unobserved(before), *_summary_fields(before, after), *_entries(before, after))
 
 
 def _unobserved(before: JobStatus) -> Patch:
@@ -37,7 +37,7 @@ def _unobserved(before: JobStatus) -> Patch:
     return (PatchOperation(op="test", path="/status/observedGeneration", value=0),)
 
 
-def _head(before: JobStatus, after: JobStatus) -> Patch:
+def _summary_fields(before: JobStatus, after: JobStatus) -> Patch:
     operations = []
     for field in msgspec.structs.fields(JobStatus):
         old, new = getattr(before, field.name), getattr(after, field.name)

@@ -33,9 +33,9 @@ from modules.taskmanager.cloud.plan.entries import OPEN
 from modules.taskmanager.cloud.plan.hold import HELD, hold_message, is_on_hold
 
 T = TypeVar("T")
-_NAMED = 3
+_MAX_NAMED = 3
 """The number of nodes that a message names. The rest are only counted."""
-_LONGEST = 512
+_MAX_WAITING_LENGTH = 512
 ACCEPTED, PROGRESSING, COMPLETE, FAILED, SUSPENDED = "Accepted", "Progressing", "Complete", "Failed", "Suspended"
 
 
@@ -72,8 +72,8 @@ def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[N
     pending = sum(entry.phase == PENDING for entry in entries)
     noted = {note.node for note in notes}
     still_open = {entry.node_name for entry in entries if entry.node_name in noted and entry.phase in OPEN}
-    if flying := [entry for entry in entries if entry.phase == IN_PROGRESS and entry.node_name not in noted]:
-        parts.append(some(flying, lambda entry: f"{entry.node_name} ({step_of(entry)})"))
+    if running := [entry for entry in entries if entry.phase == IN_PROGRESS and entry.node_name not in noted]:
+        parts.append(some(running, lambda entry: f"{entry.node_name} ({step_of(entry)})"))
     if job.spec.suspend and pending:
         parts.append("suspended: no further node is started")
     grouped: dict[str, list[str]] = {}
@@ -81,10 +81,10 @@ def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[N
         if note.node not in still_open:
             continue
         grouped.setdefault(note.why, []).append(note.node)
-    parts += [f"{some(nodes)}: {why}" for why, nodes in list(grouped.items())[:_NAMED]]
+    parts += [f"{some(nodes)}: {why}" for why, nodes in list(grouped.items())[:_MAX_NAMED]]
     if not parts:
         parts.append(f"{codes.nodes(pending)} to start")
-    return codes.sentence("; ".join(parts), _LONGEST)
+    return codes.one_line("; ".join(parts), _MAX_WAITING_LENGTH)
 
 
 def step_of(entry: NodeEntry) -> str:
@@ -104,8 +104,8 @@ _NEXT = {CHECK: BACK_UP, WAITING_CONFIRMATION: BACK_UP, BACK_UP: UPGRADE}
 
 def some(items: Sequence[T], name: Callable[[T], str] = str) -> str:
     """Join the names of the first few items, and count the rest."""
-    shown = ", ".join(map(name, items[:_NAMED]))
-    return shown if len(items) <= _NAMED else f"{shown} and {len(items) - _NAMED} more"
+    shown = ", ".join(map(name, items[:_MAX_NAMED]))
+    return shown if len(items) <= _MAX_NAMED else f"{shown} and {len(items) - _MAX_NAMED} more"
 
 
 # ---- conditions --------------------------------------------------------------------------------------------------
@@ -116,41 +116,44 @@ def conditions(job: NodeUpgradeJob, status: JobStatus, now: float) -> tuple[Cond
 
     `Accepted` keeps its value from Init, because the fields that it validated are immutable.
     """
-    said = tuple(
+    result = tuple(
         msgspec.structs.replace(one, observed_generation=job.metadata.generation) if one.type == ACCEPTED else one
         for one in status.conditions or ()
     )
-    for type_, truth, reason, message in _said(job, status):
-        if type_ == SUSPENDED and not job.spec.suspend and condition(said, SUSPENDED) is None:
+    for type_, value, reason, message in _condition_values(job, status):
+        if type_ == SUSPENDED and not job.spec.suspend and condition(result, SUSPENDED) is None:
             continue
-        said = set_condition(said, _condition(job, type_, truth, reason, message, now))
-    return said
+        result = set_condition(result, _condition(job, type_, value, reason, message, now))
+    return result
 
 
 def accepted(job: NodeUpgradeJob, status: JobStatus, problems: Sequence[str], now: float) -> tuple[Condition, ...]:
     """Return the conditions with `Accepted` set, which says whether the job is valid."""
     reason = codes.INVALID if problems else "Valid"
     closed = status.total - status.pending
-    message = "; ".join(problems) or f"{codes.nodes(status.total)} selected, {closed} of them closed without a start"
-    said = status.conditions or ()
-    return set_condition(said, _condition(job, ACCEPTED, not problems, reason, message, now))
+    message = (
+        "; ".join(problems)
+        or f"{codes.nodes(status.total)} selected, {closed} of them failed or skipped without being started"
+    )
+    result = status.conditions or ()
+    return set_condition(result, _condition(job, ACCEPTED, not problems, reason, message, now))
 
 
-def _condition(job: NodeUpgradeJob, type_: str, truth: bool, reason: str, message: str, now: float) -> Condition:
+def _condition(job: NodeUpgradeJob, type_: str, value: bool, reason: str, message: str, now: float) -> Condition:
     return Condition(
         type=type_,
-        status=str(truth),
+        status=str(value),
         reason=reason,
-        message=codes.sentence(message, 1024),
+        message=codes.one_line(message, 1024),
         last_transition_time=rfc3339(now),
         observed_generation=job.metadata.generation,
     )
 
 
-def _said(job: NodeUpgradeJob, status: JobStatus) -> Iterable[tuple[str, bool, str, str]]:
+def _condition_values(job: NodeUpgradeJob, status: JobStatus) -> Iterable[tuple[str, bool, str, str]]:
     ended = status.phase in (COMPLETED, FAILURE)
     done = f"{status.done} done"
-    yield PROGRESSING, not ended and not _stands_still(job, status), *_progress(job, status)
+    yield PROGRESSING, not ended and not _is_paused(job, status), *_progress(job, status)
     yield COMPLETE, status.phase == COMPLETED, status.reason or status.phase or INIT, done
     failed = status.failed + status.unknown
     yield FAILED, status.phase == FAILURE, *_failure(job, status, failed)
@@ -160,7 +163,7 @@ def _said(job: NodeUpgradeJob, status: JobStatus) -> Iterable[tuple[str, bool, s
     yield SUSPENDED, job.spec.suspend, reason, text
 
 
-def _stands_still(job: NodeUpgradeJob, status: JobStatus) -> bool:
+def _is_paused(job: NodeUpgradeJob, status: JobStatus) -> bool:
     return is_on_hold(job) or (job.spec.suspend and not status.in_progress)
 
 
@@ -177,10 +180,10 @@ def _progress(job: NodeUpgradeJob, status: JobStatus) -> tuple[str, str]:
 
 def _failure(job: NodeUpgradeJob, status: JobStatus, failed: int) -> tuple[str, str]:
     if status.reason == codes.INVALID:
-        return codes.INVALID, "the job cannot be carried out; the condition Accepted says why"
-    most = tolerance(job.spec.failure_tolerate).most(status.total)
-    text = f"{failed} failed, {most} tolerated ({job.spec.failure_tolerate or '0.1'} of {status.total})"
+        return codes.INVALID, "the job is invalid; see the Accepted condition"
+    tolerated = tolerance(job.spec.failure_tolerate).most(status.total)
+    text = f"{failed} failed, {tolerated} tolerated ({job.spec.failure_tolerate or '0.1'} of {status.total})"
     if status.phase == FAILURE:
         return status.reason, text
     cut = any(entry.reason_code == codes.BUDGET_EXCEEDED for entry in status.node_status or ())
-    return (codes.BUDGET_EXCEEDED if cut or failed > most else "WithinTolerance"), text
+    return (codes.BUDGET_EXCEEDED if cut or failed > tolerated else "WithinTolerance"), text

@@ -56,7 +56,7 @@ def test_5000_nodes_fit_unless_their_names_are_long() -> None:
     (said,) = problems(spec(nodeNames=[f"{i:05}-{'x' * 80}" for i in range(5000)]))
     assert said == (
         "spec.nodeNames: the status of 5000 nodes with names of up to 86 characters would not fit into one object; "
-        "make several jobs"
+        "split it into several jobs"
     )
 
 

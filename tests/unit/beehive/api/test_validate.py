@@ -63,7 +63,7 @@ BAD: list[tuple[dict[str, Any], str]] = [
     ({"nodeNames": None}, "both NodeNames and LabelSelector are NOT specified"),
     ({"nodeNames": []}, "both NodeNames and LabelSelector are NOT specified"),
     ({"labelSelector": {}}, "both NodeNames and LabelSelector are specified"),
-    ({"nodeNames": ["n"] * 5001}, "spec.nodeNames: 5001 nodes; a job has at most 5000, so make several jobs"),
+    ({"nodeNames": ["n"] * 5001}, "spec.nodeNames: 5001 nodes; a job has at most 5000; split it into several jobs"),
     *(
         ({"nodeNames": [name]}, f'spec.nodeNames: "{said}" cannot be the name of a node')
         for name, said in (

@@ -41,7 +41,7 @@ def test_missing_node_can_exhaust_failure_budget() -> None:
     told = planned(a_job("a", "gone"), a={})
     assert (told.upgraded, told.selected) == (0, 2)
     assert {(group.phase, group.nodes) for group in told.groups} == {("Failure", ("gone",)), ("Skipped", ("a",))}
-    assert any("too many nodes of this job failed" in line for line in lines(told))
+    assert any("failure budget was exceeded" in line for line in lines(told))
 
 
 def test_node_in_another_job_waits() -> None:
@@ -82,13 +82,13 @@ def test_aborted_job_upgrades_nothing() -> None:
 
 def test_oversized_job_is_rejected() -> None:
     fleet: dict[str, Any] = {f"edge{number:0100}": {} for number in range(5000)}
-    with pytest.raises(RejectedError, match="would not fit into one object; make several jobs"):
+    with pytest.raises(RejectedError, match="would not fit into one object; split it into several jobs"):
         planned(a_job(label_selector=LabelSelector()), **fleet)
 
 
 def test_selector_over_node_limit_is_rejected() -> None:
     fleet: dict[str, Any] = {f"e{number}": {} for number in range(5001)}
-    with pytest.raises(RejectedError, match=r"5001 nodes.* make several jobs"):
+    with pytest.raises(RejectedError, match=r"5001 nodes.* split it into several jobs"):
         planned(a_job(label_selector=LabelSelector()), **fleet)
 
 

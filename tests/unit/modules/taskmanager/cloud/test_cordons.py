@@ -289,7 +289,7 @@ async def test_node_passes_from_one_job_to_the_next(world: Environment) -> None:
         await in_flight(cluster, "a")
         cluster.apply("a", name="south", version="v1.24.0")
         await cluster.rest(20)
-        assert cluster.status("south").waiting == "a: in flight for job north"
+        assert cluster.status("south").waiting == "a: in progress for job north"
         await cluster.say("a", success(**MINE))
         await cluster.until(lambda: len(cluster.started()) == 2, "the second job has it")
         second = {"job": "south", "uid": "uid-of-south", "to_version": "v1.24.0", "from_version": NEW}

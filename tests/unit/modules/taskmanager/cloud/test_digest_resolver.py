@@ -88,7 +88,7 @@ async def test_job_fails_after_five_transient_errors(world: Environment) -> None
         cluster.apply("a", image_digest_gatter=PINS)
         await cluster.until(lambda: cluster.status().phase == "Failure", "it gives up", limit=60)
         assert len(cluster.peers.all_of(LookUpDigests)) == 5
-    assert sentence(cluster).endswith("registry r.io did not answer; asked 5 times")
+    assert sentence(cluster).endswith("registry r.io did not answer; gave up after 5 tries")
 
 
 async def test_retry_starts_a_job_whose_lookup_failed(world: Environment) -> None:
@@ -101,12 +101,12 @@ async def test_retry_starts_a_job_whose_lookup_failed(world: Environment) -> Non
         await cluster.until(lambda: cluster.status().phase == "Failure", "it gives up", limit=120)
         cluster.edit("north", retry=1)
         await cluster.until(lambda: cluster.status().observed_retry == 1, "it gives up again", limit=120)
-        assert sentence(cluster).endswith("registry r.io did not answer; asked 5 times")
+        assert sentence(cluster).endswith("registry r.io did not answer; gave up after 5 tries")
         cluster.peers.answer(LookUpDigests, lambda _: Digests(FOUND))
         cluster.edit("north", retry=2)
         await cluster.until(lambda: cluster.started() == ["a#3"], "it begins", limit=5)
         assert (cluster.status().phase, cluster.status().digests) == ("InProgress", FOUND)
-        assert sentence(cluster) == "1 node selected, 0 of them closed without a start"
+        assert sentence(cluster) == "1 node selected, 0 of them failed or skipped without being started"
 
 
 async def test_deletion_stops_the_lookup(world: Environment) -> None:

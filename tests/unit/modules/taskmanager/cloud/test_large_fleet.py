@@ -29,13 +29,13 @@ _LONGEST = 100
 def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """Record the time of each reconcile."""
     found: list[float] = []
-    plain = Reconciler.look
+    plain = Reconciler.reconcile
 
-    async def look(self: Reconciler) -> None:
+    async def reconcile(self: Reconciler) -> None:
         found.append(asyncio.get_running_loop().time())
         await plain(self)
 
-    monkeypatch.setattr(Reconciler, "look", look)
+    monkeypatch.setattr(Reconciler, "reconcile", reconcile)
     return found
 
 

@@ -95,7 +95,7 @@ async def test_late_success_with_lost_response_reaches_history(world: Environmen
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=60)
-        await cluster.until(lambda: phases(cluster.status()) == {"a": "Unknown/TimedOut"}, "its time is over")
+        await cluster.until(lambda: phases(cluster.status()) == {"a": "Unknown/TimedOut"}, "the deadline has passed")
         await cluster.rest()
         cluster.tampers = deaf = Deaf(cluster)
         deaf.next()

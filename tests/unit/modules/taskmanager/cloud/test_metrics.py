@@ -13,18 +13,20 @@ pytestmark = pytest.mark.virtual_time
 
 def test_step_duration_starts_at_the_previous_step() -> None:
     flow = (result("Check", at=START + 4), result("BackUp", at=START + 6), result("Upgrade", ok=False, at=START + 40))
-    assert list(metrics.steps(flow, told=START)) == [
+    assert list(metrics.steps(flow, started_at=START)) == [
         ("Check", "ok", 4.0), ("BackUp", "ok", 2.0), ("Upgrade", "failed", 34.0),
     ]  # fmt: skip
-    assert [step for step, _, _ in metrics.steps(flow, told=None)] == ["BackUp", "Upgrade"]
-    assert list(metrics.steps(flow[2:], told=START)) == [], "how long it took without the steps before, nobody knows"
+    assert [step for step, _, _ in metrics.steps(flow, started_at=None)] == ["BackUp", "Upgrade"]
+    assert list(metrics.steps(flow[2:], started_at=START)) == [], (
+        "how long it took without the steps before, nobody knows"
+    )
 
 
 def test_clock_jumps_give_zero_and_unknown_steps_are_skipped() -> None:
     flow = (result("Check", at=START + 4), result("BackUp", at=START - 900))
-    assert list(metrics.steps(flow, told=START + 9)) == [("Check", "ok", 0.0), ("BackUp", "ok", 0.0)]
+    assert list(metrics.steps(flow, started_at=START + 9)) == [("Check", "ok", 0.0), ("BackUp", "ok", 0.0)]
     odd = (result("Check"), result("Dance"))
-    assert [step for step, _, _ in metrics.steps(odd, told=START)] == ["Check"]
+    assert [step for step, _, _ in metrics.steps(odd, started_at=START)] == ["Check"]
 
 
 async def test_steps_are_observed_once_per_finished_attempt(world: Environment) -> None:

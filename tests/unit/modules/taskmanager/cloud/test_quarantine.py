@@ -49,7 +49,7 @@ async def test_planning_error_quarantines_only_its_job(world: Environment, monke
         said = {one.type: one for one in cluster.status().conditions or ()}
         assert (said["Progressing"].status, said["Progressing"].reason) == ("False", "SetAside")
         assert cluster.status().waiting == said["Progressing"].message
-        assert "log mark" in said["Progressing"].message
+        assert "incident" in said["Progressing"].message
         before = cluster.writes()
         await cluster.rest(600)
         assert cluster.writes() - before <= 2, "it is not tried over and over"
@@ -134,7 +134,7 @@ async def test_deleted_job_with_foreign_finalizer_releases_its_nodes(world: Envi
 @pytest.mark.parametrize(
     ("rule", "stored"),
     [
-        ("cloud.plan.reports._judged", False),
+        ("cloud.plan.reports._validated", False),
         ("cloud.job_writer.status_patch", False),
         ("cloud.event_recorder.events", True),
         ("cloud.event_recorder.log_lines", True),
@@ -172,11 +172,11 @@ async def test_error_in_cordon_or_start_spares_other_jobs(
         await cluster.until(lambda: cluster.started() == ["b#1"], "the other goes on", limit=10)
         await cluster.rest(120)
         told = [cluster.entry("a").reason, *(one.message for one in cluster.status().conditions or ())]
-        assert any("log mark" in one for one in told), "the job says so"
+        assert any("incident" in one for one in told), "the job says so"
         assert 0 < sum("internal error while handling" in one for one in caplog.messages) < 15
 
 
-@pytest.mark.parametrize("rule", ["_hold", "_want", "_note_starts"])
+@pytest.mark.parametrize("rule", ["_claim_running", "_claim_pending", "_collect_starts"])
 async def test_error_in_a_planner_step_spares_other_jobs(
     world: Environment, monkeypatch: pytest.MonkeyPatch, rule: str
 ) -> None:
@@ -205,7 +205,7 @@ async def test_quarantined_job_keeps_its_running_nodes(world: Environment, monke
 
 
 async def test_report_that_fails_to_merge_is_not_acked(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
-    trip_on(monkeypatch, "cloud.plan.pending_reports.fold", "Upgrade")
+    trip_on(monkeypatch, "cloud.plan.reports.merge", "Upgrade")
     cluster = Cluster(world, "a")
     cluster.connect("a")
     async with cluster.planner():

@@ -67,7 +67,7 @@ async def test_only_etcd_nodes_wait_for_the_first_quorum_result(
         await cluster.rest(60)
         assert phases(cluster.status()) == {"a": "Pending", "b": "InProgress"}
         assert cluster.started() == ["b#1"]
-        assert "a: whether etcd can spare it is not known yet" in cluster.status().waiting
+        assert "a: it is not known yet whether etcd needs it for its quorum" in cluster.status().waiting
         judge(cluster, "b")
         await cluster.until(lambda: len(cluster.started()) == 2, "it may go")
 

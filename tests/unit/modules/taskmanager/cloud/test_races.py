@@ -75,7 +75,7 @@ async def test_success_during_uncordon_is_recorded_once(cluster: Cluster, fate: 
         cluster.apply("a", timeout_seconds=10)
         await cluster.until(cluster.started, "it is told")
         cluster.tampers = slow
-        await cluster.until(lambda: patches, "its time is over")
+        await cluster.until(lambda: patches, "the deadline has passed")
         await cluster.say("a", success(uid=UID))
         await cluster.rest(120)
         assert cluster.history("a") == f"{OLD}->{NEW}"

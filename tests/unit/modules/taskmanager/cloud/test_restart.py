@@ -141,7 +141,7 @@ async def test_next_leader_records_a_late_success(world: Environment) -> None:
         await cluster.until(lambda: cluster.started() == ["b#1"], "it is told")
         await cluster.say("b", success(job="south", uid="uid-of-south"))
         cluster.apply("a", timeout_seconds=60)
-        await cluster.until(lambda: cluster.status().unknown, "its time is over", limit=100)
+        await cluster.until(lambda: cluster.status().unknown, "the deadline has passed", limit=100)
         await cluster.rest()
         cluster.tampers = lambda request: cluster.kill() if isinstance(request, PatchNode) else None
         await cluster.say("a", success(**MINE))
@@ -374,7 +374,7 @@ async def test_disconnected_node_is_skipped_after_offline_after(world: Environme
         cluster.apply("a")
         await cluster.rest(1)
         assert phases(cluster.status()) == {"a": "Pending"}
-        await cluster.until(lambda: cluster.status().phase == "Completed", "its time is over", limit=2)
+        await cluster.until(lambda: cluster.status().phase == "Completed", "the deadline has passed", limit=2)
         assert phases(cluster.status()) == {"a": "Skipped/NotConnected"}
 
 

@@ -17,8 +17,7 @@ from beehive.messages.kubernetes import (
     PatchNode,
     Rejected,
 )
-from beehive.messages.tasks import CancelTask
-from modules.taskmanager.cloud.results import LookedUp, NodeWritten, StatusWritten
+from modules.taskmanager.cloud.requests import JobsListed, NodeWritten, StatusWritten
 from tests.support.fakes.jobs import success
 from tests.support.taskmanager.controller import Cluster
 
@@ -32,18 +31,17 @@ async def test_responses_from_an_earlier_term_are_ignored(world: Environment) ->
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=3600)
-        await cluster.until(cluster.started, "it is told")
+        await cluster.until(cluster.started, "the node is started")
         cluster.lead(0)
         cluster.lead()
         await cluster.rest(1)
-        told = len(cluster.peers.all_of(CancelTask))
         for answer in (Rejected("no"), NotFound(), Patched(None)):
             await cluster.peers.module.send(StatusWritten(term=1, uid="uid-of-north", answer=answer, took=9.0))
         await cluster.peers.module.send(NodeWritten(term=1, node="a", answer=NotFound()))
-        await cluster.peers.module.send(LookedUp(term=1, jobs=None))
+        await cluster.peers.module.send(JobsListed(term=1, jobs=None))
         await cluster.rest(1)
         assert cluster.events().count("StatusRefused") == 0
-        assert len(cluster.peers.all_of(CancelTask)) == told, "the job is not gone"
+        assert cluster.cancelled() == [], "the job was not deleted"
         await cluster.say("a", success(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "the job goes on", limit=10)
 

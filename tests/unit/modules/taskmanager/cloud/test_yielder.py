@@ -124,13 +124,13 @@ async def test_lease_loss_during_a_blocked_send_stops_the_next(world: Environmen
             said.append(tell.node)
             leads.clear()
 
-    telling = Dispatcher(
+    dispatcher = Dispatcher(
         cast(Endpoint, Hub()), ClusterCache(CONFIG), world, ModuleMetrics(), Yielder(lambda: bool(leads))
     )
     order = cancel_task("north", "uid-of-north", 1, "")
-    assert await telling.answer(NodeMessage(node="a", epoch=1, body=success()), order)
+    assert await dispatcher.respond(NodeMessage(node="a", epoch=1, body=success()), order)
     with pytest.raises(LeadershipLostError):
-        await telling.answer(NodeMessage(node="b", epoch=1, body=success()), order)
+        await dispatcher.respond(NodeMessage(node="b", epoch=1, body=success()), order)
     assert said == ["a"]
 
 

@@ -21,7 +21,7 @@ from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, PostResult
 from beehive.messages.host import AttemptResult
 from beehive.messages.tasks import TaskReport
-from modules.taskmanager.cloud.plan.reports import fold
+from modules.taskmanager.cloud.plan.reports import merge
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import attempt_key
@@ -78,12 +78,12 @@ def test_keadm_and_agent_reports_count_once(verdict: AttemptResult, tool_first: 
         job="north", uid=UID, attempt=2, revision=7, action=verdict.step, final=True, code=verdict.code,
         reason=verdict.reason, from_version=OLD, to_version=verdict.to_version,
     )  # fmt: skip
-    alone = fold(entry, agent, a_job(version=NEW))
-    after_tool = fold(entry, said, a_job(version=NEW))
+    alone = merge(entry, agent, a_job(version=NEW))
+    after_tool = merge(entry, said, a_job(version=NEW))
     assert (after_tool.phase, after_tool.reason_code) == (alone.phase, alone.reason_code)
     assert after_tool.phase != IN_PROGRESS
     for report in (said, agent, said) if tool_first else (agent, said, agent, said):
-        entry = fold(entry, report, a_job(version=NEW))
+        entry = merge(entry, report, a_job(version=NEW))
     assert entry == alone
 
 

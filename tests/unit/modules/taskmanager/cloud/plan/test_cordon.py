@@ -14,10 +14,10 @@ from modules.taskmanager.cloud.plan.cordon import (
     Owner,
     Patch,
     cordon_of,
-    is_ours,
+    has_cordon,
+    is_applied,
     late_history,
     patch_of,
-    stands,
 )
 from tests.support.fakes.jobs import NEW, OLD, a_node
 
@@ -46,8 +46,8 @@ def test_cordon_records_the_job_and_previous_state() -> None:
     assert node.spec.unschedulable
     held = cordon_of(node)
     assert held == Cordon(job="north", uid="uid-north", attempt=1, was_unschedulable=False, from_version=OLD)
-    assert stands(node, OWNER)
-    assert not stands(node, SOUTH)
+    assert is_applied(node, OWNER)
+    assert not is_applied(node, SOUTH)
     assert patch_of(node, OWNER, None) == (), "once"
 
 
@@ -63,20 +63,20 @@ def test_uncordon_restores_and_adds_history_in_one_patch() -> None:
 def test_failure_leaves_no_history() -> None:
     node = cordoned(a_node("a"))
     after = patched(node, patch_of(node, None, None))
-    assert (after.spec.unschedulable, history(after), is_ours(after)) == (False, "", False)
+    assert (after.spec.unschedulable, history(after), has_cordon(after)) == (False, "", False)
 
 
 def test_existing_cordon_is_kept() -> None:
     node = cordoned(a_node("a", cordoned=True))
     assert node.spec.unschedulable
     after = patched(node, patch_of(node, None, None))
-    assert (after.spec.unschedulable, is_ours(after)) == (True, False)
+    assert (after.spec.unschedulable, has_cordon(after)) == (True, False)
 
 
 def test_uncordon_during_the_job_is_respected() -> None:
     node = cordoned(a_node("a"))
     opened = msgspec.structs.replace(node, spec=msgspec.structs.replace(node.spec, unschedulable=False))
-    assert stands(opened, OWNER)
+    assert is_applied(opened, OWNER)
     assert [one.path for one in patch_of(opened, OWNER, None)] == ["/metadata/annotations/beehive~1cordon"]
     assert not patched(opened, patch_of(opened, None, None)).spec.unschedulable
 
@@ -90,13 +90,13 @@ def test_manual_uncordon_of_an_existing_cordon_is_respected() -> None:
 def test_keep_cordoned_is_respected() -> None:
     node = cordoned(a_node("a", annotations={KEEP_CORDONED: ""}))
     after = patched(node, patch_of(node, None, WON))
-    assert (after.spec.unschedulable, is_ours(after), history(after)) == (True, False, f"{OLD}->{NEW}")
+    assert (after.spec.unschedulable, has_cordon(after), history(after)) == (True, False, f"{OLD}->{NEW}")
 
 
 def test_node_without_annotations_can_be_patched() -> None:
     bare = a_node("a", annotations=None)
     node = cordoned(bare)
-    assert stands(node, OWNER)
+    assert is_applied(node, OWNER)
     assert late_history(bare, WON)[0].value == {}
     assert history(patched(bare, late_history(bare, WON))) == f"{OLD}->{NEW}"
 
@@ -105,14 +105,14 @@ def test_next_attempt_inherits_the_original_state() -> None:
     node = cordoned(a_node("a"))
     again = Owner(job="north", uid="uid-north", attempt=2, from_version=OLD)
     taken = patched(node, patch_of(node, again, None))
-    assert stands(taken, again)
+    assert is_applied(taken, again)
     assert not patched(taken, patch_of(taken, None, None)).spec.unschedulable
 
 
 def test_next_job_takes_over_and_records_the_success() -> None:
     node = cordoned(a_node("a"))
     taken = patched(node, patch_of(node, SOUTH, WON))
-    assert (stands(taken, SOUTH), history(taken)) == (True, f"{OLD}->{NEW}")
+    assert (is_applied(taken, SOUTH), history(taken)) == (True, f"{OLD}->{NEW}")
     assert not patched(taken, patch_of(taken, None, None)).spec.unschedulable
 
 
@@ -130,13 +130,13 @@ def test_next_job_cordons_an_uncordoned_node_again() -> None:
 def test_invalid_annotation_is_removed_and_the_flag_kept(text: str) -> None:
     node = a_node("a", cordoned=True, annotations={CORDON: text})
     assert cordon_of(node) is None
-    assert is_ours(node)
+    assert has_cordon(node)
     operations = patch_of(node, None, None)
     assert [(one.op, one.path) for one in operations] == [("remove", "/metadata/annotations/beehive~1cordon")]
 
 
 def test_deleted_node_has_nothing_to_cordon() -> None:
-    assert stands(None, OWNER)
+    assert is_applied(None, OWNER)
 
 
 def test_history_keeps_ten_items() -> None:
@@ -157,7 +157,7 @@ def test_unschedulable_is_restored_after_any_owners(was: bool, steps: list[Owner
         if owner is not None:
             assert node.spec.unschedulable
     node = patched(node, patch_of(node, None, None))
-    assert (node.spec.unschedulable, is_ours(node)) == (was, False)
+    assert (node.spec.unschedulable, has_cordon(node)) == (was, False)
 
 
 def test_late_success_from_another_version_adds_a_line() -> None:

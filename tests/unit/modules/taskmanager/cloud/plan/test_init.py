@@ -8,7 +8,7 @@ from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJob, RegistryAPI, SelectorRequirement
 from beehive.api.selection import matches
 from beehive.environment import rfc3339
-from modules.taskmanager.cloud.plan import registry_to_ask
+from modules.taskmanager.cloud.plan import registry_to_query
 from modules.taskmanager.cloud.plan.commands import start_task
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, nodes, phases, with_spec
 from tests.support.taskmanager.planning import planned, settled, written
@@ -116,12 +116,12 @@ def test_explicit_digests_override_the_registry() -> None:
 
 def test_job_waits_for_its_digest_lookup() -> None:
     job = a_job("old", image_digest_gatter=ImageDigests(registry_api=REGISTRY))
-    assert registry_to_ask(job) == REGISTRY
+    assert registry_to_query(job) == REGISTRY
     assert planned(job, nodes=WORLD).statuses == {}, "a pin must not become no pin"
     found = {"amd64": f"sha256:{'a' * 64}", "arm/v7": f"sha256:{'a' * 64}"}
     job = settled(job, nodes=WORLD, digests={"uid-north": found})
     assert (job.status.phase, job.status.digests) == ("InProgress", found)
-    assert registry_to_ask(job) is None
+    assert registry_to_query(job) is None
     order = start_task(job, (job.status.node_status or ())[0], START)
     assert order.spec.digests == found
     assert REGISTRY.host not in repr(order)
@@ -148,7 +148,7 @@ def test_failed_digest_lookup_fails_the_job() -> None:
     ],
 )
 def test_no_lookup_for_an_invalid_or_unpinned_job(job: NodeUpgradeJob) -> None:
-    assert registry_to_ask(job) is None
+    assert registry_to_query(job) is None
 
 
 def test_job_without_nodes_is_invalid() -> None:
@@ -167,7 +167,7 @@ def test_selection_too_large_for_a_status_is_rejected() -> None:
     job = settled(a_job(label_selector=LabelSelector()), nodes=fleet)
     accepted = condition(job.status.conditions or (), "Accepted")
     assert accepted is not None
-    assert "make several jobs" in accepted.message
+    assert "split it into several jobs" in accepted.message
 
 
 def test_selector_is_evaluated_once_and_sorted_by_name() -> None:

@@ -44,15 +44,15 @@ def head(status: JobStatus) -> tuple[object, ...]:
 
 def test_silent_node_ends_at_its_deadline_and_frees_its_slot() -> None:
     job = begun(a_job("a", "b", timeout_seconds=60, failure_tolerate="1"), AB)
-    assert planned(job, nodes=AB).look_again == START + 60
+    assert planned(job, nodes=AB).requeue_at == START + 60
     assert settled(job, nodes=AB, at=59.9) == job
     after = settled(job, nodes=AB, at=60)
     assert phases(after.status) == {"a": "Unknown/TimedOut", "b": "InProgress"}
-    assert (after.status.node_status or ())[0].reason == "no word for 60 s"
+    assert (after.status.node_status or ())[0].reason == "no report for 60 s"
 
 
 def test_zero_timeout_means_300_seconds() -> None:
-    assert planned(begun(a_job("a", timeout_seconds=0), AB), nodes=AB).look_again == START + 300
+    assert planned(begun(a_job("a", timeout_seconds=0), AB), nodes=AB).requeue_at == START + 300
 
 
 def test_progress_extends_the_deadline() -> None:
@@ -74,9 +74,9 @@ def test_confirmation_wait_extends_the_deadline(limit: float, deadline: int) -> 
     asked = a_report(2, code="WaitingConfirmation", wait_seconds=limit)
     waits = settled(job, nodes=AB, said={"a": asked})
     assert phases(waits.status) == {"a": "InProgress/WaitingConfirmation"}
-    assert planned(waits, nodes=AB).look_again == START + deadline
+    assert planned(waits, nodes=AB).requeue_at == START + deadline
     confirmed = settled(waits, nodes=AB, said={"a": a_report(3, action="BackUp")}, at=100)
-    assert planned(confirmed, nodes=AB).look_again == START + 160
+    assert planned(confirmed, nodes=AB).requeue_at == START + 160
 
 
 @pytest.mark.parametrize(
@@ -100,7 +100,7 @@ def test_overdue_nodes_get_time_to_report_to_a_new_leader() -> None:
     away = 3600.0
     assert settled(job, nodes=AB, online=fleet(open_since=0.0), at=away) == job
     opened = fleet(open_since=START + away)
-    assert planned(job, nodes=AB, online=opened, at=away + 1).look_again == START + away + 90
+    assert planned(job, nodes=AB, online=opened, at=away + 1).requeue_at == START + away + 90
     assert planned(job, nodes=AB, online=opened, at=away + 1).statuses == {}, "they may still speak"
     spoke = settled(job, nodes=AB, online=opened, said={"a": success()}, at=away + 5)
     assert phases(spoke.status)["a"] == "Successful"

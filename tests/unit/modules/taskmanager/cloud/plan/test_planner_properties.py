@@ -71,7 +71,7 @@ def obeys(job: NodeUpgradeJob, after: JobStatus) -> None:
     if before.phase:
         assert [entry.node_name for entry in old] == [entry.node_name for entry in new]
     for former, entry in zip(old, new, strict=False):
-        if codes.is_own_word(former.phase, former.reason_code) and entry.phase in OPEN:
+        if codes.is_reported_by_node(former.phase, former.reason_code) and entry.phase in OPEN:
             assert retried, f"{former} opened by itself"
         marked = entry.phase == IN_PROGRESS and former.phase != IN_PROGRESS
         if marked:
@@ -329,7 +329,7 @@ class Laws(RuleBasedStateMachine):
             desk.written()
             self.words.pop(uid, None)
         elif fate == "refused":
-            desk.refused(0.0, "", for_good=False)
+            desk.rejected(0.0, "", permanent=False)
         else:
             desk.unknown(0.0)
         self.one_job_has_a_node()
@@ -341,7 +341,7 @@ class Laws(RuleBasedStateMachine):
         unanswered = {uid: tuple(desk.unanswered) for uid, desk in self.desks.items() if desk.unanswered}
         news = PendingUpdates(reports=self.words, free=self.free, critical=self.critical, unanswered=unanswered)
         found = plan(self.jobs, self.nodes, online, news, self.now)
-        assert found.look_again is None or found.look_again > self.now, "an alarm in the past would never let it rest"
+        assert found.requeue_at is None or found.requeue_at > self.now, "an alarm in the past would never let it rest"
         for one in found.start:
             entries = {entry.node_name: entry for entry in self.jobs[one.uid].status.node_status or ()}
             assert entries[one.node].phase == IN_PROGRESS, "start without a written mark"

@@ -170,7 +170,7 @@ def test_late_report_with_another_failure_emits_an_event() -> None:
     gone = settled(begun(job, world), nodes=world, online=fleet(), at=4000)
     worse = settled(gone, nodes=world, at=4100, said={"n0": a_report(5, final=True, code="RollbackFailed")})
     assert told(gone, worse) == ["north NodeFailed!", "n0 UpgradeFailed!"]
-    assert [line.about["code"] for line in log_lines(gone.status, worse)] == ["RollbackFailed"]
+    assert [line.fields["code"] for line in log_lines(gone.status, worse)] == ["RollbackFailed"]
 
 
 @pytest.mark.parametrize(

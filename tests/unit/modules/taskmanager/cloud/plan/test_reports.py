@@ -15,7 +15,7 @@ from beehive.messages.wire.kubeedge import CODES
 from modules.taskmanager import codes as words
 from modules.taskmanager.cloud.plan import reports as rule
 from modules.taskmanager.cloud.plan.reports import is_free
-from modules.taskmanager.codes import LONGEST_REASON
+from modules.taskmanager.codes import MAX_REASON_LENGTH
 from modules.taskmanager.edge.handlers import CONFIRMATION_EXPIRED
 from modules.taskmanager.edge.recovery import INTERRUPTED
 from modules.taskmanager.edge.state_machine import _FAILED, ROLLBACK_FAILED, ROLLED_BACK
@@ -24,13 +24,13 @@ from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_report, an_entry,
 from tests.vectors import KUBEEDGE
 
 
-def fold(entry: NodeEntry, report: TaskReport, wanted: str = NEW) -> NodeEntry:
-    return rule.fold(entry, report, a_job(version=wanted))
+def merge(entry: NodeEntry, report: TaskReport, wanted: str = NEW) -> NodeEntry:
+    return rule.merge(entry, report, a_job(version=wanted))
 
 
 def outcome(entry: NodeEntry, *reports: TaskReport, wanted: str = NEW) -> str:
     for report in reports:
-        entry = fold(entry, report, wanted)
+        entry = merge(entry, report, wanted)
     return f"{entry.phase}/{entry.reason_code}".rstrip("/")
 
 
@@ -73,28 +73,30 @@ def test_every_code_of_the_edge_is_accepted() -> None:
     ],
 )
 def test_unknown_code_is_quoted_as_unexplained(code: str, shown: str) -> None:
-    entry = fold(an_entry(), a_report(3, final=True, code=code, reason="disk full\n", to_version=NEW))
+    entry = merge(an_entry(), a_report(3, final=True, code=code, reason="disk full\n", to_version=NEW))
     assert (entry.phase, entry.reason_code) == ("Failure", "Unexplained")
-    assert entry.reason == f"ended with {shown}, which is no code that a node may give; it says: disk full"
+    assert (
+        entry.reason == f"ended with {shown}, which is not a reason code that a node may report; its message: disk full"
+    )
     assert entry.reason.isprintable()
 
 
 @pytest.mark.parametrize("code", ["", "AlreadyAtVersion"])
 @pytest.mark.parametrize("said", [OLD, f"{NEW}-rc.1", f"{NEW}0", "V1.23.0", "1.23", f" {NEW}", "x" * 999, f"{NEW}\n"])
 def test_success_at_another_version_is_rejected(code: str, said: str) -> None:
-    entry = fold(an_entry(), success(4, code=code, to_version=said))
+    entry = merge(an_entry(), success(4, code=code, to_version=said))
     assert (entry.phase, entry.reason_code) == ("Failure", "Unexplained")
     what = code or "a successful upgrade"
     assert entry.reason.startswith(f"reports {what} but names '{said[:5]}")
-    assert entry.reason.endswith(f"; the job wants {NEW}")
+    assert entry.reason.endswith(f"; expected {NEW}")
     assert entry.reason.isprintable()
     assert len(entry.current_version) <= 63, "what it says is shown"
 
 
 def test_success_without_a_version_is_rejected() -> None:
-    entry = fold(an_entry(), success(4, to_version="", reason="trust me"))
+    entry = merge(an_entry(), success(4, to_version="", reason="trust me"))
     assert (entry.phase, entry.reason_code) == ("Failure", "Unexplained")
-    assert entry.reason == "reports a successful upgrade but names no version; the job wants v1.23.0; it says: trust me"
+    assert entry.reason == "reports a successful upgrade but names no version; expected v1.23.0; its message: trust me"
 
 
 @pytest.mark.parametrize(
@@ -110,12 +112,12 @@ def test_success_without_a_version_is_rejected() -> None:
 )
 def test_equivalent_version_spellings_are_accepted(wanted: str, said: str) -> None:
     for code, expected in (("", "Successful"), ("AlreadyAtVersion", "Skipped")):
-        assert fold(an_entry(), success(4, code=code, to_version=said), wanted).phase == expected
+        assert merge(an_entry(), success(4, code=code, to_version=said), wanted).phase == expected
 
 
 @pytest.mark.parametrize("said", ["v1.30.4", "v1.30.4+k3s2", "v1.30.4+rke2r1", "v1.30.40+k3s1"])
 def test_another_build_is_another_version(said: str) -> None:
-    assert fold(an_entry(), success(4, to_version=said), "v1.30.4+k3s1").reason_code == "Unexplained"
+    assert merge(an_entry(), success(4, to_version=said), "v1.30.4+k3s1").reason_code == "Unexplained"
 
 
 @pytest.mark.parametrize(
@@ -130,7 +132,7 @@ def test_node_cannot_use_controller_codes(code: str) -> None:
 
 
 def test_success_stores_versions_and_action_flow() -> None:
-    entry = fold(an_entry(historic_version="v1.0.0"), success(4))
+    entry = merge(an_entry(historic_version="v1.0.0"), success(4))
     assert (entry.historic_version, entry.current_version, entry.revision) == (OLD, NEW, 4)
     assert [(one.action, one.status) for one in entry.action_flow or ()] == [
         ("Check", "True"),
@@ -141,24 +143,24 @@ def test_success_stores_versions_and_action_flow() -> None:
 
 
 def test_rolled_back_is_a_failure() -> None:
-    entry = fold(an_entry(), rolled_back())
+    entry = merge(an_entry(), rolled_back())
     assert (entry.phase, entry.reason_code, entry.current_version) == ("Failure", "RolledBack", OLD)
     assert "exited with code 1" in entry.reason
 
 
 def test_confirmation_wait_stores_the_hosts_limit() -> None:
-    entry = fold(an_entry(), a_report(2, code="WaitingConfirmation", wait_seconds=1800.7))
+    entry = merge(an_entry(), a_report(2, code="WaitingConfirmation", wait_seconds=1800.7))
     assert (entry.phase, entry.reason_code, entry.wait_seconds) == ("InProgress", "WaitingConfirmation", 1800)
-    assert fold(entry, a_report(3, action="BackUp")).wait_seconds == 0
+    assert merge(entry, a_report(3, action="BackUp")).wait_seconds == 0
 
 
 @pytest.mark.parametrize(("said", "kept"), [(-5.0, 0), (0.0, 0), (1e300, 7 * 86400), (float("nan"), 0)])
 def test_confirmation_wait_is_clamped(said: float, kept: int) -> None:
-    assert fold(an_entry(), a_report(2, code="WaitingConfirmation", wait_seconds=said)).wait_seconds == kept
+    assert merge(an_entry(), a_report(2, code="WaitingConfirmation", wait_seconds=said)).wait_seconds == kept
 
 
 def test_busy_requeues_and_free_clears_the_code() -> None:
-    busy = fold(an_entry(), a_report(1, code="Busy", reason="busy with job south, attempt 1"))
+    busy = merge(an_entry(), a_report(1, code="Busy", reason="busy with job south, attempt 1"))
     assert (busy.phase, busy.reason_code, busy.reason) == ("Pending", "Busy", "busy with job south, attempt 1")
     free = a_report(2, action="")
     assert is_free(free)
@@ -167,8 +169,8 @@ def test_busy_requeues_and_free_clears_the_code() -> None:
 
 
 def test_progress_does_not_change_a_finished_entry() -> None:
-    for closed in (an_entry(phase="Unknown", reason_code="TimedOut", revision=1), fold(an_entry(), success(4))):
-        assert fold(closed, a_report(9, action="BackUp")) is closed
+    for closed in (an_entry(phase="Unknown", reason_code="TimedOut", revision=1), merge(an_entry(), success(4))):
+        assert merge(closed, a_report(9, action="BackUp")) is closed
 
 
 @pytest.mark.parametrize(
@@ -187,28 +189,28 @@ def test_final_report_overrides_the_controllers_result(closed: NodeEntry) -> Non
 
 
 def test_only_a_newer_final_report_replaces_the_nodes_result() -> None:
-    closed = fold(an_entry(), rolled_back(5))
-    assert fold(closed, success(4)) is closed
+    closed = merge(an_entry(), rolled_back(5))
+    assert merge(closed, success(4)) is closed
     assert outcome(closed, success(6)) == "Successful"
 
 
 def test_revision_zero_never_replaces_the_agents_result() -> None:
     """keadm's POST carries no revision."""
     assert outcome(an_entry(revision=3), success(0)) == "Successful"
-    closed = fold(an_entry(), rolled_back(5))
-    assert fold(closed, success(0)) is closed
+    closed = merge(an_entry(), rolled_back(5))
+    assert merge(closed, success(0)) is closed
 
 
 def test_other_attempts_change_nothing() -> None:
     for attempt in (0, 2, -2, 2**40):
         entry = an_entry()
-        assert fold(entry, success(4, attempt=attempt)) is entry
+        assert merge(entry, success(4, attempt=attempt)) is entry
 
 
 @pytest.mark.parametrize("revision", [-1, 2**63])
 def test_out_of_range_revision_is_ignored(revision: int) -> None:
     entry = an_entry()
-    assert fold(entry, success(revision)) is entry
+    assert merge(entry, success(revision)) is entry
 
 
 def test_go_zero_time_is_preserved() -> None:
@@ -225,15 +227,15 @@ def test_hostile_text_is_sanitised_to_fit_the_schema() -> None:
     said = a_report(
         2, results=flow, reason="\x1b[2J" + "x" * 9999, from_version="v" * 999, final=True, code="CheckFailed"
     )
-    entry = fold(an_entry(), said)
-    assert len(entry.reason) == LONGEST_REASON
+    entry = merge(an_entry(), said)
+    assert len(entry.reason) == MAX_REASON_LENGTH
     assert "\x1b" not in entry.reason
     assert len(entry.historic_version) == 63
     assert len(entry.action_flow or ()) <= 16
     first = (entry.action_flow or ())[0]
     assert (first.action, first.status, first.time) == ("Check", "False", "")
     assert first.reason.startswith("a b c")
-    assert len(first.reason) == LONGEST_REASON
+    assert len(first.reason) == MAX_REASON_LENGTH
 
 
 # ---- upstream EdgeCore ----------------------------------------------------------------------------------------------
@@ -257,10 +259,10 @@ def legacy(action: str, ok: bool = True, code: str | None = None, at: float = ST
 def test_edgecore_results_are_collected_per_action() -> None:
     entry = an_entry()
     for report in (legacy("Check"), legacy("WaitingConfirmation"), legacy("BackUp")):
-        entry = fold(entry, report)
+        entry = merge(entry, report)
     assert (entry.phase, entry.revision) == ("InProgress", 3)
-    assert fold(entry, legacy("BackUp")) == entry, "told twice"
-    entry = fold(entry, legacy("Upgrade", code=""))
+    assert merge(entry, legacy("BackUp")) == entry, "told twice"
+    entry = merge(entry, legacy("Upgrade", code=""))
     assert entry.phase == "Successful"
     assert [one.action for one in entry.action_flow or ()] == ["Check", "WaitingConfirmation", "BackUp", "Upgrade"]
 
@@ -294,10 +296,10 @@ def test_edgecore_rollback_is_a_failure() -> None:
 def test_edgecore_report_counts_only_after_dispatch() -> None:
     for phase in ("Pending", "Successful", "Skipped", "Failure"):
         entry = an_entry(phase=phase)
-        assert fold(entry, legacy("Upgrade", code="")) is entry
+        assert merge(entry, legacy("Upgrade", code="")) is entry
     assert outcome(an_entry(phase="Unknown", reason_code="TimedOut"), legacy("Upgrade", code="")) == "Successful"
     old = an_entry(since=rfc3339(START + 60))
-    assert fold(old, legacy("Upgrade", code="", at=START)) is old, "a report of an earlier upgrade under this name"
+    assert merge(old, legacy("Upgrade", code="", at=START)) is old, "a report of an earlier upgrade under this name"
 
 
 # ---- properties -----------------------------------------------------------------------------------------------------
@@ -338,7 +340,7 @@ def test_merge_is_commutative_and_idempotent(
     reports = [a_report(number, **{"attempt": attempt, **one}) for number, one in enumerate(history, 1)]
     expected = entry
     for report in reports:
-        expected = fold(expected, report)
+        expected = merge(expected, report)
     if data is None:
         orders = [list(order) for order in itertools.permutations(reports)]
     else:
@@ -347,14 +349,14 @@ def test_merge_is_commutative_and_idempotent(
     for order in orders:
         found = entry
         for report in order:
-            found = fold(found, report)
-            assert fold(found, report) == found
+            found = merge(found, report)
+            assert merge(found, report) == found
         assert found == expected
 
 
 @given(entry=entries, report=st.builds(lambda one, number, attempt: a_report(number, **{"attempt": attempt, **one}),
                                        st.one_of(progress, finals), st.integers(-3, 10), attempts))  # fmt: skip
 def test_merge_preserves_name_attempt_and_since(entry: NodeEntry, report: TaskReport) -> None:
-    found = fold(entry, report)
+    found = merge(entry, report)
     assert (found.node_name, found.attempt, found.since) == (entry.node_name, entry.attempt, entry.since)
     assert found.phase in ("Pending", "InProgress", "Successful", "Failure", "Unknown", "Skipped")

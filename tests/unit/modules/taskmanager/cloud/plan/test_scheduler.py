@@ -7,7 +7,7 @@ import pytest
 
 from beehive.api.node import EDGE_LABEL, ETCD_LABEL, Node, NodeCondition, NodeStatus
 from beehive.environment import rfc3339
-from modules.taskmanager.cloud.plan.scheduler import BUSY_PAUSE
+from modules.taskmanager.cloud.plan.gates import BUSY_RETRY_SECONDS
 from tests.support.fakes.jobs import (
     NEW,
     START,
@@ -152,7 +152,7 @@ def test_recently_disconnected_node_gets_a_grace_period() -> None:
     job = written(job, planned(job, nodes=nodes("a"), online=lost))
     found = planned(job, nodes=nodes("a"), online=lost)
     assert phases(written(job, found).status) == {"a": "Pending"}
-    assert found.look_again == START + 80
+    assert found.requeue_at == START + 80
     assert phases(settled(job, nodes=nodes("a"), online=lost, at=80).status) == {"a": "Skipped/NotConnected"}
     back = fleet("a", lost={"a": START - 10})
     assert phases(settled(job, nodes=nodes("a"), online=back, at=60).status) == {"a": "InProgress"}
@@ -164,7 +164,7 @@ def test_no_node_is_offline_right_after_the_hub_opens() -> None:
     for online, again in ((fleet(open_since=0.0), None), (fleet(open_since=START - 1), START + 89)):
         found = planned(job, nodes=nodes("a"), online=online)
         assert phases(written(job, found).status) == {"a": "Pending"}
-        assert found.look_again == again
+        assert found.requeue_at == again
 
 
 def test_wait_policy_keeps_the_job_open_and_names_the_node() -> None:
@@ -187,7 +187,7 @@ def test_older_job_has_priority_for_a_node() -> None:
         older, younger = written(older, found), written(younger, found)
     assert phases(older.status) == {"a": "InProgress", "b": "Pending"}
     assert phases(younger.status) == {"b": "Pending", "c": "InProgress"}
-    assert younger.status.waiting == "c (started); b: job north is older and wants it too"
+    assert younger.status.waiting == "c (started); b: job north is older and also selects it"
 
 
 @pytest.mark.parametrize(
@@ -234,7 +234,7 @@ def test_suspended_job_claims_only_its_running_nodes() -> None:
         found = planned(older, younger, nodes=nodes("a", "b"))
         older, younger = written(older, found), written(younger, found)
     assert phases(younger.status) == {"a": "Pending", "b": "InProgress"}
-    assert "a: in flight for job north" in younger.status.waiting
+    assert "a: in progress for job north" in younger.status.waiting
 
 
 def test_waiting_older_job_does_not_block_a_newer_one() -> None:
@@ -291,7 +291,7 @@ def test_busy_node_is_requeued_and_reassigned_when_free() -> None:
     assert "a: busy with keadm, pid 7" in waits.status.waiting
     free = settled(waits, nodes=nodes("a", "b"), free=frozenset({"a"}))
     assert phases(free.status) == {"a": "InProgress", "b": "InProgress"}
-    assert phases(settled(waits, nodes=nodes("a", "b"), at=BUSY_PAUSE).status)["a"] == "InProgress"
+    assert phases(settled(waits, nodes=nodes("a", "b"), at=BUSY_RETRY_SECONDS).status)["a"] == "InProgress"
     said = settled(waits, nodes=nodes("a", "b"), said={"a": a_report(2, action="")})
     assert phases(said.status)["a"] == "InProgress"
 
@@ -302,7 +302,7 @@ def test_progress_does_not_reassign_a_requeued_node() -> None:
     assert phases(back.status) == {"a": "Pending"}
     works = settled(back, nodes=nodes("a"), said={"a": a_report(2, action="BackUp")}, at=70)
     assert phases(works.status) == {"a": "Pending/Cancelling"}
-    assert "still works on an attempt that was set back" in works.status.waiting
+    assert "still running an attempt that was requeued" in works.status.waiting
     done = settled(works, nodes=nodes("a"), said={"a": success(3)}, at=80)
     assert (phases(done.status), done.status.phase) == ({"a": "Successful"}, "Completed")
     later = settled(works, nodes=nodes("a"), at=131)
@@ -331,7 +331,7 @@ def test_etcd_nodes_run_one_at_a_time_across_jobs() -> None:
     job = begun(a_job("a", "b", "d", concurrency=3), members)
     assert phases(job.status) == {"a": "InProgress", "b": "Pending", "d": "InProgress"}
     waiting = begun(a_job("a", "b", concurrency=3), members).status.waiting
-    assert "etcd nodes go one at a time, and a is in flight" in waiting
+    assert "etcd nodes are upgraded one at a time, and a is in progress" in waiting
     other = settled(a_job("c", name="south"), job, nodes=members)
     assert phases(other.status) == {"c": "Pending"}
     after = settled(job, nodes=members, said={"a": success()})
@@ -354,4 +354,4 @@ def test_waiting_shows_since_when_a_node_is_not_ready() -> None:
     unready = NodeCondition(type="Ready", status="Unknown", last_transition_time="2026-01-02T03:04:05Z")
     node = Node(metadata=a_node("a").metadata, status=NodeStatus(conditions=(unready,)))
     job = begun(a_job("a", on_offline="Wait"), {"a": node})
-    assert job.status.waiting == "a: its node is not ready since 2026-01-02T03:04:05Z"
+    assert job.status.waiting == "a: the Node is not Ready since 2026-01-02T03:04:05Z"

@@ -37,7 +37,7 @@ def test_entries_are_adopted_before_any_start() -> None:
 def test_adopted_node_gets_its_full_timeout() -> None:
     opened = fleet(*NODES, open_since=START)
     job = settled(left(), nodes=NODES, online=opened)
-    assert planned(job, nodes=NODES, online=opened).look_again == START + 600
+    assert planned(job, nodes=NODES, online=opened).requeue_at == START + 600
     assert phases(settled(job, nodes=NODES, online=opened, at=599).status)["edge-a"] == "InProgress"
     assert phases(settled(job, nodes=NODES, online=opened, at=600).status)["edge-a"] == "Unknown/TimedOut"
 

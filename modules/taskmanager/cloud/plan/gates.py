@@ -1,0 +1,179 @@
+"""The gates that a Pending node must pass before it is assigned to a slot.
+
+A gate is a pure function that returns `Allow`, `Wait` or `End` (see `model`). The gates run in the order of `GATES`,
+and the first one that does not allow the node decides. To add a rule, write its gate in a new file and list it there.
+"""
+
+from collections.abc import Iterable
+from functools import lru_cache
+
+from beehive.api.limits import LONGEST_VERSION
+from beehive.api.node import Node, is_edge, is_etcd, is_ready, version_of
+from beehive.api.nodeupgradejob import (
+    DEFAULT_TIMEOUT,
+    FAILURE,
+    PENDING,
+    SKIPPED,
+    NodeEntry,
+    NodeUpgradeJob,
+    NodeUpgradeJobSpec,
+)
+from beehive.api.version import is_newer, same
+from beehive.environment import rfc3339
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.entries import moved, since
+from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, Gate, PlanContext, Wait
+
+BUSY_RETRY_SECONDS = 30.0
+"""Seconds after which a busy node is tried again if it has not reported that it is free."""
+_MAX_COMPARED_LENGTH = 2 * LONGEST_VERSION
+"""The length to which a node's version is cut. A longer string is not a valid version, whether cut or not."""
+
+
+def not_in_another_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Wait while another job has the node InProgress."""
+    other = context.taken_by_other(entry.node_name, job)
+    return Wait(f"in progress for job {other}") if other else ALLOW
+
+
+def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Wait while a requeued node is busy or is stopping. An offline node does not wait, since it cannot report."""
+    if entry.reason_code == codes.BUSY and entry.node_name not in context.updates.free:
+        delay, reason = BUSY_RETRY_SECONDS, entry.reason or "busy with another attempt"
+    elif entry.reason_code == codes.CANCELLING:
+        delay, reason = job.spec.timeout_seconds or DEFAULT_TIMEOUT, "still running an attempt that was requeued"
+    else:
+        return ALLOW
+    until = since(entry) + delay
+    return ALLOW if context.now >= until or offline(entry.node_name, context)[0] else Wait(reason, until)
+
+
+def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """End a node that does not exist, is not an edge node, or needs no upgrade. This gate also runs at Init."""
+    node = context.nodes.get(entry.node_name)
+    if node is None or not is_edge(node):
+        code = codes.NOT_FOUND if node is None else codes.NOT_AN_EDGE_NODE
+        return End(FAILURE, code, codes.explain(FAILURE, code, ""))
+    return _by_version(version_of(node)[:_MAX_COMPARED_LENGTH], job.spec.version, job.spec.allow_downgrade)
+
+
+@lru_cache(maxsize=64)  # a fleet has few versions, and each node is checked twice
+def _by_version(version: str, wanted: str, allow_downgrade: bool) -> Decision:
+    if same(version, wanted):
+        return End(SKIPPED, codes.ALREADY_AT_VERSION, codes.explain(SKIPPED, codes.ALREADY_AT_VERSION, wanted))
+    if not allow_downgrade and is_newer(version, wanted):
+        reason = f"runs {codes.clean_version(version)}, which is newer, and allowDowngrade is false"
+        return End(SKIPPED, codes.NEWER, reason)
+    return ALLOW
+
+
+def reachable(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Apply `onOffline` to a node that is not connected or not Ready, and wait while it is too early to tell."""
+    code, reason, until = offline(entry.node_name, context)
+    if code:
+        return on_offline(job.spec, code, reason)
+    return Wait(reason, until) if reason else ALLOW
+
+
+def not_wanted_by_older_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Wait while an older job is waiting to start the node."""
+    older = context.wanted_by_older(entry.node_name, job)
+    return Wait(f"job {older} is older and also selects it") if older else ALLOW
+
+
+def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Make an etcd node wait while another etcd node is InProgress.
+
+    The set of critical nodes can be one probe cycle old, and two members that can each be spared may not be spared
+    together.
+    """
+    name, nodes = entry.node_name, context.nodes
+    if not is_etcd(nodes[name]):
+        return ALLOW
+    other = next((one for one in context.taken if one != name and one in nodes and is_etcd(nodes[one])), "")
+    return Wait(f"etcd nodes are upgraded one at a time, and {other} is in progress") if other else ALLOW
+
+
+def keeps_etcd_quorum(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Wait while etcd needs the node for its quorum, or while that is not known for an etcd node."""
+    critical = context.updates.critical
+    if critical is None:
+        unknown = is_etcd(context.nodes[entry.node_name])
+        return Wait("it is not known yet whether etcd needs it for its quorum") if unknown else ALLOW
+    if entry.node_name in critical:
+        return Wait(codes.explain(PENDING, codes.QUORUM_AT_RISK, ""), code=codes.QUORUM_AT_RISK)
+    return ALLOW
+
+
+GATES: tuple[Gate, ...] = (
+    not_in_another_job,
+    not_backing_off,
+    eligible,
+    reachable,
+    not_wanted_by_older_job,
+    one_etcd_node_at_a_time,
+    keeps_etcd_quorum,
+)
+"""The gates in the order in which they run. Those after `eligible` may assume that the Node exists."""
+
+
+def evaluate(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Return the decision of the first gate that does not allow the node, or `Allow` if all do."""
+    for gate in GATES:
+        decision = gate(job, entry, context)
+        if isinstance(decision, Wait | End):
+            return decision
+    return ALLOW
+
+
+def first_entries(names: Iterable[str], job: NodeUpgradeJob, context: PlanContext) -> list[NodeEntry]:
+    """Return the entries of the job's Init status, in which the ineligible nodes have already ended."""
+    now, entries = rfc3339(context.now), []
+    for name in names:
+        entry = NodeEntry(node_name=name, phase=PENDING, attempt=job.spec.retry + 1, since=now)
+        decision = eligible(job, entry, context)
+        entries.append(ended(entry, decision, context.now) if isinstance(decision, End) else entry)
+    return entries
+
+
+def ended(entry: NodeEntry, decision: End, now: float) -> NodeEntry:
+    """Return the entry with the decision's phase and reason."""
+    return moved(entry, now, decision.phase, decision.code, decision.reason)
+
+
+def on_offline(spec: NodeUpgradeJobSpec, code: str, reason: str) -> Wait | End:
+    """Return what `spec.onOffline` prescribes for an unreachable node."""
+    if spec.on_offline == "Wait":
+        return Wait(reason)
+    return End(FAILURE if spec.on_offline == "Fail" else SKIPPED, code, f"{reason}; onOffline is {spec.on_offline}")
+
+
+def offline(name: str, context: PlanContext) -> tuple[str, str, float | None]:
+    """Return a reason code, a message, and the time from which a disconnected node counts as offline.
+
+    The code is empty if the node is reachable or it is too early to tell. A node without a session counts as offline
+    only after `offline_after`, measured at the earliest from when this leader could first see sessions.
+    """
+    gone = context.fleet.gone_since(name)
+    if gone is not None:
+        if not context.fleet.open_since:
+            return "", "the hub is not accepting connections yet", None
+        at = gone + context.fleet.offline_after
+        if context.now < at:
+            return "", f"no session since {rfc3339(gone)}", at
+        return codes.NOT_CONNECTED, f"not connected since {rfc3339(gone)}", at
+    node = context.nodes.get(name)
+    if node is not None and not is_ready(node):
+        since = next((one.last_transition_time for one in node.status.conditions or () if one.type == "Ready"), None)
+        return codes.NOT_READY, f"the Node is not Ready{f' since {since}' if since else ''}", None
+    return "", "", None
+
+
+def eligibility_changed(before: Node, now: Node) -> bool:
+    """Return whether the node changed in a way that can affect its eligibility."""
+    alike = before.status == now.status and before.metadata.labels == now.metadata.labels
+    return not alike and _eligibility_inputs(before) != _eligibility_inputs(now)
+
+
+def _eligibility_inputs(node: Node) -> tuple[bool, bool, str]:
+    return is_edge(node), is_ready(node), version_of(node)
