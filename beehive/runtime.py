@@ -5,6 +5,7 @@ import contextlib
 import errno
 import functools
 import importlib.util
+import logging
 import os
 import sys
 from collections.abc import Sequence
@@ -129,7 +130,10 @@ class Process:
     def _open_admin(self, loop: asyncio.AbstractEventLoop, watchdog: Watchdog) -> Admin:
         settings = self.settings.admin
         admin = Admin(self.supervisor, loop, settings.address, settings.port, self.tracing, watchdog)
-        write_durably(self.data / "admin.address", f"{admin.address}\n".encode(), 0o644)
+        try:
+            write_durably(self.data / "admin.address", f"{admin.address}\n".encode(), 0o644)
+        except OSError as error:  # On a full disk, the process must still start, to report that.
+            logging.getLogger(__name__).warning("cannot write %s/admin.address: %s", self.data, error.strerror)
         return admin
 
 

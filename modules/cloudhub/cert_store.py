@@ -31,12 +31,12 @@ class Holder(Struct, frozen=True):
 class CertStore:
     """The cached content of the certificate and revocation Secrets. `load` and `load_revocations` refresh it."""
 
-    def __init__(self, vault: SecretStore, config: Config, world: Environment) -> None:
+    def __init__(self, secret_store: SecretStore, config: Config, world: Environment) -> None:
         self.authority: Authority | None = None
         self.revocations = Revocations()
         self.websocket = Contexts(ssl.CERT_REQUIRED)
         self.https = Contexts(ssl.CERT_OPTIONAL)
-        self._vault, self._config, self._world = vault, config, world
+        self._secret_store, self._config, self._world = secret_store, config, world
         self._server: bytes = b""
         self.ends: dict[str, float] = {}
         """When the CA (`hub_ca`) and the hub's own certificate (`hub`) expire, in seconds since the epoch."""
@@ -63,7 +63,7 @@ class CertStore:
 
     async def load_revocations(self) -> Revocations:
         """Reload the revocation list. Raise UnavailableError or RejectedError if the Secret cannot be used."""
-        self.revocations = await self._vault.revocations()
+        self.revocations = await self._secret_store.revocations()
         return self.revocations
 
     async def load(self) -> bool:
@@ -73,20 +73,20 @@ class CertStore:
         changes in either case.
         """
         now = self._world.now()
-        authority = await self._vault.authority(now)
-        server = await self._vault.server(authority.ca, self._config.advertise, now)
+        authority = await self._secret_store.authority(now)
+        server = await self._secret_store.server(authority.ca, self._config.advertise, now)
         before = self.authority
         if authority == before and server.certificate == self._server:
             return False
-        retired = before is not None and not _believed(before) <= _believed(authority)
+        retired = before is not None and not _trusted(before) <= _trusted(authority)
         for contexts in (self.websocket, self.https):
             contexts.use(authority, server, retired=retired)
         self.authority, self._server = authority, server.certificate
         self.ends = {"hub_ca": pki.end_of(authority.ca.certificate), "hub": pki.end_of(server.certificate)}
         if before is not None:
-            log.info("the hub has a new certificate, or trusts other CAs than before")
+            log.info("the hub's certificate or its trusted CAs have changed")
         return retired
 
 
-def _believed(authority: Authority) -> set[bytes]:
+def _trusted(authority: Authority) -> set[bytes]:
     return {authority.ca.certificate, *authority.trusted}

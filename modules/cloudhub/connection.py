@@ -14,27 +14,27 @@ import asyncio
 import math
 import socket
 import sys
-from collections import Counter, deque
-from collections.abc import Awaitable
-from typing import Any, Protocol
+from collections import Counter
+from typing import Protocol
 
 from picows import WSCloseCode, WSFrame, WSListener, WSMsgType, WSTransport, WSUpgradeRequest
 
 from beehive.messages import wire
-from beehive.messages.fleet import NodeMessage
+from beehive.messages.tasks import FEATURES
 
-MOST_UNSENT = 192 * 1024
+MAX_UNSENT_BYTES = 192 * 1024
 """A node is disconnected when more than this many bytes are buffered for it. The TCP transport underneath (uvloop or
 asyncio) buffers another 64 KiB, so a stalled reader costs at most 256 KiB plus one message.
 """
-MOST_REFUSED = 20
-MOST_AT_ONCE = 500.0
+MAX_INVALID_FRAMES = 20
+INITIAL_ALLOWANCE = 500.0
 """A connection's initial message allowance, until the registry sets the configured one."""
+_PROBE = b"replaced"
 _TEXT, _PING, _PONG, _CLOSE = WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG, WSMsgType.CLOSE
 """Aliases for the frame types. Looking them up on the enum would double the cost of inspecting a frame."""
 
 
-class Fleet(Protocol):
+class Registry(Protocol):
     """The part of `NodeRegistry` that a connection calls."""
 
     counters: Counter[str]
@@ -48,11 +48,8 @@ class Fleet(Protocol):
     def gone(self, peer: "NodeConnection") -> None:
         """Handle the end of a connection."""
 
-    def take_in(self, heard: NodeMessage) -> Awaitable[None] | None:
-        """Forward a message. Return None if that is done, or else an awaitable that completes when it is."""
-
-    def start(self, work: Any) -> None:
-        """Run a coroutine in the background."""
+    def still_alive(self, peer: "NodeConnection") -> None:
+        """Handle the response to the ping of a retired connection."""
 
 
 _SINCE_DATA = 52
@@ -75,32 +72,35 @@ class NodeConnection(WSListener):
     """One node's websocket connection, created from its upgrade request."""
 
     __slots__ = (
-        "_backlog", "_clock", "_fleet", "_parts", "_pumping", "_throttled", "_transport",
-        "allowance", "begins", "claims", "ends", "epoch", "heard_at", "legacy", "node", "refused", "unread_since",
+        "_clock", "_parts", "_registry", "_retired", "_throttled", "_transport", "allowance", "begins", "claims",
+        "ends", "epoch", "features", "legacy", "node", "paused", "received_at", "refused", "unread_since",
     )  # fmt: skip
 
-    def __init__(self, fleet: Fleet, request: WSUpgradeRequest) -> None:
+    def __init__(self, registry: Registry, request: WSUpgradeRequest) -> None:
         super().__init__()
         headers = request.headers
         self.claims = headers.get("node_id", "")
         self.legacy = headers.get(wire.PROTOCOL_HEADER) != wire.PROTOCOL
+        announced = headers.get(wire.FEATURES_HEADER, "").split(",")
+        self.features = FEATURES if announced == list(FEATURES) else tuple(one for one in FEATURES if one in announced)
+        """The features that both ends know."""
         self.node = ""
         """The node name from the certificate, set once the connection is admitted."""
         self.epoch = 0
         self.begins, self.ends = 0.0, 0.0
         """The validity period of the node's certificate, in seconds since the epoch."""
-        self.allowance = MOST_AT_ONCE
+        self.allowance = INITIAL_ALLOWANCE
         """How many more messages are read before the node is throttled. The registry refills it."""
         self._clock = asyncio.get_running_loop().time  # looking up the loop costs a system call
-        self.heard_at = self._clock()
+        self.received_at = self._clock()
         self.unread_since = 0.0
         """When the node stopped reading what the hub writes, or 0.0 while it keeps up."""
         self.refused = 0
-        self._fleet = fleet
+        self._registry = registry
         self._transport: WSTransport | None = None
         self._parts: list[bytes] = []
-        self._backlog: deque[NodeMessage] = deque()
-        self._pumping = False
+        self.paused = False
+        self._retired = False
         self._throttled = False
 
     # ---- lifecycle --------------------------------------------------------------------------------------------------
@@ -108,6 +108,12 @@ class NodeConnection(WSListener):
     def admitted(self, node: str, epoch: int) -> None:
         """Record the node's name and session epoch."""
         self.node, self.epoch = node, epoch
+
+    def retire(self) -> None:
+        """Ignore all further messages, because a newer connection has replaced this one, and ping the peer."""
+        self._retired = True
+        if self._transport is not None:
+            self._transport.send_ping(_PROBE)
 
     def close(self, code: WSCloseCode, reason: str) -> None:
         """Send a close frame and disconnect. Any further frames from the node are ignored."""
@@ -123,27 +129,27 @@ class NodeConnection(WSListener):
             transport.disconnect(graceful=False)
 
     @property
-    def waits_for_us(self) -> bool:
+    def is_reading_paused(self) -> bool:
         """Whether the hub has paused reading, in which case the node's silence means nothing."""
-        return self._pumping or self._throttled
+        return self.paused or self._throttled
 
-    def is_mute(self, now: float, keepalive: float) -> bool:
+    def is_silent(self, now: float, keepalive: float) -> bool:
         """Return whether no byte has arrived for `keepalive` seconds while the hub was reading.
 
         On a slow link, a large message shows that the node is alive long before it is complete. The kernel knows when
         its bytes arrived, and is queried only for a node that seems silent, so ordinary messages cost nothing extra.
         """
-        if now - self.heard_at <= keepalive or self.waits_for_us or self._transport is None:
+        if now - self.received_at <= keepalive or self.is_reading_paused or self._transport is None:
             return False
-        self.heard_at = max(self.heard_at, now - _silence(self._transport.underlying_transport))
-        return now - self.heard_at > keepalive
+        self.received_at = max(self.received_at, now - _silence(self._transport.underlying_transport))
+        return now - self.received_at > keepalive
 
     def has_room(self) -> bool:
         """Return whether the write buffer is within its limit. It is measured only if the node has fallen behind."""
         if not self.unread_since or self._transport is None:
             return True
         unsent: int = self._transport.underlying_transport.get_write_buffer_size()
-        return unsent <= MOST_UNSENT
+        return unsent <= MAX_UNSENT_BYTES
 
     def write(self, data: bytes) -> bool:
         """Send a text frame. Return False if the connection has ended."""
@@ -157,18 +163,21 @@ class NodeConnection(WSListener):
     def on_ws_connected(self, transport: WSTransport) -> None:
         self._transport = transport
         transport.underlying_transport.set_write_buffer_limits(high=1, low=0)  # notify at the first unsent byte
-        self._fleet.arrived(self)
+        self._registry.arrived(self)
 
     def on_ws_frame(self, transport: WSTransport, frame: WSFrame) -> None:
-        self.heard_at = self._clock()
+        self.received_at = self._clock()
         if self._transport is None:
             return
         self.allowance -= 1.0
         if self.allowance <= 0.0:
-            self._slow_down()
+            self._throttle()
         kind = frame.msg_type
-        if kind == _TEXT and frame.fin and not self._parts:
-            self._fleet.frame(self, frame.get_payload_as_bytes())
+        if self._retired and kind != _CLOSE:
+            if kind == _PONG and frame.get_payload_as_bytes() == _PROBE:
+                self._registry.still_alive(self)
+        elif kind == _TEXT and frame.fin and not self._parts:
+            self._registry.frame(self, frame.get_payload_as_bytes())
         elif kind == _PING:
             if self.has_room():
                 transport.send_pong(frame.get_payload_as_bytes())
@@ -179,7 +188,7 @@ class NodeConnection(WSListener):
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:
         self._transport = None
-        self._fleet.gone(self)
+        self._registry.gone(self)
 
     def pause_writing(self) -> None:
         self.unread_since = self._clock()
@@ -191,57 +200,45 @@ class NodeConnection(WSListener):
         """Reassemble a fragmented message. The size limit of a frame applies to the total."""
         data = frame.get_payload_as_bytes()
         if frame.fin and not self._parts:
-            self._fleet.frame(self, data)
+            self._registry.frame(self, data)
             return
         self._parts.append(data)
         if sum(map(len, self._parts)) > wire.MOST_BYTES or len(self._parts) > 1024:
-            self.close(WSCloseCode.MESSAGE_TOO_BIG, "a message may have 1 MiB")
+            self.close(WSCloseCode.MESSAGE_TOO_BIG, "a message must not exceed 1 MiB")
         elif frame.fin:
             whole, self._parts = b"".join(self._parts), []
-            self._fleet.frame(self, whole)
+            self._registry.frame(self, whole)
 
     # ---- back-pressure -----------------------------------------------------------------------------------------
 
-    def hand_on(self, heard: NodeMessage) -> None:
-        """Forward a message in order. While the receiver's inbox is full, stop reading from this socket."""
-        if self._pumping:
-            self._backlog.append(heard)
-            return
-        waiting = self._fleet.take_in(heard)
-        if waiting is not None:
-            self._pumping = True
-            self._read(False)
-            self._fleet.start(self._pump(waiting))
+    def pause(self) -> None:
+        """Stop reading from the socket, because the task manager's inbox is full."""
+        self.paused = True
+        self._read(False)
 
-    async def _pump(self, waiting: Awaitable[None]) -> None:
-        try:
-            await waiting
-            while self._backlog:
-                following = self._fleet.take_in(self._backlog.popleft())
-                if following is not None:
-                    await following
-        finally:
-            self._pumping = False
-            self._go_on()
+    def resume(self) -> None:
+        """Undo `pause`."""
+        self.paused = False
+        self._resume_reading()
 
-    def refill(self, messages: float, most: float) -> None:
+    def refill(self, messages: float, limit: float) -> None:
         """Add `messages` to the allowance, up to `most`, and resume reading if the node was throttled."""
-        self.allowance = min(most, self.allowance + messages)
+        self.allowance = min(limit, self.allowance + messages)
         if self._throttled and self.allowance > 0:
             self._throttled = False
-            self._go_on()
+            self._resume_reading()
 
-    def _slow_down(self) -> None:
+    def _throttle(self) -> None:
         """Pause reading from a node that exceeds its rate. TCP flow control slows it down, and nothing is lost."""
         if not self._throttled:
             self._throttled = True
-            self._fleet.counters["throttled"] += 1
+            self._registry.counters["throttled"] += 1
             self._read(False)
 
-    def _go_on(self) -> None:
+    def _resume_reading(self) -> None:
         """Resume reading, unless throttling or back-pressure still applies."""
-        if not self.waits_for_us:
-            self.heard_at = self._clock()
+        if not self.is_reading_paused:
+            self.received_at = self._clock()
             self._read(True)
 
     def _read(self, on: bool) -> None:

@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 _REMEMBERED = 1.0
 """Seconds for which the cached token list is used to reject tokens, unless the Secret is reported as changed."""
 
-Say = Callable[[str, str], None]
+Warn = Callable[[str, str], None]
 """A function that logs a message about a peer, at most once a minute per peer."""
 
 
@@ -50,38 +50,38 @@ class Enrolment:
 
     def __init__(
         self,
-        vault: SecretStore,
-        keyring: CertStore,
+        secret_store: SecretStore,
+        cert_store: CertStore,
         world: Environment,
         lifetime: float,
         counters: Counter[str],
-        say: Say,
+        warn: Warn,
     ) -> None:
-        self._keyring = keyring
+        self._cert_store = cert_store
         self._world = world
-        self._vault = vault
+        self._secret_store = secret_store
         self._lifetime = lifetime
         self._counters = counters
-        self._say = say
+        self._warn = warn
         self._one_at_a_time = asyncio.Lock()
         """Serialises token redemption, so that this process's compare-and-swap writes do not conflict with each
         other.
         """
-        self._book: tokens.TokenList | None = None
-        self._book_until = 0.0
+        self._tokens: tokens.TokenList | None = None
+        self._tokens_until = 0.0
 
     def tokens_changed(self) -> None:
         """Invalidate the cached token list."""
-        self._book_until = 0.0
+        self._tokens_until = 0.0
 
-    def turn_away(self, who: Applicant) -> Issued | None:
+    def reject(self, who: Applicant) -> Issued | None:
         """Reject a caller that has neither a token nor a certificate, without waiting for its CSR."""
         if who.certificate:
             return None
         try:
             tokens.bearer(who.authorization)
-        except RejectedError as refusal:
-            return self._refuse(401, who, refusal.reason)
+        except RejectedError as error:
+            return self._refuse(401, who, error.reason)
         return None
 
     async def edge(self, who: Applicant, csr: bytes) -> Issued:
@@ -90,29 +90,29 @@ class Enrolment:
         try:
             identity.common_name(node)
             use = tokens.Use(node, pki.fingerprint(csr))
-        except RejectedError as refusal:
-            return self._refuse(400, who, f"failed to sign certs for edgenode {node[:60]}, err: {refusal}")
+        except RejectedError as error:
+            return self._refuse(400, who, f"failed to sign certs for edgenode {node[:60]}, err: {error}")
         try:
             if who.certificate and not who.authorization:
                 self._same_node(who.certificate, node)
             else:
                 await self._redeem(tokens.bearer(who.authorization), use)
-        except RejectedError as refusal:
-            return self._refuse(401, who, refusal.reason)
-        except UnavailableError as trouble:
-            return self._refuse(503, who, f"the token cannot be looked at now: {trouble}")
+        except RejectedError as error:
+            return self._refuse(401, who, error.reason)
+        except UnavailableError as error:
+            return self._refuse(503, who, f"the token cannot be verified at present: {error}")
         self._counters["certificates"] += 1
         log.info("node %s has a new certificate", node)
-        authority = self._keyring.authority
+        authority = self._cert_store.authority
         assert authority is not None
-        begins = self._keyring.revocations.not_before(node)
+        begins = self._cert_store.revocations.not_before(node)
         return Issued(pki.sign_node(authority.ca, csr, node, self._world.now(), self._lifetime, begins))
 
     def _same_node(self, certificate: Mapping[str, Any], node: str) -> None:
         try:
-            identity.check_claim(self._keyring.holder(certificate).node, node)
-        except RejectedError as refusal:
-            raise RejectedError(f"failed to verify the certificate for edgenode: {node}, err: {refusal}") from None
+            identity.check_claim(self._cert_store.holder(certificate).node, node)
+        except RejectedError as error:
+            raise RejectedError(f"failed to verify the certificate for edgenode: {node}, err: {error}") from None
 
     async def _redeem(self, text: str, use: tokens.Use) -> None:
         """Validate a token and record its use.
@@ -123,22 +123,22 @@ class Enrolment:
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             no.clear()
-            now, book = self._world.now(), tokens.read(data)
-            self._book, self._book_until = book, asyncio.get_running_loop().time() + _REMEMBERED
+            now, stored = self._world.now(), tokens.read(data)
+            self._tokens, self._tokens_until = stored, asyncio.get_running_loop().time() + _REMEMBERED
             try:
-                noted = tokens.redeem(book, text, use, now, self._keyring.revocations.not_before(use.node))
-            except RejectedError as refusal:
-                no.append(refusal)
+                updated = tokens.redeem(stored, text, use, now, self._cert_store.revocations.not_before(use.node))
+            except RejectedError as error:
+                no.append(error)
                 return None
-            return None if noted is book else tokens.write(noted, now)
+            return None if updated is stored else tokens.write(updated, now)
 
         self._screen(text, use)
         async with self._one_at_a_time:
             self._screen(text, use)  # the list may have been refreshed during the wait
             try:
-                await self._vault.update(self._vault.names.tokens, change)
-            except RejectedError as trouble:
-                raise UnavailableError(trouble.reason) from None
+                await self._secret_store.update(self._secret_store.names.tokens, change)
+            except RejectedError as error:
+                raise UnavailableError(error.reason) from None
         if no:
             raise no[0]
 
@@ -147,12 +147,16 @@ class Enrolment:
 
         Anyone can send tokens, so invalid ones should not each cost a call to the API server.
         """
-        if asyncio.get_running_loop().time() < self._book_until:
+        if asyncio.get_running_loop().time() < self._tokens_until:
             with contextlib.suppress(tokens.UnlistedTokenError):
-                tokens.redeem(self._book, text, use, self._world.now(), self._keyring.revocations.not_before(use.node))
+                tokens.redeem(
+                    self._tokens, text, use, self._world.now(), self._cert_store.revocations.not_before(use.node)
+                )
 
     def _refuse(self, status: int, who: Applicant, text: str) -> Issued:
         self._counters[f"enrolment_{status}"] += 1
-        whom = identity.subject_of(who.certificate) if who.certificate else who.address
-        self._say(f"certificate {whom}", f"a certificate for node {who.node[:60]!r} was refused ({status}): {text}")
+        peer_name = identity.subject_of(who.certificate) if who.certificate else who.address
+        self._warn(
+            f"certificate {peer_name}", f"a certificate for node {who.node[:60]!r} was refused ({status}): {text}"
+        )
         return Issued(b"", status, text)

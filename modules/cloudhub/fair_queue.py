@@ -15,7 +15,7 @@ from msgspec import Struct
 T = TypeVar("T")
 
 
-class Room(Struct, frozen=True):
+class Capacity(Struct, frozen=True):
     """The limits on the connections that are being served and on those that wait."""
 
     places: int
@@ -41,8 +41,8 @@ def origin(host: str) -> str:
 class FairQueue(Generic[T]):
     """The waiting items by address, and the number that are being served."""
 
-    def __init__(self, room: Room) -> None:
-        self._room = room
+    def __init__(self, capacity: Capacity) -> None:
+        self._capacity = capacity
         self._waiting: dict[str, deque[T]] = {}
         """The queue of each address, in the order in which the addresses get their turn."""
         self._served: Counter[str] = Counter()
@@ -60,22 +60,22 @@ class FairQueue(Generic[T]):
 
     def arrive(self, address: str, one: T) -> T | None:
         """Enqueue an item. Return the item that must be dropped for lack of space, if any; it may be this one."""
-        if len(self._waiting.get(address, ())) >= self._room.queue_each:
+        if len(self._waiting.get(address, ())) >= self._capacity.queue_each:
             return one
         self._waiting.setdefault(address, deque()).append(one)
-        if self._all_waiting >= self._room.queue:
+        if self._all_waiting >= self._capacity.queue:
             return self._drop(address)
         self._all_waiting += 1
         return None
 
     def _drop(self, newest: str) -> T:
         """Drop the last item of the longest queue. In a tie, drop the new item unless a slot is free for it."""
-        waiting, room = self._waiting, self._room
-        longest = max(map(len, waiting.values()))
-        is_free = self._all_served < room.places and self._served[newest] < room.places_each
+        waiting, capacity = self._waiting, self._capacity
+        max_delay = max(map(len, waiting.values()))
+        is_free = self._all_served < capacity.places and self._served[newest] < capacity.places_each
         address = newest
-        if is_free or len(waiting[newest]) < longest:
-            address = next(one for one, queue in waiting.items() if len(queue) == longest)
+        if is_free or len(waiting[newest]) < max_delay:
+            address = next(one for one, queue in waiting.items() if len(queue) == max_delay)
         last = waiting[address].pop()
         if not waiting[address]:
             del waiting[address]
@@ -83,10 +83,10 @@ class FairQueue(Generic[T]):
 
     def next(self) -> tuple[str, T] | None:
         """Give a slot to the next item and return it with its address, or return None if none can be served."""
-        if self._all_served >= self._room.places:
+        if self._all_served >= self._capacity.places:
             return None
         for address, queue in self._waiting.items():
-            if self._served[address] < self._room.places_each:
+            if self._served[address] < self._capacity.places_each:
                 return address, self._serve(address, queue)
         return None
 

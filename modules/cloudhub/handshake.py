@@ -28,11 +28,11 @@ _QUIET = logging.Logger("picows.hub", level=logging.CRITICAL)
 _READ_BUFFER = 2048
 _SEND_BUFFER = 65536
 """The kernel's send buffer size. By default it could grow to 4 MB for a node that reads nothing."""
-GOODBYE = 1.0
+SHUTDOWN_TIMEOUT = 1.0
 """Seconds that a closing connection waits for the peer's TLS shutdown. The default is 30."""
 
 
-_NOBODY = asyncio.BufferedProtocol()
+_NO_PROTOCOL = asyncio.BufferedProtocol()
 """A placeholder protocol for connections that have ended."""
 
 Upgrade = Callable[[WSUpgradeRequest, Mapping[str, Any]], WSUpgradeResponseWithListener]
@@ -59,19 +59,19 @@ class _Websocket(WSProtocol):  # type: ignore[misc]
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
         with contextlib.suppress(AttributeError):  # asyncio drops the TLS layer after a second close
-            self.transport.underlying_transport.set_protocol(_NOBODY)  # breaks a reference cycle of about 50 KB
+            self.transport.underlying_transport.set_protocol(_NO_PROTOCOL)  # breaks a reference cycle of about 50 KB
 
 
-class Reception:
+class HandshakeHandler:
     """The handshake handler of the websocket port, created each time the hub opens.
 
     `timeout` limits the handshake. A node that reads nothing for `unread` seconds is disconnected. TCP_USER_TIMEOUT
     enforces that when the unsent data is small enough to fit entirely into the kernel's buffer.
     """
 
-    def __init__(self, fleet: NodeRegistry, keyring: CertStore, timeout: float, unread: float) -> None:
-        self._fleet, self._keyring, self._timeout, self._unread = fleet, keyring, timeout, unread
-        self._contexts, self._failed = keyring.websocket, fleet.handshake_failed
+    def __init__(self, fleet: NodeRegistry, cert_store: CertStore, timeout: float, unread: float) -> None:
+        self._registry, self._cert_store, self._timeout, self._unread = fleet, cert_store, timeout, unread
+        self._contexts, self._failed = cert_store.websocket, fleet.handshake_failed
 
     async def receive(self, one: socket.socket, address: str) -> bool:
         """Perform the TLS handshake and return whether it succeeded. The upgrade follows with its own `timeout`."""
@@ -87,25 +87,25 @@ class Reception:
     ) -> WSUpgradeResponseWithListener:
         """Validate an upgrade request on any path. As in KubeEdge, a connection needs the ConnectionUse header."""
         if request.headers.get("ConnectionUse", "") not in ("msg", "str"):
-            self._fleet.counters["refused_upgrade"] += 1
+            self._registry.counters["refused_upgrade"] += 1
             return _refusal(400, "the header ConnectionUse: msg is missing")
         if retirements != self._contexts.retirements:
-            return _refusal(503, "a certificate authority is trusted no more; connect again")
-        return self._admit(NodeConnection(self._fleet, request), certificate)
+            return _refusal(503, "a certificate authority is no longer trusted; connect again")
+        return self._admit(NodeConnection(self._registry, request), certificate)
 
     def _admit(self, peer: NodeConnection, certificate: Mapping[str, Any]) -> WSUpgradeResponseWithListener:
         try:
-            holder = self._keyring.holder(certificate)
+            holder = self._cert_store.holder(certificate)
             identity.check_claim(holder.node, peer.claims)
-        except RejectedError as refusal:
-            text = f"a connection as {peer.claims[:60]!r} was refused: {refusal}"
-            self._fleet.refused(identity.counter_of(refusal), identity.subject_of(certificate), text)
-            return _refusal(403, refusal.reason)
-        if self._fleet.allowance_of(holder.node) < 1.0:  # frames sent with the request bypass the throttle
-            self._fleet.counters["throttled"] += 1
-            return _refusal(429, "this node has said more than cloudhub.messagesPerSecond allows; connect again later")
+        except RejectedError as error:
+            text = f"a connection as {peer.claims[:60]!r} was refused: {error}"
+            self._registry.refused(identity.counter_of(error), identity.subject_of(certificate), text)
+            return _refusal(403, error.reason)
+        if self._registry.allowance_of(holder.node) < 1.0:  # frames sent with the request bypass the throttle
+            self._registry.counters["throttled"] += 1
+            return _refusal(429, "this node has exceeded cloudhub.messagesPerSecond; connect again later")
         peer.begins, peer.ends = holder.begins, holder.ends
-        own = {wire.PROTOCOL_HEADER: wire.PROTOCOL, wire.CA_HEADER: self._keyring.generation()}
+        own = {wire.PROTOCOL_HEADER: wire.PROTOCOL, wire.CA_HEADER: self._cert_store.generation()}
         return WSUpgradeResponseWithListener(WSUpgradeResponse.create_101_response(own), peer)
 
 
@@ -125,7 +125,7 @@ async def received(
     loop = asyncio.get_running_loop()
     try:
         _, made = await loop.connect_accepted_socket(
-            protocol, one, ssl=contexts.current, ssl_handshake_timeout=timeout, ssl_shutdown_timeout=GOODBYE
+            protocol, one, ssl=contexts.current, ssl_handshake_timeout=timeout, ssl_shutdown_timeout=SHUTDOWN_TIMEOUT
         )  # fmt: skip
     except ssl.SSLError as error:
         failed(address, getattr(error, "verify_message", "") or error.reason or str(error))

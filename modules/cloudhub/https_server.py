@@ -10,12 +10,12 @@ from starlette.applications import Starlette
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
-from modules.cloudhub.fair_queue import Room
+from modules.cloudhub.fair_queue import Capacity
 from modules.cloudhub.handshake import Failed, received
-from modules.cloudhub.routes import MOST_HEADERS
+from modules.cloudhub.routes import MAX_HEADER_BYTES
 from modules.cloudhub.tls import Contexts
 
-ROOM = Room(places=1000, places_each=128)
+CAPACITY = Capacity(places=1000, places_each=128)
 """The limits on concurrent connections. A slow client holds one of its own address's slots for at most a minute."""
 CONNECTION_LIFETIME = 60.0
 """Seconds after which any connection is aborted. No request needs longer."""
@@ -47,7 +47,7 @@ class _Protocol(H11Protocol):
         super().connection_lost(exc)
 
 
-class Web:
+class HttpsServer:
     """The HTTPS server, which handles connections from its creation until `stop`."""
 
     def __init__(self, app: Starlette, contexts: Contexts, timeout: float, failed: Failed) -> None:
@@ -65,7 +65,7 @@ class Web:
             server_header=False,
             date_header=False,
             proxy_headers=False,
-            h11_max_incomplete_event_size=MOST_HEADERS,
+            h11_max_incomplete_event_size=MAX_HEADER_BYTES,
         )
         self._config.load()
 

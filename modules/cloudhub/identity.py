@@ -10,18 +10,18 @@ from beehive.messages import wire
 ORGANISATION = "system:nodes"
 PREFIX = "system:node:"
 EXPIRED = "its certificate has expired"
-MOST_NAME = 64 - len(PREFIX)
+MAX_NAME_LENGTH = 64 - len(PREFIX)
 """The longest node name. X.509 limits a common name to 64 characters (ub-common-name)."""
 
 
 def common_name(node: str) -> str:
     """Return the CN for a node's certificate. Raise RejectedError if the name is invalid or too long."""
     if not wire.is_name(node):
+        raise RejectedError(f"{node[:60]!r} is not a valid node name: use lower-case letters, digits, '-' and '.'")
+    if len(node) > MAX_NAME_LENGTH:
         raise RejectedError(
-            f"{node[:60]!r} cannot be the name of a node: write lower-case letters, digits, '-' and '.'"
+            f"the node name {node!r} has {len(node)} characters, but a certificate can hold only {MAX_NAME_LENGTH}"
         )
-    if len(node) > MOST_NAME:
-        raise RejectedError(f"the node name {node!r} has {len(node)} characters, a certificate can carry {MOST_NAME}")
     return PREFIX + node
 
 
@@ -52,12 +52,12 @@ def lifetime_of(certificate: Mapping[str, Any]) -> tuple[float, float]:
 def check_claim(node: str, claimed: str) -> None:
     """Raise RejectedError if the claimed node name differs from the one in the certificate."""
     if claimed != node:
-        raise RejectedError(f"it says that it is {claimed[:60]!r}, its certificate says {node!r}")
+        raise RejectedError(f"it claims to be {claimed[:60]!r}, but its certificate is for {node!r}")
 
 
-def counter_of(refusal: RejectedError) -> str:
+def counter_of(error: RejectedError) -> str:
     """Return the name of the counter for a rejected certificate."""
-    return "refused_expired" if refusal.reason == EXPIRED else "refused_identity"
+    return "refused_expired" if error.reason == EXPIRED else "refused_identity"
 
 
 def _pairs(subject: Iterable[Iterable[tuple[str, str]]]) -> Iterable[tuple[str, str]]:

@@ -11,7 +11,7 @@ import socket
 from collections.abc import Awaitable, Callable
 
 from beehive.errors import RuntimeFailedError
-from modules.cloudhub.fair_queue import FairQueue, Room, origin
+from modules.cloudhub.fair_queue import Capacity, FairQueue, origin
 
 Receive = Callable[[socket.socket, str], Awaitable[None]]
 """A handler for a connection from an address. The slot is released when it returns. It must not raise."""
@@ -29,10 +29,10 @@ class Listener:
     def __init__(self, what: str, address: str, port: int) -> None:
         self._socket = _bound(what, address, port)
         self.port: int = self._socket.getsockname()[1]
-        self.turned_away = 0
+        self.rejected = 0
         """The number of connections that were closed at once, because the port was shut or the queue was full."""
         self._receive: Receive | None = None
-        self._line: FairQueue[socket.socket] = FairQueue(Room(0, 0))
+        self._queue: FairQueue[socket.socket] = FairQueue(Capacity(0, 0))
         self._busy: set[asyncio.Task[None]] = set()
         self._fresh: set[socket.socket] = set()
         """The sockets whose task has not started yet. Cancelling such a task would not close its socket."""
@@ -45,10 +45,10 @@ class Listener:
         self._end()
         self._listen()
 
-    def open(self, room: Room, receive: Receive) -> None:
+    def open(self, capacity: Capacity, receive: Receive) -> None:
         """Start passing new connections to `receive`, within the limits of `room`."""
         self._end()
-        self._line, self._receive = FairQueue(room), receive
+        self._queue, self._receive = FairQueue(capacity), receive
         self._listen()
 
     def close(self) -> None:
@@ -62,7 +62,7 @@ class Listener:
         self._socket.close()
 
     def _end(self) -> None:
-        for waiting in self._line.clear():
+        for waiting in self._queue.clear():
             waiting.close()
         for task in self._busy:
             task.cancel()
@@ -92,14 +92,14 @@ class Listener:
                 if error.errno in _NO_ROOM:
                     self._pause()
                 break
-            out = connection if self._receive is None else self._line.arrive(origin(address[0]), connection)
+            out = connection if self._receive is None else self._queue.arrive(origin(address[0]), connection)
             if out is not None:
                 out.close()
-                self.turned_away += 1
-            self._go_on()
+                self.rejected += 1
+            self._resume_reading()
 
-    def _go_on(self) -> None:
-        receive, line = self._receive, self._line
+    def _resume_reading(self) -> None:
+        receive, line = self._receive, self._queue
         while receive and (first := line.next()):
             self._fresh.add(first[1])
             task = asyncio.get_running_loop().create_task(self._attend(receive, line, *first))
@@ -113,8 +113,8 @@ class Listener:
             await receive(one, address)
         finally:
             line.left(address)
-            if line is self._line:
-                self._go_on()
+            if line is self._queue:
+                self._resume_reading()
 
 
 def _bound(what: str, address: str, port: int) -> socket.socket:
@@ -123,7 +123,7 @@ def _bound(what: str, address: str, port: int) -> socket.socket:
     try:
         bound = socket.create_server((address, port), family=family, backlog=BACKLOG, dualstack_ipv6=both)
     except OSError as error:
-        why = "another program has it" if error.errno == errno.EADDRINUSE else error.strerror or str(error)
+        why = "it is in use" if error.errno == errno.EADDRINUSE else error.strerror or str(error)
         raise RuntimeFailedError(
             f"cloudhub cannot listen on port {port} of {address} ({what}): {why}; "
             f"set cloudhub.{what}.port to a free one"

@@ -7,18 +7,22 @@ from beehive.module_metrics import CERTIFICATE_EXPIRY, COUNTER, GAUGE, Labels, M
 
 CONNECTED = Metric(
     "beehive_connected_nodes", GAUGE,
-    "Nodes with a session, by what they speak: `beehive`, or `legacy` (a real EdgeCore)", ("peer",),
+    "Connected nodes, by kind of peer: `beehive`, or `legacy` for KubeEdge's EdgeCore", ("peer",),
+)  # fmt: skip
+DUPLICATES = Metric(
+    "beehive_duplicate_identities", GAUGE, "Nodes whose identity two hosts have used within the last two minutes",
 )  # fmt: skip
 REFUSED = Metric(
     "beehive_handshakes_refused", COUNTER,
-    "Connections that were turned away, by reason: `identity` (a certificate for another node), `expired`, "
-    "`unknown_ca`, `no_certificate`, `certificate` (any other fault of it), `timeout`, `upgrade` (no websocket of "
-    "KubeEdge), `standby` (this process does not lead), `full` (too many at once), `other`", ("reason",),
+    "Rejected connections, by reason: `identity` (a certificate for another node), `expired`, `unknown_ca`, "
+    "`no_certificate`, `certificate` (any other certificate error), `timeout`, `upgrade` (not a KubeEdge websocket "
+    "request), `standby` (this replica is not the leader), `full` (too many concurrent handshakes) or `other`",
+    ("reason",),
 )  # fmt: skip
 FRAMES = Metric(
-    "beehive_hub_frames", COUNTER, "Frames from (`in`) and to (`out`) nodes", ("direction",),
+    "beehive_hub_frames", COUNTER, "Frames received from (`in`) and sent to (`out`) nodes", ("direction",),
 )  # fmt: skip
-ALL = (CONNECTED, REFUSED, FRAMES, CERTIFICATE_EXPIRY)
+ALL = (CONNECTED, DUPLICATES, REFUSED, FRAMES, CERTIFICATE_EXPIRY)
 
 _NAMED = {
     "refused_identity": "identity", "refused_upgrade": "upgrade", "refused_without_leadership": "standby",
@@ -42,13 +46,13 @@ def connected(sessions: tuple[Session, ...]) -> dict[Labels, float]:
 
 def refused(counters: Mapping[str, int], full: int) -> dict[Labels, float]:
     """Count rejected connections by reason. `full` is the number that the listeners closed without handling them."""
-    told: dict[Labels, float] = {(reason,): 0.0 for reason in sorted(REASONS)}
-    told["full",] += full
+    result: dict[Labels, float] = {(reason,): 0.0 for reason in sorted(REASONS)}
+    result["full",] += full
     for name, count in counters.items():
         reason = _NAMED.get(name) or _tls(name)
         if reason:
-            told[reason,] += count
-    return told
+            result[reason,] += count
+    return result
 
 
 def _tls(name: str) -> str:

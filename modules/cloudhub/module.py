@@ -11,19 +11,19 @@ from beehive.errors import PeerFailedError, RequestTimeoutError, RuntimeFailedEr
 from beehive.journal import Journal
 from beehive.message import Envelope, Lagged
 from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline, Online, PostResult, SendToNode
-from beehive.messages.kubernetes import GetSecret, LeadershipChanged, ListNodes, PutSecret, SecretChanged
+from beehive.messages.kubernetes import GetSecret, LeadershipChanged, ListNodes, PutSecret, RecordEvent, SecretChanged
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, ModuleMetrics
-from modules.cloudhub import metrics as shown
+from modules.cloudhub import metrics
 from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
 from modules.cloudhub.enrolment import Enrolment
-from modules.cloudhub.fair_queue import Room
-from modules.cloudhub.handshake import Reception
-from modules.cloudhub.https_server import ROOM, Web
+from modules.cloudhub.fair_queue import Capacity
+from modules.cloudhub.handshake import HandshakeHandler
+from modules.cloudhub.https_server import CAPACITY, HttpsServer
 from modules.cloudhub.listener import Listener
-from modules.cloudhub.node_registry import TURN, NodeRegistry, Pace
+from modules.cloudhub.node_registry import YIELD_EVERY, NodeRegistry, RateLimit
 from modules.cloudhub.pending_posts import PendingPosts
 from modules.cloudhub.rate_limit import HandshakeLimiter
 from modules.cloudhub.routes import Services, application
@@ -46,7 +46,7 @@ class CloudHub:
     """The module that owns the websocket and HTTPS ports for nodes."""
 
     accepts = (SendToNode, PostResult, ListOnline, LeadershipChanged, SecretChanged, Lagged, Draining)
-    sends = (NodeMessage, NodeOnline, NodeOffline)
+    sends = (NodeMessage, NodeOnline, NodeOffline, RecordEvent)
     asks = (GetSecret, PutSecret, ListNodes)
 
     def __init__(self, config: Config, world: Environment, journal: Journal) -> None:
@@ -58,8 +58,8 @@ class CloudHub:
         self.websocket_port = 0
         self.https_port = 0
         """The actual port numbers, once the ports are bound."""
-        self._gates: list[Listener] = []
-        self.figures = ModuleMetrics(*shown.ALL)
+        self._listeners: list[Listener] = []
+        self.figures = ModuleMetrics(*metrics.ALL)
 
     @property
     def counters(self) -> dict[str, int]:
@@ -74,31 +74,31 @@ class CloudHub:
 
     def claim(self) -> None:
         """Bind both ports, which stay shut until this process leads. Raise RuntimeFailedError if one is in use."""
-        if self._gates:
+        if self._listeners:
             return
         config = self._config
         try:
             for which, where in (("websocket", config.websocket), ("https", config.https)):
-                self._gates.append(Listener(which, where.address, where.port))
+                self._listeners.append(Listener(which, where.address, where.port))
         except RuntimeFailedError:
             self.release()
             raise
-        for gate in self._gates:
-            gate.shut()
-        self.websocket_port, self.https_port = (gate.port for gate in self._gates)
+        for listener in self._listeners:
+            listener.shut()
+        self.websocket_port, self.https_port = (listener.port for listener in self._listeners)
         log.info("websocket on port %d, HTTPS on port %d", self.websocket_port, self.https_port)
 
     def release(self) -> None:
         """Release both ports."""
-        while self._gates:
-            self._gates.pop().close()
+        while self._listeners:
+            self._listeners.pop().close()
 
     async def run(self, endpoint: Endpoint) -> None:
         """Run until the inbox is closed. Raise RuntimeFailedError if a port is in use."""
         self.claim()
         try:
             async with asyncio.TaskGroup() as group:
-                await _Running(self, endpoint, self._gates, group).loop()
+                await _Running(self, endpoint, self._listeners, group).loop()
         finally:
             self.release()
 
@@ -106,109 +106,112 @@ class CloudHub:
 class _Running:
     """The state of one run of the hub, which must not survive a restart of the module."""
 
-    def __init__(self, hub: CloudHub, endpoint: Endpoint, gates: list[Listener], group: asyncio.TaskGroup) -> None:
+    def __init__(self, hub: CloudHub, endpoint: Endpoint, listeners: list[Listener], group: asyncio.TaskGroup) -> None:
         self._config, self._world, self._journal = hub._config, hub._world, hub._journal
         self._endpoint = endpoint
         self._group = group
-        self._gates = gates
+        self._listeners = listeners
         self._clock = asyncio.get_running_loop().time
-        self._vault = SecretStore(endpoint.ask, self._config.secrets)
-        self._keyring = CertStore(self._vault, self._config, self._world)
-        noted = self._journal.load(_EPOCHS, Epochs)
-        first = first_epoch(self._world.now(), noted.reserved if noted else 0)
-        pace = Pace(self._config.messages_per_second, float(self._config.message_burst))
-        self._fleet = hub.fleet = NodeRegistry(endpoint, self._world, Sessions(first), group.create_task, pace)
-        self._tickets = PendingPosts(endpoint, self._fleet.counters, self._fleet.leads)
-        lifetime, fleet = self._config.certificate_lifetime, self._fleet
-        self._enrolment = Enrolment(self._vault, self._keyring, self._world, lifetime, fleet.counters, fleet.say)
-        self._show(hub.figures)
+        self._secret_store = SecretStore(endpoint.ask, self._config.secrets)
+        self._cert_store = CertStore(self._secret_store, self._config, self._world)
+        stored = self._journal.load(_EPOCHS, Epochs)
+        first = first_epoch(self._world.now(), stored.reserved if stored else 0)
+        limit = RateLimit(self._config.messages_per_second, float(self._config.message_burst))
+        self._registry = hub.fleet = NodeRegistry(endpoint, self._world, Sessions(first), group.create_task, limit)
+        self._posts = PendingPosts(endpoint, self._registry.counters, self._registry.leads)
+        lifetime, fleet = self._config.certificate_lifetime, self._registry
+        self._enrolment = Enrolment(
+            self._secret_store, self._cert_store, self._world, lifetime, fleet.counters, fleet.warn
+        )
+        self._register_metrics(hub.figures)
         self._reserved = 0
         self._open_since = 0.0
         self._next_sweep = 0.0
         self._draining = False
         self._one_opening = asyncio.Lock()
         self._opening: asyncio.Task[None] | None = None
-        self._other_time = asyncio.Event()
+        self._lease_changed = asyncio.Event()
         """Set when the end of the leader lease changes."""
-        self._followers = [SecretWatcher(one, self._cannot_load) for one in (self._load_revocations, self._load_pki)]
-        self._web: Web | None = None
+        self._watchers = [SecretWatcher(one, self._load_failed) for one in (self._load_revocations, self._load_pki)]
+        self._web: HttpsServer | None = None
 
-    def _show(self, figures: ModuleMetrics) -> None:
+    def _register_metrics(self, figures: ModuleMetrics) -> None:
         """Register the metrics that are computed at scrape time."""
-        fleet, keyring, now = self._fleet, self._keyring, self._world.now
-        figures.derived(shown.CONNECTED, lambda: shown.connected(fleet.sessions.all()))
+        fleet, cert_store, now = self._registry, self._cert_store, self._world.now
+        figures.derived(metrics.CONNECTED, lambda: metrics.connected(fleet.sessions.all()))
         figures.derived(
-            shown.REFUSED,
-            lambda: shown.refused(dict(fleet.counters), sum(gate.turned_away for gate in self._gates)),
+            metrics.REFUSED,
+            lambda: metrics.refused(dict(fleet.counters), sum(listener.rejected for listener in self._listeners)),
         )
-        figures.derived(shown.FRAMES, lambda: {("in",): fleet.frames_in, ("out",): fleet.frames_out})
-        figures.derived(CERTIFICATE_EXPIRY, lambda: {(name,): end - now() for name, end in keyring.ends.items()})
+        figures.derived(metrics.DUPLICATES, lambda: float(len(fleet.duplicates)))
+        figures.derived(metrics.FRAMES, lambda: {("in",): fleet.frames_in, ("out",): fleet.frames_out})
+        figures.derived(CERTIFICATE_EXPIRY, lambda: {(name,): end - now() for name, end in cert_store.ends.items()})
 
     async def loop(self) -> None:
         self._shut()
         self._reserve()
         self._endpoint.ready()
-        clock = self._group.create_task(self._watch_the_clock())
+        clock = self._group.create_task(self._check_periodically())
         try:
             async for batch in self._endpoint.batches():
                 for nth, envelope in enumerate(batch, 1):
-                    self._take(envelope)
-                    if nth % TURN == 0:
+                    self._handle(envelope)
+                    if nth % YIELD_EVERY == 0:
                         await asyncio.sleep(0)
-                self._look()
+                self._run_checks()
         finally:
             clock.cancel()
-            self._close("this process stops")
+            self._close("this replica is shutting down")
 
-    def _take(self, envelope: Envelope) -> None:
+    def _handle(self, envelope: Envelope) -> None:
         match envelope.body:
-            case SendToNode() as tell:
-                self._fleet.tell(tell)
+            case SendToNode() as command:
+                self._registry.send(command)
             case PostResult() as answer:
-                self._tickets.answer(answer)
+                self._posts.answer(answer)
             case ListOnline():
-                self._endpoint.reply(envelope, Online(self._fleet.sessions.all(), self._open_since))
+                self._endpoint.reply(envelope, Online(self._registry.sessions.all(), self._open_since))
             case LeadershipChanged(until=until):
-                self._fleet.until = until
-                self._other_time.set()
-                if self._fleet.leads() and self._opening is None and not self._draining:
+                self._registry.until = until
+                self._lease_changed.set()
+                if self._registry.leads() and self._opening is None and not self._draining:
                     self._opening = self._group.create_task(self._lead())
             case SecretChanged(name=self._config.secrets.tokens):
                 self._enrolment.tokens_changed()
-            case SecretChanged(name=name) if name not in self._keyring.names:
+            case SecretChanged(name=name) if name not in self._cert_store.names:
                 pass
             case SecretChanged() | Lagged():
-                for follower in self._followers:
-                    follower.stale.set()
+                for watcher in self._watchers:
+                    watcher.stale.set()
             case Draining():
                 self._draining = True
-                self._close("this process stops")
+                self._close("this replica is shutting down")
 
     # ---- timers -----------------------------------------------------------------------------------------------------
 
-    async def _watch_the_clock(self) -> None:
+    async def _check_periodically(self) -> None:
         """Run the periodic checks in their own task, so that a burst of messages does not read the clock for each."""
         while True:
-            self._other_time.clear()
-            at = self._clock() + 1.0 if self._opening is None else min(self._next_sweep, self._fleet.until)
+            self._lease_changed.clear()
+            at = self._clock() + 1.0 if self._opening is None else min(self._next_sweep, self._registry.until)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(at):
-                    await self._other_time.wait()
-            self._look()
+                    await self._lease_changed.wait()
+            self._run_checks()
 
-    def _look(self) -> None:
-        if self._opening is not None and not self._fleet.leads():
-            self._close("this process does not lead now")
+    def _run_checks(self) -> None:
+        if self._opening is not None and not self._registry.leads():
+            self._close("this replica is no longer the leader")
         now = self._clock()
         if now >= self._next_sweep:
             self._next_sweep = now + min(1.0, self._config.keepalive / 4)
-            self._fleet.sweep(self._config.keepalive, self._config.write_timeout)
-        if self._fleet.sessions.last_epoch > self._reserved - BLOCK // 2:
+            self._registry.sweep(self._config.keepalive, self._config.write_timeout)
+        if self._registry.sessions.last_epoch > self._reserved - BLOCK // 2:
             self._reserve()
 
     def _reserve(self) -> None:
         """Reserve a block of epochs in the journal before issuing them, so that a later process starts above them."""
-        self._reserved = self._fleet.sessions.last_epoch + BLOCK
+        self._reserved = self._registry.sessions.last_epoch + BLOCK
         self._journal.save(_EPOCHS, Epochs(self._reserved))
 
     # ---- opening and closing ----------------------------------------------------------------------------------------
@@ -216,43 +219,45 @@ class _Running:
     async def _lead(self) -> None:
         """Load the PKI, open the ports, and keep the PKI up to date until `_close`. Only one call runs at a time."""
         async with self._one_opening, asyncio.TaskGroup() as group:
-            for follower in self._followers:
-                await follower.catch_up()
-                group.create_task(follower.follow())
+            for watcher in self._watchers:
+                await watcher.catch_up()
+                group.create_task(watcher.follow())
             self._endpoint.ready()
             self._open()
 
     async def _load_revocations(self) -> None:
-        self._fleet.revoke(await self._keyring.load_revocations())
+        self._registry.revoke(await self._cert_store.load_revocations())
 
     async def _load_pki(self) -> None:
-        known = self._keyring.generation()
-        if await self._keyring.load():
-            self._fleet.send_away("a certificate authority is trusted no more")
-        if self._keyring.generation() != known:
-            await self._fleet.tell_ca(self._keyring.generation())
+        known = self._cert_store.generation()
+        if await self._cert_store.load():
+            self._registry.disconnect_all("a certificate authority is no longer trusted")
+        if self._cert_store.generation() != known:
+            await self._registry.announce_ca(self._cert_store.generation())
 
-    def _cannot_load(self, trouble: str) -> None:
+    def _load_failed(self, error: str) -> None:
         """Report a failure to load a Secret. An open hub stays open and ready with the data that it already has."""
-        self._fleet.counters["keyring_failures"] += 1
+        self._registry.counters["keyring_failures"] += 1
         if self._open_since:
-            self._fleet.say(trouble, f"certificates or revocations are those of before: {trouble}")
+            self._registry.warn(
+                error, f"cannot reload certificates or revocations, and keeps the previous ones: {error}"
+            )
         else:
-            self._endpoint.waiting_for(f"its certificates in the API server: {trouble}")
+            self._endpoint.waiting_for(f"its certificates in the API server: {error}")
 
     def _open(self) -> None:
-        config, fleet = self._config, self._fleet
+        config, fleet = self._config, self._registry
         timeout = float(config.handshake_timeout)
-        services = Services(self._enrolment, self._keyring, self._tickets, self._knows, self._world, fleet.refused)
-        web = self._web = Web(application(services), self._keyring.https, timeout, fleet.handshake_failed)
-        reception = Reception(fleet, self._keyring, timeout, config.write_timeout)
-        websocket, https = self._gates
-        pace = Pace(config.anonymous_per_second, config.anonymous_burst)
-        room = Room(config.max_handshakes, config.max_handshakes_per_address)
-        websocket.open(room, HandshakeLimiter(reception.receive, pace, fleet.handshake_failed).receive)
-        https.open(ROOM, HandshakeLimiter(web.receive, pace, fleet.handshake_failed).receive)
+        services = Services(self._enrolment, self._cert_store, self._posts, self._knows, self._world, fleet.refused)
+        web = self._web = HttpsServer(application(services), self._cert_store.https, timeout, fleet.handshake_failed)
+        handshakes = HandshakeHandler(fleet, self._cert_store, timeout, config.write_timeout)
+        websocket, https = self._listeners
+        limit = RateLimit(config.anonymous_per_second, config.anonymous_burst)
+        capacity = Capacity(config.max_handshakes, config.max_handshakes_per_address)
+        websocket.open(capacity, HandshakeLimiter(handshakes.receive, limit, fleet.handshake_failed).receive)
+        https.open(CAPACITY, HandshakeLimiter(web.receive, limit, fleet.handshake_failed).receive)
         self._open_since = self._world.now()
-        log.info("open for edges")
+        log.info("accepting nodes")
 
     async def _knows(self, node: str) -> bool | None:
         try:
@@ -267,17 +272,17 @@ class _Running:
             return
         self._opening.cancel()
         self._opening = None
-        self._fleet.until = 0.0
-        self._tickets.give_up()
+        self._registry.until = 0.0
+        self._posts.give_up()
         self._shut()
         if self._web is not None:
             self._web.stop()
             self._web = None
-        self._fleet.send_away(why)
+        self._registry.disconnect_all(why)
         self._open_since = 0.0
         self._endpoint.ready()
-        log.info("closed for edges: %s", why)
+        log.info("no longer accepting nodes: %s", why)
 
     def _shut(self) -> None:
-        for gate in self._gates:
-            gate.shut()
+        for listener in self._listeners:
+            listener.shut()

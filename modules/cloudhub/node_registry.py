@@ -1,10 +1,11 @@
 """The registry of connected nodes, which admits sessions and routes messages. Failures are counted, not raised."""
 
 import asyncio
+import contextlib
 import itertools
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Callable
 from typing import Any
 
 import msgspec
@@ -15,21 +16,24 @@ from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, RejectedError, UndeliverableError
 from beehive.messages import wire
-from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode
-from beehive.messages.tasks import StartTask
+from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode, Session
+from beehive.messages.kubernetes import RecordEvent
+from beehive.messages.tasks import RollBackTask, StartTask
 from beehive.module import Endpoint
 from modules.cloudhub import identity
-from modules.cloudhub.connection import MOST_REFUSED, NodeConnection
+from modules.cloudhub.connection import MAX_INVALID_FRAMES, NodeConnection
+from modules.cloudhub.duplicates import DuplicateDetector
+from modules.cloudhub.forwarder import Forwarder
 from modules.cloudhub.revocations import Revocations
 from modules.cloudhub.sessions import Sessions
 
 log = logging.getLogger(__name__)
 
-_A_MINUTE = 60.0
-_RETURNS_PER_SECOND = 300.0
+_MINUTE = 60.0
+_HANDSHAKES_PER_SECOND = 300.0
 """The TLS handshakes per second that a hub can handle. It determines how widely nodes spread their reconnects."""
 
-TURN = 128
+YIELD_EVERY = 128
 """The number of messages between yields to the event loop. A thousand without a yield blocked it for 100 ms."""
 
 
@@ -38,7 +42,7 @@ def message_ids(first: str) -> Callable[[], str]:
     return map(f"{first[:24]}%012x".__mod__, itertools.count(1)).__next__
 
 
-class Pace(Struct, frozen=True):
+class RateLimit(Struct, frozen=True):
     """A rate limit on one node's messages or one address's handshakes."""
 
     rate: float
@@ -51,7 +55,12 @@ class NodeRegistry:
     """All connected nodes. `until` is the end of the leader lease on the loop's clock, checked for every frame."""
 
     def __init__(
-        self, endpoint: Endpoint, world: Environment, sessions: Sessions, start: Callable[[Any], object], pace: Pace
+        self,
+        endpoint: Endpoint,
+        world: Environment,
+        sessions: Sessions,
+        start: Callable[[Any], object],
+        limit: RateLimit,
     ) -> None:
         self.until = 0.0
         self.revocations = Revocations()
@@ -61,21 +70,23 @@ class NodeRegistry:
         self.sessions = sessions
         self._endpoint = endpoint
         self._world = world
-        self._seam = ErrorBoundary("a message of a node", world, log)
+        self._boundary = ErrorBoundary("a message from a node", world, log)
         self._unencodable = ErrorBoundary("a message for a node", world, log)
         self._start = start
-        self._pace = pace
+        self.forwarder = Forwarder(endpoint, self.counters, start)
+        self._limit = limit
         self._refilled_at = 0.0
         self._new_id = message_ids(world.new_id())
         self._clock = asyncio.get_running_loop().time
+        self.duplicates = DuplicateDetector(self._clock)
         self._peers: dict[str, NodeConnection] = {}
-        self._told: dict[str, tuple[str, int]] = {}
+        self._sent_to_legacy: dict[str, tuple[str, int]] = {}
         """The job UID and attempt last sent to each upstream EdgeCore, which must never get the same task twice."""
         self._left: dict[str, tuple[float, float]] = {}
         """Each disconnected node's remaining allowance and time of disconnect, so that reconnecting does not reset
         it.
         """
-        self._said: dict[str, float] = {}
+        self._logged_at: dict[str, float] = {}
         self._edgecores: set[str] = set()
         """The nodes whose current session is from an upstream EdgeCore."""
         self._edgecore_logged = False
@@ -104,20 +115,22 @@ class NodeRegistry:
 
     def allowance_of(self, node: str) -> float:
         """Return the message allowance for the node's new session. It inherits a debt of at most one burst."""
-        now, former, burst = self._clock(), self._peers.get(node), self._pace.burst
+        now, former, burst = self._clock(), self._peers.get(node), self._limit.burst
         left, since = (former.allowance, now) if former else self._left.get(node, (burst, now))
-        return min(burst, max(-burst, left) + (now - since) * self._pace.rate)
+        return min(burst, max(-burst, left) + (now - since) * self._limit.rate)
 
     def arrived(self, peer: NodeConnection) -> None:
         """Start a session for a connection that `handshake.py` has authenticated, if this process still leads."""
         if not self.leads():
             self.counters["refused_without_leadership"] += 1
-            peer.close(WSCloseCode.SERVICE_RESTART, wire.spread_reason(0.0, "this process does not lead"))
+            peer.close(WSCloseCode.SERVICE_RESTART, wire.spread_reason(0.0, "this replica is not the leader"))
             return
         self._begin(peer, peer.claims)
 
     def _begin(self, peer: NodeConnection, node: str) -> None:
-        session, replaced = self.sessions.begin(node, self._world.now(), peer.legacy)
+        session, replaced = self.sessions.begin(
+            node, self._world.now(), peer.legacy, peer.features, node in self.duplicates
+        )
         former = self._peers.get(node)
         peer.admitted(node, session.epoch)
         peer.allowance = self.allowance_of(node)
@@ -126,8 +139,8 @@ class NodeRegistry:
         self.counters["sessions"] += 1
         if replaced is not None and former is not None:
             self.counters["replaced"] += 1
-            former.close(WSCloseCode.POLICY_VIOLATION, "a newer connection of the same node took its place")
-        self._endpoint.publish(NodeOnline(node=node, epoch=session.epoch, legacy=peer.legacy))
+            self.duplicates.probe(former)
+        self._announce(session)
         if not peer.legacy:
             self._edgecores.discard(node)
             return
@@ -136,8 +149,40 @@ class NodeRegistry:
             self._edgecore_logged = True
             log.warning("%s", self.warning)
 
+    def _announce(self, session: Session | None) -> None:
+        if session is not None:
+            self._endpoint.publish(
+                NodeOnline(
+                    node=session.node,
+                    epoch=session.epoch,
+                    legacy=session.legacy,
+                    features=session.features,
+                    duplicate=session.duplicate,
+                )
+            )
+
+    def still_alive(self, peer: NodeConnection) -> None:
+        """Handle a response from a replaced connection, which proves that two hosts use the node's identity."""
+        node = peer.node
+        if self.duplicates.responded(peer):
+            note = (
+                f"Two hosts are connected as node {node}, so neither is upgraded. If one was cloned from the other, "
+                "join it under its own node name."
+            )
+            log.warning("%s", note)
+            self._announce(self.sessions.set_duplicate(node, True))
+            self._start(self._record(node, note))
+
+    async def _record(self, node: str, note: str) -> None:
+        # As the kubelet does, use the name as the UID, which `kubectl describe node` also looks for.
+        event = RecordEvent(kind="Node", name=node, uid=node, warning=True, reason="DuplicateIdentity", note=note)
+        with contextlib.suppress(InboxFullError, UndeliverableError):
+            await self._endpoint.send(event)
+
     def gone(self, peer: NodeConnection) -> None:
         """Handle the end of a connection. The node is offline only if that was its newest session."""
+        for command in self.duplicates.disconnected(peer):
+            self.send(command)
         if peer.node and self.sessions.end(peer.node, peer.epoch):
             del self._peers[peer.node]
             self._edgecores.discard(peer.node)
@@ -150,12 +195,12 @@ class NodeRegistry:
         for peer in list(self._peers.values()):
             try:
                 revocations.check(peer.node, peer.begins)
-            except RejectedError as refusal:
-                self._dismiss(peer, "cut_revoked", refusal.reason)
+            except RejectedError as error:
+                self._close_session(peer, "cut_revoked", error.reason)
 
-    def _dismiss(self, peer: NodeConnection, counter: str, why: str) -> None:
+    def _close_session(self, peer: NodeConnection, counter: str, why: str) -> None:
         self.counters[counter] += 1
-        self.say(peer.node, f"the session of node {peer.node} was ended: {why}")
+        self.warn(peer.node, f"closed the session of node {peer.node}: {why}")
         peer.close(WSCloseCode.POLICY_VIOLATION, why)
         self.gone(peer)
 
@@ -166,20 +211,24 @@ class NodeRegistry:
         now, wall = self._clock(), self._world.now()
         passed, self._refilled_at = min(1.0, now - self._refilled_at), now
         for peer in list(self._peers.values()):
-            peer.refill(passed * self._pace.rate, self._pace.burst)
+            peer.refill(passed * self._limit.rate, self._limit.burst)
             if wall > peer.ends:
-                self._dismiss(peer, "cut_expired", identity.EXPIRED)
+                self._close_session(peer, "cut_expired", identity.EXPIRED)
             elif peer.unread_since and now - peer.unread_since > unread:
                 self.counters["cut_slow"] += 1
                 peer.cut()
-            elif peer.is_mute(now, keepalive):
+            elif peer.is_silent(now, keepalive):
                 self.counters["cut_mute"] += 1
                 peer.cut()
-        self._said = {key: when for key, when in self._said.items() if now - when < _A_MINUTE}
+        for node in self.duplicates.expired():
+            self._announce(self.sessions.set_duplicate(node, False))
+        for command in self.duplicates.timed_out():
+            self.send(command)
+        self._logged_at = {key: when for key, when in self._logged_at.items() if now - when < _MINUTE}
 
-    def send_away(self, why: str) -> None:
+    def disconnect_all(self, why: str) -> None:
         """Close every session with code 1012 and a time span over which the nodes should spread their reconnects."""
-        spread = max(0.2, len(self._peers) / _RETURNS_PER_SECOND)
+        spread = max(0.2, len(self._peers) / _HANDSHAKES_PER_SECOND)
         for peer in list(self._peers.values()):
             peer.close(WSCloseCode.SERVICE_RESTART, wire.spread_reason(spread, why))
             self.gone(peer)
@@ -196,15 +245,17 @@ class NodeRegistry:
             if isinstance(body, wire.Other):
                 self._other(peer, read, body)
             elif read.node != node:
-                self._set_aside(peer, read, "about_another_node", f"{node} may not speak for {read.node}")
+                self._drop_frame(peer, read, "about_another_node", f"{node} may not report for {read.node}")
             elif self._clock() >= self.until:
                 self.counters["without_leadership"] += 1
             else:
-                peer.hand_on(NodeMessage(node=node, epoch=peer.epoch, body=body, message_id=read.message_id))
-        except RejectedError as refusal:
-            self._set_aside(peer, None, "refused_frames", refusal.reason)
+                self.forwarder.forward(
+                    peer, NodeMessage(node=node, epoch=peer.epoch, body=body, message_id=read.message_id)
+                )
+        except RejectedError as error:
+            self._drop_frame(peer, None, "refused_frames", error.reason)
         except Exception as error:  # a `with` block would add a tenth to the cost of a message
-            self._set_aside(peer, None, "failed", f"internal error {self._seam.sets_aside(error, node=node)}")
+            self._drop_frame(peer, None, "failed", f"internal error {self._boundary.sets_aside(error, node=node)}")
 
     def _other(self, peer: NodeConnection, read: wire.FromEdge, other: wire.Other) -> None:
         """Handle a non-task frame: ignore keepalives, acknowledge control operations, and reject the rest."""
@@ -215,15 +266,17 @@ class NodeRegistry:
             return
         self.counters["unknown_operations"] += 1
         if not peer.legacy and other.operation not in (wire.RESPONSE, wire.ERROR):
-            self._answer(peer, read, wire.ERROR, f"the operation {other.operation[:60]!r} is not known here")
+            self._answer(peer, read, wire.ERROR, f"the operation {other.operation[:60]!r} is unknown")
 
-    def _set_aside(self, peer: NodeConnection, read: wire.FromEdge | None, counter: str, reason: str) -> None:
+    def _drop_frame(self, peer: NodeConnection, read: wire.FromEdge | None, counter: str, reason: str) -> None:
         self.counters[counter] += 1
         peer.refused += 1
-        self.say(peer.node, f"a message of node {peer.node} was set aside: {reason}")
-        if peer.refused > MOST_REFUSED:
+        self.warn(peer.node, f"dropped a message from node {peer.node}: {reason}")
+        if peer.refused > MAX_INVALID_FRAMES:
             self.counters["cut_refused"] += 1
-            peer.close(WSCloseCode.POLICY_VIOLATION, f"{MOST_REFUSED} messages could not be used; the last: {reason}")
+            peer.close(
+                WSCloseCode.POLICY_VIOLATION, f"{MAX_INVALID_FRAMES} messages were invalid; the last one: {reason}"
+            )
         elif not peer.legacy:
             nothing = wire.Other("", "", wire.Frame())
             self._answer(peer, read or wire.Read("", "", "", nothing), wire.ERROR, reason)
@@ -239,84 +292,64 @@ class NodeRegistry:
         elif peer.write(data):
             self.frames_out += 1
 
-    def take_in(self, heard: NodeMessage) -> Awaitable[None] | None:
-        """Forward a message to the task manager. Return an awaitable if its inbox is full, and None otherwise."""
-        try:
-            sent = self._endpoint.send(heard)
-        except UndeliverableError:
-            self.counters["undeliverable"] += 1
-            return None
-        return None if sent.done() else self._patiently(sent, heard)
-
-    async def _patiently(self, sent: Awaitable[None], heard: NodeMessage) -> None:
-        self.counters["paused"] += 1
-        while True:
-            try:
-                await sent
-            except InboxFullError:
-                sent = self._endpoint.send(heard, patience=60.0)
-            except UndeliverableError:
-                self.counters["undeliverable"] += 1
-                return
-            else:
-                return
-
-    def start(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run a coroutine in the hub's task group."""
-        self._start(work)
-
     # ---- messages to nodes ------------------------------------------------------------------------------------------
 
-    def tell(self, tell: SendToNode) -> None:
+    def send(self, command: SendToNode) -> None:
         """Send a message to the node's newest session. Without a session, drop it; a later reconcile resends it."""
-        peer = self._peers.get(tell.node)
+        peer = self._peers.get(command.node)
         if not self.leads():
             self.counters["tell_without_leadership"] += 1
         elif peer is None:
             self.counters["tell_without_session"] += 1
+        elif isinstance(command.body, StartTask | RollBackTask) and self.duplicates.holds(command):
+            self.counters["held_for_duplicate"] += 1
         else:
             try:
                 if peer.legacy:
-                    self._tell_legacy(peer, tell)
+                    self._send_legacy(peer, command)
                 else:
                     self._write(
-                        peer, wire.to_edge(tell.body, tell.node, self._new_id(), self._world.now(), tell.answers)
+                        peer,
+                        wire.to_edge(command.body, command.node, self._new_id(), self._world.now(), command.answers),
                     )
             except (TypeError, ValueError, OverflowError, msgspec.EncodeError) as error:
                 # Only this attempt is affected: the node stays silent, and its deadline ends the attempt.
                 self.counters["unencodable"] += 1
-                self._unencodable.sets_aside(error, node=tell.node, job=tell.body.job)
+                self._unencodable.sets_aside(error, node=command.node, job=command.body.job)
 
-    async def tell_ca(self, digest: str) -> None:
+    async def announce_ca(self, digest: str) -> None:
         """Notify all connected Beehive agents of a new CA, so that they renew before the old one is retired."""
         data = wire.ca_changed(digest, self._new_id(), self._world.now())
         for nth, peer in enumerate([one for one in self._peers.values() if not one.legacy], 1):
             self._write(peer, data)
-            if nth % TURN == 0:
+            if nth % YIELD_EVERY == 0:
                 await asyncio.sleep(0)
 
-    def _tell_legacy(self, peer: NodeConnection, tell: SendToNode) -> None:
-        if not isinstance(tell.body, StartTask) or self._told.get(tell.node) == (tell.body.uid, tell.body.attempt):
+    def _send_legacy(self, peer: NodeConnection, command: SendToNode) -> None:
+        if not isinstance(command.body, StartTask) or self._sent_to_legacy.get(command.node) == (
+            command.body.uid,
+            command.body.attempt,
+        ):
             self.counters["kept_from_legacy"] += 1
             return
-        self._told[tell.node] = (tell.body.uid, tell.body.attempt)
-        self._write(peer, wire.to_legacy_edge(tell.body, tell.node, self._new_id(), self._world.now()))
+        self._sent_to_legacy[command.node] = (command.body.uid, command.body.attempt)
+        self._write(peer, wire.to_legacy_edge(command.body, command.node, self._new_id(), self._world.now()))
 
-    def refused(self, counter: str, whom: str, text: str) -> None:
+    def refused(self, counter: str, peer_name: str, text: str) -> None:
         """Count and log the rejection of a peer."""
         self.counters[counter] += 1
-        self.say(whom, text)
+        self.warn(peer_name, text)
 
     def handshake_failed(self, address: str, why: str) -> None:
         """Count and log a failed TLS handshake."""
         reason = "_".join(why.lower().split())[:60]
         self.counters["handshakes_failed"] += 1
         self.counters[f"handshake_{reason}"] += 1
-        self.say(address, f"TLS with {address} did not come about: {why}")
+        self.warn(address, f"TLS handshake with {address} failed: {why}")
 
-    def say(self, whom: str, text: str) -> None:
+    def warn(self, peer_name: str, text: str) -> None:
         """Log a warning at most once a minute per peer, and for at most a thousand peers a minute."""
         now = self._clock()
-        if whom not in self._said and len(self._said) < 1000:
-            self._said[whom] = now
+        if peer_name not in self._logged_at and len(self._logged_at) < 1000:
+            self._logged_at[peer_name] = now
             log.warning("%s", text)

@@ -11,9 +11,9 @@ from beehive.messages.tasks import TaskReport
 from beehive.module import Endpoint
 
 NOT_YET = "not-yet"
-PATIENCE = 10.0
+POST_TIMEOUT = 10.0
 """Seconds that a POST waits. After that it gets a 503, and keadm retries."""
-_MOST = 1000
+_MAX_PENDING = 1000
 
 
 class PendingPosts:
@@ -28,16 +28,16 @@ class PendingPosts:
 
     async def ask(self, node: str, report: TaskReport) -> str:
         """Pass a report to the task manager and return its outcome: `seen`, `unknown` or `NOT_YET`."""
-        if not self._leads() or len(self._waiting) >= _MOST:
+        if not self._leads() or len(self._waiting) >= _MAX_PENDING:
             self._counters["posts_refused"] += 1
             return NOT_YET
         ticket = next(self._numbers)
         answer: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._waiting[ticket] = answer
         try:
-            async with asyncio.timeout(PATIENCE):
-                heard = NodeMessage(node=node, epoch=0, body=report, ticket=ticket)
-                await self._endpoint.send(heard, patience=PATIENCE)
+            async with asyncio.timeout(POST_TIMEOUT):
+                message = NodeMessage(node=node, epoch=0, body=report, ticket=ticket)
+                await self._endpoint.send(message, patience=POST_TIMEOUT)
                 return await answer
         except (TimeoutError, InboxFullError, UndeliverableError):
             self._counters["posts_unanswered"] += 1

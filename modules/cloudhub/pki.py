@@ -143,7 +143,7 @@ def check_ca(ca: Pair) -> None:
     """Raise RejectedError if the CA's certificate and key are unreadable or do not match."""
     certificate, key = _opened(ca)
     if certificate.public_key() != key.public_key():
-        raise RejectedError("the CA's certificate and its key do not belong together")
+        raise RejectedError("the CA's certificate and its key do not match")
 
 
 def is_good_server(ca: Pair, server: Pair, names: Sequence[str], now: float) -> bool:

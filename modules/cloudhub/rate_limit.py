@@ -10,9 +10,9 @@ import socket
 from collections.abc import Awaitable, Callable
 
 from modules.cloudhub.handshake import Failed
-from modules.cloudhub.node_registry import Pace
+from modules.cloudhub.node_registry import RateLimit
 
-_MOST_ADDRESSES = 4096
+_MAX_ADDRESSES = 4096
 _ESTABLISHED = b"\x01"
 """The ESTABLISHED value of `tcpi_state`, the first byte of Linux's `struct tcp_info`."""
 
@@ -20,8 +20,10 @@ _ESTABLISHED = b"\x01"
 class HandshakeLimiter:
     """A rate-limiting wrapper for a port's `receive`, which returns whether a trusted certificate was presented."""
 
-    def __init__(self, receive: Callable[[socket.socket, str], Awaitable[bool]], pace: Pace, failed: Failed) -> None:
-        self._receive, self._pace, self._failed = receive, pace, failed
+    def __init__(
+        self, receive: Callable[[socket.socket, str], Awaitable[bool]], limit: RateLimit, failed: Failed
+    ) -> None:
+        self._receive, self._limit, self._failed = receive, limit, failed
         self._paid_at: dict[str, float] = {}
         """When each address's debt is paid off, on the event loop's clock. The most recently charged address is
         last.
@@ -31,13 +33,13 @@ class HandshakeLimiter:
         """Handle a connection, and return only when its slot may be reused."""
         if one.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != _ESTABLISHED:
             one.close()
-            self._failed(address, "it hung up before its turn")
-        elif not await self._receive(one, address) and self._pace.rate > 0:
+            self._failed(address, "the peer disconnected while it was queued")
+        elif not await self._receive(one, address) and self._limit.rate > 0:
             await asyncio.sleep(self._charge(address, asyncio.get_running_loop().time()))
 
     def _charge(self, address: str, now: float) -> float:
         """Charge the address for one handshake, and return the seconds that it must wait."""
-        paid_at = self._paid_at[address] = max(now, self._paid_at.pop(address, now)) + 1 / self._pace.rate
-        if len(self._paid_at) > _MOST_ADDRESSES:
+        paid_at = self._paid_at[address] = max(now, self._paid_at.pop(address, now)) + 1 / self._limit.rate
+        if len(self._paid_at) > _MAX_ADDRESSES:
             del self._paid_at[next(iter(self._paid_at))]
-        return max(0.0, paid_at - now - self._pace.burst / self._pace.rate)
+        return max(0.0, paid_at - now - self._limit.burst / self._limit.rate)

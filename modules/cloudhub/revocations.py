@@ -12,7 +12,7 @@ from msgspec import Struct
 from beehive.errors import RejectedError
 
 REVOKED = "revoked"
-_MOST_REASON = 200
+_MAX_REASON = 200
 """The most characters of a reason that are stored. If the Secret filled up, no further node could be revoked."""
 
 
@@ -55,7 +55,7 @@ class Revocations:
 
     def revoke(self, node: str, now: float, reason: str = "") -> "Revocations":
         """Return a new list that also revokes all of the node's current certificates."""
-        return Revocations((*self.all(), Revocation(node, int(now) + 1, reason[:_MOST_REASON])))
+        return Revocations((*self.all(), Revocation(node, int(now) + 1, reason[:_MAX_REASON])))
 
 
 def read(data: Mapping[str, bytes]) -> Revocations:

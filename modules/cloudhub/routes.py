@@ -27,12 +27,12 @@ from modules.cloudhub.pending_posts import NOT_YET, PendingPosts
 log = logging.getLogger(__name__)
 
 Handler = Callable[[Request], Awaitable[Response]]
-_MOST_BODY = 1 << 20
-_MOST_REQUEST = 16384
+_MAX_BODY = 1 << 20
+_MAX_REQUEST = 16384
 """The size limit of a CSR. Anyone can send one, and it is buffered in memory until it is complete."""
-_LINGER, _MOST_LINGERING = 2.0, 8 << 20
-MOST_HEADERS = 16384
-MOST_POSTS = 4
+_LINGER, _MAX_LINGERING = 2.0, 8 << 20
+MAX_HEADER_BYTES = 16384
+MAX_POSTS = 4
 """The limit on one node's concurrent POSTs. Each may hold 1 MiB until it is answered."""
 _DER = "application/octet-stream"
 
@@ -41,8 +41,8 @@ class Services(Struct, frozen=True):
     """The dependencies of the route handlers."""
 
     enrolment: Enrolment
-    keyring: CertStore
-    tickets: PendingPosts
+    cert_store: CertStore
+    posts: PendingPosts
     knows: Callable[[str], Awaitable[bool | None]]
     """Returns whether a Node with this name exists, or None if the API server is unavailable."""
     world: Environment
@@ -69,7 +69,7 @@ class _TooLarge(PlainTextResponse):
         await send({"type": "http.response.body", "body": self.body, "more_body": True})
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_LINGER):
-                left = _MOST_LINGERING
+                left = _MAX_LINGERING
                 while left > 0 and (message := await receive()).get("more_body"):
                     left -= len(message.get("body", b""))
         await send({"type": "http.response.body", "body": b""})
@@ -85,7 +85,7 @@ def application(services: Services) -> Starlette:
         ("POST", "/nodeupgrade", made.verdict),
         ("POST", "/task/{type}/name/{job}/node/{node}/status", made.task),
     )
-    return Starlette(routes=[Route(path, made.seam(handler), methods=[verb]) for verb, path, handler in table])
+    return Starlette(routes=[Route(path, made.boundary(handler), methods=[verb]) for verb, path, handler in table])
 
 
 class _Routes:
@@ -93,7 +93,7 @@ class _Routes:
         self._services = services
         self._posting: Counter[str] = Counter()
 
-    def seam(self, handler: Handler) -> Handler:
+    def boundary(self, handler: Handler) -> Handler:
         """Wrap a handler so that an exception fails only its own request."""
 
         async def guarded(request: Request) -> Response:
@@ -104,7 +104,7 @@ class _Routes:
                 return answer.response
             except Exception:
                 incident = self._services.world.new_id()
-                log.exception("a request was set aside (%s)", incident)
+                log.exception("a request failed (%s)", incident)
                 return PlainTextResponse(f"internal error {incident}\n", 500)
 
         return guarded
@@ -112,7 +112,7 @@ class _Routes:
     # ---- joining -----------------------------------------------------------------------------------------------
 
     async def ca(self, _: Request) -> Response:
-        authority = self._services.keyring.authority
+        authority = self._services.cert_store.authority
         assert authority is not None
         return Response(authority.ca.certificate, media_type=_DER)
 
@@ -121,9 +121,9 @@ class _Routes:
         who = Applicant(
             headers.get("nodename", ""), headers.get("authorization", ""), _certificate(request), _address(request)
         )
-        answer = enrolment.turn_away(who)
+        answer = enrolment.reject(who)
         if answer is None:
-            body = await _body(request, f"a signing request may have {_MOST_REQUEST} bytes\n", _MOST_REQUEST)
+            body = await _body(request, f"a signing request must not exceed {_MAX_REQUEST} bytes\n", _MAX_REQUEST)
             answer = await enrolment.edge(who, body)
         if answer.certificate:
             return Response(answer.certificate, media_type=_DER)
@@ -146,12 +146,12 @@ class _Routes:
 
     async def _post(self, request: Request, read: Callable[[bytes, float], wire.Post]) -> Response:
         caller = self._caller(request)
-        if self._posting[caller] >= MOST_POSTS:
-            why = f"{caller} has {MOST_POSTS} reports under way; send it again"
+        if self._posting[caller] >= MAX_POSTS:
+            why = f"{caller} has {MAX_POSTS} reports in progress; try again later"
             raise self._refuse(503, "posts_refused", caller, why, **{"Retry-After": "5"})
         self._posting[caller] += 1
         try:
-            return await self._take(caller, partial(read, await _body(request, wire.TOO_LARGE)))
+            return await self._handle(caller, partial(read, await _body(request, wire.TOO_LARGE)))
         finally:
             self._posting[caller] -= 1
             if not self._posting[caller]:
@@ -165,25 +165,25 @@ class _Routes:
                 401, "refused_without_certificate", _address(request), "a report needs the node's client certificate"
             )
         try:
-            return self._services.keyring.holder(certificate).node
-        except RejectedError as refusal:
-            whom = identity.subject_of(certificate)
-            raise self._refuse(403, identity.counter_of(refusal), whom, refusal.reason) from None
+            return self._services.cert_store.holder(certificate).node
+        except RejectedError as error:
+            peer_name = identity.subject_of(certificate)
+            raise self._refuse(403, identity.counter_of(error), peer_name, error.reason) from None
 
-    def _refuse(self, status: int, counter: str, whom: str, why: str, **headers: str) -> _Answer:
-        self._services.refused(counter, whom, f"a report by POST was refused: {why}")
+    def _refuse(self, status: int, counter: str, peer_name: str, why: str, **headers: str) -> _Answer:
+        self._services.refused(counter, peer_name, f"a report by POST was refused: {why}")
         return _Answer(status, f"{why}\n", **headers)
 
-    async def _take(self, caller: str, read: Callable[[float], wire.Post]) -> Response:
+    async def _handle(self, caller: str, read: Callable[[float], wire.Post]) -> Response:
         try:
             post = read(self._services.world.now())
-        except RejectedError as refusal:
-            raise _Answer(400, refusal.reason) from None
+        except RejectedError as error:
+            raise _Answer(400, error.reason) from None
         if post.node != caller:
             raise self._refuse(403, "refused_identity", caller, f"{caller} may not report for {post.node[:60]!r}")
-        outcome = await self._services.tickets.ask(caller, post.report)
+        outcome = await self._services.posts.ask(caller, post.report)
         if outcome == NOT_YET:
-            raise _Answer(503, "the report is not in the API server yet; send it again\n", **{"Retry-After": "5"})
+            raise _Answer(503, "the report is not stored yet; send it again\n", **{"Retry-After": "5"})
         if outcome == "seen":
             return PlainTextResponse("ok")
         raise _Answer(404, f"there is no job {post.report.job!r} that has the node {caller!r}\n")
@@ -200,20 +200,20 @@ def _certificate(request: Request) -> Mapping[str, Any] | None:
 
 def _check_headers(request: Request) -> None:
     """Enforce the size limit on headers, which h11 checks only while they are incomplete."""
-    if sum(len(name) + len(value) for name, value in request.scope["headers"]) > MOST_HEADERS:
-        raise _Answer(431, f"the headers may have {MOST_HEADERS} bytes\n", Connection="close")
+    if sum(len(name) + len(value) for name, value in request.scope["headers"]) > MAX_HEADER_BYTES:
+        raise _Answer(431, f"the headers must not exceed {MAX_HEADER_BYTES} bytes\n", Connection="close")
 
 
-async def _body(request: Request, too_large: str, most: int = _MOST_BODY) -> bytes:
+async def _body(request: Request, too_large: str, limit: int = _MAX_BODY) -> bytes:
     """Read the body. Respond with 413 as soon as its declared or actual size exceeds the limit."""
     length = request.headers.get("content-length", "")
-    if length.isdigit() and int(length[:20]) > most:
+    if length.isdigit() and int(length[:20]) > limit:
         raise _Answer(413, too_large)
     data = bytearray()
     parts: AsyncIterator[bytes] = request.stream()
     with contextlib.suppress(ClientDisconnect):
         async for part in parts:
             data += part
-            if len(data) > most:
+            if len(data) > limit:
                 raise _Answer(413, too_large)
     return bytes(data)

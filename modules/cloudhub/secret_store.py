@@ -15,7 +15,7 @@ Ask = Callable[[Request[Any]], Awaitable[Any]]
 Change = Callable[[Mapping[str, bytes]], dict[str, bytes] | None]
 """A function from a Secret's data to its new data, or to None for no change. It is called again after a conflict."""
 
-_MOST_RACES = 20
+_MAX_CONFLICTS = 20
 
 
 class SecretStore:
@@ -56,8 +56,8 @@ class SecretStore:
         try:
             pki.check_ca(ca)
             rest = [pki.split(data.get(key, b"")) for key in ("trusted", "crosses")]
-        except RejectedError as refusal:
-            raise RejectedError(f"the Secret {self.names.ca} holds no usable CA: {refusal}") from None
+        except RejectedError as error:
+            raise RejectedError(f"the Secret {self.names.ca} holds no usable CA: {error}") from None
         return Authority(ca, *rest)
 
     async def revocations(self) -> Revocations:
@@ -80,7 +80,7 @@ class SecretStore:
 
     async def update(self, name: str, change: Change) -> Mapping[str, bytes]:
         """Apply `change` to a Secret, retrying on conflicts, and return the data that is stored in the end."""
-        for _ in range(_MOST_RACES):
+        for _ in range(_MAX_CONFLICTS):
             found = await self._asked(GetSecret(name=name))
             if isinstance(found, Unreachable):
                 raise UnavailableError(found.reason)

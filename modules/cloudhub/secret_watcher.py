@@ -25,8 +25,8 @@ class SecretWatcher:
             self.stale.clear()
             try:
                 await self._load()
-            except (UnavailableError, RejectedError) as trouble:
-                self._cannot(str(trouble))
+            except (UnavailableError, RejectedError) as error:
+                self._cannot(str(error))
                 await self._rest(delay)
             else:
                 return

@@ -4,6 +4,8 @@ A new session replaces the previous one, and its epoch is greater than all earli
 of an older session never removes a newer one.
 """
 
+from msgspec.structs import replace
+
 from beehive.messages.fleet import Session
 
 BLOCK = 1_000_000
@@ -28,13 +30,23 @@ class Sessions:
     def __len__(self) -> int:
         return len(self._newest)
 
-    def begin(self, node: str, now: float, legacy: bool) -> tuple[Session, Session | None]:
+    def begin(
+        self, node: str, now: float, legacy: bool, features: tuple[str, ...] = (), duplicate: bool = False
+    ) -> tuple[Session, Session | None]:
         """Start a session for a node. Return it with the session that it replaces, if any."""
         self.last_epoch += 1
-        session = Session(node, self.last_epoch, now, legacy)
+        session = Session(node, self.last_epoch, now, legacy, features, duplicate)
         replaced = self._newest.get(node)
         self._newest[node] = session
         return session, replaced
+
+    def set_duplicate(self, node: str, duplicate: bool) -> Session | None:
+        """Set the flag on the node's session. Return the session if that changed it."""
+        session = self._newest.get(node)
+        if session is None or session.duplicate == duplicate:
+            return None
+        session = self._newest[node] = replace(session, duplicate=duplicate)
+        return session
 
     def end(self, node: str, epoch: int) -> bool:
         """End a session. Return True if it was the node's newest, so that the node is now offline."""

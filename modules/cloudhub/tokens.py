@@ -17,13 +17,13 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.cloudhub.identity import MOST_NAME
+from modules.cloudhub.identity import MAX_NAME_LENGTH
 
 KEY, TOKENS = "key", "tokens"
 KEY_BYTES = 32
-MOST_USES = 1000
+MAX_USES = 1000
 """The highest use limit that a token can have. Each use is an item in the Secret."""
-_MOST_BYTES = 1 << 20
+_MAX_BYTES = 1 << 20
 """The API server's size limit for a Secret."""
 _FAILURE = "token validation failure, "
 """The prefix of KubeEdge's own token errors."""
@@ -70,61 +70,61 @@ def read(data: Mapping[str, bytes]) -> TokenList | None:
         return None
     if len(data[KEY]) < KEY_BYTES:
         raise RejectedError(
-            f"the key of the join tokens has fewer than {KEY_BYTES} bytes; delete the Secret to begin anew"
+            f"the key of the join tokens has fewer than {KEY_BYTES} bytes; delete the Secret to reset it"
         )
     try:
         return TokenList(data[KEY], _TOKENS.decode(data.get(TOKENS, b"[]")))
     except msgspec.MsgspecError as error:
         raise RejectedError(
-            f"the list of join tokens cannot be read ({error}); delete the Secret to begin anew"
+            f"the list of join tokens cannot be read ({error}); delete the Secret to reset it"
         ) from None
 
 
-def write(book: TokenList, now: float) -> dict[str, bytes]:
+def write(stored: TokenList, now: float) -> dict[str, bytes]:
     """Encode the list as the Secret's data, without tokens that expired more than a day ago."""
-    kept = tuple(token for token in book.tokens if token.expires > now - 86400)
-    return {KEY: book.key, TOKENS: msgspec.json.encode(kept)}
+    kept = tuple(token for token in stored.tokens if token.expires > now - 86400)
+    return {KEY: stored.key, TOKENS: msgspec.json.encode(kept)}
 
 
-def create(book: TokenList, token: Token, ca: bytes) -> tuple[TokenList, str]:
+def create(stored: TokenList, token: Token, ca: bytes) -> tuple[TokenList, str]:
     """Add a token. Return the new list and the token's text, which is stored nowhere. `ca` is a DER certificate.
 
     Raise RejectedError if the use limit is too high, or if the Secret could not hold all outstanding uses. A full
     Secret would keep every node from joining.
     """
-    if token.uses > MOST_USES:
+    if token.uses > MAX_USES:
         raise RejectedError(
-            f"a token can count {MOST_USES:,} uses, not {token.uses:,}; make one for any number (--uses 0)"
+            f"a token's limit can be at most {MAX_USES:,} uses, not {token.uses:,}; create an unlimited one (--uses 0)"
         )
-    book = replace(book, tokens=(*book.tokens, token))
-    if token.uses and _once_used(book, token.made) > _MOST_BYTES:
+    stored = replace(stored, tokens=(*stored.tokens, token))
+    if token.uses and _once_used(stored, token.made) > _MAX_BYTES:
         raise RejectedError(
-            "no more uses of join tokens can be counted than those that are still open; make one token for many nodes "
-            "instead of one for each (--uses 0: any number), or take out what nobody needs: beehive token list"
+            "the Secret has no room to count more token uses; create one token for many nodes "
+            "(--uses 0 is unlimited), or revoke unused tokens (see beehive token list)"
         )
     claims: dict[str, object] = {"exp": int(token.expires), "jti": token.id}
     if token.node:
         claims["sub"] = token.node
-    text = f"{hashlib.sha256(ca).hexdigest()}.{jwt.encode(claims, book.key, algorithm='HS256')}"
-    return book, text
+    text = f"{hashlib.sha256(ca).hexdigest()}.{jwt.encode(claims, stored.key, algorithm='HS256')}"
+    return stored, text
 
 
-def _once_used(book: TokenList, now: float) -> int:
+def _once_used(stored: TokenList, now: float) -> int:
     """Return the Secret's size in bytes if all outstanding uses were made by nodes with the longest names."""
-    size = sum(map(len, write(book, now).values()))
-    for token in book.tokens:
+    size = sum(map(len, write(stored, now).values()))
+    for token in stored.tokens:
         still_open = token.uses - len(token.used)
         if still_open > 0 and token.expires > now:
-            size += (0 if token.used else _LIST) + still_open * (_USE + (len(token.node) or MOST_NAME))
+            size += (0 if token.used else _LIST) + still_open * (_USE + (len(token.node) or MAX_NAME_LENGTH))
     return size
 
 
-def revoke(book: TokenList, token_id: str) -> TokenList:
+def revoke(stored: TokenList, token_id: str) -> TokenList:
     """Remove a token from the list. Raise RejectedError if there is none with this ID."""
-    kept = tuple(token for token in book.tokens if token.id != token_id)
-    if len(kept) == len(book.tokens):
-        raise RejectedError(f"there is no join token {token_id!r}; `beehive token list` names those that are good")
-    return replace(book, tokens=kept)
+    kept = tuple(token for token in stored.tokens if token.id != token_id)
+    if len(kept) == len(stored.tokens):
+        raise RejectedError(f"there is no join token {token_id!r}; `beehive token list` shows the valid ones")
+    return replace(stored, tokens=kept)
 
 
 def bearer(authorization: str) -> str:
@@ -137,15 +137,15 @@ def bearer(authorization: str) -> str:
     return parts[1]
 
 
-def redeem(book: TokenList | None, text: str, use: Use, now: float, revoked: float = 0.0) -> TokenList:
+def redeem(stored: TokenList | None, text: str, use: Use, now: float, revoked: float = 0.0) -> TokenList:
     """Validate the JWT `text` for `use.node`. Return the list with the use added, or the same list if it is free.
 
     `revoked` is when the node was revoked, rounded up to a second. Older tokens no longer admit it. Raise RejectedError
     (a 401) if the token is invalid, expired, revoked, meant for another node or used up.
     """
-    if book is None:
-        raise RejectedError(f"{_FAILURE}err: no token was ever made")
-    token = _known(book, text)
+    if stored is None:
+        raise RejectedError(f"{_FAILURE}err: no token has been created")
+    token = _known(stored, text)
     if token.expires <= now:
         raise RejectedError(f"{_FAILURE}err: the token has expired")
     if token.node and token.node != use.node:
@@ -153,20 +153,20 @@ def redeem(book: TokenList | None, text: str, use: Use, now: float, revoked: flo
     if token.made + 1 < revoked:
         raise RejectedError(f"{_FAILURE}err: the token is older than the revocation of {use.node}; it needs a new one")
     if not token.uses or use in token.used:
-        return book
+        return stored
     if len(token.used) >= token.uses:
         raise RejectedError(f"{_FAILURE}err: the token is used up")
-    noted = replace(token, used=(*token.used, use))
-    return replace(book, tokens=tuple(noted if one.id == token.id else one for one in book.tokens))
+    updated = replace(token, used=(*token.used, use))
+    return replace(stored, tokens=tuple(updated if one.id == token.id else one for one in stored.tokens))
 
 
-def _known(book: TokenList, text: str) -> Token:
+def _known(stored: TokenList, text: str) -> Token:
     options: jwt.types.Options = {"require": ["exp", "jti"], "verify_exp": False}  # `redeem` checks the expiry
     try:
-        claims = jwt.decode(text, book.key, algorithms=["HS256"], options=options)
+        claims = jwt.decode(text, stored.key, algorithms=["HS256"], options=options)
     except (jwt.PyJWTError, ValueError, RecursionError):
-        raise RejectedError(f"{_FAILURE}err: the token was not made by this cloud") from None
-    for token in book.tokens:
+        raise RejectedError(f"{_FAILURE}err: the token was not issued by this cloud") from None
+    for token in stored.tokens:
         if token.id == claims["jti"]:
             return token
     raise UnlistedTokenError(f"{_FAILURE}err: the token was revoked")

@@ -14,13 +14,13 @@ from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.edgehub import identity, renewal
 from modules.edgehub.config import Config
 from modules.edgehub.identity import About
-from modules.edgehub.renewal import OtherCa, What
+from modules.edgehub.renewal import Action, OtherCa
 
 log = logging.getLogger(__name__)
 
-_LOOK = 60.0
+_CHECK_INTERVAL = 60.0
 """The maximum interval between checks in seconds. It is short because the wall clock may jump."""
-_FIRST_DELAY, _LONGEST_DELAY = 30.0, 3600.0
+_FIRST_DELAY, _MAX_DELAY = 30.0, 3600.0
 
 
 class CertificateRenewer:
@@ -33,85 +33,85 @@ class CertificateRenewer:
         self._directory = Path(config.identity)
         self._draw = world.random()
         self._other: OtherCa | None = None
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
         self._offset: float | None = None
         """The offset from the loop's clock to the cloud's, set if the last certificate showed a wrong wall clock."""
 
     def _now(self) -> float:
         return self._world.now() if self._offset is None else _steady() + self._offset
 
-    def cloud_has(self, ca: str) -> None:
+    def ca_announced(self, ca: str) -> None:
         """Record the CA digest that the cloud announced. An empty digest is ignored."""
         if ca and (self._other is None or self._other.digest != ca):
             self._other = OtherCa(ca, self._now())
-            self._news.set()
+            self._changed.set()
 
     async def run(self) -> None:
         """Check the certificate periodically and renew it when due, with backoff on errors, until cancelled."""
-        delays = doubling(_FIRST_DELAY, _LONGEST_DELAY)
+        delays = doubling(_FIRST_DELAY, _MAX_DELAY)
         began = _steady()
         while True:
             try:
                 about = identity.read(self._directory)
                 what = renewal.decide(about, self._now(), self._draw, self._other, _steady() - began)
-                if what is not What.WAIT:
+                if what is not Action.WAIT:
                     await self._do(what, about)
                 self.trouble = ""
                 pause = self._until_due()
-                delays = doubling(_FIRST_DELAY, _LONGEST_DELAY)
+                delays = doubling(_FIRST_DELAY, _MAX_DELAY)
             except BeehiveError as trouble:
-                self._complain(str(trouble))
+                self._log_failure(str(trouble))
                 pause = next(delays) * (0.5 + self._world.random() / 2)
             await self._sleep(pause)
 
     def _until_due(self) -> float:
         about = identity.read(self._directory)
         left = renewal.due(about, self._draw, self._other) - self._now()
-        return min(_LOOK, max(0.05, left)) if about.ends else _LOOK
+        return min(_CHECK_INTERVAL, max(0.05, left)) if about.ends else _CHECK_INTERVAL
 
     async def _sleep(self, seconds: float) -> None:
-        self._news.clear()
+        self._changed.clear()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self._news.wait()
+                await self._changed.wait()
 
-    def _complain(self, trouble: str) -> None:
+    def _log_failure(self, trouble: str) -> None:
         if not trouble.startswith("there is no"):  # The connect loop already reports a host that has not joined.
             if trouble != self.trouble:
                 log.warning("%s", trouble)
             self.trouble = trouble
             self._counters["renewal_failures"] += 1
 
-    async def _do(self, what: What, about: About) -> None:
-        troubles = []
+    async def _do(self, what: Action, about: About) -> None:
+        errors = []
         ways = [what]
-        if what is What.EITHER:
-            ways = [What.RENEW, What.JOIN] if self._config.token_file else [What.RENEW]
+        if what is Action.EITHER:
+            ways = [Action.RENEW, Action.JOIN] if self._config.token_file else [Action.RENEW]
         for way, url in product(ways, renewal.places(self._config.cloud or about.cloud, self._config.servers)):
             try:
                 await self._ask(way, url, about)
             except (RejectedError, UnavailableError) as trouble:
-                troubles.append(str(trouble))
+                errors.append(str(trouble))
             else:
-                self._got(identity.read(self._directory))
+                self._adopt(identity.read(self._directory))
                 return
-        why = "; ".join(dict.fromkeys(troubles))
-        raise UnavailableError(f"its certificate ends at {rfc3339(about.ends)} and cannot be renewed: {why}")
+        why = "; ".join(dict.fromkeys(errors))
+        raise UnavailableError(f"its certificate expires at {rfc3339(about.ends)} and cannot be renewed: {why}")
 
-    def _got(self, new: About) -> None:
+    def _adopt(self, new: About) -> None:
         self._counters["renewals"] += 1
         log.info("%s has a new certificate", new.node)
         self._offset, self._other = None, None  # The next connection announces the cloud's CA again.
         if renewal.is_wrong(self._world.now(), new):
             self._offset = renewal.made_at(new) - _steady()
-            log.warning("the clock of this host is wrong: in the cloud it is about %s", rfc3339(self._now()))
+            log.warning("the clock of this host is wrong: the cloud's time is about %s", rfc3339(self._now()))
         self._renewed()
 
-    async def _ask(self, what: What, url: str, about: About) -> None:
+    async def _ask(self, what: Action, url: str, about: About) -> None:
         from modules.edgehub import join  # noqa: PLC0415 - loads cryptography only when it is needed
 
         config = self._config
-        if what is What.RENEW:
+        if what is Action.RENEW:
             _, context = identity.load(self._directory, self._world.now(), config.ca_file)
             await join.renew(self._directory, url, join.Through(context, proxy=config.proxy))
         else:

@@ -12,6 +12,7 @@ from websockets.typing import Data
 
 from beehive.errors import UnavailableError
 from beehive.messages import wire
+from beehive.messages.tasks import FEATURES
 from beehive.text import shortened
 from modules.edgehub.config import NO_SOCKS
 
@@ -73,6 +74,7 @@ async def dial(to: Dial, context: ssl.SSLContext) -> Connection:
         "project_id": to.project,
         "ConnectionUse": "msg",
         wire.PROTOCOL_HEADER: wire.PROTOCOL,
+        wire.FEATURES_HEADER: ",".join(FEATURES),
     }
     try:
         websocket = await _Connect(
@@ -91,7 +93,7 @@ async def dial(to: Dial, context: ssl.SSLContext) -> Connection:
         )
     except InvalidStatus as error:
         text = shortened((error.response.body or b"").decode(errors="replace").strip(), 200)
-        raise UnavailableError(f"{to.server} answers {error.response.status_code}: {text}") from None
+        raise UnavailableError(f"{to.server} responded with {error.response.status_code}: {text}") from None
     except ssl.SSLCertVerificationError as error:
         raise UnavailableError(f"{to.server} is not trusted: {error.verify_message}") from None
     except ImportError:
@@ -144,18 +146,18 @@ class Uplink:
         received = self._end.rcvd if self._end else None
         if received is None:
             sent = self._end.sent if self._end else None
-            return (f"closed by us ({sent.code} {sent.reason})" if sent else "the connection broke"), None
+            return (f"closed by this agent ({sent.code} {sent.reason})" if sent else "the connection broke"), None
         spread = wire.spread_of(received.reason) if received.code == 1012 else None
         return f"the cloud closed it ({received.code} {received.reason})".replace(" )", ")"), spread
 
 
 def _phrase(error: Exception) -> str:
     if isinstance(error, TimeoutError):
-        return "no answer in time"
+        return "timed out"
     if isinstance(error, ConnectionResetError | BrokenPipeError | ConnectionAbortedError):
-        return "it cut the connection off (it does not lead, or a firewall on the way lets nothing through)"
+        return "connection reset (the replica is not the leader, or a firewall blocks the connection)"
     if isinstance(error, OSError) and error.strerror:
         return error.strerror[:1].lower() + error.strerror[1:]
     if isinstance(error, InvalidHandshake | EOFError):
-        return "it closed the connection before the upgrade (it does not lead, or does not accept our certificate)"
+        return "it closed the connection during the handshake (it is not the leader, or it rejects this certificate)"
     return str(error) or type(error).__name__

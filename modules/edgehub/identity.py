@@ -73,7 +73,7 @@ def load(directory: Path, now: float | None = None, ca_file: str = "") -> tuple[
         raise UnavailableError(f"the identity in {directory} cannot be used: {error}") from None
     trust_more(context, ca_file)
     if now is not None and now < about.begins:
-        do_not_look_at_the_clock(context)
+        ignore_validity_period(context)
     return about.node, context
 
 
@@ -87,7 +87,7 @@ def trust_more(context: ssl.SSLContext, ca_file: str) -> None:
         raise UnavailableError(f"edgehub.caFile: {ca_file} cannot be used: {why}") from None
 
 
-def do_not_look_at_the_clock(context: ssl.SSLContext) -> None:
+def ignore_validity_period(context: ssl.SSLContext) -> None:
     """Disable the check of certificate validity dates in this context."""
     context.verify_flags |= ssl.VerifyFlags(_NO_CHECK_TIME)
 

@@ -35,7 +35,7 @@ Key = ec.EllipticCurvePrivateKey
 _PENDING_KEY = "node.key.pending"
 _UNREADABLE = (ValueError, TypeError, KeyError, UnsupportedAlgorithm, InvalidSignature, x509.InvalidVersion)
 """The exceptions that `cryptography` raises for malformed input, some only when an attribute is accessed."""
-_MOST_BYTES = 1 << 16
+_MAX_BYTES = 1 << 16
 
 
 class Through(Struct, frozen=True):
@@ -123,20 +123,16 @@ def _trusting(ca: bytes, ca_file: str) -> ssl.SSLContext:
     context.load_verify_locations(cadata=_pem(ca).decode())
     identity.trust_more(context, ca_file)
     if datetime.now(UTC) < _parsed(ca).not_valid_before_utc:
-        identity.do_not_look_at_the_clock(context)
+        identity.ignore_validity_period(context)
     return context
 
 
 def _checked(cloud_url: str, node_name: str) -> str:
     parts = urlsplit(cloud_url)
     if parts.scheme != "https" or not parts.hostname:
-        raise RejectedError(
-            f"{cloud_url!r} is not the address of a cloud; write one like https://cloud.example.org:10002"
-        )
+        raise RejectedError(f"{cloud_url!r} is not a valid cloud URL; use the form https://cloud.example.org:10002")
     if not wire.is_name(node_name):
-        raise RejectedError(
-            f"{node_name[:60]!r} cannot be the name of a node: write lower-case letters, digits, '-' and '.'"
-        )
+        raise RejectedError(f"{node_name[:60]!r} is not a valid node name: use lower-case letters, digits, '-' and '.'")
     return cloud_url.rstrip("/")
 
 
@@ -194,14 +190,14 @@ async def _get(url: str, through: Through, headers: dict[str, str] | None = None
     except ImportError:
         raise UnavailableError(f"{url} cannot be reached: {NO_SOCKS}") from None
     except (httpx.HTTPError, httpx.InvalidURL, ValueError, TimeoutError) as error:
-        raise UnavailableError(f"{url} does not answer: {str(error) or type(error).__name__}") from None
+        raise UnavailableError(f"{url} is unreachable: {str(error) or type(error).__name__}") from None
     text = shortened(content.decode(errors="replace").strip(), 300) if answer.status_code != 200 else ""
     if answer.status_code in (400, 401, 403, 404, 413):
-        raise RejectedError(f"the cloud refuses: {text or answer.status_code}")
+        raise RejectedError(f"the cloud rejected the request: {text or answer.status_code}")
     if answer.status_code != 200:
-        raise UnavailableError(f"{url} answers {answer.status_code}: {text}")
-    if len(content) > _MOST_BYTES:
-        raise RejectedError(f"{url} answers with more than {_MOST_BYTES} bytes, which is no certificate")
+        raise UnavailableError(f"{url} responded with {answer.status_code}: {text}")
+    if len(content) > _MAX_BYTES:
+        raise RejectedError(f"{url} responded with more than {_MAX_BYTES} bytes, which is too large for a certificate")
     return content
 
 
@@ -210,7 +206,7 @@ async def _beginning(answer: "httpx.Response") -> bytes:
     content = b""
     async for part in answer.aiter_raw():
         content += part
-        if len(content) > _MOST_BYTES:
+        if len(content) > _MAX_BYTES:
             break
     return content
 
@@ -220,7 +216,7 @@ def _parsed(der: bytes) -> x509.Certificate:
         certificate = x509.load_der_x509_certificate(der)
         _ = certificate.public_key(), certificate.subject
     except _UNREADABLE:
-        raise RejectedError("the cloud's answer is not a certificate in DER") from None
+        raise RejectedError("the cloud's response is not a certificate in DER") from None
     return certificate
 
 
@@ -236,4 +232,4 @@ def _check(made: x509.Certificate, ca: x509.Certificate, key: Key, node: str) ->
     try:
         made.verify_directly_issued_by(ca)
     except _UNREADABLE:
-        raise UnavailableError("the cloud's CA changed in the middle; try again") from None
+        raise UnavailableError("the cloud's CA changed during the request; try again") from None

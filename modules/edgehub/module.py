@@ -12,25 +12,24 @@ from beehive.error_boundary import ErrorBoundary
 from beehive.errors import UnavailableError
 from beehive.journal import Journal
 from beehive.messages import wire
-from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, SendToCloud
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, Labels, ModuleMetrics
-from modules.edgehub import identity, reconnect
-from modules.edgehub import metrics as shown
+from modules.edgehub import identity, metrics, reconnect
 from modules.edgehub.cert_renewer import CertificateRenewer
 from modules.edgehub.client import Connection, Dial, dial
 from modules.edgehub.config import Config
 from modules.edgehub.netlink import Routes
 from modules.edgehub.outbox import Outbox
-from modules.edgehub.outbox_store import Notes
+from modules.edgehub.outbox_store import OutboxStore
 from modules.edgehub.session import Session
 
 log = logging.getLogger(__name__)
 
-_LOOK_FOR_IDENTITY = (0.5, 1.0, 2.0, 5.0)
+_IDENTITY_POLL_DELAYS = (0.5, 1.0, 2.0, 5.0)
 """Seconds between checks of whether this host has joined. The last value repeats indefinitely."""
-_UNTRIED = "it was not tried yet"
+_UNTRIED = "no connection has been attempted yet"
 
 _log = logging.getLogger("beehive.edgehub")
 
@@ -39,7 +38,7 @@ class EdgeHub:
     """The module that connects this host to the cloud. Tests can replace the network through `dialling`."""
 
     accepts = (SendToCloud, LinkState)
-    sends = (StartTask, CancelTask, SendSnapshot, ReportAck, CloudReached, CloudLost)
+    sends = (StartTask, CancelTask, RollBackTask, RejectTask, ReportAck, CloudReached, CloudLost)
     asks = ()
 
     def __init__(
@@ -49,46 +48,46 @@ class EdgeHub:
         self._world = world
         self._network = (dialling or Network)(config, world)
         self.counters: Counter[str] = Counter()
-        self._notes = Notes(journal, self.counters)
+        self._store = OutboxStore(journal, self.counters)
         self._outbox = Outbox()
-        self._seam = ErrorBoundary("a message for the cloud", world, log)
+        self._boundary = ErrorBoundary("a message for the cloud", world, log)
         self._session: Session | None = None
         self._since = world.now()
         self._url = ""
-        self._trouble = _UNTRIED
+        self._error = _UNTRIED
         self.warning = ""
         """For `/readyz?verbose`: the server last connected to is a CloudCore. It stays between connections."""
         self._nudge = asyncio.Event()
-        self._keeper = CertificateRenewer(config, world, self.counters, self._renewed)
-        self.figures = ModuleMetrics(*shown.ALL)
-        self.figures.derived(shown.CONNECTED, lambda: float(self._session is not None))
-        self.figures.derived(shown.PENDING, lambda: float(len(self._outbox)))
+        self._renewer = CertificateRenewer(config, world, self.counters, self._renewed)
+        self.figures = ModuleMetrics(*metrics.ALL)
+        self.figures.derived(metrics.CONNECTED, lambda: float(self._session is not None))
+        self.figures.derived(metrics.PENDING, lambda: float(len(self._outbox)))
         self.figures.derived(CERTIFICATE_EXPIRY, self._certificate_ends)
 
     async def run(self, endpoint: Endpoint) -> None:
         """Run until the inbox is closed, then close the connection to the cloud gracefully."""
-        self._outbox = Outbox(self._notes.load())
+        self._outbox = Outbox(self._store.load())
         endpoint.ready()
-        endpoint.waiting_for(f"the cloud: {self._trouble}")
+        endpoint.waiting_for(f"the cloud: {self._error}")
         with contextlib.closing(Routes(self.nudge)):
             async with asyncio.TaskGroup() as group:
-                beside = [group.create_task(one) for one in (self._keep_link(endpoint), self._keeper.run())]
+                tasks = [group.create_task(one) for one in (self._stay_connected(endpoint), self._renewer.run())]
                 await self._listen(endpoint)
-                for task in beside:
+                for task in tasks:
                     task.cancel()
 
     async def _listen(self, endpoint: Endpoint) -> None:
         async for envelope in endpoint.messages():
             if isinstance(envelope.body, SendToCloud):
-                await self._say(envelope.body)
+                await self._send_to_cloud(envelope.body)
             elif isinstance(envelope.body, LinkState):
                 endpoint.reply(envelope, self._state())
         if self._session is not None:
             await self._session.end()
 
-    async def _say(self, say: SendToCloud) -> None:
+    async def _send_to_cloud(self, say: SendToCloud) -> None:
         """Send a message to the cloud if connected. Reports are persisted first; lease requests are not stored."""
-        with self._seam.guarding(job=say.body.job) as guard:
+        with self._boundary.guarding(job=say.body.job) as guard:
             wire.to_cloud(say.body, "", "", 0.0)
         if guard.incident:  # A report that cannot be encoded must not enter the outbox, or it would fail every session.
             self.counters["unencodable"] += 1
@@ -98,14 +97,14 @@ class EdgeHub:
             if kept is None:
                 self.counters["superseded"] += 1
                 return
-            self._notes.save(kept)
+            self._store.save(kept)
         if self._session is not None:
             await self._session.say(say.body)
 
     def _state(self) -> Link:
         connected = self._session is not None
         about = identity.read_or_none(Path(self._config.identity))
-        trouble = "" if connected else self._trouble
+        trouble = "" if connected else self._error
         if trouble == _UNTRIED and not about.node:
             trouble = "this host has not joined"
         latency = self._session.latency if self._session else 0.0
@@ -126,7 +125,7 @@ class EdgeHub:
         if self._session is None:
             self._nudge.set()
         else:
-            self._session.doubt()
+            self._session.recheck()
 
     def _renewed(self) -> None:
         """Reconnect with the new certificate, closing the current connection if there is one."""
@@ -134,7 +133,7 @@ class EdgeHub:
         if self._session is not None:
             self._session.leave()
 
-    async def _keep_link(self, endpoint: Endpoint) -> None:
+    async def _stay_connected(self, endpoint: Endpoint) -> None:
         """Drive the state machine in `reconnect.py`, with one connection attempt at a time."""
         config = self._config
         delays = reconnect.Delays(
@@ -143,14 +142,14 @@ class EdgeHub:
         clock = asyncio.get_running_loop().time
         state: reconnect.State = reconnect.begin(clock())
         while True:
-            news = await self._wait(state, clock())
-            state, dials = reconnect.step(state, news, clock(), delays)
+            event = await self._wait(state, clock())
+            state, dials = reconnect.step(state, event, clock(), delays)
             if not dials:
                 continue
             connection = await self._dial(endpoint)
             state, _ = reconnect.step(state, reconnect.Opened() if connection else reconnect.Failed(), clock(), delays)
             if connection is not None:
-                spread = await self._hold(endpoint, connection)
+                spread = await self._run_session(endpoint, connection)
                 state, _ = reconnect.step(state, reconnect.Lost(spread), clock(), delays)
 
     async def _wait(self, state: reconnect.State, now: float) -> reconnect.Input:
@@ -166,27 +165,27 @@ class EdgeHub:
     async def _dial(self, endpoint: Endpoint) -> Connection | None:
         """Try each server once, in order, and return the first connection, or None if all fail."""
         await self._network.await_identity(endpoint)
-        troubles: list[str] = []  # Keep every error, so a standby's does not hide the leader's.
+        errors: list[str] = []  # Keep every error, so a standby's does not hide the leader's.
         for server in self._config.servers:
             try:
                 connection = await self._network.dial(server)
             except UnavailableError as trouble:
                 self.counters["dial_failures"] += 1
-                troubles.append(str(trouble))
-                about = f"; {self._keeper.trouble}" if self._keeper.trouble else ""
-                self._trouble = f"the cloud cannot be reached: {'; '.join(troubles)}{about}"
-                log.info("%s", self._trouble)
+                errors.append(str(trouble))
+                about = f"; {self._renewer.trouble}" if self._renewer.trouble else ""
+                self._error = f"the cloud cannot be reached: {'; '.join(errors)}{about}"
+                log.info("%s", self._error)
             else:
                 self._url = f"wss://{server}"
                 return connection
-        endpoint.waiting_for(f"the cloud: {self._trouble}")
+        endpoint.waiting_for(f"the cloud: {self._error}")
         return None
 
-    async def _hold(self, endpoint: Endpoint, connection: Connection) -> float | None:
+    async def _run_session(self, endpoint: Endpoint, connection: Connection) -> float | None:
         """Run a session until the connection closes, and return the reconnect window that the cloud requested."""
         session = Session(
-            self._network.node, connection, self._outbox, self._notes, self._world, self.counters,
-            self._keeper.cloud_has,
+            self._network.node, connection, self._outbox, self._store, self._world, self.counters,
+            self._renewer.ca_announced,
         )  # fmt: skip
         self._session, self._since = session, self._world.now()
         self._nudge.clear()  # A wake-up left from the connection attempt would skip the delay before the next one.
@@ -200,10 +199,10 @@ class EdgeHub:
             self._session, self._since = None, self._world.now()
             connection.cut()
         why, spread = connection.why()
-        self._trouble = f"the link to {self._url} was lost: {why}"
-        log.info("%s", self._trouble)
-        endpoint.publish(CloudLost(reason=self._trouble))
-        endpoint.waiting_for(self._trouble)
+        self._error = f"the connection to {self._url} was lost: {why}"
+        log.info("%s", self._error)
+        endpoint.publish(CloudLost(reason=self._error))
+        endpoint.waiting_for(self._error)
         return spread
 
     def _warn_of_cloudcore(self, connection: Connection) -> None:
@@ -232,8 +231,8 @@ class Network:
 
     async def await_identity(self, endpoint: Endpoint) -> None:
         """Wait until this host has joined, reporting the wait. The identity is reloaded to pick up renewals."""
-        pauses = itertools.chain(_LOOK_FOR_IDENTITY, itertools.repeat(_LOOK_FOR_IDENTITY[-1]))
-        told = ""
+        pauses = itertools.chain(_IDENTITY_POLL_DELAYS, itertools.repeat(_IDENTITY_POLL_DELAYS[-1]))
+        logged = ""
         while True:
             try:
                 self.node, self._context = identity.load(
@@ -241,9 +240,9 @@ class Network:
                 )
             except UnavailableError as trouble:
                 endpoint.waiting_for(f"its identity: {trouble}")
-                if str(trouble) != told:
-                    told = str(trouble)
-                    _log.warning("this host cannot speak to the cloud", extra={"reason": told})
+                if str(trouble) != logged:
+                    logged = str(trouble)
+                    _log.warning("this host cannot connect to the cloud", extra={"reason": logged})
                 await asyncio.sleep(next(pauses))
             else:
                 return

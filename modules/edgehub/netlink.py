@@ -30,7 +30,7 @@ class Routes:
             self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
             self._socket.bind((0, _GROUPS))
         except (OSError, AttributeError) as error:
-            log.info("changes of routes are not noticed: %s", error)
+            log.info("cannot watch for route changes: %s", error)
             self.close()
         else:
             self._loop.add_reader(self._socket.fileno(), self._read)
@@ -54,9 +54,9 @@ class Routes:
         """Schedule the callback unless it is already pending."""
         if self._timer is None:
             wait = max(_SETTLE, self._last + _PAUSE - self._loop.time())
-            self._timer = self._loop.call_later(wait, self._tell)
+            self._timer = self._loop.call_later(wait, self._notify)
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         self._timer = None
         self._last = self._loop.time()
         self._changed()

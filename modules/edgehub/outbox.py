@@ -49,7 +49,7 @@ class Outbox:
         former = self._kept.get(key(report))
         if former is not None and former.report.revision >= report.revision:
             return None
-        made = Kept(report, _still_said(former, report))
+        made = Kept(report, _already_sent(former, report))
         self._kept[key(report)] = made
         return made
 
@@ -67,7 +67,7 @@ class Outbox:
 
     # ---- KubeEdge's CloudCore, which sends no acknowledgements ------------------------------------------------------
 
-    def unsaid(self, of: Key) -> tuple[TaskReport, ActionResult] | None:
+    def unsent(self, of: Key) -> tuple[TaskReport, ActionResult] | None:
         """Return the newest report and its first unsent result, or None if all results were sent."""
         kept = self._kept.get(of)
         left = wire.legacy_results(kept.report)[kept.said :] if kept else ()
@@ -76,22 +76,22 @@ class Outbox:
     def said(self, of: Key) -> Kept:
         """Count one more result as sent, and return the record to persist."""
         kept = self._kept[of]
-        told = self._kept[of] = replace(kept, said=kept.said + 1)
-        return told
+        logged = self._kept[of] = replace(kept, said=kept.said + 1)
+        return logged
 
     def over(self, of: Key) -> ReportAck | None:
         """Return a synthetic acknowledgement once all results were sent and the attempt is no longer running."""
         kept = self._kept.get(of)
-        if kept is None or self.unsaid(of) or not (kept.report.final or not kept.report.action):
+        if kept is None or self.unsent(of) or not (kept.report.final or not kept.report.action):
             return None
         report = kept.report
         return ReportAck(job=report.job, uid=report.uid, attempt=report.attempt, revision=report.revision)
 
 
-def _still_said(former: Kept | None, report: TaskReport) -> int:
+def _already_sent(former: Kept | None, report: TaskReport) -> int:
     """Return how many of the results already sent are also a prefix of the newer report's results."""
     if former is None:
         return 0
-    told = wire.legacy_results(former.report)[: former.said]
-    pairs = zip(told, wire.legacy_results(report), strict=False)
+    logged = wire.legacy_results(former.report)[: former.said]
+    pairs = zip(logged, wire.legacy_results(report), strict=False)
     return sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))

@@ -9,7 +9,7 @@ from modules.edgehub.outbox import Kept, Key, key, record
 log = logging.getLogger(__name__)
 
 
-class Notes:
+class OutboxStore:
     """The outbox's storage. Write errors are only logged and counted, as taskmanager holds the authoritative record."""
 
     def __init__(self, journal: Journal, counters: Counter[str]) -> None:
@@ -27,15 +27,15 @@ class Notes:
         try:
             self._journal.save(record(key(kept.report)), kept)
         except OSError as error:
-            self._trouble(error)
+            self._error(error)
 
     def forget(self, of: Key) -> None:
         """Delete an acknowledged report."""
         try:
             self._journal.forget(record(of))
         except OSError as error:
-            self._trouble(error)
+            self._error(error)
 
-    def _trouble(self, error: OSError) -> None:
+    def _error(self, error: OSError) -> None:
         self._counters["journal_failures"] += 1
-        log.warning("a report cannot be written down: %s", error)
+        log.warning("cannot save a report: %s", error)

@@ -90,9 +90,9 @@ def begin(now: float) -> Waiting:
     return Waiting(now)
 
 
-def step(state: State, news: Input, now: float, delays: Delays) -> tuple[State, bool]:
+def step(state: State, event: Input, now: float, delays: Delays) -> tuple[State, bool]:
     """Return the next state and whether to connect now. Inputs that do not apply to the state are ignored."""
-    match state, news:
+    match state, event:
         case Waiting(until=until), Alarm() if now >= until:
             return Dialling(state.failures, state.lost_at), True
         case Waiting(), Nudge():

@@ -23,13 +23,13 @@ _AFTER_ROTATION = 600.0
 """The window in seconds over which nodes renew after the cloud's CA has changed."""
 
 
-class What(Enum):
+class Action(Enum):
     """The action to take on the certificate."""
 
     WAIT = "it is good"
     RENEW = "renew it with itself"
     JOIN = "it has expired: join again"
-    EITHER = "nobody knows how old it is: renew it, or else join again"
+    EITHER = "its age is unknown: renew it, or else join again"
 
 
 class OtherCa(Struct, frozen=True):
@@ -58,15 +58,15 @@ def is_wrong(now: float, new: About) -> bool:
     return now < new.begins or now - made_at(new) > 2.0 + (new.ends - new.begins) / 20
 
 
-def decide(about: About, now: float, draw: float, other: OtherCa | None = None, running: float = 0.0) -> What:
+def decide(about: About, now: float, draw: float, other: OtherCa | None = None, running: float = 0.0) -> Action:
     """Return the action to take at `now`, when the agent has been running for `running` seconds."""
     if not about.ends:
-        return What.WAIT
+        return Action.WAIT
     if now < about.begins:
-        return What.EITHER if running > TO_BE_SET * (1 + draw) else What.WAIT
+        return Action.EITHER if running > TO_BE_SET * (1 + draw) else Action.WAIT
     if now >= about.ends:
-        return What.JOIN
-    return What.RENEW if now >= due(about, draw, other) else What.WAIT
+        return Action.JOIN
+    return Action.RENEW if now >= due(about, draw, other) else Action.WAIT
 
 
 def places(cloud: str, servers: Sequence[str]) -> list[str]:

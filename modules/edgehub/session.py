@@ -2,8 +2,9 @@
 
 A message over 1 MiB or an invalid websocket frame closes the connection (codes 1009 and 1002). A message that is not
 JSON, is malformed, is for another node, has an unknown operation or triggers a bug is counted and dropped, and the
-connection stays open; a Beehive cloud also gets an `error` response. KubeEdge's other task kinds get a failure report
-in their own format. The socket is not read while taskmanager's inbox is full.
+connection stays open; a Beehive cloud also gets an `error` response. If such a message names an attempt, the attempt
+fails at once. KubeEdge's other task kinds get a failure report in their own format. The socket is not read while
+taskmanager's inbox is full.
 """
 
 import asyncio
@@ -16,42 +17,42 @@ from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, RejectedError, UnavailableError, UndeliverableError
 from beehive.messages import wire
-from beehive.messages.tasks import Downstream, ReportAck, Upstream
+from beehive.messages.tasks import Downstream, RejectTask, ReportAck, SendSnapshot, Upstream
 from beehive.module import Endpoint
 from modules.edgehub import outbox, unsupported_tasks
 from modules.edgehub.client import Connection
 from modules.edgehub.config import Config
 from modules.edgehub.outbox import Outbox
-from modules.edgehub.outbox_store import Notes
+from modules.edgehub.outbox_store import OutboxStore
 
 log = logging.getLogger(__name__)
 
 _BETWEEN_LEGACY_REPORTS = 0.5
 """The delay between reports in seconds. KubeEdge's CloudCore reorders reports that arrive close together."""
 
-_IN_DOUBT = 5.0
+_SHORT_PING_TIMEOUT = 5.0
 """The shorter ping timeout, in seconds, used after a local network change."""
 
 
 class Session:
-    """The state of one connection. `cloud_has` is called with the CA's digest whenever the cloud announces it."""
+    """The state of one connection. `ca_announced` is called with the CA's digest whenever the cloud announces it."""
 
     def __init__(
-        self, node: str, connection: Connection, box: Outbox, notes: Notes, world: Environment, counters: Counter[str],
-        cloud_has: Callable[[str], None],
+        self, node: str, connection: Connection, pending: Outbox, store: OutboxStore, world: Environment,
+        counters: Counter[str], ca_announced: Callable[[str], None],
     ) -> None:  # fmt: skip
         self._node = node
         self._connection = connection
-        self._outbox = box
-        self._notes = notes
+        self._outbox = pending
+        self._store = store
         self._world = world
         self._counters = counters
-        self._cloud_has = cloud_has
-        self._seam = ErrorBoundary("a message of the cloud", world, log)
+        self._ca_announced = ca_announced
+        self._boundary = ErrorBoundary("a message from the cloud", world, log)
         self._more = asyncio.Event()
-        self._handing_on = 0
-        self._leaving = asyncio.Event()
-        self._doubts = asyncio.Event()
+        self._delivering = 0
+        self._close_requested = asyncio.Event()
+        self._network_changed = asyncio.Event()
         self._asking: asyncio.Timeout | None = None
         """The timeout of the ping in progress."""
         self.latency = 0.0
@@ -59,15 +60,15 @@ class Session:
 
     async def run(self, endpoint: Endpoint, config: Config) -> None:
         """Process messages until the connection closes."""
-        self._cloud_has(self._connection.ca)
+        self._ca_announced(self._connection.ca)
         async with asyncio.TaskGroup() as group:
-            work = (self._beat(config), self._repeat(endpoint, config), self._leave())
-            beside = [group.create_task(one) for one in work]
+            work = (self._heartbeat(config), self._repeat(endpoint, config), self._close_on_request())
+            tasks = [group.create_task(one) for one in work]
             try:
                 async for data in self._connection.frames():
-                    await self._take(endpoint, data)
+                    await self._handle(endpoint, data)
             finally:
-                for task in beside:
+                for task in tasks:
                     task.cancel()
 
     async def end(self) -> None:
@@ -76,23 +77,23 @@ class Session:
 
     def leave(self) -> None:
         """Request that the connection be closed, so that a new one is opened."""
-        self._leaving.set()
+        self._close_requested.set()
 
-    def doubt(self) -> None:
+    def recheck(self) -> None:
         """Check the peer's liveness now with a short timeout, which also applies to a ping already in progress."""
-        self._doubts.set()
-        soon = asyncio.get_running_loop().time() + _IN_DOUBT
+        self._network_changed.set()
+        soon = asyncio.get_running_loop().time() + _SHORT_PING_TIMEOUT
         if self._asking is not None and soon < (self._asking.when() or 0.0):
             self._asking.reschedule(soon)
 
-    async def _leave(self) -> None:
-        await self._leaving.wait()
+    async def _close_on_request(self) -> None:
+        await self._close_requested.wait()
         await self._connection.close()
 
     # ---- To the cloud -----------------------------------------------------------------------------------------------
 
     async def say(self, body: Upstream) -> None:
-        """Send a message once; `_repeat` resends reports. For a CloudCore, only wake `_expand` to send them.
+        """Send a message once; `_repeat` resends reports. For a CloudCore, only wake `_send_to_cloudcore` to send them.
 
         Send errors are ignored, because the read loop detects a broken connection.
         """
@@ -113,7 +114,7 @@ class Session:
     async def _repeat(self, endpoint: Endpoint, config: Config) -> None:
         """Send all unacknowledged reports now and every `resend_interval`. Sleep while the outbox is empty."""
         if self._connection.legacy:
-            await self._expand(endpoint)
+            await self._send_to_cloudcore(endpoint)
         while True:
             for report in self._outbox.all():
                 await self.say(report)
@@ -122,38 +123,38 @@ class Session:
                 await self._more.wait()
             await asyncio.sleep(config.resend_interval)
 
-    async def _expand(self, endpoint: Endpoint) -> None:
+    async def _send_to_cloudcore(self, endpoint: Endpoint) -> None:
         """Send each result to KubeEdge's CloudCore once, in order and with a pause, as it acknowledges nothing."""
         while True:
             for report in self._outbox.all():
-                await self._say_all(endpoint, outbox.key(report))
+                await self._send_results(endpoint, outbox.key(report))
             await self._more.wait()
             self._more.clear()
 
-    async def _say_all(self, endpoint: Endpoint, of: outbox.Key) -> None:
-        while unsaid := self._outbox.unsaid(of):
-            data = wire.to_legacy_cloud(*unsaid, self._node, self._world.new_id(), self._world.now())
+    async def _send_results(self, endpoint: Endpoint, of: outbox.Key) -> None:
+        while unsent := self._outbox.unsent(of):
+            data = wire.to_legacy_cloud(*unsent, self._node, self._world.new_id(), self._world.now())
             if not await self._send(data):
                 return
-            self._notes.save(self._outbox.said(of))
+            self._store.save(self._outbox.said(of))
             await asyncio.sleep(_BETWEEN_LEGACY_REPORTS)
         if seen := self._outbox.over(of):
-            await self._seen(endpoint, seen)
+            await self._acknowledge(endpoint, seen)
 
-    async def _beat(self, config: Config) -> None:
+    async def _heartbeat(self, config: Config) -> None:
         """Send KubeEdge's keepalive and a websocket ping periodically, and abort the connection if no pong arrives."""
         patience = max(1.0, config.dead_after - config.heartbeat)
         while True:
             began = asyncio.get_running_loop().time()
-            bearing = min(patience, _IN_DOUBT) if self._doubts.is_set() else patience
-            self._doubts.clear()  # A network change during this ping triggers another ping.
-            if not await self._is_alive(bearing):
+            limit = min(patience, _SHORT_PING_TIMEOUT) if self._network_changed.is_set() else patience
+            self._network_changed.clear()  # A network change during this ping triggers another ping.
+            if not await self._is_alive(limit):
                 self._counters["dead_peers"] += 1
                 self._connection.cut()
                 return
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(began + config.heartbeat):
-                    await self._doubts.wait()
+                    await self._network_changed.wait()
 
     async def _is_alive(self, patience: float) -> bool:
         """Ping the peer. A missing pong is not a failure while reading is paused because taskmanager is full."""
@@ -170,49 +171,55 @@ class Session:
             pass
         finally:
             self._asking = None
-        return answered or self._handing_on > 0
+        return answered or self._delivering > 0
 
     # ---- From the cloud ---------------------------------------------------------------------------------------------
 
-    async def _take(self, endpoint: Endpoint, data: bytes) -> None:
+    async def _handle(self, endpoint: Endpoint, data: bytes) -> None:
         """Handle one message from the cloud. An exception drops only that message."""
         self._counters["frames_in"] += 1
-        with self._seam.guarding() as guard:
+        with self._boundary.guarding() as guard:
             await self._frame(endpoint, data)
         if guard.incident:
-            await self._set_aside("failed", f"internal error {guard.incident}", wire.Read("", "", "", _NOTHING))
+            await self._drop("failed", f"internal error {guard.incident}", wire.Read("", "", "", _NOTHING))
 
     async def _frame(self, endpoint: Endpoint, data: bytes) -> None:
         try:
             read = wire.from_cloud(data)
-        except RejectedError as refusal:
-            await self._set_aside("refused_frames", refusal.reason, wire.Read("", "", "", _NOTHING))
+        except RejectedError as error:
+            await self._drop("refused_frames", error.reason, wire.Read("", "", "", _NOTHING))
+            await self._reject(endpoint, data, error.reason)
             return
         if isinstance(read.body, wire.Other):
-            await self._other(read, read.body)
+            await self._other(endpoint, data, read, read.body)
         elif read.node != self._node:
-            await self._set_aside("about_another_node", f"this is {self._node}, not {read.node}", read)
+            await self._drop("about_another_node", f"this is {self._node}, not {read.node}", read)
         elif isinstance(read.body, ReportAck):
-            await self._seen(endpoint, read.body)
-        else:
-            await self._hand_on(endpoint, read.body)
+            await self._acknowledge(endpoint, read.body)
+        elif not isinstance(read.body, SendSnapshot):
+            await self._deliver(endpoint, read.body)
 
-    async def _seen(self, endpoint: Endpoint, seen: ReportAck) -> None:
+    async def _reject(self, endpoint: Endpoint, data: bytes, reason: str) -> None:
+        """Fail the attempt that an unusable frame names, so that the cloud does not wait for its deadline."""
+        if rejection := wire.rejection(data, self._node, reason):
+            await self._deliver(endpoint, rejection)
+
+    async def _acknowledge(self, endpoint: Endpoint, seen: ReportAck) -> None:
         """Pass an acknowledgement to taskmanager before deleting the report, or taskmanager would submit it again."""
-        await self._hand_on(endpoint, seen)
+        await self._deliver(endpoint, seen)
         if self._outbox.seen(seen):
-            self._notes.forget(outbox.key(seen))
+            self._store.forget(outbox.key(seen))
 
-    async def _hand_on(self, endpoint: Endpoint, body: Downstream) -> None:
+    async def _deliver(self, endpoint: Endpoint, body: Downstream | RejectTask) -> None:
         """Deliver a message to taskmanager, waiting while its inbox is full. The socket is not read meanwhile."""
-        self._handing_on += 1
+        self._delivering += 1
         try:
-            while not await self._taken(endpoint, body):
+            while not await self._try_deliver(endpoint, body):
                 self._counters["paused"] += 1
         finally:
-            self._handing_on -= 1
+            self._delivering -= 1
 
-    async def _taken(self, endpoint: Endpoint, body: Downstream) -> bool:
+    async def _try_deliver(self, endpoint: Endpoint, body: Downstream | RejectTask) -> bool:
         try:
             await endpoint.send(body, patience=10.0)
         except InboxFullError:
@@ -221,13 +228,13 @@ class Session:
             self._counters["undeliverable"] += 1
         return True
 
-    async def _other(self, read: wire.FromCloud, other: wire.Other) -> None:
+    async def _other(self, endpoint: Endpoint, data: bytes, read: wire.FromCloud, other: wire.Other) -> None:
         message_id, now = self._world.new_id(), self._world.now()
         if other.operation in (wire.ERROR, wire.RESPONSE):  # Replying could start an endless exchange.
             self._counters["errors_from_cloud"] += other.operation == wire.ERROR
             return
         if other.operation == wire.CA_CHANGED:
-            self._cloud_has(wire.ca_in(other))
+            self._ca_announced(wire.ca_in(other))
             return
         failed = unsupported_tasks.answer(other, self._node, message_id, now)
         if failed is not None:
@@ -236,11 +243,13 @@ class Session:
         elif other.operation in wire.CONTROL:
             await self._send(wire.answer(read, wire.RESPONSE, "ack", message_id, now))
         else:
-            await self._set_aside("unknown_operations", f"{other.operation[:60]!r} is not known here", read)
+            reason = f"the operation {other.operation[:60]!r} is unknown"
+            await self._drop("unknown_operations", reason, read)
+            await self._reject(endpoint, data, reason)
 
-    async def _set_aside(self, counter: str, reason: str, read: wire.FromCloud) -> None:
+    async def _drop(self, counter: str, reason: str, read: wire.FromCloud) -> None:
         self._counters[counter] += 1
-        log.warning("a message of the cloud was set aside: %s", reason)
+        log.warning("dropped a message from the cloud: %s", reason)
         if not self._connection.legacy:
             await self._send(wire.answer(read, wire.ERROR, reason, self._world.new_id(), self._world.now()))
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 from beehive.environment import rfc3339
 from beehive.messages import wire
 
-REASON = "this node runs Beehive, which does NodeUpgradeJobs of v1alpha2 only"
+REASON = "this node runs Beehive, which supports only NodeUpgradeJobs of v1alpha2"
 _V2 = ("imageprepulljob", "configupdatejob")
 _ACTIONS = ("Check", "WaitingConfirmation", "BackUp", "Upgrade", "RollBack", "Pull", "Update")
 """The operations of v1alpha2 tasks. Reports and errors use other operations."""

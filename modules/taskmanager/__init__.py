@@ -13,7 +13,7 @@ from beehive.messages.attempts import Attempts
 from beehive.module import Module
 from modules.taskmanager.config import Config
 
-__all__ = ["Config", "make_cloud", "make_edge", "remembered_in"]
+__all__ = ["Config", "make_cloud", "make_edge", "summarize_in"]
 
 
 def make_cloud(config: Config, world: Environment, journal: Journal) -> Module:
@@ -30,12 +30,12 @@ def make_edge(config: Config, world: Environment, journal: Journal) -> Module:
     return EdgeTaskManager(config.edge, world, journal)
 
 
-def remembered_in(journal: Journal, world: Environment) -> Attempts:
+def summarize_in(journal: Journal, world: Environment) -> Attempts:
     """Read the attempts from the edge's journal without changing it, for use while no agent is running."""
     from modules.taskmanager.edge.clock import host_moment  # noqa: PLC0415 - the cloud must not import this
     from modules.taskmanager.edge.module import RECORD  # noqa: PLC0415
-    from modules.taskmanager.edge.reports import remembered  # noqa: PLC0415
+    from modules.taskmanager.edge.reports import summarize  # noqa: PLC0415
     from modules.taskmanager.edge.state import Record  # noqa: PLC0415
 
     record, problem = journal.peek(RECORD, Record)
-    return Attempts(fault=problem) if problem else remembered(record or Record(), host_moment(world.now()))
+    return Attempts(fault=problem) if problem else summarize(record or Record(), host_moment(world.now()))

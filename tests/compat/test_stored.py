@@ -44,9 +44,7 @@ def test_the_files_of_a_released_host_are_read_whole():
         assert list(formats.lost(value, formats.reread(name, value))) == [], path
         if name == "keadm-request":
             _, settings = internal("modules.upgrader.tool.request:read_request")(path)
-            assert (
-                list(formats.lost(value["settings"], json.loads(formats.encode("keadm-settings", settings)))) == []
-            )
+            assert list(formats.lost(value["settings"], json.loads(formats.encode("keadm-settings", settings)))) == []
 
 
 def test_the_identity_loads():

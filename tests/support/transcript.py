@@ -19,7 +19,7 @@ from beehive.messages.kubernetes import (
     PatchOperation,
     RecordEvent,
 )  # fmt: skip
-from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import SendToCloud
 
 _WIDTH = 118
@@ -81,7 +81,7 @@ def _marks(operations: Iterable[PatchOperation]) -> str:
 _OF_THE_WIRE: dict[type, Any] = {
     StartTask: lambda body: f"{body.job} attempt {body.attempt} {body.spec.version}",
     CancelTask: lambda body: f"{body.job} attempt {body.attempt}",
-    SendSnapshot: lambda body: f"{body.job} attempt {body.attempt}",
+    RollBackTask: lambda body: f"{body.job} attempt {body.attempt}",
     LeaseRequest: lambda body: f"{body.job} attempt {body.attempt} {body.action}",
     ReportAck: lambda body: f"{body.job} attempt {body.attempt} revision {body.revision}",
     TaskReport: _report,

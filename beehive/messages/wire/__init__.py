@@ -24,7 +24,7 @@ table above. Any other operation decodes to `Other` and is never an error. The h
 connection (`modules/cloudhub/connection.py`, `modules/edgehub/session.py`).
 """
 
-from beehive.messages.wire.decode import FromCloud, FromEdge, ca_in, from_cloud, from_edge, is_legacy
+from beehive.messages.wire.decode import FromCloud, FromEdge, ca_in, from_cloud, from_edge, is_legacy, rejection
 from beehive.messages.wire.encode import (
     answer,
     ca_changed,
@@ -61,13 +61,22 @@ from beehive.messages.wire.kubeedge import (
     legacy_results,
     task_of,
 )
-from beehive.messages.wire.protocol import CA_HEADER, PROTOCOL, PROTOCOL_HEADER, close_reason, spread_of, spread_reason
+from beehive.messages.wire.protocol import (
+    CA_HEADER,
+    FEATURES_HEADER,
+    PROTOCOL,
+    PROTOCOL_HEADER,
+    close_reason,
+    spread_of,
+    spread_reason,
+)
 
 __all__ = [
     "CA_CHANGED",
     "CA_HEADER",
     "CONTROL",
     "ERROR",
+    "FEATURES_HEADER",
     "KEEPALIVE",
     "LEGACY_ATTEMPT",
     "LEGACY_UID",
@@ -100,6 +109,7 @@ __all__ = [
     "keepalive",
     "legacy_results",
     "legacy_status",
+    "rejection",
     "spread_of",
     "spread_reason",
     "task_of",

@@ -10,12 +10,14 @@ from msgspec import UNSET, Raw, Struct, UnsetType
 
 from beehive.api.nodeupgradejob import CHECK
 from beehive.errors import RejectedError
-from beehive.messages.tasks import Downstream, LeaseRequest, ReportAck, StartTask, TaskReport, Upstream
+from beehive.messages.tasks import Downstream, LeaseRequest, RejectTask, ReportAck, StartTask, TaskReport, Upstream
 from beehive.messages.wire.encode import HELLO, OPERATIONS
 from beehive.messages.wire.frame import (
+    ERROR,
     MOST_BYTES,
     MOST_SAID_BACK,
     REPORT,
+    RESPONSE,
     Frame,
     Header,
     Other,
@@ -81,7 +83,7 @@ def _resource_before_node(job: str, uid: str, attempt: int) -> str:
     Valid results are cached, because all nodes of a job report the same attempt.
     """
     if not (is_name(job) and _UID.fullmatch(uid) and attempt in _ATTEMPTS):
-        raise ValueError("no attempt can be called so")
+        raise ValueError("invalid job name, UID or attempt")
     return resource_of(job, "")
 
 
@@ -116,6 +118,32 @@ def from_cloud(data: bytes) -> FromCloud:
     return Read(header.msg_id[:MOST_SAID_BACK], header.parent_msg_id or "", task.node, body)
 
 
+class _Attempt(Struct, frozen=True, gc=False):
+    """The fields that identify the attempt in the `beehive` part of every task message."""
+
+    uid: str
+    attempt: int
+
+
+def rejection(data: bytes, node: str, reason: str) -> RejectTask | None:
+    """Return the command that fails the attempt of a task which `node` cannot understand.
+
+    Return None if the frame is not a task for this node, or is too damaged to name its attempt.
+    """
+    try:
+        frame, header, route = decode(data)
+        legacy = frame.beehive is UNSET
+        named = _Attempt(header.msg_id, LEGACY_ATTEMPT) if legacy else _own(frame.beehive, _ATTEMPT)
+    except RejectedError:
+        return None
+    task = task_of(route.resource)
+    if task is None or not task.possible or task.node != node or route.operation in (RESPONSE, ERROR, REPORT):
+        return None
+    if not _UID.fullmatch(named.uid) or named.attempt not in _ATTEMPTS:
+        return None
+    return RejectTask(job=task.job, uid=named.uid, attempt=named.attempt, reason=reason)
+
+
 def ca_in(news: Other) -> str:
     """Return the digest in a `CA_CHANGED` message, or an empty string if it has none."""
     try:
@@ -137,7 +165,7 @@ def _other(frame: Frame, header: Header, route: Route) -> Read[Any]:
 
 def _own(part: Raw | UnsetType, decoder: "msgspec.json.Decoder[Any]") -> Any:
     if isinstance(part, UnsetType):
-        raise RejectedError("a message of our own kind came without its `beehive` part")
+        raise RejectedError("a Beehive message lacks its `beehive` part")
     return decoded(part, decoder, "the `beehive` part of a message")
 
 
@@ -145,9 +173,9 @@ def _check(body: Upstream | Downstream, task: Task, route: Route) -> None:
     """Validate every untrusted value that may later reach a path, a key or a log line."""
     what = route.operation
     if not task.possible:
-        raise RejectedError(f"{what} names a job or a node that cannot exist")
+        raise RejectedError(f"{what} has an invalid job or node name")
     if body.job != task.job:
-        raise RejectedError(f"{what} is about another job than its resource")
+        raise RejectedError(f"{what} names a different job than its resource")
     seconds = 0.0
     legacy = False
     if isinstance(body, TaskReport):
@@ -158,14 +186,15 @@ def _check(body: Upstream | Downstream, task: Task, route: Route) -> None:
     elif isinstance(body, StartTask | ReportAck):
         seconds = body.lease_seconds
     if not (legacy or _UID.fullmatch(body.uid)) or body.attempt not in _ATTEMPTS:
-        raise RejectedError(f"{what} carries a uid or an attempt that cannot be")
+        raise RejectedError(f"{what} has an invalid UID or attempt")
     if not 0.0 <= seconds < math.inf:
-        raise RejectedError(f"{what} carries a duration that cannot be")
+        raise RejectedError(f"{what} has an invalid duration")
 
 
 _ATTEMPTS = range(LEGACY_ATTEMPT, 1 << 31)
 _UID = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,63}")
 _TEXT = msgspec.json.Decoder(str)
+_ATTEMPT = msgspec.json.Decoder(_Attempt)
 _OWN = msgspec.json.Decoder(Own)
 _REPORT = msgspec.json.Decoder(TaskReport)
 _HELLO = msgspec.json.Decoder(LeaseRequest)

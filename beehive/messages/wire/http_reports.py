@@ -80,11 +80,13 @@ def task_status(task_type: str, job: str, node: str, body: bytes, now: float) ->
     """Decode the body of `POST /task/{type}/name/{job}/node/{node}/status`, or raise RejectedError."""
     said = _read(body, _TASK, "failed to unmarshal task info: ")
     if task_type != "upgrade":
-        raise RejectedError(f"tasks of the type {task_type[:40]!r} are not known here; only upgrade is")
+        raise RejectedError(f"tasks of the type {task_type[:40]!r} are not supported; only upgrade is")
     if said.node_name not in ("", node):
         raise RejectedError(f"the path is about the node {node[:60]!r}, NodeName says {said.node_name[:60]!r}")
     if said.event not in _EVENTS or said.action not in ("Success", "Failure"):
-        raise RejectedError(f"Event {said.event[:40]!r} with Action {said.action[:40]!r} is no result of an upgrade")
+        raise RejectedError(
+            f"Event {said.event[:40]!r} with Action {said.action[:40]!r} is not the result of an upgrade"
+        )
     action, good = _EVENTS[said.event], said.action == "Success"
     code = CODES[action][good]
     report = TaskReport(
@@ -110,7 +112,7 @@ def _read(body: bytes, decoder: "msgspec.json.Decoder[_Body]", complaint: str) -
 
 def _name(job: str, where: str) -> str:
     if not is_name(job):
-        raise RejectedError(f"{where} names the job {job[:60]!r}, and no job can be called so")
+        raise RejectedError(f"{where} names the job {job[:60]!r}, which is not a valid name")
     return job
 
 

@@ -156,7 +156,7 @@ def legacy_report(content: Raw, task: Task) -> TaskReport:
     """Decode an upstream EdgeCore's report of one action. Raise RejectedError if it is invalid."""
     status = decoded(content, _STATUS, "the report of a node")
     if status.action not in CODES:
-        raise RejectedError(f"a report names the action {status.action[:40]!r}, which no upgrade has")
+        raise RejectedError(f"a report names the action {status.action[:40]!r}, which is not an upgrade action")
     code = CODES[status.action][status.succ]
     before, _, after = status.extend.partition(",")
     result = ActionResult(action=status.action, status=str(status.succ), reason=status.reason, time=status.finish_time)

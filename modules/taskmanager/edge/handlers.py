@@ -5,16 +5,26 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.nodeupgradejob import WAITING_CONFIRMATION
+from beehive.api.nodeupgradejob import CHECK, WAITING_CONFIRMATION
 from beehive.message import Message
 from beehive.messages.host import ConfirmationGiven, StepDone
-from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport, TaskSpec
 from beehive.messages.uplink import CloudReached, SendToCloud
 from modules.taskmanager import codes
-from modules.taskmanager.edge.recovery import ask_for_leave, stop, stop_again
-from modules.taskmanager.edge.reports import busy, found, free, hello, kept, snapshot, unseen
+from modules.taskmanager.edge.recovery import request_lease, stop, stop_again
+from modules.taskmanager.edge.reports import busy, found, free, kept, lease_request, snapshot, unacknowledged_reports
 from modules.taskmanager.edge.state import Attempt, Decision, Kept, Moment, Policy, Record
-from modules.taskmanager.edge.state_machine import SWAPS, begin, end, finished, give_back, lease_of, with_result
+from modules.taskmanager.edge.state_machine import (
+    REPLACING_STEPS,
+    abandon,
+    begin,
+    end,
+    end_other,
+    finished,
+    lease_of,
+    revert,
+    with_result,
+)
 
 CONFIRMATION_EXPIRED = "ConfirmationExpired"
 _replace = msgspec.structs.replace
@@ -23,8 +33,8 @@ _replace = msgspec.structs.replace
 def step(record: Record, message: Message | None, now: Moment, policy: Policy) -> Decision:
     """Decide what to save and do for a message. None means that the timer set from `pause` has fired."""
     if message is None:
-        return _alarm(record, now, policy)
-    return _HEARD[type(message)](record, message, now, policy)
+        return _timer(record, now, policy)
+    return _HANDLERS[type(message)](record, message, now, policy)
 
 
 def pause(record: Record, now: Moment, policy: Policy) -> float | None:
@@ -33,23 +43,23 @@ def pause(record: Record, now: Moment, policy: Policy) -> float | None:
     if attempt is None:
         return None
     if attempt.cancelled:
-        return policy.stop_again
+        return policy.stop_retry_interval
     if not attempt.begun:
-        return policy.ask_again
+        return policy.lease_retry_interval
     return attempt.owner.left(now) if attempt.owner else None
 
 
-def _alarm(record: Record, now: Moment, policy: Policy) -> Decision:
+def _timer(record: Record, now: Moment, policy: Policy) -> Decision:
     attempt = record.attempt
     if attempt is None:
         return Decision(record)
     if attempt.cancelled:
         return Decision(record, stop_again(attempt))
     if not attempt.begun:
-        return ask_for_leave(record, attempt, now, policy)
+        return request_lease(record, attempt, now, policy)
     if attempt.owner is None or attempt.owner.left(now) > 0:
         return Decision(record)
-    reason = f"its owner did not answer within {policy.confirmation_limit:g} s"
+    reason = f"the host administrator did not respond within {policy.confirmation_limit:g} s"
     attempt = with_result(attempt, WAITING_CONFIRMATION, False, reason, now)
     return end(record, attempt, CONFIRMATION_EXPIRED, reason, stop(attempt))
 
@@ -62,27 +72,27 @@ def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Deci
     if attempt is not None and attempt.is_of(task.uid, task.attempt):
         renewed = _replace(attempt, lease=lease_of(task.attempt, task.lease_seconds, now))
         return _renewed(record, renewed, now, policy)
-    word = found(record.finished, task.uid, task.attempt)
-    if word is not None:
-        return Decision(record, (SendToCloud(body=word.report),))
-    if _is_outlived(record, task):
+    outcome = found(record.finished, task.uid, task.attempt)
+    if outcome is not None:
+        return Decision(record, (SendToCloud(body=outcome.report),))
+    if _is_superseded(record, task):
         return Decision(record)
     before = found(record.refused, task.uid, task.attempt)
     revision = before.report.revision if before else 0
     if attempt is None:
         return begin(record, task, revision, now, policy)
-    refusal = busy(task.job, task.uid, task.attempt, revision + 1, _holder(attempt))
-    return Decision(_replace(record, refused=kept(record.refused, refusal)), (SendToCloud(body=refusal),))
+    rejection = busy(task.job, task.uid, task.attempt, revision + 1, _holder(attempt))
+    return Decision(_replace(record, refused=kept(record.refused, rejection)), (SendToCloud(body=rejection),))
 
 
 def _renewed(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> Decision:
     record = _replace(record, attempt=attempt)
     if not attempt.begun and attempt.lease is not None and attempt.lease.left(now) > 0:
-        return ask_for_leave(record, attempt, now, policy)
+        return request_lease(record, attempt, now, policy)
     return Decision(record, (snapshot(attempt, policy),))
 
 
-def _is_outlived(record: Record, task: StartTask) -> bool:
+def _is_superseded(record: Record, task: StartTask) -> bool:
     """Return whether the command is so delayed that a later attempt of the same job has superseded it."""
     known = [one.report for one in (*record.finished, *record.refused)]
     later = any(one.uid == task.uid and one.attempt > task.attempt for one in known)
@@ -97,16 +107,16 @@ def _holder(attempt: Attempt) -> str:
 def _cancel(record: Record, task: CancelTask, now: Moment, policy: Policy) -> Decision:
     attempt = record.attempt
     if attempt is not None and attempt.is_of(task.uid, task.attempt):
-        return _call_off(record, attempt, policy)
-    return _say_again(record, task.job, task.uid, task.attempt)
+        return _cancel_running(record, attempt, policy)
+    return _repeat_report(record, task.job, task.uid, task.attempt)
 
 
-def _call_off(record: Record, attempt: Attempt, policy: Policy) -> Decision:
+def _cancel_running(record: Record, attempt: Attempt, policy: Policy) -> Decision:
     if not attempt.begun:
-        return give_back(record, attempt)
+        return abandon(record, attempt)
     if attempt.cancelled:
         return Decision(record, (stop(attempt),))
-    if attempt.step not in SWAPS:
+    if attempt.step not in REPLACING_STEPS:
         attempt = _replace(attempt, cancelled=True, revision=attempt.revision + 1)
         return Decision(_replace(record, attempt=attempt), (stop(attempt), snapshot(attempt, policy)))
     if attempt.cancel_answered == attempt.revision:
@@ -115,74 +125,98 @@ def _call_off(record: Record, attempt: Attempt, policy: Policy) -> Decision:
     return Decision(_replace(record, attempt=attempt), (snapshot(attempt, policy),))
 
 
-def _send_snapshot(record: Record, task: SendSnapshot, now: Moment, policy: Policy) -> Decision:
+def _roll_back(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> Decision:
     attempt = record.attempt
     if attempt is not None and attempt.is_of(task.uid, task.attempt):
         return Decision(record, (snapshot(attempt, policy),))
-    return _say_again(record, task.job, task.uid, task.attempt)
+    former = found(record.finished, task.uid, task.attempt)
+    if former is not None and former.report.code:  # It is not a success, or has been rolled back already.
+        return Decision(record, (SendToCloud(body=former.report),))
+    return revert(record, task, now, policy)
 
 
-def _say_again(record: Record, job: str, uid: str, attempt: int) -> Decision:
+def _reject(record: Record, task: RejectTask, now: Moment, policy: Policy) -> Decision:
+    """Fail the attempt of a task that cannot be understood, unless an earlier message has started it."""
+    attempt = record.attempt
+    if attempt is not None and attempt.is_of(task.uid, task.attempt):
+        return Decision(record, (snapshot(attempt, policy),))
+    if former := found(record.finished, task.uid, task.attempt):
+        return Decision(record, (SendToCloud(body=former.report),))
+    before = found(record.refused, task.uid, task.attempt)
+    revision = before.report.revision if before else 0
+    attempt = Attempt(
+        job=task.job, uid=task.uid, attempt=task.attempt, spec=TaskSpec(version="", image=""), revision=revision
+    )
+    reason = f"the agent does not understand the task: {task.reason}; nothing was changed"
+    return end_other(record, with_result(attempt, CHECK, False, reason, now), "CheckFailed", reason)
+
+
+def _repeat_report(record: Record, job: str, uid: str, attempt: int) -> Decision:
     """Repeat the last report for an attempt that is not running. Report `free` if it is unknown or no longer
     blocked.
     """
-    word = found(record.finished, uid, attempt) or found(record.refused, uid, attempt)
-    report = word.report if word else None
+    outcome = found(record.finished, uid, attempt) or found(record.refused, uid, attempt)
+    report = outcome.report if outcome else None
     if report is None or (report.code == codes.BUSY and record.attempt is None):
         report = free(job, uid, attempt, report.revision + 1 if report else 1)
         record = _replace(record, refused=kept(record.refused, report))
     return Decision(record, (SendToCloud(body=report),))
 
 
-def _seen(record: Record, seen: ReportAck, now: Moment, policy: Policy) -> Decision:
+def _ack(record: Record, seen: ReportAck, now: Moment, policy: Policy) -> Decision:
     attempt = record.attempt
     if attempt is not None and attempt.is_of(seen.uid, seen.attempt):
         if seen.lease_seconds <= 0 or attempt.lease is None:
             return Decision(record)
         attempt = _replace(attempt, lease=lease_of(attempt.attempt, seen.lease_seconds, now))
         record = _replace(record, attempt=attempt)
-        return Decision(record) if attempt.begun else ask_for_leave(record, attempt, now, policy)
-    return Decision(_replace(record, finished=_marked(record.finished, seen), refused=_marked(record.refused, seen)))
+        return Decision(record) if attempt.begun else request_lease(record, attempt, now, policy)
+    return Decision(
+        _replace(record, finished=_acknowledged(record.finished, seen), refused=_acknowledged(record.refused, seen))
+    )
 
 
-def _marked(words: tuple[Kept, ...], seen: ReportAck) -> tuple[Kept, ...]:
-    return tuple(_replace(one, seen=True) if _is_seen(one.report, seen) else one for one in words)
+def _acknowledged(history: tuple[Kept, ...], seen: ReportAck) -> tuple[Kept, ...]:
+    return tuple(_replace(one, seen=True) if _is_seen(one.report, seen) else one for one in history)
 
 
 def _is_seen(report: TaskReport, seen: ReportAck) -> bool:
     return (report.uid, report.attempt) == (seen.uid, seen.attempt) and report.revision <= seen.revision
 
 
-def _reached(record: Record, _: CloudReached, now: Moment, policy: Policy) -> Decision:
+def _reconnected(record: Record, _: CloudReached, now: Moment, policy: Policy) -> Decision:
     attempt = record.attempt
     if attempt is None:
-        return Decision(record, unseen(record))
-    asked = () if attempt.begun else (hello(attempt),)
-    return Decision(record, (*unseen(record), snapshot(attempt, policy), *asked))
+        return Decision(record, unacknowledged_reports(record))
+    asked = () if attempt.begun else (lease_request(attempt),)
+    return Decision(record, (*unacknowledged_reports(record), snapshot(attempt, policy), *asked))
 
 
 # ---- messages from the host -----------------------------------------------------------------------------------------
 
 
-def _owner(record: Record, said: ConfirmationGiven, now: Moment, policy: Policy) -> Decision:
+def _confirmation(record: Record, decision: ConfirmationGiven, now: Moment, policy: Policy) -> Decision:
     """End the wait with the administrator's decision. Ignore a second decision, or one for another attempt."""
     done = StepDone(
-        uid=said.uid,
-        attempt=said.attempt,
+        uid=decision.uid,
+        attempt=decision.attempt,
         step=WAITING_CONFIRMATION,
-        ok=said.confirmed,
-        code="" if said.confirmed else codes.REJECTED,
-        reason=said.reason if said.confirmed else said.reason or "its owner rejected the upgrade",
+        ok=decision.confirmed,
+        code="" if decision.confirmed else codes.REJECTED,
+        reason=decision.reason
+        if decision.confirmed
+        else decision.reason or "the host administrator rejected the upgrade",
     )
     return finished(record, done, now, policy)
 
 
-_HEARD: Mapping[type[Message], Callable[[Record, Any, Moment, Policy], Decision]] = {
+_HANDLERS: Mapping[type[Message], Callable[[Record, Any, Moment, Policy], Decision]] = {
     StartTask: _start,
     CancelTask: _cancel,
-    SendSnapshot: _send_snapshot,
-    ReportAck: _seen,
-    CloudReached: _reached,
+    RollBackTask: _roll_back,
+    RejectTask: _reject,
+    ReportAck: _ack,
+    CloudReached: _reconnected,
     StepDone: finished,
-    ConfirmationGiven: _owner,
+    ConfirmationGiven: _confirmation,
 }

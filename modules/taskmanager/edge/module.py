@@ -1,11 +1,13 @@
 """The I/O loop of a node's task manager: receive a message, save the new state, then act.
 
-All state is one journal record. `_do` is the only method that sends commands, and it saves the record first, so a
-restart after a power cut at any point can find out what had been started.
+All state is one journal record. `_apply` is the only method that sends commands, and it saves the record first, so a
+restart after a power cut at any point can find out what had been started. `fallback.py` says what happens if the
+record cannot be saved.
 """
 
-import asyncio
+import contextlib
 import logging
+import math
 from collections.abc import Callable
 
 from beehive.environment import Environment
@@ -13,16 +15,17 @@ from beehive.journal import Journal
 from beehive.message import Lagged, ModuleFailed
 from beehive.messages.attempts import ListAttempts
 from beehive.messages.host import ConfirmationGiven, Inspect, ObservedState, RunStep, StepDone, StopStep, WatchStep
-from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudReached, SendToCloud
 from beehive.module import Endpoint
 from modules.taskmanager.config import EdgeConfig
 from modules.taskmanager.edge.clock import host_moment
-from modules.taskmanager.edge.encoding import encoding_problem, without_unencodable
+from modules.taskmanager.edge.fallback import encoding_problem, without_journal, without_unencodable
 from modules.taskmanager.edge.handlers import pause, step
 from modules.taskmanager.edge.recovery import resume
-from modules.taskmanager.edge.reports import remembered
+from modules.taskmanager.edge.reports import summarize
 from modules.taskmanager.edge.state import SCHEMA, Decision, Moment, Policy, Record
+from modules.taskmanager.edge.state_machine import REPLACING_STEPS
 
 RECORD = "attempt"
 """The key of the record in the journal."""
@@ -36,8 +39,8 @@ class EdgeTaskManager:
     """The module that runs a node's attempts. `handlers`, `state_machine` and `recovery` make its decisions."""
 
     accepts = (
-        StartTask, CancelTask, SendSnapshot, ReportAck, StepDone, ConfirmationGiven, CloudReached, Lagged, ListAttempts,
-        ModuleFailed,
+        StartTask, CancelTask, RollBackTask, RejectTask, ReportAck, StepDone, ConfirmationGiven, CloudReached, Lagged,
+        ListAttempts, ModuleFailed,
     )  # fmt: skip
     sends = (RunStep, WatchStep, StopStep, SendToCloud)
     asks = (Inspect,)
@@ -52,12 +55,14 @@ class EdgeTaskManager:
         self._config, self._world, self._journal, self._moment = config, world, journal, moment
         self._policy = Policy(
             confirmation_limit=float(config.confirmation_limit),  # msgspec cannot encode a subclass of float
-            ask_again=config.lease_retry_interval,
-            stop_again=config.stop_retry_interval,
+            lease_retry_interval=config.lease_retry_interval,
+            stop_retry_interval=config.stop_retry_interval,
         )
         self._record = Record()
         self._saved: Record | None = None
-        self._look_at: float | None = None
+        self._timer_at: float | None = None
+        self.warning = ""
+        """For `/readyz?verbose`: why the journal cannot be written at present."""
 
     async def run(self, endpoint: Endpoint) -> None:
         """Resume any interrupted attempt, then handle messages."""
@@ -67,14 +72,14 @@ class EdgeTaskManager:
         async for envelope in endpoint.messages(until=self._wake_at):
             body = envelope.body if envelope else None
             if envelope and isinstance(body, ListAttempts):
-                endpoint.reply(envelope, remembered(self._record, self._now()))
+                endpoint.reply(envelope, summarize(self._record, self._now()))
             elif isinstance(body, Lagged):
                 await self._resume(endpoint, restarted=False)
             elif isinstance(body, ModuleFailed):
                 if body.module == _RUNS_STEPS:  # the restarted upgrader does not know the step in progress
                     await self._resume(endpoint, restarted=True)
             else:
-                await self._do(endpoint, step(self._record, body, self._now(), self._policy))
+                await self._apply(endpoint, step(self._record, body, self._now(), self._policy))
 
     def _load(self) -> Record:
         """Load the record. An unusable one is quarantined, and the next attempt reports that to the cloud."""
@@ -87,61 +92,79 @@ class EdgeTaskManager:
             self._saved = record
             return record or Record()
         fault = self._journal.faults[-1]
-        _log.warning("the journal had a fault, this node begins anew: %s", fault)
+        _log.warning("the journal was damaged, so the agent starts with an empty one: %s", fault)
         return Record(fault=fault)
 
     async def _resume(self, endpoint: Endpoint, restarted: bool) -> None:
-        evidence: ObservedState | None = None
+        observed: ObservedState | None = None
         if attempt := self._record.attempt:
-            question = Inspect(uid=attempt.uid, attempt=attempt.attempt, version=attempt.spec.version)
-            evidence = await endpoint.ask(question, timeout=self._config.inspect_timeout)
-        await self._do(endpoint, resume(self._record, evidence, self._now(), self._policy, restarted))
+            request = Inspect(uid=attempt.uid, attempt=attempt.attempt, version=attempt.spec.version)
+            observed = await endpoint.ask(request, timeout=self._config.inspect_timeout)
+        await self._apply(endpoint, resume(self._record, observed, self._now(), self._policy, restarted))
 
-    async def _do(self, endpoint: Endpoint, decision: Decision) -> None:
+    async def _apply(self, endpoint: Endpoint, decision: Decision) -> None:
         if problem := encoding_problem(decision):
             _log.error("a report or the journal record cannot be encoded: %s", problem)
             decision = without_unencodable(self._record, decision, problem, self._now())
-        if decision.record != self._saved:
-            await self._save(endpoint, decision.record)
-        _tell(self._record, decision)
+        if problem := self._save(decision.record):
+            decision = without_journal(self._record, decision, problem, self._now())
+            self._discard_stale(decision.record)
+        _log_transition(self._record, decision)
         self._record = decision.record
         for effect in decision.effects:
             await endpoint.send(effect)
         seconds = pause(self._record, self._now(), self._policy)
-        self._look_at = None if seconds is None else self._now().uptime + seconds
+        if problem:
+            seconds = min(self._config.save_retry_interval, seconds if seconds is not None else math.inf)
+        self._timer_at = None if seconds is None else self._now().uptime + seconds
 
-    async def _save(self, endpoint: Endpoint, record: Record) -> None:
-        """Save the record, retrying while the disk is full or failing. The module reports that it is waiting."""
-        while True:
-            try:
-                self._journal.save(RECORD, record)
-            except OSError as error:
-                endpoint.waiting_for(f"the journal in {self._journal.directory}: {error.strerror or error}")
-                _log.warning("cannot save what comes next, so nothing is done: %s", error)
-                await asyncio.sleep(self._config.save_retry_interval)
-            else:
-                endpoint.ready()
-                self._saved = record
-                return
+    def _save(self, record: Record) -> str:
+        """Save the record if it has changed. Return the error if that fails."""
+        if record == self._saved:
+            return ""
+        try:
+            self._journal.save(RECORD, record)
+        except OSError as error:
+            problem = f"the journal in {self._journal.directory} cannot be written: {error.strerror or error}"
+            if problem != self.warning:
+                _log.warning("%s", problem)
+            self.warning = problem
+            return problem
+        self._saved, self.warning = record, ""
+        return ""
+
+    def _discard_stale(self, record: Record) -> None:
+        """Delete a saved record whose attempt has ended early, so that a restart does not go on to upgrade the host."""
+        saved = self._saved.attempt if self._saved else None
+        if saved and record.attempt is None and not (saved.step in REPLACING_STEPS and saved.begun):
+            with contextlib.suppress(OSError):
+                self._journal.forget(RECORD)
+                self._saved = None
 
     def _now(self) -> Moment:
         return self._moment(self._world.now())
 
     def _wake_at(self) -> float | None:
         """Return the timer's wall-clock time. It is recomputed from the boot clock, since the wall clock may jump."""
-        if self._look_at is None:
+        if self._timer_at is None:
             return None
         now = self._now()
-        return now.wall + max(0.0, self._look_at - now.uptime)
+        return now.wall + max(0.0, self._timer_at - now.uptime)
 
 
-def _tell(before: Record, decision: Decision) -> None:
+def _log_transition(before: Record, decision: Decision) -> None:
     """Log the start and the end of an attempt."""
     old, new = before.attempt, decision.record.attempt
     if new is not None and (old is None or not old.is_of(new.uid, new.attempt)):
-        _log.info("upgrade begun", extra={"job": new.job, "attempt": new.attempt, "version": new.spec.version})
+        _log.info("upgrade started", extra={"job": new.job, "attempt": new.attempt, "version": new.spec.version})
     for effect in decision.effects:
-        word = effect.body if isinstance(effect, SendToCloud) else None
-        if old is not None and new is None and isinstance(word, TaskReport) and word.final and word.uid == old.uid:
-            about = {"job": word.job, "attempt": word.attempt, "code": word.code, "reason": word.reason}
+        outcome = effect.body if isinstance(effect, SendToCloud) else None
+        if (
+            old is not None
+            and new is None
+            and isinstance(outcome, TaskReport)
+            and outcome.final
+            and outcome.uid == old.uid
+        ):
+            about = {"job": outcome.job, "attempt": outcome.attempt, "code": outcome.code, "reason": outcome.reason}
             _log.info("upgrade ended", extra={key: value for key, value in about.items() if value != ""})

@@ -16,15 +16,15 @@ from beehive.api.nodeupgradejob import ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
 from beehive.api.version import same
 from beehive.message import Command
 from beehive.messages.host import ObservedState, StepDone, StopStep, WatchStep
-from modules.taskmanager.edge.reports import hello, run, snapshot, times, unseen
+from modules.taskmanager.edge.reports import lease_request, run, snapshot, times, unacknowledged_reports
 from modules.taskmanager.edge.state import Attempt, Deadline, Decision, Moment, Policy, Record
 from modules.taskmanager.edge.state_machine import (
-    SWAPS,
+    REPLACING_STEPS,
+    abandon,
     end,
     enter,
     finished,
-    give_back,
-    has_leave,
+    has_lease,
     roll_back,
     with_result,
 )
@@ -34,46 +34,48 @@ _replace = msgspec.structs.replace
 
 
 def resume(
-    record: Record, evidence: ObservedState | None, now: Moment, policy: Policy, restarted: bool = True
+    record: Record, observed: ObservedState | None, now: Moment, policy: Policy, restarted: bool = True
 ) -> Decision:
     """Resume the current attempt. `evidence` is the host's state for `record.attempt`, or None without an attempt.
 
     `restarted` is False if events were only missed. In that case nothing was interrupted, and an action inside this
     process is still running.
     """
-    if record.attempt is None or evidence is None:
-        return Decision(record, unseen(record))
-    decision = _resumed(record, record.attempt, evidence, now, policy, restarted)
-    again = tuple(word for word in unseen(decision.record) if word not in decision.effects)
+    if record.attempt is None or observed is None:
+        return Decision(record, unacknowledged_reports(record))
+    decision = _resumed(record, record.attempt, observed, now, policy, restarted)
+    again = tuple(outcome for outcome in unacknowledged_reports(decision.record) if outcome not in decision.effects)
     return Decision(decision.record, (*again, *decision.effects))
 
 
 def _resumed(
-    record: Record, attempt: Attempt, evidence: ObservedState, now: Moment, policy: Policy, restarted: bool
+    record: Record, attempt: Attempt, observed: ObservedState, now: Moment, policy: Policy, restarted: bool
 ) -> Decision:
     if not attempt.begun:
-        return ask_for_leave(record, attempt, now, policy)
-    if attempt.cancelled and attempt.step not in SWAPS:
+        return request_lease(record, attempt, now, policy)
+    if attempt.cancelled and attempt.step not in REPLACING_STEPS:
         if not restarted:
             return Decision(record, stop_again(attempt))
-        back = give_back(record, attempt)
+        back = abandon(record, attempt)
         return Decision(back.record, (stop(attempt), *back.effects))
-    word = _word(attempt, evidence)
-    if word is not None:
-        return finished(record, word, now, policy)
-    if evidence.unit_runs:
+    outcome = _recorded_result(attempt, observed)
+    if outcome is not None:
+        return finished(record, outcome, now, policy)
+    if observed.unit_runs:
         return Decision(record, (_watch(attempt), snapshot(attempt, policy)))
-    if attempt.step == UPGRADE and not evidence.complete:
+    if attempt.step == UPGRADE and not observed.complete:
         return roll_back(record, attempt, "interrupted, and neither version is complete on disk", now, policy)
     return _again(record, attempt, now, policy, restarted)
 
 
-def _word(attempt: Attempt, evidence: ObservedState) -> StepDone | None:
+def _recorded_result(attempt: Attempt, observed: ObservedState) -> StepDone | None:
     """Return the result of the current action if the host's state shows one."""
-    verdict, upgrading = evidence.verdict, attempt.step == UPGRADE
+    verdict, upgrading = observed.verdict, attempt.step == UPGRADE
     same_step = verdict is not None and (
-        verdict.step == attempt.step or (verdict.step in SWAPS and attempt.step in SWAPS)
+        verdict.step == attempt.step or (verdict.step in REPLACING_STEPS and attempt.step in REPLACING_STEPS)
     )
+    if verdict is not None and attempt.revert and verdict.step == UPGRADE and verdict.ok:
+        return None  # This is the success that is being reverted.
     if verdict is not None and same_step:
         return StepDone(
             uid=attempt.uid,
@@ -85,9 +87,9 @@ def _word(attempt: Attempt, evidence: ObservedState) -> StepDone | None:
             from_version=verdict.from_version,
             to_version=verdict.to_version,
         )
-    runs_target = evidence.healthy and evidence.complete and same(evidence.installed, attempt.spec.version)
-    if upgrading and runs_target and not evidence.unit_runs and not evidence.undecided:
-        return StepDone(uid=attempt.uid, attempt=attempt.attempt, step=UPGRADE, ok=True, to_version=evidence.installed)
+    runs_target = observed.healthy and observed.complete and same(observed.installed, attempt.spec.version)
+    if upgrading and runs_target and not observed.unit_runs and not observed.undecided:
+        return StepDone(uid=attempt.uid, attempt=attempt.attempt, step=UPGRADE, ok=True, to_version=observed.installed)
     return None
 
 
@@ -97,7 +99,7 @@ def _again(record: Record, attempt: Attempt, now: Moment, policy: Policy, restar
             attempt = _replace(attempt, owner=Deadline(now.boot, now.uptime + policy.confirmation_limit))
     elif restarted:
         attempt = _replace(attempt, interruptions=attempt.interruptions + 1, revision=attempt.revision + 1)
-    if attempt.interruptions >= policy.most_interruptions and attempt.step != ROLL_BACK:
+    if attempt.interruptions >= policy.max_interruptions and attempt.step != ROLL_BACK:
         return _too_often(record, attempt, now, policy)
     return Decision(_replace(record, attempt=attempt), (run(attempt), snapshot(attempt, policy)))
 
@@ -110,11 +112,11 @@ def _too_often(record: Record, attempt: Attempt, now: Moment, policy: Policy) ->
     return end(record, attempt, INTERRUPTED, f"{reason}; nothing was changed")
 
 
-def ask_for_leave(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> Decision:
+def request_lease(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> Decision:
     """Begin `Upgrade` if the lease is valid, and request a new lease otherwise."""
-    if has_leave(attempt, now):
+    if has_lease(attempt, now):
         return enter(record, attempt, UPGRADE, now, policy)
-    return Decision(record, (hello(attempt), snapshot(attempt, policy)))
+    return Decision(record, (lease_request(attempt), snapshot(attempt, policy)))
 
 
 def stop(attempt: Attempt) -> Command:
@@ -132,4 +134,11 @@ def stop_again(attempt: Attempt) -> tuple[Command, ...]:
 
 
 def _watch(attempt: Attempt) -> Command:
-    return WatchStep(job=attempt.job, uid=attempt.uid, attempt=attempt.attempt, step=attempt.step, spec=attempt.spec)
+    return WatchStep(
+        job=attempt.job,
+        uid=attempt.uid,
+        attempt=attempt.attempt,
+        step=attempt.step,
+        spec=attempt.spec,
+        revert=bool(attempt.revert),
+    )

@@ -8,14 +8,21 @@ from beehive.messages.host import RunStep
 from beehive.messages.tasks import LeaseRequest, TaskReport
 from beehive.messages.uplink import SendToCloud
 from modules.taskmanager import codes
-from modules.taskmanager.edge.state import MOST_KEPT, Attempt, Kept, Moment, Policy, Record
+from modules.taskmanager.edge.state import MAX_KEPT, Attempt, Kept, Moment, Policy, Record
 
 _replace = msgspec.structs.replace
 
 
 def run(attempt: Attempt) -> RunStep:
     """Build the command that runs the attempt's current action."""
-    return RunStep(job=attempt.job, uid=attempt.uid, attempt=attempt.attempt, step=attempt.step, spec=attempt.spec)
+    return RunStep(
+        job=attempt.job,
+        uid=attempt.uid,
+        attempt=attempt.attempt,
+        step=attempt.step,
+        spec=attempt.spec,
+        revert=bool(attempt.revert),
+    )
 
 
 def snapshot(attempt: Attempt, policy: Policy) -> SendToCloud:
@@ -30,7 +37,7 @@ def snapshot(attempt: Attempt, policy: Policy) -> SendToCloud:
             action=attempt.step,
             results=attempt.results,
             code=codes.WAITING if waits else "",
-            reason=_under_way(attempt),
+            reason=_progress(attempt),
             from_version=attempt.from_version,
             to_version=attempt.to_version,
             wait_seconds=policy.confirmation_limit if waits else 0.0,
@@ -38,14 +45,14 @@ def snapshot(attempt: Attempt, policy: Policy) -> SendToCloud:
     )
 
 
-def _under_way(attempt: Attempt) -> str:
+def _progress(attempt: Attempt) -> str:
     if attempt.cancelled:
         return "is being stopped"
     if not attempt.begun:
-        return "its lease ended before the upgrade began; it asks the cloud whether it may begin"
+        return "its lease expired before the upgrade began, and it has requested a new one"
     if attempt.interruptions:
         return f"was interrupted {times(attempt.interruptions)}"
-    return codes.one_line(attempt.note)
+    return codes.one_line(attempt.revert or attempt.note)
 
 
 def times(count: int) -> str:
@@ -54,7 +61,9 @@ def times(count: int) -> str:
 
 
 def final(attempt: Attempt, code: str, reason: str) -> TaskReport:
-    """Build the final report of an attempt."""
+    """Build the final report of an attempt. Unless it is a success, it also says if the journal was damaged."""
+    if code and attempt.note:
+        reason = f"{reason}; {attempt.note}" if reason else attempt.note
     return TaskReport(
         job=attempt.job,
         uid=attempt.uid,
@@ -82,49 +91,49 @@ def free(job: str, uid: str, attempt: int, revision: int) -> TaskReport:
     return TaskReport(job=job, uid=uid, attempt=attempt, revision=revision, action="")
 
 
-def hello(attempt: Attempt) -> SendToCloud:
+def lease_request(attempt: Attempt) -> SendToCloud:
     """Build the request for a lease to begin the upgrade."""
     return SendToCloud(
         body=LeaseRequest(job=attempt.job, uid=attempt.uid, attempt=attempt.attempt, action=attempt.step)
     )
 
 
-def unseen(record: Record) -> tuple[SendToCloud, ...]:
+def unacknowledged_reports(record: Record) -> tuple[SendToCloud, ...]:
     """Return the unacknowledged reports of finished and refused attempts, for resending."""
     return tuple(SendToCloud(body=one.report) for one in (*record.finished, *record.refused) if not one.seen)
 
 
-def kept(words: tuple[Kept, ...], report: TaskReport) -> tuple[Kept, ...]:
-    """Append the report, replacing any earlier one of the same attempt, and drop the oldest beyond `MOST_KEPT`."""
-    others = (one for one in words if (one.report.uid, one.report.attempt) != (report.uid, report.attempt))
-    return (*others, Kept(report))[-MOST_KEPT:]
+def kept(history: tuple[Kept, ...], report: TaskReport) -> tuple[Kept, ...]:
+    """Append the report, replacing any earlier one of the same attempt, and drop the oldest beyond `MAX_KEPT`."""
+    others = (one for one in history if (one.report.uid, one.report.attempt) != (report.uid, report.attempt))
+    return (*others, Kept(report))[-MAX_KEPT:]
 
 
-def found(words: tuple[Kept, ...], uid: str, attempt: int) -> Kept | None:
+def found(history: tuple[Kept, ...], uid: str, attempt: int) -> Kept | None:
     """Return the kept report of this attempt, if any."""
-    return next((one for one in words if (one.report.uid, one.report.attempt) == (uid, attempt)), None)
+    return next((one for one in history if (one.report.uid, one.report.attempt) == (uid, attempt)), None)
 
 
 def freed(record: Record) -> tuple[Record, tuple[SendToCloud, ...]]:
     """Replace each Busy report with a `free` report once the node is idle. Return the record and the new reports."""
-    news = [
+    reports = [
         free(one.report.job, one.report.uid, one.report.attempt, one.report.revision + 1)
         for one in record.refused
         if one.report.code == codes.BUSY
     ]
     refused = record.refused
-    for report in news:
+    for report in reports:
         refused = kept(refused, report)
-    return _replace(record, refused=refused), tuple(SendToCloud(body=report) for report in news)
+    return _replace(record, refused=refused), tuple(SendToCloud(body=report) for report in reports)
 
 
-def remembered(record: Record, now: Moment) -> Attempts:
+def summarize(record: Record, now: Moment) -> Attempts:
     """Summarise the record for a local query on the host."""
     unacknowledged = sum(not one.seen for one in (*record.finished, *record.refused))
     attempt = record.attempt
     if attempt is None:
         return Attempts(None, unacknowledged, record.fault)
-    in_hand = CurrentAttempt(
+    current = CurrentAttempt(
         job=attempt.job,
         uid=attempt.uid,
         attempt=attempt.attempt,
@@ -132,7 +141,7 @@ def remembered(record: Record, now: Moment) -> Attempts:
         step=attempt.step,
         begun=attempt.begun,
         from_version=attempt.from_version,
-        reason=_under_way(attempt),
+        reason=_progress(attempt),
         owner_left=attempt.owner.left(now) if attempt.owner else 0.0,
     )
-    return Attempts(in_hand, unacknowledged, record.fault)
+    return Attempts(current, unacknowledged, record.fault)

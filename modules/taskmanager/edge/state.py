@@ -11,7 +11,7 @@ from beehive.message import Command
 from beehive.messages.tasks import TaskReport, TaskSpec
 
 SCHEMA = 1
-MOST_KEPT = 20
+MAX_KEPT = 20
 """The number of finished attempts whose report is kept. The same limit applies to refused attempts."""
 
 
@@ -64,6 +64,8 @@ class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The revision that was sent in response to a cancel that came too late. The cloud responds to that report with
     another cancel, so each revision is sent only once to avoid an endless exchange.
     """
+    revert: str = ""
+    """Why the cloud asked to roll back this attempt after it had succeeded, or an empty string if it did not."""
     note: str = ""
     """A note for the cloud that explains why the node lost its earlier state."""
     from_version: str = ""
@@ -106,9 +108,9 @@ class Decision(Struct, frozen=True):
 
 
 class Policy(Struct, frozen=True):
-    """The settings that the pure logic needs. All but `most_interruptions` are in seconds."""
+    """The settings that the pure logic needs. All but `max_interruptions` are in seconds."""
 
     confirmation_limit: float = 3600.0
-    ask_again: float = 30.0
-    stop_again: float = 10.0
-    most_interruptions: int = 3
+    lease_retry_interval: float = 30.0
+    stop_retry_interval: float = 10.0
+    max_interruptions: int = 3

@@ -13,10 +13,10 @@ from beehive.api.version import same
 from beehive.environment import rfc3339
 from beehive.message import Command
 from beehive.messages.host import StepDone
-from beehive.messages.tasks import StartTask
+from beehive.messages.tasks import RollBackTask, StartTask
 from beehive.messages.uplink import SendToCloud
 from modules.taskmanager import codes
-from modules.taskmanager.edge.reports import busy, final, free, freed, hello, kept, run, snapshot
+from modules.taskmanager.edge.reports import busy, final, found, free, freed, kept, lease_request, run, snapshot
 from modules.taskmanager.edge.state import Attempt, Deadline, Decision, Moment, Policy, Record
 
 FLOW: Mapping[str, tuple[str | None, str | None]] = {
@@ -28,7 +28,7 @@ FLOW: Mapping[str, tuple[str | None, str | None]] = {
 }
 """The action that follows each action after success and after failure. None ends the attempt."""
 
-SWAPS = (UPGRADE, ROLL_BACK)
+REPLACING_STEPS = (UPGRADE, ROLL_BACK)
 """The actions that replace the running binary. They cannot be cancelled."""
 LEGACY_ATTEMPT = -1
 """The attempt number of a task from an upstream CloudCore, which has no attempts or leases."""
@@ -36,7 +36,9 @@ LEGACY_ATTEMPT = -1
 ROLLED_BACK, ROLLBACK_FAILED = "RolledBack", "RollbackFailed"
 _NOT_FAILURES = (codes.ALREADY_AT_VERSION, codes.NEWER)
 _FAILED: Mapping[str, str] = {CHECK: "CheckFailed", WAITING_CONFIRMATION: codes.REJECTED, BACK_UP: "BackUpFailed"}
-_LONGEST_LEASE = 366 * 86400.0
+_MAX_LEASE = 366 * 86400.0
+_REVISION_AFTER_FAULT = 1000
+"""The revision from which an attempt counts after the journal was lost. It exceeds any that was sent before."""
 _replace = msgspec.structs.replace
 
 
@@ -50,22 +52,45 @@ def begin(record: Record, task: StartTask, revision: int, now: Moment, policy: P
         uid=task.uid,
         attempt=task.attempt,
         spec=task.spec,
-        revision=revision,
+        revision=max(revision, _REVISION_AFTER_FAULT) if record.fault else revision,
         lease=lease_of(task.attempt, task.lease_seconds, now),
-        note=f"this node's journal had a fault, so it began anew: {record.fault}" if record.fault else "",
+        note=f"the agent's journal was damaged: {record.fault}" if record.fault else "",
     )
     refused = tuple(one for one in record.refused if not attempt.is_of(one.report.uid, one.report.attempt))
     return enter(_replace(record, refused=refused, fault=""), attempt, CHECK, now, policy)
+
+
+def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> Decision:
+    """Reopen an attempt that had succeeded, and roll it back. If another attempt is running, fail instead."""
+    former = found(record.finished, task.uid, task.attempt)
+    report = former.report if former else None
+    attempt = Attempt(
+        job=task.job,
+        uid=task.uid,
+        attempt=task.attempt,
+        spec=task.spec,
+        results=tuple(one for one in (report.results if report else ()) if one.action != UPGRADE),
+        revision=max(task.revision, report.revision if report else 0),
+        revert=task.reason or "the cloud found the Node unhealthy",
+        from_version=report.from_version if report else task.from_version,
+        to_version=task.spec.version,
+    )
+    if record.attempt is None:
+        finished = tuple(one for one in record.finished if one is not former)
+        return roll_back(_replace(record, finished=finished), attempt, attempt.revert, now, policy)
+    problem = f"the host is busy with job {record.attempt.job}"
+    attempt = with_result(with_result(attempt, UPGRADE, False, attempt.revert, now), ROLL_BACK, False, problem, now)
+    return end_other(record, attempt, ROLLBACK_FAILED, f"{attempt.revert}; not rolled back: {problem}")
 
 
 def lease_of(attempt: int, seconds: float, now: Moment) -> Deadline | None:
     """Return the lease's deadline, measured from its receipt. A task from an upstream CloudCore has none."""
     if attempt == LEGACY_ATTEMPT:
         return None
-    return Deadline(now.boot, now.uptime + min(max(0.0, seconds), _LONGEST_LEASE))
+    return Deadline(now.boot, now.uptime + min(max(0.0, seconds), _MAX_LEASE))
 
 
-def has_leave(attempt: Attempt, now: Moment) -> bool:
+def has_lease(attempt: Attempt, now: Moment) -> bool:
     """Return whether `Upgrade` may begin without renewing the lease."""
     return attempt.lease is None or attempt.lease.left(now) > 0
 
@@ -79,11 +104,11 @@ def enter(record: Record, attempt: Attempt, step: str, now: Moment, policy: Poli
     attempt = _replace(
         attempt,
         step=step,
-        begun=step != UPGRADE or has_leave(attempt, now),
+        begun=step != UPGRADE or has_lease(attempt, now),
         revision=attempt.revision + 1,
         owner=Deadline(now.boot, now.uptime + policy.confirmation_limit) if step == WAITING_CONFIRMATION else None,
     )
-    act = run(attempt) if attempt.begun else hello(attempt)
+    act = run(attempt) if attempt.begun else lease_request(attempt)
     return Decision(_replace(record, attempt=attempt), (act, snapshot(attempt, policy)))
 
 
@@ -95,10 +120,10 @@ def finished(record: Record, done: StepDone, now: Moment, policy: Policy) -> Dec
     attempt = record.attempt
     if attempt is None or not attempt.is_of(done.uid, done.attempt) or not attempt.begun:
         return Decision(record)
-    if attempt.step in SWAPS:
+    if attempt.step in REPLACING_STEPS:
         return (
-            _swapped(record, _with_versions(attempt, done), done, now, policy)
-            if done.step in SWAPS
+            _replaced(record, _with_versions(attempt, done), done, now, policy)
+            if done.step in REPLACING_STEPS
             else Decision(record)
         )
     if done.step != attempt.step:
@@ -111,7 +136,7 @@ def _with_versions(attempt: Attempt, done: StepDone) -> Attempt:
 
     Before the upgrade, the upgrader reports the requested version as `to_version`, while the source version still runs.
     """
-    if attempt.step in SWAPS:
+    if attempt.step in REPLACING_STEPS:
         return _replace(attempt, to_version=done.to_version or attempt.to_version)
     source = attempt.from_version or done.from_version
     return _replace(attempt, from_version=source, to_version=source)
@@ -119,9 +144,9 @@ def _with_versions(attempt: Attempt, done: StepDone) -> Attempt:
 
 def _prepared(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
     if attempt.cancelled:
-        return give_back(record, attempt)
+        return abandon(record, attempt)
     if done.code == codes.BUSY:
-        return _taken(record, attempt, done.reason)
+        return _host_busy(record, attempt, done.reason)
     good = done.ok or done.code in _NOT_FAILURES
     attempt = with_result(attempt, done.step, good, "" if good else done.reason, now)
     following = FLOW[done.step][0] if good else None
@@ -130,18 +155,20 @@ def _prepared(record: Record, attempt: Attempt, done: StepDone, now: Moment, pol
     return enter(record, attempt, following, now, policy)
 
 
-def _taken(record: Record, attempt: Attempt, holder: str) -> Decision:
+def _host_busy(record: Record, attempt: Attempt, holder: str) -> Decision:
     """Give up the attempt as Busy, because another operation holds the host. Nothing has been changed yet."""
-    word = busy(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1, holder or "this node is busy")
-    return Decision(_replace(record, attempt=None, refused=kept(record.refused, word)), (SendToCloud(body=word),))
+    outcome = busy(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1, holder or "this node is busy")
+    return Decision(_replace(record, attempt=None, refused=kept(record.refused, outcome)), (SendToCloud(body=outcome),))
 
 
-def _swapped(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
+def _replaced(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
     if done.code == codes.BUSY:  # a rollback never reports Busy; it waits for the host
-        return _taken(record, attempt, done.reason) if attempt.step == UPGRADE else Decision(record)
+        return _host_busy(record, attempt, done.reason) if attempt.step == UPGRADE else Decision(record)
+    if attempt.revert:
+        return _reverted(record, attempt, done, now) if done.step == ROLL_BACK else Decision(record)
     target = attempt.spec.version
-    stands = done.ok and not done.code and same(done.to_version, target)  # keadm succeeded before the rollback
-    if done.code in (ROLLED_BACK, ROLLBACK_FAILED) or (done.step == ROLL_BACK and not stands):
+    succeeded = done.ok and not done.code and same(done.to_version, target)  # keadm succeeded before the rollback
+    if done.code in (ROLLED_BACK, ROLLBACK_FAILED) or (done.step == ROLL_BACK and not succeeded):
         return _rolled_back(record, attempt, done, now)
     if done.ok and same(done.to_version or target, target):
         attempt = _replace(attempt, results=tuple(one for one in attempt.results if one.action != UPGRADE))
@@ -151,6 +178,14 @@ def _swapped(record: Record, attempt: Attempt, done: StepDone, now: Moment, poli
         return Decision(record)  # a late result of the upgrade that is being rolled back
     reason = f"{done.to_version} runs instead of {target}" if done.ok else done.reason
     return roll_back(record, attempt, reason, now, policy)
+
+
+def _reverted(record: Record, attempt: Attempt, done: StepDone, now: Moment) -> Decision:
+    """End a rollback that the cloud requested. The reason always begins with the cloud's cause."""
+    if done.ok and done.code != ROLLED_BACK and same(done.to_version, attempt.spec.version):
+        done = _replace(done, ok=False, reason=f"{done.to_version} is still installed")
+    detail = done.reason if attempt.revert not in done.reason else ""
+    return _rolled_back(record, attempt, _replace(done, reason="; ".join(filter(None, (attempt.revert, detail)))), now)
 
 
 def roll_back(record: Record, attempt: Attempt, reason: str, now: Moment, policy: Policy) -> Decision:
@@ -182,16 +217,24 @@ def with_result(attempt: Attempt, action: str, good: bool, reason: str, now: Mom
 
 def end(record: Record, attempt: Attempt, code: str, reason: str, *before: Command) -> Decision:
     """End the attempt with a final report. `code` is empty for success. The `before` commands are sent first."""
-    word = final(attempt, code, reason)
+    outcome = final(attempt, code, reason)
     refused = tuple(one for one in record.refused if not attempt.is_of(one.report.uid, one.report.attempt))
-    record = _replace(record, attempt=None, finished=kept(record.finished, word), refused=refused)
-    record, told = freed(record)
-    return Decision(record, (*before, SendToCloud(body=word), *told))
+    record = _replace(record, attempt=None, finished=kept(record.finished, outcome), refused=refused)
+    record, notices = freed(record)
+    return Decision(record, (*before, SendToCloud(body=outcome), *notices))
 
 
-def give_back(record: Record, attempt: Attempt) -> Decision:
+def end_other(record: Record, attempt: Attempt, code: str, reason: str) -> Decision:
+    """End an attempt that this node is not running, and leave the running one alone."""
+    report = final(attempt, code, reason)
+    refused = tuple(one for one in record.refused if not attempt.is_of(one.report.uid, one.report.attempt))
+    record = _replace(record, finished=kept(record.finished, report), refused=refused)
+    return Decision(record, (SendToCloud(body=report),))
+
+
+def abandon(record: Record, attempt: Attempt) -> Decision:
     """Give up an attempt that was cancelled before any change. The cloud may end its entry or start it again."""
-    word = free(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1)
-    record = _replace(record, attempt=None, refused=kept(record.refused, word))
-    record, told = freed(record)
-    return Decision(record, (SendToCloud(body=word), *told))
+    outcome = free(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1)
+    record = _replace(record, attempt=None, refused=kept(record.refused, outcome))
+    record, notices = freed(record)
+    return Decision(record, (SendToCloud(body=outcome), *notices))

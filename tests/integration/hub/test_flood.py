@@ -16,7 +16,7 @@ from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage
 from modules.cloudhub import https_server, module
-from modules.cloudhub.fair_queue import Room
+from modules.cloudhub.fair_queue import Capacity
 from modules.edgehub import identity
 from tests.support.hub.certificates import client
 from tests.support.hub.channel import anyio_backend, closed, forbidden
@@ -91,7 +91,7 @@ async def test_slow_http_client_occupies_only_its_address_slots(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(https_server, "CONNECTION_LIFETIME", 2.0)
-    monkeypatch.setattr(module, "ROOM", Room(places=20, places_each=10))
+    monkeypatch.setattr(module, "ROOM", Capacity(places=20, places_each=10))
     async with connected(tmp_path) as (cloud, _):
         host, _, port = cloud.url.removeprefix("https://").partition(":")
         _, context = identity.load(tmp_path / "a")

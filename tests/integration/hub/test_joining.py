@@ -186,7 +186,7 @@ async def test_malformed_token_is_rejected(tmp_path: Path, token: str) -> None:
 
 
 async def test_unreachable_cloud_is_transient_error(tmp_path: Path) -> None:
-    with pytest.raises(UnavailableError, match="does not answer"):
+    with pytest.raises(UnavailableError, match="is unreachable"):
         await join("https://127.0.0.1:1", "0" * 64 + ".a.b.c", "edge-a", tmp_path / "a")
 
 

@@ -24,9 +24,9 @@ from tests.support.servers.apiserver import ApiServer
 
 COUNT = int(os.environ.get("BEEHIVE_EDGES", "300"))
 NODES = names(COUNT)
-PATIENCE = 60.0 + COUNT / 20
+POST_TIMEOUT = 60.0 + COUNT / 20
 """The timeout in seconds, which allows for a busy machine."""
-OFFLINE_AFTER = f"{min(90.0, PATIENCE / 2):g}s"
+OFFLINE_AFTER = f"{min(90.0, POST_TIMEOUT / 2):g}s"
 """At most the default, and less than the test's timeout, so that nodes that reconnect slowly show up as skipped."""
 PODS = "/api/v1/namespaces/kubeedge/pods"
 LEADERS = f"{PODS}?labelSelector=beehive%2Frole%3Dleader"
@@ -66,7 +66,7 @@ class Replicas:
 
     def all_are_with(self, cloud: Cloud, began: float, what: str) -> None:
         """Wait until every edge is connected to this cloud, and only its Pod has the leader label."""
-        self.field.wait(lambda: connected(cloud) == COUNT, f"all are back after {what}", PATIENCE)
+        self.field.wait(lambda: connected(cloud) == COUNT, f"all are back after {what}", POST_TIMEOUT)
         self.took.append(f"{what:<26}{COUNT} back after {time.monotonic() - began:5.1f} s")
         self.field.wait(lambda: self.labelled() == [self.pod(cloud)], f"the label after {what}", 10)
 
@@ -76,7 +76,7 @@ class Replicas:
     def wait_for_more(self, nodes: int) -> None:
         before = self.done()
         assert before < COUNT, "the job still runs"
-        self.field.wait(lambda: self.done() >= min(COUNT, before + nodes), f"{nodes} more are done", PATIENCE)
+        self.field.wait(lambda: self.done() >= min(COUNT, before + nodes), f"{nodes} more are done", POST_TIMEOUT)
 
 
 def connected(cloud: Cloud) -> int:
@@ -105,7 +105,7 @@ def replicas(_programs: None, tmp_path: Path) -> Iterator[Replicas]:
 def test_fleet_survives_every_kind_of_leader_change(replicas: Replicas) -> None:
     field = replicas.field
     repeat = 3.0 + COUNT / 400
-    with field.edges(PATIENCE, work=0.5, repeat=repeat, dead_after=5.0 + COUNT / 200, linger=repeat + 5.0) as edges:
+    with field.edges(POST_TIMEOUT, work=0.5, repeat=repeat, dead_after=5.0 + COUNT / 200, linger=repeat + 5.0) as edges:
         field.apply_job("north", concurrency=max(1, COUNT // 12))
         replicas.wait_for_more(COUNT // 20)
 
@@ -137,7 +137,7 @@ def test_fleet_survives_every_kind_of_leader_change(replicas: Replicas) -> None:
         replicas.all_are_with(third, began, "restarted in place")
         second.start()
 
-        status = field.wait_for_end("north", PATIENCE * 2)
+        status = field.wait_for_end("north", POST_TIMEOUT * 2)
         saw = edges.saw()
         assert replicas.labelled() == [replicas.pod(third)]
     sys.stdout.write("\n" + "\n".join(replicas.took) + "\n")

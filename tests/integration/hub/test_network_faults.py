@@ -18,7 +18,7 @@ from beehive.config import Duration
 from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode
 from beehive.messages.tasks import ReportAck, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached
-from modules.cloudhub.handshake import GOODBYE
+from modules.cloudhub.handshake import SHUTDOWN_TIMEOUT
 from tests.support.hub.channel import anyio_backend
 from tests.support.hub.edge_host import Host
 from tests.support.hub.loopback import TASK, Hub, edge, hub, until
@@ -176,4 +176,4 @@ async def test_nothing_is_lost_and_nothing_done_twice(
             assert len(host.begun) == 3 * len(UPGRADES)
             assert uplink.counters["refused_frames"] == cloud.counted("refused_frames") == 0
             assert took < 6.0
-    await asyncio.sleep(GOODBYE + 0.2)  # TLS waits this long for a vanished peer to close
+    await asyncio.sleep(SHUTDOWN_TIMEOUT + 0.2)  # TLS waits this long for a vanished peer to close

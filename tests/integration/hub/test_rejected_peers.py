@@ -203,7 +203,7 @@ async def test_message_that_raises_is_answered_and_dropped(
             raise ZeroDivisionError("a bug of ours")
 
         with monkeypatch.context() as broken:
-            broken.setattr(cloud.module.fleet, "take_in", fails)
+            broken.setattr(cloud.module.fleet.forwarder, "forward", fails)
             await websocket.send(wire.to_cloud(report(1), "edge-a", "m-1", 1.0).decode())
             await until(lambda: cloud.counted("failed") == 1, "it is counted")
         if own:

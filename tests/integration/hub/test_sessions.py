@@ -9,14 +9,18 @@ import pytest
 from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode
+from beehive.messages.kubernetes import RecordEvent
 from beehive.messages.runtime import Draining
-from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, LinkState, SendToCloud
+from modules.cloudhub import duplicates
 from tests.support.hub.channel import anyio_backend, closed, on_both_loops
 from tests.support.hub.loopback import TASK, UID, Secrets, edge, hub, raw, report, until
 from tests.vectors import KUBEEDGE
 
 __all__ = ["anyio_backend"]
+
+ROLL_BACK = RollBackTask(job="job-1", uid=UID, attempt=0, revision=4, spec=TASK.spec, reason="not Ready")
 
 
 def seen(revision: int) -> ReportAck:
@@ -37,7 +41,7 @@ async def test_join_connect_task_report_acknowledgement(tmp_path: Path) -> None:
         await cloud.join("edge-a", tmp_path / "a")
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
             came = await cloud.peers.heard(NodeOnline)
-            assert (came.node, came.legacy) == ("edge-a", False)
+            assert (came.node, came.legacy, came.features) == ("edge-a", False, ("rollback",))
             assert (await host.heard(CloudReached)).url == f"wss://{cloud.server}"
 
             await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
@@ -54,7 +58,7 @@ async def test_join_connect_task_report_acknowledgement(tmp_path: Path) -> None:
             assert (state.connected, state.waiting, state.trouble) == (True, 0, "")
             assert list((tmp_path / "a" / "journal").glob("report-*")) == []
 
-            for body in (CancelTask(job="job-1", uid=UID, attempt=0), SendSnapshot(job="job-1", uid=UID, attempt=0)):
+            for body in (CancelTask(job="job-1", uid=UID, attempt=0), ROLL_BACK):
                 await cloud.peers.send(SendToNode(node="edge-a", body=body))
                 assert await host.heard(type(body)) == body
             asking = LeaseRequest(job="job-1", uid=UID, attempt=0, action="Upgrade")
@@ -135,18 +139,41 @@ async def test_newest_session_wins_and_old_close_is_ignored(tmp_path: Path) -> N
         await cloud.join("edge-a", tmp_path / "a")
         old = await raw(cloud.server, tmp_path / "a")
         first = await cloud.peers.heard(NodeOnline)
+        old.transport.pause_reading()  # as if its network were gone
         new = await raw(cloud.server, tmp_path / "a", own=False)
         second = await cloud.peers.heard(NodeOnline)
         assert second.epoch > first.epoch
-        assert second.legacy
+        assert (second.legacy, second.features) == (True, ())
+        await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
+        assert "Check" in await new.recv(), "the task waits until the old connection is known to be dead"
+        old.transport.resume_reading()
         end = await closed(old)
         assert end.rcvd is not None
         assert end.rcvd.code == 1008
         (session,) = (await cloud.online()).sessions
-        assert (session.node, session.epoch) == ("edge-a", second.epoch)
+        assert (session.node, session.epoch, session.duplicate) == ("edge-a", second.epoch, False)
         assert cloud.peers.all_of(NodeOffline) == []
         await new.close()
         assert (await cloud.peers.heard(NodeOffline)).epoch == second.epoch
+
+
+async def test_two_hosts_with_one_identity_get_no_task_until_one_is_gone(tmp_path, monkeypatch):
+    monkeypatch.setattr(duplicates, "REMEMBERED", 1.0)
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        await cloud.join("edge-a", tmp_path / "a")
+        original = await raw(cloud.server, tmp_path / "a")
+        clone = await raw(cloud.server, tmp_path / "a")
+        await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
+        end = await closed(original)
+        assert (end.rcvd.code, wire.spread_of(end.rcvd.reason)) == (1012, 30.0)
+        event = await cloud.peers.heard(RecordEvent)
+        assert (event.name, event.warning, event.reason) == ("edge-a", True, "DuplicateIdentity")
+        assert [(await cloud.peers.heard(NodeOnline)).duplicate for _ in range(4)] == [False, False, True, False]
+        second = msgspec.structs.replace(TASK, attempt=1)
+        await cloud.peers.send(SendToNode(node="edge-a", body=second))
+        assert wire.from_cloud((await clone.recv()).encode()).body == second
+        await clone.close()
 
 
 async def test_silent_peer_is_disconnected_unless_it_sends_keepalives(tmp_path: Path) -> None:

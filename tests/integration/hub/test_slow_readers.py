@@ -19,7 +19,7 @@ from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeOffline, NodeOnline, SendToNode
 from modules.cloudhub.config import Config
-from modules.cloudhub.connection import MOST_UNSENT, NodeConnection
+from modules.cloudhub.connection import MAX_UNSENT_BYTES, NodeConnection
 from modules.edgehub import identity
 from tests.support.hub.channel import anyio_backend, on_both_loops
 from tests.support.hub.loopback import TASK, Hub, hub, raw, until
@@ -135,7 +135,9 @@ async def test_send_buffer_is_limited_to_256_kib(tmp_path: Path) -> None:
             return cloud.counted("cut_slow") == 0
 
         told = await tell(cloud, goes_on)
-        assert MOST_UNSENT - 16 * KIB < max(held) <= MOST_UNSENT + 9 * KIB  # as the loop counts, plus one message
+        assert (
+            MAX_UNSENT_BYTES - 16 * KIB < max(held) <= MAX_UNSENT_BYTES + 9 * KIB
+        )  # as the loop counts, plus one message
         assert told <= 256 * KIB + IN_THE_KERNELS  # including the kernel's buffers
         assert (await cloud.peers.heard(NodeOffline)).node == "slow"
         await cloud.peers.send(SendToNode(node="quick", body=TASK))

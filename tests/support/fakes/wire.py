@@ -22,7 +22,7 @@ from beehive.messages.fleet import (
     Session,
 )
 from beehive.messages.kubernetes import LeadershipChanged
-from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask, TaskReport
+from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, SendToCloud
 from beehive.module import Endpoint
 
@@ -136,7 +136,7 @@ class MemoryUplink:
     """A fake `edgehub` module for one node on a `Wire`."""
 
     accepts = (SendToCloud, LinkState, Lagged)
-    sends = (CloudReached, CloudLost, StartTask, CancelTask, SendSnapshot, ReportAck)
+    sends = (CloudReached, CloudLost, StartTask, CancelTask, RejectTask, RollBackTask, ReportAck)
     asks = ()
 
     def __init__(self, node: str, wire_: Wire, kept: dict[tuple[str, int], TaskReport]) -> None:

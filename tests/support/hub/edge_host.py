@@ -4,7 +4,7 @@ import asyncio
 
 from beehive.message import Message
 from beehive.messages.host import RunStep, StepDone
-from beehive.messages.tasks import CancelTask, ReportAck, StartTask
+from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, StartTask
 from beehive.messages.uplink import CloudReached, LinkState, SendToCloud
 from modules.taskmanager.edge.handlers import step
 from modules.taskmanager.edge.state import Moment, Policy, Record
@@ -25,7 +25,7 @@ class Host:
         """Feed messages from edgehub to the state machine until cancelled."""
         while True:
             message = await self.hub.heard(Message, timeout=1e9)
-            if isinstance(message, CloudReached | StartTask | CancelTask | ReportAck):
+            if isinstance(message, CloudReached | StartTask | CancelTask | RejectTask | ReportAck):
                 await self.hear(message)
 
     async def hear(self, message: Message) -> None:

@@ -8,7 +8,7 @@ from beehive.environment import Environment
 from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline
 from beehive.module import Endpoint
 from beehive.router import Declaration
-from modules.cloudhub.node_registry import NodeRegistry, Pace
+from modules.cloudhub.node_registry import NodeRegistry, RateLimit
 from modules.cloudhub.sessions import Sessions
 
 
@@ -22,9 +22,6 @@ class Connected:
         self.told: list[bytes] = []
         self.closed = ""
 
-    def hand_on(self, heard: NodeMessage) -> None:
-        self.heard.append(heard)
-
     def write(self, data: bytes) -> bool:
         self.told.append(data)
         return True
@@ -37,7 +34,8 @@ def fleet() -> NodeRegistry:
     says = Declaration("cloudhub", accepts=(ListOnline,), sends=(NodeMessage, NodeOnline, NodeOffline))
     bus = Bus((says, Declaration("taskmanager", accepts=(NodeMessage,))), {"cloudhub": 8, "taskmanager": 8})
     made = NodeRegistry(
-        Endpoint("cloudhub", bus), Environment(), Sessions(1), asyncio.ensure_future, Pace(100.0, 100.0)
+        Endpoint("cloudhub", bus), Environment(), Sessions(1), asyncio.ensure_future, RateLimit(100.0, 100.0)
     )
+    made.forwarder.forward = lambda connection, message: connection.heard.append(message)
     made.until = asyncio.get_running_loop().time() + 60
     return made

@@ -41,11 +41,11 @@ def offline_application() -> Any:
     async def knows(_: str) -> bool:
         return True
 
-    vault = SecretStore(ask, config.secrets)
-    keyring = CertStore(vault, config, world)
-    asyncio.run(keyring.load())
-    enrolment = Enrolment(vault, keyring, world, 86400.0, Counter(), lambda _, __: None)
-    return application(Services(enrolment, keyring, Nobody(), knows, world, lambda *_: None))  # type: ignore[arg-type]
+    secret_store = SecretStore(ask, config.secrets)
+    cert_store = CertStore(secret_store, config, world)
+    asyncio.run(cert_store.load())
+    enrolment = Enrolment(secret_store, cert_store, world, 86400.0, Counter(), lambda _, __: None)
+    return application(Services(enrolment, cert_store, Nobody(), knows, world, lambda *_: None))  # type: ignore[arg-type]
 
 
 async def answer(app: Any, scope: dict[str, Any], body: bytes) -> int:

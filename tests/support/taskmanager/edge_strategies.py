@@ -4,7 +4,7 @@ from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
 from beehive.messages.host import ConfirmationGiven, StepDone
-from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot
+from beehive.messages.tasks import CancelTask, RejectTask, ReportAck
 from beehive.messages.uplink import CloudReached
 from modules.taskmanager.edge.state import Record
 from tests.support.taskmanager.edge_logic import done, start
@@ -19,7 +19,7 @@ messages = st.one_of(
         uids, attempts, st.sampled_from([0.0, 5.0, 1e6]), st.booleans(),
     ),
     st.builds(lambda u, a: CancelTask(job="j", uid=u, attempt=a), uids, attempts),
-    st.builds(lambda u, a: SendSnapshot(job="j", uid=u, attempt=a), uids, attempts),
+    st.builds(lambda u, a: RejectTask(job="j", uid=u, attempt=a, reason="unreadable"), uids, attempts),
     st.builds(
         lambda u, a, r, lease: ReportAck(job="j", uid=u, attempt=a, revision=r, lease_seconds=lease),
         uids, attempts, st.integers(0, 9), st.sampled_from([0.0, 50.0]),

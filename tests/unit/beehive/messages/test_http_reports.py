@@ -115,11 +115,11 @@ def test_each_event_maps_to_its_code(event: str, action: str, final: bool, code:
 @pytest.mark.parametrize(
     ("path", "changed", "text"),
     [
-        (("prepull", "job-1", "edge-a"), {}, "tasks of the type 'prepull' are not known here"),
-        (("upgrade", "Job_1", "edge-a"), {}, "the path names the job 'Job_1', and no job can be called so"),
+        (("prepull", "job-1", "edge-a"), {}, "tasks of the type 'prepull' are not supported"),
+        (("upgrade", "Job_1", "edge-a"), {}, "the path names the job 'Job_1', which is not a valid name"),
         (("upgrade", "job-1", "edge-b"), {}, "the path is about the node 'edge-b', NodeName says 'edge-a'"),
-        (("upgrade", "job-1", "edge-a"), {"Event": "Init"}, "Event 'Init' with Action 'Success' is no result"),
-        (("upgrade", "job-1", "edge-a"), {"Action": "success"}, "Action 'success' is no result"),
+        (("upgrade", "job-1", "edge-a"), {"Event": "Init"}, "Event 'Init' with Action 'Success' is not the result"),
+        (("upgrade", "job-1", "edge-a"), {"Action": "success"}, "Action 'success' is not the result"),
     ],
 )
 def test_invalid_task_status_is_rejected(path: tuple[str, str, str], changed: dict[str, str], text: str) -> None:

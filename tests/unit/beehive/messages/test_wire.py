@@ -330,7 +330,7 @@ def test_too_many_results_are_rejected() -> None:
 def test_legacy_report_with_an_unknown_action_is_rejected(action: str) -> None:
     content = json.loads(frame("ws_upstream_v1alpha2_check_ok"))
     content["content"]["action"] = action
-    with pytest.raises(RejectedError, match="which no upgrade has") as refusal:
+    with pytest.raises(RejectedError, match="which is not an upgrade action") as refusal:
         wire.from_edge(msgspec.json.encode(content))
     assert len(str(refusal.value)) < 120
 
@@ -345,13 +345,13 @@ def test_legacy_task_with_an_invalid_spec_is_rejected(content: bytes) -> None:
 
 def test_legacy_task_without_an_id_is_rejected() -> None:
     """The message ID is the only identity that such a task has."""
-    with pytest.raises(RejectedError, match="a uid"):
+    with pytest.raises(RejectedError, match="invalid UID"):
         wire.from_cloud(frame(TASKS[1]).replace(b"00000000-0000-4000-8000-000000000002", b""))
 
 
 def test_beehive_task_without_a_uid_is_rejected() -> None:
     data = wire.to_edge(DOWN[0], "n", "m", NOW).replace(UID.encode(), b"").replace(b'"attempt":2', b'"attempt":-1')
-    with pytest.raises(RejectedError, match="a uid"):
+    with pytest.raises(RejectedError, match="invalid UID"):
         wire.from_cloud(data)
 
 

@@ -6,21 +6,21 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from modules.cloudhub.fair_queue import FairQueue, Room, origin
+from modules.cloudhub.fair_queue import Capacity, FairQueue, origin
 
-ROOM = Room(places=3, places_each=2, queue=8, queue_each=4)
+CAPACITY = Capacity(places=3, places_each=2, queue=8, queue_each=4)
 STEPS = st.lists(st.sampled_from(["a", "b", "c", "next", "leave"]), max_size=60)
 
 
 @settings(max_examples=100)
 @given(STEPS)
 def test_queue_invariants(steps: list[str]) -> None:
-    line: FairQueue[int] = FairQueue(ROOM)
+    line: FairQueue[int] = FairQueue(CAPACITY)
     waiting: dict[str, list[int]] = {"a": [], "b": [], "c": []}
     served: list[str] = []
     for number, step in enumerate(steps):
         if step in waiting:
-            room = len(line) < ROOM.queue and len(waiting[step]) < ROOM.queue_each
+            room = len(line) < CAPACITY.queue and len(waiting[step]) < CAPACITY.queue_each
             waiting[step].append(number)
             out = line.arrive(step, number)
             assert (out is None) is room
@@ -32,18 +32,18 @@ def test_queue_invariants(steps: list[str]) -> None:
             line.left(served.pop(0))
         elif step == "next":
             first = line.next()
-            may = [one for one, queue in waiting.items() if queue and served.count(one) < ROOM.places_each]
-            assert (first is None) == (not may or len(served) >= ROOM.places)
+            may = [one for one, queue in waiting.items() if queue and served.count(one) < CAPACITY.places_each]
+            assert (first is None) == (not may or len(served) >= CAPACITY.places)
             if first is not None:
                 assert waiting[first[0]].pop(0) == first[1]
                 served.append(first[0])
-        assert line.served == len(served) <= ROOM.places
-        assert max(Counter(served).values(), default=0) <= ROOM.places_each
+        assert line.served == len(served) <= CAPACITY.places
+        assert max(Counter(served).values(), default=0) <= CAPACITY.places_each
         assert len(line) == sum(map(len, waiting.values()))
 
 
 def test_addresses_take_turns() -> None:
-    line: FairQueue[int] = FairQueue(Room(places=100, places_each=100))
+    line: FairQueue[int] = FairQueue(Capacity(places=100, places_each=100))
     for number in range(3):
         line.arrive("a", number)
     line.arrive("b", 3)
@@ -57,7 +57,7 @@ def test_addresses_take_turns() -> None:
 
 
 def test_address_at_its_limit_does_not_block_others() -> None:
-    line: FairQueue[int] = FairQueue(Room(places=10, places_each=1))
+    line: FairQueue[int] = FairQueue(Capacity(places=10, places_each=1))
     for address in ("a", "a", "b"):
         line.arrive(address, 0)
     assert line.next() == ("a", 0)
@@ -68,7 +68,7 @@ def test_address_at_its_limit_does_not_block_others() -> None:
 
 
 def test_clear_returns_the_waiting_items() -> None:
-    line: FairQueue[int] = FairQueue(ROOM)
+    line: FairQueue[int] = FairQueue(CAPACITY)
     line.arrive("a", 1)
     line.arrive("b", 2)
     assert list(line.clear()) == [1, 2]
@@ -96,7 +96,7 @@ def test_addresses_of_different_hosts_have_different_keys(one: str, other: str) 
 
 
 def test_full_queue_still_admits_a_new_address() -> None:
-    line: FairQueue[int] = FairQueue(Room(256, 64))
+    line: FairQueue[int] = FairQueue(Capacity(256, 64))
     for number in range(5000):
         line.arrive("ab"[number % 2], number)
         line.next()
@@ -105,7 +105,7 @@ def test_full_queue_still_admits_a_new_address() -> None:
 
 
 def test_tie_favours_an_item_that_can_be_served_at_once() -> None:
-    line: FairQueue[int] = FairQueue(Room(3, 1, queue=2))
+    line: FairQueue[int] = FairQueue(Capacity(3, 1, queue=2))
     for number, address in enumerate("aabb"):
         line.arrive(address, number)
         line.next()

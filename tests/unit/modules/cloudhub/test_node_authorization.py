@@ -9,7 +9,7 @@ from beehive.messages import wire
 from beehive.messages.tasks import TaskReport
 from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
-from modules.cloudhub.handshake import Reception
+from modules.cloudhub.handshake import HandshakeHandler
 from modules.cloudhub.secret_store import SecretStore
 from tests.support.hub.loopback import report
 from tests.support.hub.registry import Connected, fleet
@@ -32,7 +32,7 @@ async def test_message_about_another_node_is_dropped(frame: Any, legacy: bool) -
     assert peer.heard == []
     assert one.counters["about_another_node"] == 1
     if not legacy:  # an upstream EdgeCore does not read responses
-        assert b"edge-a may not speak for edge-b" in peer.told[0]
+        assert b"edge-a may not report for edge-b" in peer.told[0]
     one.frame(peer, frame("edge-a"))  # type: ignore[arg-type]
     assert [(heard.node, heard.epoch, type(heard.body)) for heard in peer.heard] == [("edge-a", 7, TaskReport)]
     assert not peer.closed
@@ -43,7 +43,7 @@ async def test_repeated_impersonation_closes_the_connection() -> None:
     for _ in range(21):
         assert not peer.closed
         one.frame(peer, ours("edge-b"))  # type: ignore[arg-type]
-    assert "edge-a may not speak for edge-b" in peer.closed
+    assert "edge-a may not report for edge-b" in peer.closed
 
 
 class Comes(Connected):
@@ -57,8 +57,8 @@ class Comes(Connected):
 async def test_one_certificate_with_many_names_logs_one_line(caplog: pytest.LogCaptureFixture) -> None:
     """Only a limited number of peers are logged per minute, so one peer must not crowd out the others."""
     one = fleet()
-    keyring = CertStore(SecretStore(one._endpoint.ask, Config().secrets), Config(), Environment())
-    reception = Reception(one, keyring, 1.0, 1.0)
+    cert_store = CertStore(SecretStore(one._endpoint.ask, Config().secrets), Config(), Environment())
+    reception = HandshakeHandler(one, cert_store, 1.0, 1.0)
     life = {"notBefore": "Jan  1 00:00:00 2020 GMT", "notAfter": "Jan  1 00:00:00 2120 GMT"}
     for name in (*(f"edge-{number}" for number in range(1500)), "last"):
         node = "edge-b" if name == "last" else "edge-a"

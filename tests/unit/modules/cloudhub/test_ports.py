@@ -15,7 +15,7 @@ from beehive.errors import RuntimeFailedError
 from beehive.journal import Journal
 from modules.cloudhub import pki
 from modules.cloudhub.config import Config, Https, Websocket
-from modules.cloudhub.fair_queue import Room
+from modules.cloudhub.fair_queue import Capacity
 from modules.cloudhub.listener import Listener
 from modules.cloudhub.module import CloudHub
 from tests.support.fakes.peers import alone
@@ -74,13 +74,13 @@ async def test_listener_keeps_its_port_when_opened_and_shut() -> None:
     gate = Listener("websocket", "127.0.0.1", 0)
     gate.shut()
     assert await read_all(gate.port) == b""
-    assert gate.turned_away == 1
+    assert gate.rejected == 1
     for _ in range(2):
-        gate.open(Room(1, 1), greet)
+        gate.open(Capacity(1, 1), greet)
         assert await read_all(gate.port) == b"hello"
         gate.shut()
     assert await read_all(gate.port) == b""
-    assert gate.turned_away == 2
+    assert gate.rejected == 2
     gate.close()
 
 
@@ -92,9 +92,9 @@ async def test_listener_limits_connections_and_drops_queue_on_shut() -> None:
         received.append(one)
         await asyncio.Event().wait()
 
-    gate.open(Room(2, 2, queue=3, queue_each=3), hold)
+    gate.open(Capacity(2, 2, queue=3, queue_each=3), hold)
     connected = [asyncio.create_task(read_all(gate.port)) for _ in range(7)]
-    await until(lambda: gate.turned_away == 2, "two too many are turned away")
+    await until(lambda: gate.rejected == 2, "two too many are turned away")
     assert len(received) == 2
     gate.shut()
     await until(lambda: sum(one.done() for one in connected) == 5, "who waited, and who was too many, is let go")
@@ -111,7 +111,7 @@ async def test_shut_closes_a_just_accepted_connection(recwarn: pytest.WarningsRe
     async def hold(one: socket.socket, _address: str) -> None:
         received.append(one)
 
-    gate.open(Room(1, 1), hold)
+    gate.open(Capacity(1, 1), hold)
     with socket.create_connection(("127.0.0.1", gate.port), timeout=5) as connection:
         gate._accept()
         gate.shut()  # before the connection's task has started
@@ -136,7 +136,7 @@ async def test_ca_is_served_as_der(tmp_path: Path) -> None:
     [
         ("", "token validation failure, token is empty"),
         ("Bearer", "token validation failure, token cannot be split"),
-        ("Bearer x.y.z", "token validation failure, err: no token was ever made"),
+        ("Bearer x.y.z", "token validation failure, err: no token has been created"),
     ],
 )
 async def test_token_errors_match_kubeedge(tmp_path: Path, authorization: str, text: str) -> None:

@@ -17,7 +17,7 @@ from tests.support.hub.loopback import Secrets, hub, raw, until
 NOW = 1767225600.0
 
 
-def vault(secrets: Secrets, between: Any = None) -> SecretStore:
+def secret_store(secrets: Secrets, between: Any = None) -> SecretStore:
     """Build a SecretStore that calls `between` after each read, to simulate concurrent writers."""
 
     async def ask(request: Request[Any]) -> Any:
@@ -34,8 +34,8 @@ def vault(secrets: Secrets, between: Any = None) -> SecretStore:
 
 async def test_ca_is_created_once() -> None:
     secrets = Secrets()
-    made = await vault(secrets).authority(NOW)
-    assert await vault(secrets).authority(NOW + 1) == made
+    made = await secret_store(secrets).authority(NOW)
+    assert await secret_store(secrets).authority(NOW + 1) == made
     assert secrets.writes == 1
     assert set(secrets.stored["beehive-ca"][1]) == {"cadata", "cakeydata"}
 
@@ -52,8 +52,8 @@ async def test_loser_of_a_race_adopts_the_winners_ca() -> None:
             secrets.stored["beehive-ca"] = (1, dict(winner.stored["beehive-ca"][1]))
 
     winner = Secrets()
-    winners.append(await vault(winner).authority(NOW))
-    assert await vault(secrets, win).authority(NOW) == winners[0]
+    winners.append(await secret_store(winner).authority(NOW))
+    assert await secret_store(secrets, win).authority(NOW) == winners[0]
     assert secrets.writes == 0
 
 
@@ -65,12 +65,12 @@ async def test_endless_conflicts_raise_unavailable() -> None:
         secrets.stored["beehive-ca"] = (version + 1, {})
 
     with pytest.raises(UnavailableError, match="changes too often"):
-        await vault(secrets, meddle).authority(NOW)
+        await secret_store(secrets, meddle).authority(NOW)
 
 
 async def test_server_certificate_follows_advertised_addresses() -> None:
     secrets = Secrets()
-    box = vault(secrets)
+    box = secret_store(secrets)
     ca = (await box.authority(NOW)).ca
     first = await box.server(ca, ("10.0.0.1",), NOW)
     assert await box.server(ca, ("10.0.0.1",), NOW) == first
@@ -83,7 +83,7 @@ async def test_damaged_ca_is_never_replaced_automatically() -> None:
     secrets = Secrets()
     secrets.stored["beehive-ca"] = (1, {"cadata": b"x", "cakeydata": b"y"})
     with pytest.raises(RejectedError, match="the Secret beehive-ca holds no usable CA"):
-        await vault(secrets).authority(NOW)
+        await secret_store(secrets).authority(NOW)
     assert secrets.writes == 0
 
 
@@ -91,10 +91,10 @@ async def test_rejected_write_and_outage_raise_different_errors() -> None:
     secrets = Secrets()
     secrets.denied = "forbidden"
     with pytest.raises(RejectedError, match="refuses to write the Secret beehive-ca: forbidden"):
-        await vault(secrets).authority(NOW)
+        await secret_store(secrets).authority(NOW)
     secrets.away = "connection refused"
     with pytest.raises(UnavailableError, match="connection refused"):
-        await vault(secrets).authority(NOW)
+        await secret_store(secrets).authority(NOW)
 
 
 async def test_informer_failure_is_transient() -> None:

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.cloudhub.tokens import MOST_USES, Token, TokenList, Use, bearer, create, read, redeem, revoke, write
+from modules.cloudhub.tokens import MAX_USES, Token, TokenList, Use, bearer, create, read, redeem, revoke, write
 
 CA = b"the CA's certificate"
 KEY = bytes(range(32))
@@ -55,12 +55,12 @@ def test_unlimited_token_records_no_uses() -> None:
 
 
 def test_fully_used_token_fits_into_the_secret() -> None:
-    uses = tuple(Use(f"{number:05}".ljust(52, "n"), "f" * 32) for number in range(MOST_USES))
-    book, _ = made(Token("t1", SOON, uses=MOST_USES))
+    uses = tuple(Use(f"{number:05}".ljust(52, "n"), "f" * 32) for number in range(MAX_USES))
+    book, _ = made(Token("t1", SOON, uses=MAX_USES))
     full = replace(book, tokens=(replace(book.tokens[0], used=uses),))
     assert len(write(full, NOW)["tokens"]) < 1 << 17
-    with pytest.raises(RejectedError, match=r"any number \(--uses 0\)"):
-        made(Token("t1", SOON, uses=MOST_USES + 1))
+    with pytest.raises(RejectedError, match=r"unlimited one \(--uses 0\)"):
+        made(Token("t1", SOON, uses=MAX_USES + 1))
 
 
 @pytest.mark.parametrize(("number", "uses", "node"), [(9_000, 1, "edge-shanghai-{:05}"), (20, 1000, "")])
@@ -86,7 +86,7 @@ def test_outstanding_uses_must_fit_into_the_secret(number: int, uses: int, node:
 
 def test_full_list_still_accepts_an_unlimited_token() -> None:
     """The list predates the size check, and holds twelve unused tokens of 1,000 uses each."""
-    full = TokenList(KEY, tuple(Token(f"{nth:036}", SOON, uses=MOST_USES, made=NOW) for nth in range(12)))
+    full = TokenList(KEY, tuple(Token(f"{nth:036}", SOON, uses=MAX_USES, made=NOW) for nth in range(12)))
     with pytest.raises(RejectedError, match="--uses 0"):
         create(full, Token("t1", SOON, uses=1, made=NOW), CA)
     book, _ = create(full, Token("t2", SOON, uses=0, made=NOW), CA)
@@ -122,7 +122,7 @@ def test_the_signature_is_compared_in_constant_time(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(hmac, "compare_digest", compare)
     book, text = made(Token("t1", SOON))
     _, foreign = made(Token("t1", SOON), key=bytes(32))
-    with pytest.raises(RejectedError, match="not made by this cloud"):
+    with pytest.raises(RejectedError, match="not issued by this cloud"):
         redeem(book, foreign, Use("n1", "k1"), NOW)
     redeem(book, text, Use("n1", "k1"), NOW)
     signatures = [base64.urlsafe_b64decode(one.rpartition(".")[2] + "=") for one in (foreign, text)]
@@ -147,13 +147,13 @@ def test_revoked_token_is_rejected() -> None:
 def test_token_of_another_cloud_is_rejected() -> None:
     book, _ = made(Token("t1", SOON))
     _, foreign = made(Token("t1", SOON), key=bytes(32))
-    with pytest.raises(RejectedError, match="not made by this cloud"):
+    with pytest.raises(RejectedError, match="not issued by this cloud"):
         redeem(book, foreign, Use("n1", "k1"), NOW)
 
 
 def test_token_is_rejected_without_a_token_list() -> None:
     _, text = made(Token("t1", SOON))
-    with pytest.raises(RejectedError, match="no token was ever made"):
+    with pytest.raises(RejectedError, match="no token has been created"):
         redeem(None, text, Use("n1", "k1"), NOW)
 
 

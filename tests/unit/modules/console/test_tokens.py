@@ -49,7 +49,7 @@ async def test_token_is_valid_until_revoked_and_is_not_stored() -> None:
 
 @pytest.mark.parametrize(
     ("node", "lifetime", "said"),
-    [("Bad Name", 60.0, "cannot be the name of a node"), ("a" * 60, 60.0, "a certificate can carry"),
+    [("Bad Name", 60.0, "is not a valid node name"), ("a" * 60, 60.0, "a certificate can hold only"),
      ("edge-a", 0.0, "good for a second at least"), ("", -5.0, "good for a second at least")],
 )  # fmt: skip
 async def test_unusable_token_is_rejected(node: str, lifetime: float, said: str) -> None:
@@ -75,7 +75,7 @@ async def test_node_revocations_accumulate_with_reasons() -> None:
         ("edge-a", NOW + 1, ""),
         ("edge-b", NOW + 1, "stolen"),
     ]
-    with pytest.raises(RejectedError, match="cannot be the name of a node"):
+    with pytest.raises(RejectedError, match="is not a valid node name"):
         await ours.revoke_node("Edge_A", "")
 
 

@@ -113,8 +113,8 @@ def test_agent_survives_and_reports_a_corrupt_journal(
     try:
         found = seen(one, capsys)
         if how == "a file in its place":
-            assert "the agent cannot say anything about its attempts" in str(found["trouble"])
-            assert "cannot save what comes next, so nothing is done" in one.log.read_text()
+            assert "attempt.json cannot be read" in found["attempts"]["fault"]
+            assert "cannot be written" in one.log.read_text()
         else:
             assert isinstance(found["attempts"], dict)
             assert "it is kept as attempt.bad" in found["attempts"]["fault"]

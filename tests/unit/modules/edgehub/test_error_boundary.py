@@ -38,7 +38,7 @@ async def test_handler_exception_drops_only_that_message(
             assert (await host.heard(StartTask)).uid == TASK.uid
             assert (await host.ask(LinkState())).connected
             assert fleet.peer("edge-a") is peer, "over the same link"
-    assert any("internal error while handling a message of the cloud" in one.message for one in caplog.records)
+    assert any("internal error while handling a message from the cloud" in one.message for one in caplog.records)
 
 
 async def test_unencodable_message_keeps_the_connection(tmp_path: Path) -> None:

@@ -134,3 +134,25 @@ async def test_cloudcore_warning_is_logged_once_and_cleared(tmp_path, world, cap
             await asyncio.sleep(10)
         assert agent.warning == ""
     assert [one.levelname for one in caplog.records if "beside-kubeedge.md" in one.getMessage()] == ["WARNING"]
+
+
+@pytest.mark.parametrize(
+    ("change", "cause"),
+    [
+        (lambda frame: frame["route"].update(operation="Reboot"), "'Reboot' is unknown"),
+        (lambda frame: frame["content"].update(version=23), ".version"),
+    ],
+    ids=["unknown action", "undecodable spec"],
+)
+@pytest.mark.parametrize("legacy", [True, False], ids=["CloudCore", "Beehive"])
+async def test_task_that_cannot_be_understood_fails_at_once(tmp_path, world, legacy, change, cause):
+    link = Wire(legacy=legacy)
+    frame = json.loads((wire.to_legacy_edge if legacy else wire.to_edge)(TASK, "edge-a", "message-1", 1.0))
+    frame["content"] = frame["content"] if legacy else frame["beehive"]["spec"]
+    change(frame)
+    async with edge(tmp_path, world, link):
+        link.say(json.dumps(frame).encode())
+        await asyncio.sleep(2)
+        failure = wire.from_edge(link.reports()[0]).body
+    assert (failure.job, failure.final, failure.code) == (TASK.job, True, "CheckFailed")
+    assert cause in failure.reason

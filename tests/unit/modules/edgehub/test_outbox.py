@@ -58,8 +58,8 @@ def test_journal_key_format() -> None:
 def tell_all(box: Outbox, attempt: int = 0) -> list[str]:
     """Send all unsent results as to an upstream CloudCore, which acknowledges nothing, and return them."""
     told = []
-    while unsaid := box.unsaid(("u", attempt)):
-        told.append(f"{unsaid[1].action} {unsaid[1].status}")
+    while unsent := box.unsent(("u", attempt)):
+        told.append(f"{unsent[1].action} {unsent[1].status}")
         box.said(("u", attempt))
     return told
 

@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from modules.edgehub.identity import About
-from modules.edgehub.renewal import OtherCa, What, decide, due, places
+from modules.edgehub.renewal import Action, OtherCa, decide, due, places
 
 DAY = 86400.0
 MOMENTS = st.floats(1.0, 4e9)
@@ -19,17 +19,17 @@ def about(begins: float = 100 * DAY, ends: float = 200 * DAY) -> About:
 @pytest.mark.parametrize(
     ("now", "draw", "what"),
     [
-        (0.0, 0.5, What.WAIT),  # 1970: the clock is wrong
-        (100 * DAY, 0.0, What.WAIT),
-        (169 * DAY, 0.0, What.WAIT),
-        (171 * DAY, 0.0, What.RENEW),
-        (171 * DAY, 0.9, What.WAIT),
-        (190 * DAY, 0.99, What.RENEW),
-        (200 * DAY, 0.5, What.JOIN),
-        (9e9, 0.5, What.JOIN),
+        (0.0, 0.5, Action.WAIT),  # 1970: the clock is wrong
+        (100 * DAY, 0.0, Action.WAIT),
+        (169 * DAY, 0.0, Action.WAIT),
+        (171 * DAY, 0.0, Action.RENEW),
+        (171 * DAY, 0.9, Action.WAIT),
+        (190 * DAY, 0.99, Action.RENEW),
+        (200 * DAY, 0.5, Action.JOIN),
+        (9e9, 0.5, Action.JOIN),
     ],
 )
-def test_renewal_decision_examples(now: float, draw: float, what: What) -> None:
+def test_renewal_decision_examples(now: float, draw: float, what: Action) -> None:
     assert decide(about(), now, draw) is what
 
 
@@ -40,11 +40,11 @@ def test_renewal_is_due_between_70_and_90_percent(one: float, other: float, now:
     ours, life = about(begins, ends), ends - begins
     what = decide(ours, now, draw)
     assert begins + 0.7 * life - 1 <= due(ours, draw) <= begins + 0.9 * life + 1
-    assert (what is What.JOIN) == (now >= ends)
-    if what is What.RENEW:
+    assert (what is Action.JOIN) == (now >= ends)
+    if what is Action.RENEW:
         assert begins + 0.69 * life - 1 <= now < ends
     if begins + 0.9 * life + 1 < now < ends:
-        assert what is What.RENEW
+        assert what is Action.RENEW
 
 
 @settings(max_examples=100)
@@ -57,7 +57,7 @@ def test_new_ca_triggers_renewal_within_ten_minutes(draw: float, since: float) -
 
 
 def test_identity_without_an_expiry_is_not_renewed() -> None:
-    assert decide(About("edge-a"), 9e9, 0.0, OtherCa("another", 0.0)) is What.WAIT
+    assert decide(About("edge-a"), 9e9, 0.0, OtherCa("another", 0.0)) is Action.WAIT
 
 
 def test_each_replica_is_tried_once_on_the_known_port() -> None:

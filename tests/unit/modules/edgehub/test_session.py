@@ -225,7 +225,7 @@ async def test_lease_request_is_not_queued_or_resent(tmp_path: Path, world: Envi
 
 @pytest.mark.parametrize("error", [ConnectionResetError(104, "Connection reset by peer"), BrokenPipeError(32, "x")])
 def test_connection_reset_message_names_likely_causes(error: OSError) -> None:
-    assert "it does not lead, or a firewall" in _phrase(error)
+    assert "not the leader, or a firewall" in _phrase(error)
 
 
 async def test_report_is_sent_despite_a_journal_error(tmp_path: Path, world: Environment) -> None:

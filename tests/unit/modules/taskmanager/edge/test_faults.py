@@ -13,7 +13,7 @@ from beehive.journal import Journal
 from beehive.message import Envelope, ModuleFailed
 from beehive.messages import wire
 from beehive.messages.host import GetHostState, Inspect, ObservedState, RunStep, StopStep, WatchStep
-from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask, TaskReport, TaskSpec
+from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport, TaskSpec
 from beehive.messages.uplink import CloudReached, SendToCloud
 from beehive.module import Endpoint
 from beehive.router import Declaration
@@ -123,7 +123,10 @@ async def supervised(host):
         Declaration("upgrader", Upgrader.accepts, Upgrader.sends, Upgrader.asks),
         Declaration("taskmanager", EdgeTaskManager.accepts, EdgeTaskManager.sends, EdgeTaskManager.asks),
         Declaration(
-            "test", (SendToCloud,), (StartTask, CancelTask, SendSnapshot, ReportAck, CloudReached), (GetHostState,)
+            "test",
+            (SendToCloud,),
+            (StartTask, CancelTask, RejectTask, RollBackTask, ReportAck, CloudReached),
+            (GetHostState,),
         ),
     ]
     bus = Bus(declared, {one.name: 64 for one in declared})

@@ -6,10 +6,10 @@ import pytest
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from beehive.message import Message
 from beehive.messages.host import RunStep, StopStep
-from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot
+from beehive.messages.tasks import CancelTask, RejectTask, ReportAck
 from beehive.messages.uplink import CloudReached, SendToCloud
 from modules.taskmanager.edge.handlers import pause, step
-from modules.taskmanager.edge.state import MOST_KEPT, Decision, Moment, Record
+from modules.taskmanager.edge.state import MAX_KEPT, Decision, Moment, Record
 from modules.taskmanager.edge.state_machine import LEGACY_ATTEMPT
 from tests.support.taskmanager.edge_logic import (
     NOW,
@@ -41,13 +41,13 @@ def test_repeated_start_after_the_end_gets_the_kept_report() -> None:
     ended = play(*TO_UPGRADE, done(UPGRADE))
     first = report(ended)
     record = ended.record
-    for number in range(MOST_KEPT - 1):
+    for number in range(MAX_KEPT - 1):
         record = play(start(f"x{number}"), done(CHECK, ok=False, uid=f"x{number}"), record=record).record
     again = step(record, start(), NOW, POLICY)
     assert again == Decision(record, (SendToCloud(body=first),))
-    assert len(record.finished) == MOST_KEPT
+    assert len(record.finished) == MAX_KEPT
     one_more = play(start("y"), done(CHECK, ok=False, uid="y"), record=record).record
-    assert len(one_more.finished) == MOST_KEPT, "the journal does not grow for ever"
+    assert len(one_more.finished) == MAX_KEPT, "the journal does not grow for ever"
 
 
 def test_competing_start_gets_busy_and_later_free() -> None:
@@ -122,7 +122,7 @@ def test_cancel_before_upgrade_stops_and_frees_the_node(before: tuple[Message, .
     cancelled = play(*before, CANCEL)
     assert [type(one) for one in cancelled.effects] == [StopStep, SendToCloud]
     in_hand = attempt(cancelled).step
-    assert pause(cancelled.record, NOW, POLICY) == POLICY.stop_again
+    assert pause(cancelled.record, NOW, POLICY) == POLICY.stop_retry_interval
     again = step(cancelled.record, CANCEL, NOW, POLICY)
     assert (again.record, [type(one) for one in again.effects]) == (cancelled.record, [StopStep]), (
         "no report for a report"
@@ -169,8 +169,8 @@ def test_expired_lease_must_be_renewed_before_upgrade(now: Moment) -> None:
     asking = step(play(*TO_UPGRADE[:-1]).record, TO_UPGRADE[-1], now, POLICY)
     assert ran(asking) == []
     assert hellos(asking) == 1
-    assert report(asking).reason == "its lease ended before the upgrade began; it asks the cloud whether it may begin"
-    assert pause(asking.record, now, POLICY) == POLICY.ask_again
+    assert report(asking).reason == "its lease expired before the upgrade began, and it has requested a new one"
+    assert pause(asking.record, now, POLICY) == POLICY.lease_retry_interval
     assert hellos(step(asking.record, None, now, POLICY)) == 1, "it asks again"
     assert hellos(step(asking.record, CloudReached(url="x"), now, POLICY)) == 1
     assert ran(step(asking.record, start(lease=0.0), now, POLICY)) == [], "no time left is no leave"
@@ -211,15 +211,21 @@ def test_report_is_resent_until_acknowledged() -> None:
     assert reports(step(seen, start(), NOW, POLICY)) == [report(ended)], "but a repeated task is still answered"
 
 
-def test_snapshot_is_sent_on_reconnect_and_on_request() -> None:
+def test_snapshot_is_sent_on_reconnect() -> None:
     record = play(*TO_UPGRADE).record
-    asks = SendSnapshot(job="job-u1", uid="u1", attempt=1)
-    for message in (CloudReached(url="x"), asks):
-        decision = step(record, message, NOW, POLICY)
-        assert decision.record == record
-        assert (report(decision).action, report(decision).revision) == (UPGRADE, 3)
-    unknown = step(record, SendSnapshot(job="j", uid="other", attempt=1), NOW, POLICY)
-    assert (report(unknown).uid, report(unknown).action) == ("other", "")
+    decision = step(record, CloudReached(url="x"), NOW, POLICY)
+    assert decision.record == record
+    assert (report(decision).action, report(decision).revision) == (UPGRADE, 3)
+
+
+def test_unreadable_task_fails_its_attempt_but_never_a_running_one() -> None:
+    record = play(*TO_UPGRADE).record
+    repeated = play(RejectTask(job="job-u1", uid="u1", attempt=1, reason="unreadable"), record=record)
+    assert (repeated.record, report(repeated).final) == (record, False)
+    other = play(RejectTask(job="j", uid="other", attempt=1, reason="unreadable"), record=record)
+    assert (report(other).uid, report(other).final, report(other).code) == ("other", True, "CheckFailed")
+    assert "unreadable" in report(other).reason
+    assert other.record.attempt == record.attempt
 
 
 def test_reason_is_reduced_to_one_bounded_line() -> None:

@@ -204,18 +204,48 @@ class Full(Journal):
         super().save(key, record)
 
 
-async def test_full_disk_delays_actions_and_loses_nothing(
-    tmp_path: Path, world: Environment, clock: Clock, caplog: pytest.LogCaptureFixture
-) -> None:
-    module = EdgeTaskManager(EdgeConfig(save_retry_interval=Duration(5)), world, Full(tmp_path / "j", 3), clock)
+async def test_full_disk_fails_a_new_attempt_and_is_saved_later(tmp_path, world, clock):
+    module = EdgeTaskManager(EdgeConfig(), world, journal := Full(tmp_path / "journal", 0), clock)
     async with alone(module, world=world) as peers:
+        await asyncio.sleep(1)
+        journal.refusals = 3
         await peers.send(start())
-        await asyncio.sleep(12)
-        assert peers.said == [], "it acts before it saved"
-        assert peers.module.waits_for == f"the journal in {tmp_path / 'j'}: No space left on device"
-        assert (await peers.heard(RunStep)).step == CHECK
-        assert peers.module.waits_for == ""
-    assert "cannot save what comes next" in caplog.text
+        failure = await report(peers)
+        assert (failure.final, failure.code) == (True, "CheckFailed")
+        assert "No space left on device" in failure.reason
+        assert "No space left on device" in module.warning
+        await asyncio.sleep(120)
+        assert peers.all_of(RunStep) == []
+        assert module.warning == ""
+    assert on_disk(tmp_path).finished[0].report == failure
+
+
+async def test_attempt_that_failed_for_a_full_disk_does_not_resume_after_a_restart(edge, tmp_path, world, clock):
+    journal = Full(tmp_path / "journal", 0)
+    async with alone(EdgeTaskManager(EdgeConfig(), world, journal, clock), world=world) as peers:
+        await peers.send(start())
+        peers.publish(done(CHECK))
+        assert [(await report(peers)).action for _ in range(2)] == [CHECK, BACK_UP]
+        journal.refusals = 100
+        peers.publish(done(BACK_UP))
+        assert (await report(peers)).code == "UpgradeFailed"
+        assert UPGRADE not in [one.step for one in peers.all_of(RunStep)]
+    async with alone(edge(), world=world) as peers:
+        await asyncio.sleep(60)
+        assert peers.said == []
+
+
+async def test_full_disk_does_not_delay_a_rollback_or_its_report(tmp_path, world, clock):
+    journal = Full(tmp_path / "journal", 0)
+    async with alone(EdgeTaskManager(EdgeConfig(), world, journal, clock), world=world) as peers:
+        await to_upgrade(peers)
+        await peers.heard(RunStep)
+        journal.refusals = 100
+        peers.publish(done(UPGRADE, ok=False, reason="No space left on device"))
+        assert (await peers.heard(RunStep)).step == "RollBack"
+        peers.publish(done("RollBack", code="RolledBack", to_version="v1.22.0"))
+        ended = [await report(peers) for _ in range(5)][-1]
+        assert (ended.code, ended.reason) == ("RolledBack", "No space left on device")
 
 
 @pytest.mark.parametrize(
@@ -239,13 +269,16 @@ async def test_unusable_record_is_quarantined_and_reported(
         assert (await peers.heard(RunStep)).step == CHECK
         said = (await report(peers)).reason
         peers.publish(done(CHECK, code="CheckFailed", ok=False))
-        assert (await report(peers)).final
+        ended = await report(peers)
+        assert ended.final
+        assert "journal was damaged" in ended.reason
+        assert ended.revision > 1000, "the cloud may have stored revisions from before the damage"
         await peers.send(start(attempt=2))
         assert "journal" not in (await report(peers)).reason, "told once"
     kept = tmp_path / "journal" / f"{RECORD}.bad"
     assert kept.read_bytes() == bad
     assert caplog.text.count(f"it is kept as {kept.name}") == 1
-    assert said.startswith("this node's journal had a fault, so it began anew: ")
+    assert said.startswith("the agent's journal was damaged: ")
     assert f"{RECORD}.json" in said
 
 
@@ -289,7 +322,7 @@ async def test_attempt_start_and_end_are_logged(
             pass
     lines = [TextFormatter().format(one) for one in caplog.records if one.name.startswith("modules.taskmanager")]
     assert [" ".join(line.split()[2:]) for line in lines] == [
-        "taskmanager upgrade begun job=job-u1 attempt=1 version=v1.23.0",
+        "taskmanager upgrade started job=job-u1 attempt=1 version=v1.23.0",
         'taskmanager upgrade ended job=job-u1 attempt=1 code=CheckFailed reason="disk: 1.2 GB free"',
     ]
 

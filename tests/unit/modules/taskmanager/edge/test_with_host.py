@@ -15,7 +15,16 @@ from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Command
-from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, SendSnapshot, StartTask, TaskReport, TaskSpec
+from beehive.messages.tasks import (
+    CancelTask,
+    LeaseRequest,
+    RejectTask,
+    ReportAck,
+    RollBackTask,
+    StartTask,
+    TaskReport,
+    TaskSpec,
+)
 from beehive.messages.uplink import CloudReached, Link, LinkState, SendToCloud
 from beehive.module import Endpoint, Module
 from modules.control.client import asked
@@ -37,7 +46,7 @@ class Cloud:
     """A replacement for edgehub that records the node's messages and sends the test's commands."""
 
     accepts = (SendToCloud, LinkState)
-    sends = (StartTask, CancelTask, SendSnapshot, ReportAck, CloudReached)
+    sends = (StartTask, CancelTask, RejectTask, RollBackTask, ReportAck, CloudReached)
     asks = ()
 
     def __init__(self) -> None:

@@ -1,11 +1,12 @@
-"""Keep a value that cannot be encoded out of the journal and off the wire. It fails its attempt, not the agent."""
+"""Replace a decision that cannot be encoded or written to disk. Such an error fails the attempt, not the agent."""
 
 import msgspec
 
+from beehive.api.nodeupgradejob import ROLL_BACK
 from modules.taskmanager import codes
 from modules.taskmanager.edge.recovery import stop
 from modules.taskmanager.edge.state import Decision, Moment, Record
-from modules.taskmanager.edge.state_machine import SWAPS, end, with_result
+from modules.taskmanager.edge.state_machine import REPLACING_STEPS, end, with_result
 
 
 def encoding_problem(value: object) -> str:
@@ -24,11 +25,26 @@ def without_unencodable(before: Record, decision: Decision, problem: str, now: M
     that cannot be encoded are dropped.
     """
     attempt, following = before.attempt, decision.record.attempt
-    if attempt is None or (attempt.step in SWAPS and attempt.begun and following is not None):
+    if attempt is None or (attempt.step in REPLACING_STEPS and attempt.begun and following is not None):
         record = before if encoding_problem(decision.record) else decision.record
         effects = tuple(effect for effect in decision.effects if not encoding_problem(effect))
         # A new attempt that cannot be saved must not begin.
         return Decision(record, effects if record.attempt else ())
     reason = f"internal error: its report cannot be encoded: {problem}"
-    code = codes.UNEXPLAINED if attempt.step in SWAPS else f"{attempt.step}Failed"
+    code = codes.UNEXPLAINED if attempt.step in REPLACING_STEPS else f"{attempt.step}Failed"
     return end(before, with_result(attempt, attempt.step, False, reason, now), code, reason, stop(attempt))
+
+
+def without_journal(before: Record, decision: Decision, problem: str, now: Moment) -> Decision:
+    """Return a replacement for a decision whose record cannot be written, for example because the disk is full.
+
+    An attempt that has not changed the host yet fails. Any other decision is carried out unsaved: keadm's own record
+    holds the result of an upgrade or rollback, and a rollback must never wait for free space.
+    """
+    attempt = decision.record.attempt
+    changed = before.attempt is not None and before.attempt.step in REPLACING_STEPS and before.attempt.begun
+    if attempt is None or attempt.step == ROLL_BACK or changed:
+        return decision
+    reason = f"{problem}; nothing was changed"
+    attempt = with_result(attempt, attempt.step, False, reason, now)
+    return end(decision.record, attempt, f"{attempt.step}Failed", reason, stop(attempt))
