@@ -10,24 +10,24 @@ INSTALL = $(BIN)/python -m pip install -q --disable-pip-version-check
 LOCK = $(BIN)/uv pip compile pyproject.toml -q --group build --universal --python-version 3.11 --generate-hashes \
 	--no-header --no-emit-index-url --no-emit-find-links $(if $(UPGRADE),--upgrade)
 
-.PHONY: help setup docs demo check format-check lint imports types unit test bench mutants servers lock clean
+.PHONY: help setup docs demo check format-check lint imports types unit test test-all bench mutants servers dist image \
+	manifests lock clean
 
 help:
-	@echo 'make demo [ARGS=--json]          one upgrade of five hosts, here and now; needs Python 3.11 or newer'
-	@echo 'make test [TIERS="unit real"] [K=expression]   set up what is missing and run the tests;'
-	@echo '                                 the tier hosts boots hosts and cuts their power; it needs root;'
-	@echo '                                 whole with the variables of docs/contributing.md'
-	@echo 'make check                       format, lint, types, import rules, unit tests: under a minute'
-	@echo 'make setup                       the environment in .venv, as locked'
-	@echo 'make bench NAME=bus              measure beside peers: one table, and .bench/NAME.json'
-	@echo 'make mutants [K=words]           put faults into a copy, one at a time, and see the tests notice'
-	@echo 'make servers                     the real servers of the tests, once per machine: 2 minutes'
-	@echo 'make dist                        the tarball for edge hosts, in dist/: a minute'
-	@echo 'make image [IMAGE=name:tag]       the container image of the cloud side, with buildah'
-	@echo 'make docs                        write docs/metrics.md and docs/reasons.md anew from the code'
-	@echo 'make manifests HELM=helm         write configs/install.yaml anew from the Helm chart'
-	@echo 'make lock [UPGRADE=1]            write the lock files anew from pyproject.toml'
-	@echo 'make clean                       remove .venv and caches'
+	@echo 'make demo [ARGS=--json]         upgrade five simulated hosts on this machine (needs Python 3.11 or newer)'
+	@echo 'make test [TIERS=...] [K=...]   install what is missing and run the tests (needs root; docs/contributing.md)'
+	@echo 'make test-all [TIERS=...]       the same, including the exhaustive tests'
+	@echo 'make check                      check format, lint, types and imports, and run the quick unit tests'
+	@echo 'make setup                      create .venv from the lock files'
+	@echo 'make bench NAME=bus             run a benchmark, print a table and write .bench/NAME.json'
+	@echo 'make mutants [K=words]          inject faults one at a time and check that a test fails for each'
+	@echo 'make servers                    install the servers that the tests start'
+	@echo 'make dist                       build the tarball for edge hosts in dist/'
+	@echo 'make image [IMAGE=name:tag]     build the container image of the cloud side with buildah'
+	@echo 'make docs                       regenerate the reference pages in docs/'
+	@echo 'make manifests HELM=helm        regenerate configs/install.yaml from the Helm chart'
+	@echo 'make lock [UPGRADE=1]           regenerate the lock files from pyproject.toml'
+	@echo 'make clean                      remove .venv and the caches'
 
 # Everything that set-up prints goes to stderr, so that the stdout of make demo is the demo's alone.
 .venv/.made:
@@ -68,15 +68,18 @@ imports: .venv/.dev
 types: .venv/.dev
 	@$(BIN)/mypy
 unit: .venv/.dev
-	@PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -q -n 4 --dist worksteal -m "not long" $(UNIT)
-	@echo "left out: the tests marked long; make test runs them"
+	@PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -q -n 2 --dist worksteal -m "not long and not exhaustive" $(UNIT)
+	@echo "The tests marked long were left out; make test runs them."
 
 test: .venv/.dev
 	@$(BIN)/python -m tests.tiers $(TIERS) $(if $(K),-k '$(K)')
 
-# Figures are for comparing within one run; none is part of the tests.
+test-all: .venv/.dev
+	@$(BIN)/python -m tests.tiers --all $(TIERS) $(if $(K),-k '$(K)')
+
+# Figures are comparable only within one run. No benchmark is part of the tests.
 NAME = bus
-# With OpenSSL's own defaults: a host's policy (its curves, say) makes a handshake up to four times as dear.
+# Use OpenSSL's defaults, because a machine's crypto policy can make a handshake four times as expensive.
 bench: .venv/.dev
 	@OPENSSL_CONF=/dev/null $(BIN)/python -m benchmarks.$(NAME)
 

@@ -9,6 +9,8 @@ from beehive.environment import Environment
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_world
 from tests.support.servers.spilled import spilled
 
+pytest_plugins = ["tests.support.timeouts"]
+
 # Hypothesis' timings depend on the load of the machine, not on the product.
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("any machine")

@@ -1,8 +1,8 @@
 """Set up and run the requested test tiers, and report which ran and which did not.
 
-``make test`` calls ``python -m tests.tiers unit real``. ``-k EXPRESSION`` selects tests as in pytest, and skips a
-tier's other checks. A tier that cannot run counts as failed, with a message that says what to install. To add a tier,
-add an entry to ``TIERS``.
+``make test`` calls ``python -m tests.tiers``, and ``make test-all`` adds ``--all``, which includes the tests marked
+``exhaustive``. ``-k EXPRESSION`` selects tests as in pytest, and skips a tier's other checks. A tier that cannot run
+counts as failed, with a message that says what to install. To add a tier, add an entry to ``TIERS``.
 """
 
 import argparse
@@ -18,8 +18,8 @@ from tests.support.servers import build
 from tests.support.servers.go import BuildError, install_go
 
 BIN = Path(sys.executable).parent
-WORKERS = ("-n", "2", "--dist", "worksteal")
-"""Two workers, because most tests spend their time waiting. Each worker has its own real servers."""
+EXHAUSTIVE = {"BEEHIVE_CUTS": "all", "BEEHIVE_BACK_AND_FORTH": "50"}
+"""The variables that make sampling tests try every case."""
 NO_TESTS = 5
 """pytest's exit code when nothing was selected."""
 
@@ -29,6 +29,8 @@ class Tier:
     """One tier of tests."""
 
     folders: tuple[str, ...]
+    workers: int = 3
+    """The number of pytest processes. It exceeds the two cores that are assumed, because many tests mostly wait."""
     checks: tuple[str, ...] = ()
     """Commands in the virtual environment that must also succeed."""
     programs: Mapping[str, str] = field(default_factory=dict)
@@ -61,9 +63,9 @@ _HOST_PROGRAMS = {
 TIERS = {
     "unit": Tier(
         ("tests/unit", "tests/scenarios", "tests/architecture", "tests/compat"),
-        ("ruff format --check -q .", "ruff check -q .", "lint-imports", "mypy"),
+        checks=("ruff format --check -q .", "ruff check -q .", "lint-imports", "mypy"),
     ),
-    "real": Tier(
+    "integration": Tier(
         ("tests/integration",),
         programs={
             "docker-registry": "docker-registry",
@@ -87,9 +89,10 @@ TIERS = {
         go=True,
         root=True,
     ),
-    "cluster": Tier(("tests/e2e/cluster",), programs=_HOST_PROGRAMS, servers=True, root=True),
+    "cluster": Tier(("tests/e2e/cluster",), workers=0, programs=_HOST_PROGRAMS, servers=True, root=True),
     "kubeedge": Tier(
         ("tests/e2e/kubeedge",),
+        workers=0,
         programs=_HOST_PROGRAMS,
         servers=True,
         root=True,
@@ -150,7 +153,7 @@ def _install(name: str, packages: list[str]) -> None:
             raise CannotRunError(f"{wanted}; doing so failed: {done.stderr.strip()[-500:]}")
 
 
-def run(name: str, tier: Tier, expression: str) -> str:
+def run(name: str, tier: Tier, expression: str, exhaustive: bool = False) -> str:
     """Prepare and run one tier. Return ``passed``, ``failed``, ``nothing selected``, or why it cannot run."""
     sys.stdout.write(f"== {name}\n")
     sys.stdout.flush()
@@ -161,7 +164,9 @@ def run(name: str, tier: Tier, expression: str) -> str:
     selection = ["-k", expression] if expression else []
     checks = () if expression else tier.checks
     broken = [check.split()[0] for check in checks if _code([str(BIN / check.split()[0]), *check.split()[1:]])]
-    code = _code([sys.executable, "-m", "pytest", "-q", *WORKERS, *tier.folders, *selection])
+    selection += [] if exhaustive else ["-m", "not exhaustive"]
+    workers = ("-n", str(tier.workers), "--dist", "worksteal") if tier.workers else ()
+    code = _code([sys.executable, "-m", "pytest", "-q", *workers, *tier.folders, *selection])
     if code == NO_TESTS and expression:
         return "nothing selected"
     if code:
@@ -194,10 +199,16 @@ def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="make test")
     parser.add_argument("tiers", nargs="*", metavar="TIERS", help=f"any of {', '.join(TIERS)}")
     parser.add_argument("-k", dest="expression", default="")
+    parser.add_argument("--all", action="store_true", help="include the exhaustive tests")
     asked = parser.parse_args(arguments)
+    asked.tiers = ["integration" if name == "real" else name for name in asked.tiers]  # its former name
     if unknown := [name for name in asked.tiers if name not in TIERS]:
         parser.error(f"{unknown[0]} is not a tier: choose from {', '.join(TIERS)}")
-    results = {name: run(name, TIERS[name], asked.expression) for name in dict.fromkeys(asked.tiers or default_tiers())}
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # or each of the many processes would compile the project again
+    if asked.all:
+        os.environ.update(EXHAUSTIVE | dict(os.environ))
+    names = dict.fromkeys(asked.tiers or default_tiers())
+    results = {name: run(name, TIERS[name], asked.expression, asked.all) for name in names}
     sys.stdout.write(f"{summary(results)}\n")
     return 0 if succeeded(results) else 1
 

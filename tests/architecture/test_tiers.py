@@ -26,26 +26,26 @@ def test_every_test_directory_has_a_tier() -> None:
     ("results", "line", "good"),
     [
         (
-            {"unit": "passed", "real": "passed", "hosts": "passed"},
-            "tiers: unit passed, real passed, hosts passed; not run: none",
+            {"unit": "passed", "integration": "passed", "hosts": "passed"},
+            "tiers: unit passed, integration passed, hosts passed; not run: none",
             True,
         ),
-        ({"real": "passed"}, "tiers: real passed; not run: unit, hosts", True),
+        ({"integration": "passed"}, "tiers: integration passed; not run: unit, hosts", True),
         (
-            {"unit": "passed", "real": "failed: pytest"},
-            "tiers: unit passed, real failed: pytest; not run: hosts",
+            {"unit": "passed", "integration": "failed: pytest"},
+            "tiers: unit passed, integration failed: pytest; not run: hosts",
             False,
         ),
         (
-            {"unit": "nothing selected", "real": "passed"},
-            "tiers: unit nothing selected, real passed; not run: hosts",
+            {"unit": "nothing selected", "integration": "passed"},
+            "tiers: unit nothing selected, integration passed; not run: hosts",
             True,
         ),
-        ({"unit": "nothing selected"}, "tiers: unit nothing selected; not run: real, hosts", False),
+        ({"unit": "nothing selected"}, "tiers: unit nothing selected; not run: integration, hosts", False),
     ],
 )
 def test_summary_line_and_exit_code(results, line, good, monkeypatch):
-    monkeypatch.setattr(tiers, "TIERS", {name: tiers.TIERS[name] for name in ("unit", "real", "hosts")})
+    monkeypatch.setattr(tiers, "TIERS", {name: tiers.TIERS[name] for name in ("unit", "integration", "hosts")})
     assert tiers.summary(results) == line
     assert tiers.succeeded(results) is good
 
@@ -69,9 +69,11 @@ def test_missing_program_names_its_package(
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     lacking = Tier(("tests/integration",), programs={"sh": "dash", "no-such-program": "no-such-package"})
-    with pytest.raises(CannotRunError, match="the real tier needs no-such-package: run `apt-get install no-such-pack"):
-        tiers.prepare("real", lacking)
-    assert tiers.run("real", lacking, "").startswith("failed: the real tier needs no-such-package")
+    with pytest.raises(
+        CannotRunError, match="the integration tier needs no-such-package: run `apt-get install no-such-pack"
+    ):
+        tiers.prepare("integration", lacking)
+    assert tiers.run("integration", lacking, "").startswith("failed: the integration tier needs no-such-package")
 
 
 def test_hosts_tier_needs_root(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -87,6 +89,36 @@ def test_complete_tier_installs_nothing(monkeypatch: pytest.MonkeyPatch) -> None
     tiers.prepare("unit", Tier(("tests/unit",), programs={"sh": "dash"}))
 
 
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    """Return an empty project as the working directory, in which pytest starts quickly."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
+    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = exhaustive\n")
+    return tmp_path
+
+
+@pytest.mark.long
+def test_exhaustive_tests_run_only_on_request(project):
+    source = "import pytest\ndef test_sample(): pass\n@pytest.mark.exhaustive\ndef test_matrix(): assert False\n"
+    (project / "test_it.py").write_text(source)
+    tier = Tier((".",), workers=0)
+    assert (tiers.run("unit", tier, ""), tiers.run("unit", tier, "", exhaustive=True)) == ("passed", "failed: pytest")
+
+
+@pytest.mark.long
+def test_timeout_also_interrupts_cleanup_that_hangs(project):
+    source = "import time\ndef test_it():\n    try:\n        time.sleep(600)\n    finally:\n        time.sleep(600)\n"
+    (project / "test_it.py").write_text(source)
+    plugins = ("-p", "pytest_timeout", "-p", "tests.support.timeouts")
+    command = [sys.executable, "-m", "pytest", *plugins, "--timeout=0.2"]
+    done = subprocess.run(
+        command, env=os.environ | {"PYTHONPATH": str(TOP)}, capture_output=True, timeout=60, check=False
+    )
+    assert (done.returncode, b"Timeout" in done.stdout) == (1, True)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("source", "result"),
@@ -96,15 +128,15 @@ def test_complete_tier_installs_nothing(monkeypatch: pytest.MonkeyPatch) -> None
         ("", "failed: pytest"),
     ],
 )
-def test_tier_result_follows_pytest(tmp_path: Path, source: str, result: str) -> None:
-    (tmp_path / "test_it.py").write_text(source)
-    assert tiers.run("unit", Tier((str(tmp_path),)), "") == result
+def test_tier_result_follows_pytest(project: Path, source: str, result: str) -> None:
+    (project / "test_it.py").write_text(source)
+    assert tiers.run("unit", Tier((".",), workers=0), "") == result
 
 
 @pytest.mark.long
-def test_failed_check_fails_tier_unless_tests_are_selected(tmp_path: Path) -> None:
-    (tmp_path / "test_it.py").write_text("def test_good() -> None:\n    assert True\n")
-    tier = Tier((str(tmp_path),), checks=("python -c raise(SystemExit(1))",))
+def test_failed_check_fails_tier_unless_tests_are_selected(project: Path) -> None:
+    (project / "test_it.py").write_text("def test_good() -> None:\n    assert True\n")
+    tier = Tier((".",), workers=0, checks=("python -c raise(SystemExit(1))",))
     assert tiers.run("unit", tier, "") == "failed: python"
     assert tiers.run("unit", tier, "good") == "passed"
     assert tiers.run("unit", tier, "nothing_like_it") == "nothing selected"

@@ -38,6 +38,7 @@ def test_released_settings_files_load(name):
     assert set(yaml.safe_load(text)) <= set(load(sections(MODULES), Source(name, text)))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("name", "recorded", "problem"),
     [

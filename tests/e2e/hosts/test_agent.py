@@ -70,6 +70,7 @@ def test_rollback_is_reported_and_keeps_file_owners(edge: Make) -> None:
     assert host.running() == OLD
 
 
+@pytest.mark.exhaustive
 def test_watchdog_restarts_a_hung_agent(edge: Make) -> None:
     """SIGSTOP simulates a blocked event loop. An agent that is only waiting for the cloud must not be restarted."""
 
@@ -92,6 +93,7 @@ def test_watchdog_restarts_a_hung_agent(edge: Make) -> None:
     assert host.running() == NEW
 
 
+@pytest.mark.exhaustive
 def test_agent_cannot_write_to_system_directories(edge: Make) -> None:
     """Only keadm may replace binaries. The agent's unit mounts /usr and most of /etc read-only."""
     host = edge(standin(NEW), agent=True)
@@ -106,6 +108,7 @@ def test_agent_cannot_write_to_system_directories(edge: Make) -> None:
     assert int(capabilities, 16) < 1 << 21, "neither CAP_SYS_ADMIN nor what comes after it"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("killed", [(AGENT,), (UNIT,), (AGENT, UNIT)], ids=["agent", "tool", "both"])
 def test_upgrade_completes_if_agent_or_keadm_is_killed(edge: Make, killed: tuple[str, ...]) -> None:
     host = edge(standin(NEW), agent=True, soak=3.0)

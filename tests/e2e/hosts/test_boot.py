@@ -28,6 +28,7 @@ def took(host: Edge) -> float:
     return (int(shown[_TIMES[1]]) - int(shown[_TIMES[0]])) / 1_000_000
 
 
+@pytest.mark.exhaustive
 def test_idle_recovery_takes_under_a_second(edge: Make) -> None:
     host = edge(standin(NEW))
     times = [took(host)]
@@ -41,6 +42,7 @@ def test_idle_recovery_takes_under_a_second(edge: Make) -> None:
     assert host.running() == OLD
 
 
+@pytest.mark.exhaustive
 def test_service_starts_after_recovery(edge: Make) -> None:
     host = edge(standin(NEW))
     ended = int(host.machine.show(RECOVER, _TIMES[1])[_TIMES[1]])
@@ -76,6 +78,7 @@ def test_interrupted_swap_is_finished_before_the_service_starts(swapping: Edge) 
     assert swapping.starts() == [OLD, NEW], "the target was started once, and with the new program"
 
 
+@pytest.mark.exhaustive
 def test_swap_with_a_lost_binary_is_rolled_back_at_boot(swapping: Edge) -> None:
     swapping.machine.mount()
     swapping.layout.artefact(NEW).write_bytes(b"half")
@@ -86,6 +89,7 @@ def test_swap_with_a_lost_binary_is_rolled_back_at_boot(swapping: Edge) -> None:
     assert swapping.starts() == [OLD, OLD]
 
 
+@pytest.mark.exhaustive
 def test_invalid_settings_do_not_block_recovery(swapping: Edge) -> None:
     swapping.machine.mount()
     swapping.machine.path("/etc/beehive/edge.yaml").write_text("upgrader: [")
@@ -94,6 +98,7 @@ def test_invalid_settings_do_not_block_recovery(swapping: Edge) -> None:
     assert judged(swapping, standin(NEW), standin(OLD)) == "new"
 
 
+@pytest.mark.exhaustive
 def test_third_boot_without_a_result_rolls_back(swapping: Edge) -> None:
     machine = swapping.machine
     cut = machine.folder / "cut"
@@ -118,6 +123,7 @@ def test_third_boot_without_a_result_rolls_back(swapping: Edge) -> None:
     assert swapping.starts()[-1] == OLD
 
 
+@pytest.mark.exhaustive
 def test_repeatedly_killed_keadm_is_rolled_back_without_a_reboot(edge: Make) -> None:
     host = edge(standin(NEW), soak=8.0)
     identity = host.machine.path("/etc/beehive/pki/identity.json")
@@ -145,6 +151,7 @@ def test_repeatedly_killed_keadm_is_rolled_back_without_a_reboot(edge: Make) -> 
     wait_until(lambda: host.state(UNIT) == "inactive", "that ends well", 30, host.explain)
 
 
+@pytest.mark.exhaustive
 def test_rollback_completes_if_recovery_is_killed_too(edge: Make) -> None:
     host = edge(standin(NEW), soak=8.0)
     host.upgrade()
@@ -160,6 +167,7 @@ def test_rollback_completes_if_recovery_is_killed_too(edge: Make) -> None:
     assert host.running() == OLD
 
 
+@pytest.mark.exhaustive
 def test_recovery_does_nothing_between_keadm_restarts(edge: Make) -> None:
     """From version 254 on, systemd triggers recovery after every keadm failure, not only the last."""
 
@@ -182,6 +190,7 @@ def test_recovery_does_nothing_between_keadm_restarts(edge: Make) -> None:
     assert (record.verdict.step, record.verdict.ok, record.starts) == ("Upgrade", True, 2), host.explain()
 
 
+@pytest.mark.exhaustive
 def test_boot_writes_an_unreported_result_to_the_report_file(edge: Make) -> None:
     host = edge(standin(NEW))
     host.upgrade()

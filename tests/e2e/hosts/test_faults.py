@@ -37,6 +37,7 @@ def taken_back(host: Edge, seconds: float = 60.0) -> str:
 # ---- The new version ------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.exhaustive
 def test_default_soak_catches_a_crash_after_20_seconds(edge: Make) -> None:
     host = edge(standin(NEW, Variant.DYING, lives="20s"), soak=Config().soak)
     reason = taken_back(host, 90)
@@ -45,6 +46,7 @@ def test_default_soak_catches_a_crash_after_20_seconds(edge: Make) -> None:
     assert host.starts() == [OLD, NEW, OLD]
 
 
+@pytest.mark.exhaustive
 def test_wrong_version_is_rolled_back(edge: Make) -> None:
     assert taken_back(edge(standin("v1.24.0"))) == f"edgecore runs v1.24.0, not {NEW}"
 
@@ -88,6 +90,7 @@ def drop_in(host: Edge, unit: str, text: str) -> None:
 # ---- The disk -------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.exhaustive
 def test_full_disk_at_any_write_leaves_a_working_host(edge: Make) -> None:
     """The free space ranges from zero to enough. Each attempt must end by itself and leave a clean host."""
     host = edge(standin(NEW), soak=0.3)
@@ -120,6 +123,7 @@ def digest_blocks(program: Path) -> int:
     return -(-program.stat().st_size // 4096)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("moment", ["before _perform save", "before _perform swap", "after _perform swap"])
 def test_read_only_disk_leaves_an_intact_binary(edge: Make, moment: str) -> None:
     """ext4 remounts read-only after a disk error (`errors=remount-ro`). The host is then power-cycled."""
@@ -161,6 +165,7 @@ def break_disk(host: Edge) -> None:
     wait_until(lambda: host.machine.say("touch", "/etc/kubeedge/here").returncode, "the disk is read-only", 10)
 
 
+@pytest.mark.exhaustive
 def test_upgrade_works_with_a_noexec_tmp(edge: Make) -> None:
     def mounted(host: Edge) -> None:
         drop_in(host, "beehive-edge.service", "[Unit]\nRequires=noexec.service\nAfter=noexec.service\n")
@@ -182,6 +187,7 @@ def test_upgrade_works_with_a_noexec_tmp(edge: Make) -> None:
 _MANY = int(os.environ.get("BEEHIVE_BACK_AND_FORTH", "6"))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.timeout(400 + 30 * _MANY)
 def test_repeated_upgrades_leak_no_files_or_units(edge: Make, record_property: Callable[[str, object], None]) -> None:
     """The default is six alternating upgrades. Set `BEEHIVE_BACK_AND_FORTH=50` for the full test."""
@@ -231,6 +237,7 @@ def file_list(host: Edge) -> set[str]:
 # ---- Without systemd ------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.exhaustive
 def test_without_systemd_keadm_names_the_setting_and_changes_nothing(edge: Make) -> None:
     host = edge(standin(NEW))
     host.machine.shut_down()
@@ -244,6 +251,7 @@ def test_without_systemd_keadm_names_the_setting_and_changes_nothing(edge: Make)
     assert not host.layout.lock.exists()
 
 
+@pytest.mark.exhaustive
 def test_process_manager_upgrades_and_rolls_back(edge: Make) -> None:
     host = edge(standin(NEW))
     host.machine.shut_down()
@@ -264,6 +272,7 @@ def test_process_manager_upgrades_and_rolls_back(edge: Make) -> None:
 _A_YEAR = 366 * 86400.0
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("jump", ["on from 1970", "back to 1970", "a year on", "a year back"])
 def test_wrong_or_jumping_clock_does_not_affect_an_upgrade(edge: Make, jump: str) -> None:
     """The clock jumps while the service is stopped."""

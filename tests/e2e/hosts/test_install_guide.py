@@ -22,7 +22,8 @@ from tests.support.servers.registry import Registry
 from tests.support.servers.shipped import tarball
 from tests.support.servers.standins import edgecore
 
-pytestmark = pytest.mark.timeout(900)  # After a source change, the first test runs the build.
+# After a source change, the first test runs the build.
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
 ADDRESS = "127.77.0.1"
 """The address of `hub.example`: an otherwise unused loopback address, so that the documented ports are free."""
 IN_THE_POD = "kubectl -n kubeedge exec deploy/beehive -- beehive "

@@ -18,6 +18,9 @@ from tests.support.hosts.forge import Forge
 from tests.support.hosts.machine import wait_until
 from tests.support.servers.standins import Variant, standin
 
+pytestmark = pytest.mark.exhaustive
+
+
 AGENT, TOOL = "agent", "tool"
 BAD = "v1.24.0"
 WHO = ((AGENT,), (TOOL,), (AGENT, TOOL))

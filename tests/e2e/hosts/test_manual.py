@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+import pytest
+
 from beehive.messages.host import Waiting
 from modules.upgrader.confirmation import said, wait_for
 from modules.upgrader.host.backup import load_backup
@@ -30,6 +32,7 @@ def test_manual_upgrade_runs_in_a_unit_and_returns_its_result(edge: Make) -> Non
     assert not host.layout.lock.exists()
 
 
+@pytest.mark.exhaustive
 def test_rolled_back_upgrade_exits_with_1_and_the_reason(edge: Make) -> None:
     host = edge(standin(NEW, Variant.CRASHING), agent=True)
     host.machine.run("systemctl", "stop", "beehive-edge")
@@ -39,6 +42,7 @@ def test_rolled_back_upgrade_exits_with_1_and_the_reason(edge: Make) -> None:
     assert host.running() == OLD
 
 
+@pytest.mark.exhaustive
 def test_completed_commands_survive_an_immediate_power_loss(edge: Make) -> None:
     """The commands are a backup, a confirmation and a manual rollback."""
 
@@ -68,6 +72,7 @@ def test_completed_commands_survive_an_immediate_power_loss(edge: Make) -> None:
     assert open_records(host.layout) == {}
 
 
+@pytest.mark.exhaustive
 def test_upgrade_outlives_its_caller(edge: Make) -> None:
     """EdgeCore runs keadm as its child and is then stopped, with its whole cgroup unless `KillMode=process` is set."""
     host = edge(standin(NEW), agent=True, soak=2.0)

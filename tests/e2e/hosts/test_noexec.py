@@ -13,7 +13,8 @@ from tests.support.servers.images import OciLayout, installation_package
 from tests.support.servers.shipped import TOP, tool
 from tests.support.servers.standins import edgecore
 
-pytestmark = pytest.mark.timeout(900)  # After a source change, the first test runs the build.
+# After a source change, the first test runs the build.
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
 IMAGES = "/var/lib/images"
 
 

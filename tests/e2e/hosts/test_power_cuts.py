@@ -1,7 +1,8 @@
 """Tests that a power loss during an upgrade or rollback leaves a working old or new version, on ext4 under systemd.
 
-Both single-file and directory targets are covered. By default the power is cut around every write of keadm's record and
-at every twelfth other pause point. `BEEHIVE_CUTS=all` tries every pause point.
+Both single-file and directory targets are covered. `make test` cuts the power at a sample of pause points. The
+exhaustive tests cut it around every write of keadm's record and at every twelfth other pause point, or at every pause
+point with `BEEHIVE_CUTS=all`.
 """
 
 import os
@@ -34,6 +35,16 @@ def judge(matrix: Matrix, note: Note) -> None:
 
 
 @pytest.mark.parametrize("run", RUNS)
+@pytest.mark.timeout(600)
+def test_sample_of_power_losses_leaves_a_working_version(forge, run, record_property):
+    matrix = recover_all(forge, run, standin(NEW, RUNS[run][0]), standin(OLD), lambda cut: cut.number % 36 == 20)
+    judge(matrix, record_property)
+    assert sum(matrix.ends.values()) >= 4
+    assert (matrix.ends[run, "new"] > 0) == (run == "upgrade")
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("run", RUNS)
 @pytest.mark.parametrize("kind", SHAPES)
 @pytest.mark.timeout(3600 if _ALL else 900)
 def test_power_loss_at_any_point_leaves_a_working_version(
@@ -50,6 +61,7 @@ def test_power_loss_at_any_point_leaves_a_working_version(
         assert new == 0, "a version that crashes is never left behind"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.timeout(1500)
 def test_random_power_losses_including_during_recovery(forge: Forge, record_property: Note) -> None:
     matrix = Matrix()

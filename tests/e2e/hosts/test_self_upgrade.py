@@ -14,7 +14,8 @@ from tests.support.hosts.shipped import AGENT
 from tests.support.servers.shipped import tarball, tarball_of
 from tests.support.servers.standins import Variant, edgecore, standin
 
-pytestmark = pytest.mark.timeout(900)  # After a source change, the first test builds twice.
+# After a source change, the first test builds twice.
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
 Make = Callable[[], "Itself"]
 
 

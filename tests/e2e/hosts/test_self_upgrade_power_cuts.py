@@ -22,6 +22,9 @@ from tests.support.hosts.shipped import tools_at_work
 from tests.support.servers.shipped import tarball, tarball_of
 from tests.support.servers.standins import standin
 
+pytestmark = pytest.mark.exhaustive
+
+
 _ALL = os.environ.get("BEEHIVE_CUTS") == "all"
 _PHASES = tuple(Phase)
 FORWARD = (Phase.PREPARE, Phase.STOP, Phase.SWAP, Phase.START, Phase.VERIFY)

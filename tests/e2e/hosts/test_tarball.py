@@ -101,6 +101,7 @@ def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: 
     wait_until(lambda: host.state(AGENT) == "active" and host.is_connected(), "it is back", 60, host.explain)
 
 
+@pytest.mark.exhaustive
 def test_upgrade_works_on_a_host_without_kubeedge(bare: Make, cluster: Cluster, registry: Registry) -> None:
     """The staged binary is probed inside the agent's hardened unit, and the running one inside keadm's unit."""
     host, image = bare(kubeedge=False), f"{registry.address}/{REPOSITORY}"
@@ -122,6 +123,7 @@ def test_upgrade_works_on_a_host_without_kubeedge(bare: Make, cluster: Cluster, 
     assert host.starts() == [OLD, NEW]
 
 
+@pytest.mark.exhaustive
 def test_default_admin_port_leaves_10350_to_edgecore(bare: Make, cluster: Cluster) -> None:
     """The first release installed settings without an admin port, and the installer never overwrites them."""
     host = bare()
@@ -136,6 +138,7 @@ def test_default_admin_port_leaves_10350_to_edgecore(bare: Make, cluster: Cluste
     host.machine.run("beehive", "ready", "--config", "/etc/beehive/edge.yaml")
 
 
+@pytest.mark.exhaustive
 def test_install_starts_a_staged_version_and_keeps_the_previous_one(bare: Make) -> None:
     host, lib = bare(), "/usr/local/lib/beehive"
     agents = f"readlink /proc/$(systemctl show --property MainPID --value {AGENT})/exe"
@@ -162,6 +165,7 @@ def test_install_starts_a_staged_version_and_keeps_the_previous_one(bare: Make) 
     assert (host.machine.show(AGENT, "InvocationID"), trees()) == (before, kept)
 
 
+@pytest.mark.exhaustive
 def test_secret_in_a_journal_or_log_fails_the_test(forge: Forge) -> None:
     token = "of-a-cloud." + "s" * 30
     for place in ("systemd-cat echo", "mkdir -p /var/log/kubeedge; tee /var/log/kubeedge/keadm.log <<<"):
@@ -173,6 +177,7 @@ def test_secret_in_a_journal_or_log_fails_the_test(forge: Forge) -> None:
             machine.remove()
 
 
+@pytest.mark.exhaustive
 def test_installation_survives_an_immediate_power_loss(bare: Make) -> None:
     host = bare()
     code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
@@ -185,6 +190,7 @@ def test_installation_survives_an_immediate_power_loss(bare: Make) -> None:
     assert host.machine.run("systemctl", "is-enabled", "beehive-recover.service").strip() == "enabled"
 
 
+@pytest.mark.exhaustive
 def test_install_can_be_retried_after_a_wrong_token(bare: Make, cluster: Cluster) -> None:
     host, token = bare(), cluster.cloud.join_token()
     line = joining(host, cluster, f"{token[:-4]}AAAA")
@@ -240,6 +246,7 @@ def ended(cluster: Cluster) -> list[tuple[str, str]]:
     return [(entry.node_name, entry.phase) for entry in status.node_status or ()]
 
 
+@pytest.mark.exhaustive
 def test_install_and_uninstall_are_blocked_during_an_upgrade(bare: Make) -> None:
     host = bare()
     code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
@@ -311,6 +318,7 @@ class RealEdgeCore:
         return self._host.machine.say("cat", "/tmp/keadm.log").stdout + self._host.explain()
 
 
+@pytest.mark.exhaustive
 def test_edgecore_can_use_the_packaged_single_file_keadm(bare: Make, buildah: Buildah, registry: Registry) -> None:
     """The host has no Beehive installation, units or Python."""
     host = bare(packed=False)

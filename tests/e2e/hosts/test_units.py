@@ -4,6 +4,7 @@ import json
 from collections.abc import Callable
 
 import msgspec
+import pytest
 
 from modules.upgrader.config import Provider
 from modules.upgrader.host.files import Files, digest_of
@@ -45,6 +46,7 @@ def by_provider(host: Edge, *run: str) -> None:
     write_request(Files(), host.layout, msgspec.structs.replace(request, tool="own", settings=settings_of(config)))
 
 
+@pytest.mark.exhaustive
 def test_rollback_reverts_a_providers_unit_changes(edge: Make) -> None:
     host = edge(standin(NEW, Variant.CRASHING))
     drop_in(host, "10-old.conf", "[Service]\nEnvironment=OWN=1\n")
@@ -67,6 +69,7 @@ def test_rollback_reverts_a_providers_unit_changes(edge: Make) -> None:
     assert host.running() == OLD
 
 
+@pytest.mark.exhaustive
 def test_unsynced_provider_write_survives_a_power_loss(edge: Make) -> None:
     """Like KubeEdge's keadm, `install` deletes the old file, writes a new one and syncs nothing."""
     host = edge(standin(NEW))

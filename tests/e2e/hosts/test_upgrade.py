@@ -6,6 +6,8 @@ import sqlite3
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Record
@@ -65,6 +67,7 @@ def schema(host: Edge) -> int:
         database.close()
 
 
+@pytest.mark.exhaustive
 def test_good_version_is_installed_and_stays_up(edge: Make) -> None:
     host = edge(standin(NEW))
     record = upgraded(host)
@@ -77,6 +80,7 @@ def test_good_version_is_installed_and_stays_up(edge: Make) -> None:
     assert record.down < 3, f"the target was down for {record.down:.1f} s"
 
 
+@pytest.mark.exhaustive
 def test_delayed_exec_does_not_cause_a_rollback(edge: Make) -> None:
     """systemd reports a `Type=simple` service as active from the fork on. Here a FIFO blocks it before the exec."""
     host = edge(standin(NEW))
@@ -116,6 +120,7 @@ def passed(gate: Path) -> bool:
     return False
 
 
+@pytest.mark.exhaustive
 def test_crash_at_start_is_rolled_back_immediately(edge: Make) -> None:
     host = edge(standin(NEW, Variant.CRASHING))
     record = upgraded(host)
@@ -133,6 +138,7 @@ def test_crash_during_the_soak_is_rolled_back(edge: Make) -> None:
     assert host.starts() == [OLD, NEW, OLD]
 
 
+@pytest.mark.exhaustive
 def test_hanging_start_that_ignores_sigterm_is_rolled_back(edge: Make) -> None:
     host = edge(standin(NEW, Variant.HANGING), kind="notify")
     reason = taken_back(host, upgraded(host))
@@ -141,6 +147,7 @@ def test_hanging_start_that_ignores_sigterm_is_rolled_back(edge: Make) -> None:
     assert host.starts()[-1] == OLD
 
 
+@pytest.mark.exhaustive
 def test_misreported_version_is_rolled_back(edge: Make) -> None:
     host = edge(standin(NEW, Variant.LYING))
     assert taken_back(host, upgraded(host)) == f"edgecore runs v0.0.0-lie, not {NEW}"
@@ -158,6 +165,7 @@ def test_rollback_restores_migrated_data(edge: Make, tmp_path: Path) -> None:
     assert schema(host) == 8
 
 
+@pytest.mark.exhaustive
 def test_missing_request_fails_the_unit_with_a_clear_error(edge: Make) -> None:
     host = edge(standin(NEW))
     host.layout.request("6b1f2c34-0").unlink()

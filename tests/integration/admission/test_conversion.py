@@ -180,6 +180,7 @@ async def test_only_v1alpha1_is_unavailable_while_webhook_is_down(apiserver: Api
         assert json.loads(told["metadata"]["annotations"]["operations.kubeedge.io/only-in-v1alpha2"])["suspend"] is True
 
 
+@pytest.mark.exhaustive
 async def test_a_job_of_5000_nodes_through_v1alpha1(apiserver: ApiServer, token: str) -> None:
     names = [f"edge-{i:04}" for i in range(5000)]
     entries = [ENTRY | {"nodeName": name} for name in names]

@@ -318,6 +318,7 @@ def test_metadata_of_job_stored_before_the_rules_can_change(jobs: ApiServer) -> 
         assert answer.status == 200, answer.body
 
 
+@pytest.mark.exhaustive
 def test_the_largest_job_can_be_changed_and_its_status_written(jobs: ApiServer) -> None:
     names = [f"edge-{i:04}-in-hall-north" for i in range(4000)]
     assert jobs.request("POST", JOBS, job(nodeNames=names)).status == 201

@@ -100,6 +100,7 @@ def test_cloud_starts_with_a_job_stored_as_v1alpha1(own_apiserver, cloud):
     assert [one["metadata"]["name"] for one in own_apiserver.request("GET", JOBS).json()["items"]] == ["old"]
 
 
+@pytest.mark.exhaustive
 def test_crd_upgrade_keeps_the_registration_of_a_service(own_apiserver):
     older = install_older_crd(own_apiserver)
     register = Register(service="beehive-admission", namespace="kubeedge")
@@ -112,6 +113,7 @@ def test_crd_upgrade_keeps_the_registration_of_a_service(own_apiserver):
         assert client_config(own_apiserver) == registered, document
 
 
+@pytest.mark.exhaustive
 def test_cloud_registered_by_url_converts_again_after_a_crd_upgrade(own_apiserver, cloud):
     def converts():
         return "url" in client_config(own_apiserver) and own_apiserver.request("GET", f"{OLD_JOBS}/one").status == 200

@@ -4,6 +4,8 @@ import time
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from beehive.api.crd import crd
 from modules.informer.client import MERGE_PATCH
 from tests.support.fakes.edges import names
@@ -41,6 +43,7 @@ def test_job_reports_kubeedge_crd_and_continues_with_beehive_crd(own_apiserver: 
         field.end()
 
 
+@pytest.mark.exhaustive
 def test_job_stays_suspended_after_beehive_crd_is_restored(own_apiserver: ApiServer, tmp_path: Path) -> None:
     """Writing an object under a CRD that lacks some of its fields also deletes those fields from storage."""
     field = Field(own_apiserver, tmp_path, NODES)

@@ -52,6 +52,7 @@ async def test_every_member_is_probed_at_its_own_address(cluster: EtcdCluster) -
     assert seen.cluster_id
 
 
+@pytest.mark.exhaustive
 async def test_one_working_endpoint_suffices_and_failing_ones_are_reported(
     cluster: EtcdCluster, tmp_path: Path
 ) -> None:  # fmt: skip
@@ -74,6 +75,7 @@ async def test_one_working_endpoint_suffices_and_failing_ones_are_reported(
     assert len(seen.members) == 3
 
 
+@pytest.mark.exhaustive
 async def test_endpoint_that_is_not_a_client_url_gets_short_error(cluster: EtcdCluster) -> None:
     """The endpoint is a peer port, which speaks TLS and HTTP but not the client API."""
     peer = cluster.members[0].peer_url
@@ -82,6 +84,7 @@ async def test_endpoint_that_is_not_a_client_url_gets_short_error(cluster: EtcdC
     assert len(seen.endpoint_troubles[peer]) < 300
 
 
+@pytest.mark.exhaustive
 async def test_known_members_are_used_when_all_endpoints_fail(etcd_cluster: EtcdCluster) -> None:
     only = follower(etcd_cluster)
     etcd = Etcd(config(etcd_cluster, endpoints=(only.client_url,)))
@@ -99,6 +102,7 @@ async def test_known_members_are_used_when_all_endpoints_fail(etcd_cluster: Etcd
         await etcd.close()
 
 
+@pytest.mark.exhaustive
 async def test_over_ipv6(cluster: EtcdCluster) -> None:
     """The members listen on IPv4, so the test puts a relay on ::1."""
     port = int(cluster.members[0].client_url.rpartition(":")[2])
@@ -143,6 +147,7 @@ async def test_certificate_faults_have_distinct_messages(cluster: EtcdCluster, t
         assert await trouble(made) == f"{only['endpoints'][0]}: {sentence}"
 
 
+@pytest.mark.exhaustive
 async def test_missing_or_invalid_certificate_file_is_reported(cluster: EtcdCluster, tmp_path: Path) -> None:
     only = {"endpoints": (cluster.members[0].client_url,)}
     missing = await trouble(config(cluster, replace(cluster.client, key=tmp_path / "none.pem"), **only))
@@ -153,6 +158,7 @@ async def test_missing_or_invalid_certificate_file_is_reported(cluster: EtcdClus
     assert "are not certificates and key that belong together" in garbage
 
 
+@pytest.mark.exhaustive
 async def test_replaced_certificates_are_used_in_next_cycle(cluster: EtcdCluster, tmp_path: Path) -> None:
     files = [tmp_path / name for name in ("ca.pem", "cert.pem", "key.pem")]
 

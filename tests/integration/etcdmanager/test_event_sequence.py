@@ -3,12 +3,16 @@
 import asyncio
 from collections.abc import Callable, Iterable
 
+import pytest
 from aetcd import rpc
 
 from modules.etcdmanager.channels import Channels
 from tests.support.etcd.cluster_with_cloud import EtcdPlace, counted
 from tests.support.etcd.cycles import config, id_of
 from tests.support.servers.etcd import EtcdCluster, Identity, Member
+
+pytestmark = pytest.mark.exhaustive
+
 
 VOTES, SICK, NOBODY, MISSING = "MemberNotLearner", "Unhealthy", "NotAMember", "LeaderMissing"
 THREE = ("server-1", "server-2", "server-3")

@@ -1,5 +1,7 @@
 """What etcdmanager writes, and how often, when it runs on the bus against a real cluster with mutual TLS."""
 
+import pytest
+
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.messages.etcd import QuorumEvaluated
@@ -9,6 +11,9 @@ from tests.support.etcd.cycles import config
 from tests.support.etcd.nodes import ApiSide, node
 from tests.support.fakes.peers import Peers, alone
 from tests.support.servers.etcd import EtcdCluster
+
+pytestmark = pytest.mark.exhaustive
+
 
 ALL = tuple(node(f"node-of-server-{number}", f"server-{number}") for number in range(1, 5))
 

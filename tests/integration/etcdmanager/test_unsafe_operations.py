@@ -46,6 +46,7 @@ def removed(result: Result) -> bool:
     return isinstance(result.order, Remove) and result.outcome == Outcome("done")
 
 
+@pytest.mark.exhaustive
 async def test_removed_follower_or_leader_is_not_probed(etcd_cluster: EtcdCluster) -> None:
     leader = etcd_cluster.leader()
     assert leader is not None
@@ -103,6 +104,7 @@ async def test_no_removal_with_one_of_two_voters_dead(tmp_path_factory: pytest.T
         cluster.remove()
 
 
+@pytest.mark.exhaustive
 async def test_unanswered_change_is_checked_instead_of_resent(
     etcd_cluster: EtcdCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -137,6 +139,7 @@ async def test_unanswered_change_is_checked_instead_of_resent(
         assert "panic" not in victim.process.tail(50_000)
 
 
+@pytest.mark.exhaustive
 async def test_learner_removed_during_promotion_is_treated_as_gone(
     one_voter: EtcdCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -158,6 +161,7 @@ async def test_learner_removed_during_promotion_is_treated_as_gone(
         assert len(watch.orders) == 1
 
 
+@pytest.mark.exhaustive
 async def test_learner_joining_idle_cluster_by_snapshot_is_unblocked(one_voter: EtcdCluster) -> None:
     """The learner hangs until something is committed. Writing the progress record provides that commit."""
     await put(one_voter, 100, 10)
@@ -169,6 +173,7 @@ async def test_learner_joining_idle_cluster_by_snapshot_is_unblocked(one_voter: 
         one_voter.wait_healthy(learner)
 
 
+@pytest.mark.exhaustive
 async def test_learner_receiving_long_snapshot_is_not_evicted(one_voter: EtcdCluster) -> None:
     await put(one_voter, 60, 200_000)
     throttle = Throttle(rate=3_000_000)
@@ -192,6 +197,7 @@ async def test_learner_receiving_long_snapshot_is_not_evicted(one_voter: EtcdClu
         throttle.close()
 
 
+@pytest.mark.exhaustive
 async def test_concurrent_observers_promote_once(one_voter: EtcdCluster) -> None:
     learner = one_voter.add_learner("server-2")
     one_voter.wait_healthy(learner)
@@ -209,6 +215,7 @@ async def _evicted(watch: Watch) -> Evict:
     return result.order
 
 
+@pytest.mark.exhaustive
 @pytest.mark.usefixtures("_programs")
 async def test_etcd_3_4_is_supported(tmp_path_factory: pytest.TempPathFactory) -> None:
     """etcd 3.4.23 serves a linearizable member list locally, and does not say which member a CORRUPT alarm is for."""
@@ -238,6 +245,7 @@ async def test_etcd_3_4_is_supported(tmp_path_factory: pytest.TempPathFactory) -
         cluster.remove()
 
 
+@pytest.mark.exhaustive
 async def test_dead_learner_of_single_voter_is_evicted_and_never_promoted(one_voter: EtcdCluster) -> None:
     """etcd would promote the learner because it had caught up, and would immediately lose its leader."""
     learner = one_voter.add_learner("server-2")
@@ -250,6 +258,7 @@ async def test_dead_learner_of_single_voter_is_evicted_and_never_promoted(one_vo
         assert (await watch.one_pass()).verdict.quorum.why_not_add == ""
 
 
+@pytest.mark.exhaustive
 async def test_unstarted_learner_has_no_name_and_is_evicted(one_voter: EtcdCluster) -> None:
     learner = one_voter.add_learner("server-2")
     learner.process.kill()

@@ -133,6 +133,7 @@ async def test_edge_renews_certificate_before_expiry_and_uses_it(tmp_path: Path)
         assert cloud.counted("cut_expired") == 0
 
 
+@pytest.mark.exhaustive
 async def test_session_closes_when_certificate_expires(tmp_path: Path) -> None:
     async with hub(tmp_path, certificate_lifetime=Duration(1.5)) as cloud:
         await cloud.lead()
@@ -168,6 +169,7 @@ async def test_expired_edge_rejoins_with_token_or_explains_how(tmp_path: Path) -
         assert identity.read(tmp_path / "a").ends > Environment().now() + 86400
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("cut", ["ca.crt", "node.pem", "identity.json"])
 @pytest.mark.parametrize("elsewhere", [False, True], ids=["where it joined", "at another address"])
 async def test_power_cut_during_renewal_leaves_valid_identity(
@@ -197,6 +199,7 @@ async def test_power_cut_during_renewal_leaves_valid_identity(
 # ---- the hub's certificate and CA -----------------------------------------------------------------------------------
 
 
+@pytest.mark.exhaustive
 async def test_hub_certificate_is_replaced_without_dropping_connections(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
@@ -277,6 +280,7 @@ async def test_connected_node_gets_new_ca_and_survives_retirement(
 # ---- the clock ---------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("clock", ["@1970-01-01 00:00:30", "@2020-01-01 00:00:00"])
 async def test_clock_behind_at_boot_does_not_lock_host_out(tmp_path: Path, clock: str) -> None:
     """The agent runs as a process under libfaketime, so the TLS library also sees the wrong time."""

@@ -24,6 +24,9 @@ from tests.support.rollout import Field
 from tests.support.servers.apiserver import ApiServer
 from tests.vectors import KUBEEDGE
 
+pytestmark = pytest.mark.exhaustive
+
+
 FASTER = 60.0
 HOUR = 3600.0 / FASTER
 BEAT, OTHER, BETWEEN_REPORTS, AGAIN = 15.0 / FASTER, 10.0 / FASTER, 300.0 / FASTER, 10.0 / FASTER

@@ -37,6 +37,7 @@ async def dumb(server: str, count: int, first: bytes = b"") -> list[asyncio.Stre
     return made
 
 
+@pytest.mark.exhaustive
 async def test_thousand_handshakes_do_not_starve_connected_nodes(tmp_path: Path) -> None:
     """The clients' side of TLS runs in the hub's thread, so the load is higher than in production."""
     async with connected(tmp_path) as (cloud, websocket):
@@ -62,6 +63,7 @@ async def test_thousand_handshakes_do_not_starve_connected_nodes(tmp_path: Path)
         assert times[int(len(times) * 0.99)] <= 1.0, f"p99 {times[int(len(times) * 0.99)]:.2f} s of {len(times)}"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("first", [b"", b"\x16\x03\x01\x02\x00\x01"], ids=["mute", "half a ClientHello"])
 async def test_slow_handshakes_occupy_only_their_address_slots(tmp_path: Path, first: bytes) -> None:
     settings: dict[str, Any] = {
@@ -87,6 +89,7 @@ async def test_slow_handshakes_occupy_only_their_address_slots(tmp_path: Path, f
             one.close()
 
 
+@pytest.mark.exhaustive
 async def test_slow_http_client_occupies_only_its_address_slots(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

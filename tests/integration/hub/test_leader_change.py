@@ -22,6 +22,9 @@ from tests.support.fakes.edges import names
 from tests.support.rollout import Field
 from tests.support.servers.apiserver import ApiServer
 
+pytestmark = pytest.mark.exhaustive
+
+
 COUNT = int(os.environ.get("BEEHIVE_EDGES", "300"))
 NODES = names(COUNT)
 POST_TIMEOUT = 60.0 + COUNT / 20

@@ -56,6 +56,7 @@ async def test_other_addresses_and_abandoned_connections_do_not_limit_nodes(tmp_
             await raw(cloud.server, tmp_path / "a")
 
 
+@pytest.mark.exhaustive
 @on_both_loops
 @pytest.mark.parametrize("way", ["replaced", "closed"])
 async def test_reconnecting_does_not_reset_message_allowance(tmp_path: Path, way: str) -> None:

@@ -56,6 +56,7 @@ async def host_with(
         yield uplink
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("days", [28, 40], ids=["it seems due", "it seems expired"])
 async def test_a_clock_that_is_ahead_renews_once(tmp_path: Path, days: int) -> None:
     async with hub(tmp_path, certificate_lifetime=Duration(30 * 86400)) as cloud:
@@ -68,6 +69,7 @@ async def test_a_clock_that_is_ahead_renews_once(tmp_path: Path, days: int) -> N
             assert one.counters["renewals"] == 1
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("expired", [False, True], ids=["by its certificate", "by a token"])
 async def test_clock_stuck_in_1970_still_renews(tmp_path: Path, expired: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(renewal, "TO_BE_SET", 0.2)

@@ -85,6 +85,7 @@ async def test_reports_missing_permissions_and_waits(
         await until(peers.module.is_ready.is_set, "ready after the rights were given", 30)
 
 
+@pytest.mark.exhaustive
 async def test_waits_until_crd_is_installed(own_apiserver: ApiServer, tmp_path: Path) -> None:
     admin, account = reached(own_apiserver, tmp_path, definition=False)
     async with Place(admin, account) as place, alone(place.informer(), ready=False) as peers:
@@ -96,6 +97,7 @@ async def test_waits_until_crd_is_installed(own_apiserver: ApiServer, tmp_path: 
         await hear(peers, JobChanged, lambda said: said.job.metadata.uid == job["metadata"]["uid"])
 
 
+@pytest.mark.exhaustive
 async def test_server_restart_during_watch_loses_nothing(own_apiserver: ApiServer, own_place: Place) -> None:
     node, job = await own_place.node(), await own_place.job()
     async with leading(own_place) as peers:
@@ -145,6 +147,7 @@ async def test_relists_after_compaction(
             assert nodes[1].startswith("GET /api/v1/nodes?limit=")
 
 
+@pytest.mark.exhaustive
 async def test_disconnected_leader_stops_before_another_leads(
     place: Place, reach: tuple[Config, Config], apiserver: ApiServer
 ) -> None:
@@ -169,6 +172,7 @@ async def test_disconnected_leader_stops_before_another_leads(
             proxy.heal()
 
 
+@pytest.mark.exhaustive
 async def test_a_thousand_nodes_in_pages(own_place: Place, record_property: Any) -> None:
     names = [f"edge-{number:04}" for number in range(1000)]
     for start in range(0, 1000, 50):
@@ -203,6 +207,7 @@ async def test_a_thousand_nodes_in_pages(own_place: Place, record_property: Any)
     record_property("max_rss_kb", resource.getrusage(resource.RUSAGE_SELF).ru_maxrss)
 
 
+@pytest.mark.exhaustive
 async def test_leader_steps_down_in_time_when_server_hangs(own_apiserver: ApiServer, own_place: Place) -> None:
     """While the server is paused, the lease expires on time and the informer publishes the loss."""
     clock = asyncio.get_running_loop().time

@@ -23,6 +23,9 @@ from tests.support.informer_account import NAMESPACE, reached
 from tests.support.informer_process import Found
 from tests.support.servers.apiserver import ApiServer
 
+pytestmark = pytest.mark.exhaustive
+
+
 COUNT = 5000
 _PUTS = 100
 """Nodes per etcd transaction, which comes to half a megabyte."""

@@ -17,6 +17,9 @@ from tests.support.fakes.edges import names
 from tests.support.rollout import QUICK, Field
 from tests.support.servers.apiserver import ApiServer
 
+pytestmark = pytest.mark.exhaustive
+
+
 _FILLERS = [
     ("POST", "/api/v1/namespaces/default/configmaps", {"metadata": {"name": f"filler-{number}"}})
     for number in range(500)

@@ -23,7 +23,8 @@ from tests.support.servers.registry import Registry
 from tests.support.servers.shipped import Root, bare_root, unpacked
 from tests.support.servers.standins import standin
 
-pytestmark = pytest.mark.timeout(900)  # the first test after a source change builds the tarball
+# The first test after a source change builds the tarball.
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
 OLD, NEW = "v1.22.0", "v1.23.0"
 REPOSITORY = "kubeedge/installation-package"
 MOUNTS = "/var/run/secrets/kubernetes.io/serviceaccount"

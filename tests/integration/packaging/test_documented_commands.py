@@ -54,6 +54,7 @@ def test_plain_manifest_applies_as_documented(shell: Shell) -> None:
     assert shell.has("crd", "nodeupgradejobs.operations.kubeedge.io")
 
 
+@pytest.mark.exhaustive
 def test_helm_installs_and_removes_as_documented(shell: Shell, own_apiserver: ApiServer) -> None:
     by_helm, _ = blocks("install.md", "The cloud side")
     assert "STATUS: deployed" in shell.types(by_helm)
@@ -96,6 +97,7 @@ def test_plugin_and_completion_install_as_documented(shell: Shell) -> None:
         assert told in said, said
 
 
+@pytest.mark.exhaustive
 def test_beehive_upgrades_as_documented(shell: Shell, own_apiserver: ApiServer) -> None:
     by_helm, _ = blocks("install.md", "The cloud side")
     shell.types(by_helm)

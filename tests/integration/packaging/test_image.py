@@ -70,6 +70,7 @@ def cluster(apiserver: ApiServer) -> ApiServer:
     return apiserver
 
 
+@pytest.mark.exhaustive
 def test_image_serves_with_read_only_root_and_shipped_rbac(
     buildah: Buildah, cluster: ApiServer, tmp_path: Path
 ) -> None:
@@ -126,6 +127,7 @@ def pairs(environment: dict[str, str]) -> list[str]:
     return [f"{name}={value}" for name, value in environment.items()]
 
 
+@pytest.mark.exhaustive
 def test_installation_package_has_tree_and_single_file_keadm(buildah: Buildah, tmp_path: Path) -> None:
     root = buildah.mount("package")
     ours = [path for path in root.glob("usr/local/*/*") if path.is_file() or path.name == "beehive"]
@@ -152,6 +154,7 @@ def test_installation_package_has_tree_and_single_file_keadm(buildah: Buildah, t
     shutil.rmtree(tmp_path / "host")
 
 
+@pytest.mark.exhaustive
 def test_edgecore_image_builds_as_documented(buildah: Buildah, tmp_path: Path) -> None:
     paper, *_ = blocks("install.md", "Upgrading with a real EdgeCore")
     (tmp_path / "Dockerfile").write_text(paper)

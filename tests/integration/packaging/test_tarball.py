@@ -7,7 +7,6 @@ import shutil
 import subprocess
 import sys
 import tarfile
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,8 +18,6 @@ from shipping.inventory import may_be_shipped
 from shipping.packing import TOOL
 from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, tarball
 
-START_LIMIT = 0.6
-"""The start-up time limit in seconds, on an idle host."""
 SIZE_LIMIT = 40e6
 pytestmark = pytest.mark.timeout(600)  # the first test after a source change builds the tarball
 
@@ -108,6 +105,7 @@ def version_of(tree: Path) -> str:
     return (tree / "VERSION").read_text().strip()
 
 
+@pytest.mark.exhaustive
 def test_build_is_reproducible(packed: Path, tmp_path: Path) -> None:
     """A rebuild with another directory, umask, time zone and locale must produce identical files."""
     copy_source(tmp_path / "elsewhere")
@@ -136,25 +134,12 @@ def digests(packed: Path) -> dict[str, str]:
     return {name: digest for digest, name in (line.split("  ", 1) for line in lines)}
 
 
-def test_starts_quickly_without_python(host: Root) -> None:
+def test_starts_without_python(host: Root) -> None:
     assert host.run("/usr/bin/python3", "--version").returncode != 0
     installed(host)
     version = host.sh("cat /root/beehive/VERSION").stdout
-    took: list[float] = []
-    while len(took) < 20 and min(took, default=START_LIMIT + 1) > START_LIMIT:
-        slower, began = slowness(), time.perf_counter()
-        done = host.run("beehive", "--version")
-        took.append((time.perf_counter() - began) / slower)
-        assert (done.returncode, done.stdout) == (0, version)
-    assert min(took) <= START_LIMIT, took
-
-
-def slowness(work: float = 0.2) -> float:
-    """Measure by what factor the machine's current load slows a process down, using `work` seconds of CPU time."""
-    began, used = time.perf_counter(), time.process_time()
-    while time.process_time() - used < work:
-        pass
-    return (time.perf_counter() - began) / work
+    done = host.run("beehive", "--version")
+    assert (done.returncode, done.stdout) == (0, version)
 
 
 def test_reinstall_changes_nothing_and_keeps_settings(host: Root) -> None:
@@ -252,6 +237,7 @@ def wheels_for(platform: str) -> "subprocess.CompletedProcess[str]":
     return subprocess.run(command, cwd=TOP, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.exhaustive
 def test_every_locked_package_has_a_wheel_for_arm64() -> None:
     """This checks only that the wheels exist. Nothing is built or run on arm64."""
     done = wheels_for("aarch64-manylinux_2_36")

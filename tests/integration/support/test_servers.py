@@ -15,6 +15,9 @@ from tests.support.servers.processes import wait_until
 from tests.support.servers.registry import Registry
 from tests.support.servers.store import EtcdctlError
 
+pytestmark = pytest.mark.exhaustive
+
+
 CRD = {
     "apiVersion": "apiextensions.k8s.io/v1",
     "kind": "CustomResourceDefinition",

@@ -25,6 +25,9 @@ from tests.support.fakes.edges import Records, names
 from tests.support.rollout import QUICK, Field
 from tests.support.servers.apiserver import ApiServer
 
+pytestmark = pytest.mark.exhaustive
+
+
 NODES = names(12)
 _SHIPPED = "BEEHIVE_AWAY" in os.environ
 _OUTAGE = float(os.environ.get("BEEHIVE_AWAY", "9"))

@@ -268,6 +268,7 @@ def test_minimal_example(fleet):
     assert fleet.versions() == [NEW, NEW]
 
 
+@pytest.mark.exhaustive
 @covers("checkItems", example="as-kubeedge.yaml")
 def test_kubeedge_style_example(fleet):
     fleet.apply_example("as-kubeedge.yaml")
@@ -275,6 +276,7 @@ def test_kubeedge_style_example(fleet):
     assert fleet.versions() == ["v1.23.1", OLD]
 
 
+@pytest.mark.exhaustive
 @covers("image", example="k3s-agents.yaml")
 def test_k3s_agents_example(fleet):
     fleet.apply_example("k3s-agents.yaml")
@@ -319,6 +321,7 @@ def test_the_failure_budget_stops_a_job_and_a_retry_continues_it(fleet):
     assert fleet.versions() == [BROKEN, BROKEN]
 
 
+@pytest.mark.exhaustive
 @covers("allowDowngrade", "suspend", "upgradeTool")
 def test_a_downgrade_by_a_provider_is_suspended_and_resumed(fleet):
     fleet.create("refused", version=OLDER)
@@ -333,6 +336,7 @@ def test_a_downgrade_by_a_provider_is_suspended_and_resumed(fleet):
     assert fleet.versions() == [OLDER, OLD]
 
 
+@pytest.mark.exhaustive
 @covers("onOffline")
 def test_a_node_without_an_agent_is_skipped_failed_or_waited_for(fleet):
     for policy, outcome in (("Skip", "Skipped NotConnected"), ("Fail", "Failure NotConnected")):
@@ -343,6 +347,7 @@ def test_a_node_without_an_agent_is_skipped_failed_or_waited_for(fleet):
     assert (fleet.status()["phase"], fleet.status()["pending"]) == ("InProgress", 1)
 
 
+@pytest.mark.exhaustive
 @covers("imageDigestGatter.digests", *LOOKUP)
 def test_digests_are_looked_up_or_must_include_the_hosts_architecture(fleet):
     fleet.create("other", imageDigestGatter={"digests": {"riscv64": fleet.digests[NEW]}})
@@ -352,6 +357,7 @@ def test_digests_are_looked_up_or_must_include_the_hosts_architecture(fleet):
     assert set(fleet.status()["digests"].values()) == {fleet.digests[NEW]}
 
 
+@pytest.mark.exhaustive
 @covers("timeoutSeconds")
 def test_a_silent_node_times_out(fleet):
     agent = fleet.hosts["edge-2"].agent
@@ -363,6 +369,7 @@ def test_a_silent_node_times_out(fleet):
         os.kill(agent.pid, signal.SIGCONT)
 
 
+@pytest.mark.exhaustive
 @covers(
     "version", "nodeNames", "image", "checkItems", "concurrency", "failureTolerate", "timeoutSeconds", "upgradeTool",
     "requireConfirmation", "imageDigestGatter.value", *SELECTOR, *LOOKUP, api="v1alpha1",
@@ -398,12 +405,14 @@ def check_etcd_example(fleet, cluster, file, settings):
         fleet.server.kubectl("delete", "node", name)
 
 
+@pytest.mark.exhaustive
 @covers(example="etcd/k3s.yaml")
 def test_etcd_beside_k3s(fleet, etcd_cluster):
     url = etcd_cluster.leader().client_url
     check_etcd_example(fleet, etcd_cluster, "etcd/k3s.yaml", {"endpoints": [url], "localEndpoint": url, "httpUrl": url})
 
 
+@pytest.mark.exhaustive
 @covers(example="etcd/cluster.yaml")
 def test_etcd_in_the_cluster(fleet, etcd_cluster):
     fleet.cloud.end()  # it holds the Lease

@@ -16,6 +16,9 @@ from tests.support.fakes.jobs import NEW, a_node, a_report, rolled_back
 from tests.support.servers.apiserver import ApiServer
 from tests.support.taskmanager.planning import planned
 
+pytestmark = pytest.mark.exhaustive
+
+
 ALWAYS = {"nodeName", "phase", "attempt", "revision", "since"}
 """The fields that every status entry has."""
 WORDS: dict[str, tuple[TaskReport, str]] = {

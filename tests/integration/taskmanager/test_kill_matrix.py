@@ -20,6 +20,9 @@ from tests.support.fakes.killable_cloud import Deeds, Pace, Theatre
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_world
 from tests.support.taskmanager.kill_points import FAILING, HISTORY, TWENTY, must_be_right
 
+pytestmark = pytest.mark.exhaustive
+
+
 _KINDS = ("nodeupgradejobs/north/status", "nodeupgradejobs", "nodes", "leases", "events", "pods", "secrets")
 
 

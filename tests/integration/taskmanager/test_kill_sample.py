@@ -22,6 +22,9 @@ from tests.support.rollout import LEASE, Field
 from tests.support.servers.apiserver import ApiServer
 from tests.support.taskmanager.kill_points import FAILING, TWENTY, must_be_right
 
+pytestmark = pytest.mark.exhaustive
+
+
 _POINTS = 20
 _PACE = Pace(work=0.3, repeat=0.5, look=0.2, flush=0.2)
 

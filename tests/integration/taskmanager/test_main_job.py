@@ -7,6 +7,8 @@ import json
 import sys
 from pathlib import Path
 
+import pytest
+
 from modules.demo.children import wait_until
 from modules.demo.hosts import EXECUTABLE
 from tests.support.fleet import HISTORY, NEW, OLD, Fleet, assert_runs, beehive
@@ -64,6 +66,7 @@ def test_nothing_runs_twice_when_cloud_and_agent_are_killed(fleet: Fleet) -> Non
     assert all(entry["attempt"] == 1 for entry in fleet.entries("south").values())
 
 
+@pytest.mark.exhaustive
 def test_a_bad_release_stops_itself(fleet: Fleet) -> None:
     fleet.push("v1.24.0", Variant.CRASHING)
     hosts = [fleet.add_host(f"edge-{number}", schema=8) for number in (1, 2, 3)]
@@ -78,6 +81,7 @@ def test_a_bad_release_stops_itself(fleet: Fleet) -> None:
     assert_runs(hosts[1], OLD, [OLD])
 
 
+@pytest.mark.exhaustive
 def test_etcd_member_state_appears_on_its_node(fleet: Fleet) -> None:
     labels = {"node-role.kubernetes.io/etcd": "true"}
     fleet.add_node("server-1", labels, {"etcd.k3s.cattle.io/node-name": "store"})
@@ -91,6 +95,7 @@ def test_etcd_member_state_appears_on_its_node(fleet: Fleet) -> None:
     wait_until(lambda: condition("server-2") == ("False", "NotAMember"), 40, "server-2 is no member")
 
 
+@pytest.mark.exhaustive
 def test_cloud_waits_for_api_server_and_second_cloud_fails_on_used_ports(fleet: Fleet, tmp_path: Path) -> None:
     fleet.server.process.stop()
     wait_until(lambda: "[-] informer waits for" in fleet.cloud.readyz(), 60, "readyz says what is missing")

@@ -56,6 +56,7 @@ def condition(field: Field, job: str, kind: str) -> dict[str, str]:
 # ---- error isolation ------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.exhaustive
 def test_job_that_raises_is_quarantined_and_others_continue(field: Field) -> None:
     cloud = field.add_cloud()
     cloud.process = Child("the cloud", (*TRIPPING, "--mode", "cloud", "--config", str(cloud.config)), cloud.log)
@@ -156,6 +157,7 @@ def test_kubectl_shows_every_node_outcome(field: Field) -> None:
 # ---- jobs left by KubeEdge ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.exhaustive
 def test_job_finished_by_kubeedge_is_not_restarted(field: Field) -> None:
     """This includes a status without a phase, as in v1alpha1. When in doubt, the planner starts nothing."""
     cloud = field.add_cloud()
@@ -174,6 +176,7 @@ def test_job_finished_by_kubeedge_is_not_restarted(field: Field) -> None:
     field.server.kubectl("delete", "nuj", "north", "--timeout=30s")
 
 
+@pytest.mark.exhaustive
 def test_unfinished_kubeedge_job_is_continued_once(own_apiserver: ApiServer, tmp_path: Path) -> None:
     """The cloud takes over a job in which edge-b has failed. It is killed during the job, and then continues."""
     leave_jobs_of_kubeedge(own_apiserver)

@@ -58,6 +58,7 @@ def test_failed_upgrade_keeps_old_keadm(edge):
     assert installed(edge) == (OLD, digest_of(keadm(OLD)))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("kind", ["another program", "another version", "another machine"])
 def test_keadm_is_replaced_only_by_kubeedge_keadm_of_new_version(edge, kind):
     new = keadm(NEW).read_bytes()
@@ -75,6 +76,7 @@ def test_another_keadm_is_neither_replaced_nor_restored_over_kubeedges(edge):
     assert installed(edge) == (OLD, digest_of(keadm(NEW)))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("renamed", [False, True], ids=["before the rename", "after the rename"])
 @pytest.mark.parametrize("wanted", [NEW, OLD], ids=["upgrade", "rollback"])
 def test_an_interrupted_replacement_is_completed(edge, monkeypatch, wanted, renamed):

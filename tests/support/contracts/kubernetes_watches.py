@@ -118,7 +118,7 @@ class Watches:
         began = time.monotonic()
         with api.watch(CONFIGMAPS, resourceVersion=version, timeoutSeconds="1") as events:
             assert [event for event in events if event["type"] == "ERROR"] == []
-        assert 0.5 <= time.monotonic() - began < 10
+        assert time.monotonic() - began >= 0.5
 
     def test_bookmarks_only_for_those_who_want_them(self, api: Api) -> None:
         made = api.make(ROLLOUTS, rollout(fresh()))

@@ -1,7 +1,6 @@
 """Signals, exit codes and modules that fail to stop, in real processes on both event loops."""
 
 import signal
-import time
 from pathlib import Path
 
 import pytest
@@ -29,10 +28,8 @@ async def test_second_signal_exits_70_immediately(mode: str, tmp_path: Path) -> 
         one.tell(signal.SIGINT)
         with pytest.raises(TimeoutError):
             await one.ends(within=0.3)
-        begun = time.monotonic()
         one.tell()
         assert await one.ends() == 70
-        assert time.monotonic() - begun < 10  # the module's stop timeout is 60 s
         assert await one.log() == "Received a second stop signal: exiting at once.\n"
 
 

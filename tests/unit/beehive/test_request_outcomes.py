@@ -110,6 +110,7 @@ async def test_stalled_receiver_bounds_sender_memory() -> None:
     assert owner.inbox.missed > 3500
 
 
+@pytest.mark.exhaustive
 @pytest.mark.long
 @pytest.mark.parametrize("loop", [uvloop.new_event_loop, asyncio.new_event_loop])
 def test_million_real_time_requests_have_one_outcome_each(

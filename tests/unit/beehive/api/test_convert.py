@@ -373,6 +373,7 @@ def largest() -> dict[str, Any]:
     return job2({"phase": "InProgress", "total": 5000, "nodeStatus": entries}, nodeNames=names)
 
 
+@pytest.mark.exhaustive
 def test_largest_job_converts_quickly() -> None:
     """The limit is relative: 50 ms each way on a machine where the reference workload takes 12 ms."""
     item = largest()

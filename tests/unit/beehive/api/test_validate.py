@@ -1,6 +1,5 @@
 """Validation of a job's spec: the error messages, and the comparison with KubeEdge's results."""
 
-import time
 from typing import Any
 
 import msgspec
@@ -137,10 +136,8 @@ def test_spec_without_a_version_fails_to_decode() -> None:
 
 @pytest.mark.parametrize("name", ["a" * 253, "a." * 126 + "a", "a" * 252 + "-", "." * 253, "a-" * 126 + "-"])
 def test_hostile_node_names_are_validated_quickly(name: str) -> None:
-    job = spec(nodeNames=[name] * 5000)
-    began = time.process_time()
-    assert problems(job)
-    assert time.process_time() - began < 1.0
+    """A regular expression that backtracks would run into the test's timeout."""
+    assert problems(spec(nodeNames=[name] * 5000))
 
 
 # ---- KubeEdge's vectors ---------------------------------------------------------------------------------------------

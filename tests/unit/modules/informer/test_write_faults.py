@@ -75,7 +75,7 @@ async def test_retry_after_delay_is_excluded_from_latency(place: Place, proxy: P
         answer = await peers.ask(cordon(node))
         took = asyncio.get_running_loop().time() - begun
     assert isinstance(answer, Patched)
-    assert 0 < answer.took < 1.5 < took
+    assert 0 < answer.took < took - 1.9, "the two delays of one second do not count"
 
 
 async def test_429_is_retried_after_requested_delay(place: Place, proxy: Proxy) -> None:

@@ -153,6 +153,7 @@ async def test_status_write_volume_for_600_nodes(world: Environment, looks: list
     assert stored <= 20_000 * 600, f"{stored / 600:.0f} bytes rewritten for each node"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.long
 async def test_event_loop_is_not_blocked_with_5000_nodes(world: Environment, turns: list[float]) -> None:
     """Take the best of three runs. The garbage collector is off, as its cost depends on what other tests left."""

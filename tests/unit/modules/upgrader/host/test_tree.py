@@ -81,6 +81,7 @@ def test_rollback_only_switches_the_link(tmp_path: Path) -> None:
     assert os.readlink(host.layout.link) == "0-installed"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("new", [GOOD, CRASHING])
 def test_power_loss_at_any_step_leaves_a_complete_tree(tmp_path: Path, new: str) -> None:
     measured = tree_host(tmp_path / "measured", new)

@@ -99,6 +99,7 @@ async def test_malicious_layers_are_rejected(tmp_path: Path, layers: list[bytes]
     assert re.search(reason, said), said
 
 
+@pytest.mark.exhaustive
 async def test_too_many_entries_are_rejected_quickly(tmp_path: Path) -> None:
     entries = b"".join(header(f"f{number}", 0) for number in range(100)) * 1000
     Layout(tmp_path / "layout").add(tar(GOOD, format_=tarfile.GNU_FORMAT)[:1024] + entries + END)

@@ -84,6 +84,7 @@ def test_any_cut_in_a_same_version_rollback_loses_nothing(place: Path, wanted: s
     assert set(made.ends) == {end}
 
 
+@pytest.mark.exhaustive
 @pytest.mark.long
 @pytest.mark.timeout(600)  # thousands of hosts
 @pytest.mark.parametrize(("new", "rollback"), CASES, ids=NAMES)
@@ -93,6 +94,7 @@ def test_second_cut_during_recovery(place: Path, new: str, rollback: bool) -> No
     assert len(made.ends) == 1
 
 
+@pytest.mark.exhaustive
 @pytest.mark.long
 @pytest.mark.timeout(600)  # thousands of hosts
 @pytest.mark.parametrize("target", [TREE, K3S], ids=["a tree behind a symlink", "K3s' agent"])
@@ -112,6 +114,7 @@ def test_any_cut_in_a_rollback_with_other_targets(place: Path, target: Target) -
     assert set(made.ends) == {OLD}
 
 
+@pytest.mark.exhaustive
 @pytest.mark.long
 @pytest.mark.timeout(600)  # thousands of hosts
 def test_repeated_cuts_end_in_a_rollback(place: Path) -> None:

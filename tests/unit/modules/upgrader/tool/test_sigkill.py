@@ -70,6 +70,7 @@ def test_good_version_is_installed_once_despite_kills(edge: Make) -> None:
         assert record.starts == (2 if 0 < boundary < 13 else 1)
 
 
+@pytest.mark.exhaustive
 def test_crashing_version_is_rolled_back_despite_kills(edge: Make) -> None:
     *killed, (_, not_killed) = killed_at_each(edge, CRASHING, 22)
     assert not_killed == {"first": 1, "second": 1}, "there are no more boundaries than these"
@@ -84,6 +85,7 @@ def test_crashing_version_is_rolled_back_despite_kills(edge: Make) -> None:
         assert str(host.report()["errorMessage"]).startswith("v1.23.0 exited with code 1 after")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("boundary", [5, 8, 11])
 def test_restart_on_a_full_disk_still_starts_the_service(edge: Make, boundary: int) -> None:
     """keadm was killed with the service stopped, and must start it even though no record can be written."""

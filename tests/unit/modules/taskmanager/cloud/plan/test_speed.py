@@ -7,11 +7,16 @@ That takes 12 ms on a machine where planning takes 60 ms.
 import time
 from typing import Any
 
+import pytest
+
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from modules.taskmanager.cloud.plan import Plan
 from tests.support.fakes.jobs import a_job, fleet, nodes, success
 from tests.support.taskmanager.planning import planned, written
 from tests.support.yardstick import yardstick
+
+pytestmark = pytest.mark.exhaustive
+
 
 NAMES = [f"edge-{number:04}" for number in range(5000)]
 NODES = nodes(*NAMES)
