@@ -14,6 +14,7 @@ FORBIDDEN = {
     "picows",
     "prometheus_client",
     "rich",
+    "cel",
 }
 _PROBE = """
 import json, sys

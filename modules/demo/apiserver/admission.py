@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from modules.demo.apiserver import builtin, metadata, schema, shaping, status
-from modules.demo.apiserver.cel import Rules
 from modules.demo.apiserver.equality import same
 from modules.demo.apiserver.kinds import Kind
 from modules.demo.apiserver.object_schema import METADATA
 from modules.demo.apiserver.status import Cause
+from modules.demo.apiserver.validation_rules import Rules
 
 Object = dict[str, Any]
 

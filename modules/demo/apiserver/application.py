@@ -15,7 +15,6 @@ from starlette.routing import Route
 from modules.demo.apiserver import builtin, call, cells, discovery, openapi, render, selectors, status
 from modules.demo.apiserver.admission import Options
 from modules.demo.apiserver.call import Query
-from modules.demo.apiserver.cel import Rules
 from modules.demo.apiserver.history import Stored
 from modules.demo.apiserver.kinds import Kind
 from modules.demo.apiserver.listing import Listing, Page, parse_version
@@ -24,6 +23,7 @@ from modules.demo.apiserver.resources import Resources
 from modules.demo.apiserver.selectors import Selection
 from modules.demo.apiserver.status import Refusal
 from modules.demo.apiserver.store import Store, Target
+from modules.demo.apiserver.validation_rules import Rules
 from modules.demo.apiserver.watching import Watch, Watcher
 
 BODY_LIMIT: Final = 3 * 1024 * 1024

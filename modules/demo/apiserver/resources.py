@@ -8,12 +8,12 @@ from typing import Any, Final
 
 from modules.demo.apiserver import admission, builtin, status
 from modules.demo.apiserver.admission import Birth, Options, Write
-from modules.demo.apiserver.cel import Rules
 from modules.demo.apiserver.history import Stored
 from modules.demo.apiserver.kinds import Kind
 from modules.demo.apiserver.patching import APPLY_PATCH, patched
 from modules.demo.apiserver.selectors import Selection
 from modules.demo.apiserver.store import Store, Target
+from modules.demo.apiserver.validation_rules import Rules
 
 Object = dict[str, Any]
 

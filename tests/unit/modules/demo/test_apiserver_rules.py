@@ -8,13 +8,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from modules.demo.apiserver import cells, shaping
-from modules.demo.apiserver.cel import Rules
-from modules.demo.apiserver.cel_parser import UnsupportedRuleError, compiled
-from modules.demo.apiserver.cel_values import CelError, Optional
 from modules.demo.apiserver.equality import same
 from modules.demo.apiserver.history import Change, History, Stored
 from modules.demo.apiserver.schema import causes
 from modules.demo.apiserver.status import Refusal
+from modules.demo.apiserver.validation_rules import Rules
 from tests.support.contracts.rollout import CRD
 
 SCHEMA = CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
@@ -60,67 +58,44 @@ def test_ratcheting_adds_no_errors(value: Any, old: Any) -> None:
     assert set(causes(grafted, SCHEMA, old)) <= set(causes(value, SCHEMA))
 
 
+def violations(rule: dict[str, Any], value: Any) -> list[str]:
+    schema = {"x-kubernetes-validations": [rule]}
+    return [cause.message for cause in Rules(schema).causes(value, schema)]
+
+
 @pytest.mark.parametrize(
-    ("expression", "expected"),
+    "expression",
     [
-        ("1 + 2 * 3 - 4", 3), ("(1 + 2) * 3", 9), ("-7 / 2", -3), ("-7 % 2", -1), ("7.0 / 2.0", 3.5),
-        ("'a' + \"b\"", "ab"),
-        ("1 == 1.0", True), ("true == 1", False), ("[1, 2] == [1, 2]", True), ("'a' < 'b'", True),
-        ("2 in [1, 2]", True),
-        ("'k' in self", True), ("!true || true", True), ("true ? 1 : 2", 1),
-        ("self.k.size() == 2 && size(self.k) == 2", True),
-        ("has(self.k)", True), ("has(self.z)", False), ("has(self.deep.z)", False), ("self.deep.a", "x"),
-        ("self['k'][1]", 4),
-        ("self.?z.orValue(5)", 5), ("self.?k.orValue([])", [3, 4]), ("self.?deep.?z.hasValue()", False),
-        ("self.k.all(x, x > 2)", True), ("self.k.exists(x, x == 4)", True), ("self.k.exists_one(x, x > 2)", False),
-        ("self.k.filter(x, x > 3)", [4]), ("self.k.map(x, x * 2)", [6, 8]), ("self.deep.all(key, key == 'a')", True),
-        ("'v1.2'.matches('^v[0-9]+\\\\.[0-9]+$')", True), ("'v1.2\\n'.matches('^v1.2$')", False),
-        (r"'a.b'.matches(r'a\.b')", True),
-        ("'abc'.startsWith('ab') && 'abc'.endsWith('bc') && 'abc'.contains('b')", True), ("int('5') + 1", 6),
-        ("string(5) + string(true)", "5true"), ("self.missing == 1 || true", True),
-        ("true || self.missing == 1", True),
-        ("self.missing == 1 && false", False), ("'it\\'s'", "it's"), ("1 != 2 && !(2 < 1) && 2 >= 2 && 1 <= 1", True),
+        "has(self.k) && !has(self.z)", "has(self.k) && self.k == [3, 4]", "has(self.deep.a) && !has(self.deep.z)",
+        "'k' in self", "self['k'][1] == 4", "self.size() == 2", "size(self) == 2", "self.all(key, key != 'z')",
+        "self.k.all(x, x > 2)", "self.missing == 1 || true", "!'v1\\n'.matches('^v1$')",
     ],
 )  # fmt: skip
-def test_cel(expression: str, expected: Any) -> None:
-    evaluate, _ = compiled(expression)
-    assert same(evaluate({"self": {"k": [3, 4], "deep": {"a": "x"}}}), expected)
+def test_rule_sees_every_field_that_it_uses(expression: str) -> None:
+    value = {"k": [3, 4], "deep": {"a": "x"}}
+    assert violations({"rule": expression}, value) == []
+    assert violations({"rule": f"!({expression})", "message": "m"}, value) == ['Invalid value: "object": m']
+
+
+def test_unused_fields_are_not_passed_to_the_library() -> None:
+    value = {"status": object(), "other": object(), "name": "a"}  # The library cannot convert these objects.
+    assert violations({"rule": "has(self.status) && self.name == 'a'"}, value) == []
+
+
+@pytest.mark.parametrize("expression", ["self.missing", "self.k[7]", "1 / 0", "1 + 'a'", "int('x')", "self.s == ''"])
+def test_evaluation_error_is_a_violation(expression: str) -> None:
+    (message,) = violations({"rule": expression}, {"k": [1], "s": "\ud800"})
+    assert "rule evaluation error" in message
 
 
 @pytest.mark.parametrize(
-    "expression",
-    ["self.missing", "self.k[7]", "1 / 0", "1 + 'a'", "1 < 'a'", "1 && true", "self.missing || false", "size(1)",
-     "'a'.matches(1)",
-     "int('x')", "self.?z.value()", "1 in 2", "!1"],
+    "rule",
+    [{"rule": "1 +"}, {"rule": "self.isSorted()"}, {"rule": "self.?a.hasValue()"},
+     {"rule": "true", "messageExpression": "'open"}, {"rule": "true", "optionalOldSelf": True}],
 )  # fmt: skip
-def test_cel_evaluation_errors(expression: str) -> None:
-    evaluate, _ = compiled(expression)
-    with pytest.raises(CelError):
-        evaluate({"self": {"k": [1]}})
-
-
-@pytest.mark.parametrize(
-    "expression",
-    ["", "1 +", "self.", "self.frobnicate()", "frobnicate(1)", "a b", "has(1)", "self.all(x)", "'open", "1 = 1",
-     "#", "(1", "[1"],
-)  # fmt: skip
-def test_unsupported_cel_is_rejected_at_compile_time(expression: str) -> None:
-    with pytest.raises(UnsupportedRuleError):
-        compiled(expression)
-
-
-def test_variables_read_by_rule() -> None:
-    assert compiled("self.a == oldSelf.a")[1] == {"self", "oldSelf"}
-    assert compiled("self.all(oldSelf, oldSelf > 1)")[1] == {"self"}
-
-
-def test_optional_old_self_rule_runs_on_create() -> None:
-    rule = {"rule": "oldSelf.hasValue() || self > 1", "optionalOldSelf": True, "message": "m"}
-    schema = {"properties": {"a": {"type": "integer", "x-kubernetes-validations": [rule]}}}
-    rules = Rules(schema)
-    assert len(list(rules.causes({"a": 1}, schema))) == 1
-    assert list(rules.causes({"a": 1}, schema, {"a": 2})) == []
-    assert Optional(True, 1).present
+def test_unsupported_rule_is_rejected_at_startup(rule: dict[str, Any]) -> None:
+    with pytest.raises(ValueError, match="cannot evaluate a rule"):
+        Rules({"x-kubernetes-validations": [rule]})
 
 
 def test_rule_skips_unchanged_values() -> None:
