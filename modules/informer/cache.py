@@ -12,16 +12,16 @@ from msgspec import Struct
 from beehive.api.meta import ObjectMeta
 
 
-class Kept(Protocol):
+class HasMetadata(Protocol):
     """An object with metadata."""
 
     @property
     def metadata(self) -> ObjectMeta: ...
 
 
-T = TypeVar("T", bound=Kept)
+T = TypeVar("T", bound=HasMetadata)
 
-_MOST_DELETED = 10_000
+_MAX_DELETED = 10_000
 
 
 class Changed(Struct, Generic[T], frozen=True):
@@ -50,8 +50,8 @@ class _Entry(Struct, Generic[T]):
 class Cache(Generic[T]):
     """All objects of one kind, by name."""
 
-    def __init__(self, alike: Callable[[T, T], bool]) -> None:
-        self._alike = alike
+    def __init__(self, equivalent: Callable[[T, T], bool]) -> None:
+        self._equivalent = equivalent
         """Returns whether two states of an object are equal in all fields that the controllers use."""
         self._entries: dict[str, _Entry[T]] = {}
         self._deleted: dict[str, int] = {}
@@ -73,7 +73,7 @@ class Cache(Generic[T]):
         entry = self._entries.get(name)
         return entry.object if entry else None
 
-    def is_set_back(self, objects: Sequence[T], version: str) -> bool:
+    def is_restored(self, objects: Sequence[T], version: str) -> bool:
         """Return whether this complete list shows that etcd was restored from a backup.
 
         Such a list is older than the previous one or, if the restore raised the revision, lacks a change that was made
@@ -90,18 +90,18 @@ class Cache(Generic[T]):
 
     def replace(self, objects: Sequence[T], version: str) -> list[Change[T]]:
         """Apply a complete list and return the changes. A list from a restored etcd overrides newer entries."""
-        number, set_back = int(version), self.is_set_back(objects, version)
-        if set_back:
+        number, restored = int(version), self.is_restored(objects, version)
+        if restored:
             self._deleted.clear()
-        listed = {one.metadata.name: one for one in objects if not self._outlived(one)}
+        listed = {one.metadata.name: one for one in objects if not self._was_deleted(one)}
         changes: list[Change[T]] = []
         for name, entry in list(self._entries.items()):
-            if name not in listed and (set_back or entry.version <= number):
+            if name not in listed and (restored or entry.version <= number):
                 del self._entries[name]
                 changes.append(Gone(name, entry.object.metadata.uid))
         for one in listed.values():
-            changes += self._take(one, anyway=set_back)
-        self.floor, self.newest = number, number if set_back else max(self.newest, number)
+            changes += self._take(one, force=restored)
+        self.floor, self.newest = number, number if restored else max(self.newest, number)
         self._deleted = {name: at for name, at in self._deleted.items() if at > number}
         return changes
 
@@ -125,11 +125,11 @@ class Cache(Generic[T]):
             return []
         del self._entries[name]
         self._deleted[name], self.newest = number, max(self.newest, number)
-        if len(self._deleted) > _MOST_DELETED:
+        if len(self._deleted) > _MAX_DELETED:
             del self._deleted[next(iter(self._deleted))]
         return [Gone(name, entry.object.metadata.uid)]
 
-    def _outlived(self, one: T) -> bool:
+    def _was_deleted(self, one: T) -> bool:
         return int(one.metadata.resource_version) <= self._deleted.get(one.metadata.name, -1)
 
     def guard(self, name: str, uid: str, version: str) -> str:
@@ -142,22 +142,22 @@ class Cache(Generic[T]):
             return version
         return str(entry.version) if entry.since <= int(version) <= entry.version else version
 
-    def _take(self, one: T, anyway: bool = False) -> list[Change[T]]:
+    def _take(self, one: T, force: bool = False) -> list[Change[T]]:
         name, version = one.metadata.name, int(one.metadata.resource_version)
         self.newest = max(self.newest, version)
         entry = self._entries.get(name)
         if entry is None:
             self._entries[name] = _Entry(one, version, version)
             return [Changed(one)]
-        if version <= entry.version and not anyway:
+        if version <= entry.version and not force:
             return []
         old = entry.object
-        reborn = old.metadata.uid != one.metadata.uid
-        same = not reborn and self._alike(old, one)
+        recreated = old.metadata.uid != one.metadata.uid
+        same = not recreated and self._equivalent(old, one)
         entry.object, entry.version = one, version
-        if same and not anyway:
+        if same and not force:
             return []
         entry.since = version
         if same:
             return []
-        return [Gone(name, old.metadata.uid), Changed(one)] if reborn else [Changed(one)]
+        return [Gone(name, old.metadata.uid), Changed(one)] if recreated else [Changed(one)]

@@ -11,13 +11,13 @@ from datetime import UTC, datetime
 from urllib.parse import urlencode
 
 import aiohttp
+import anyio
 import msgspec
 import yarl
 
 from beehive.errors import UnavailableError
 from modules.informer.connection import Connection, explain, untrusted
-from modules.informer.deadline import Check, Grant, Limit
-from modules.informer.direct import CONNECTING, METHODS, Direct
+from modules.informer.deadline import CallDeadline, Check, LeaderUntil
 from modules.informer.responses import Reply, retry_after
 
 JSON = "application/json"
@@ -25,18 +25,19 @@ JSON_PATCH = "application/json-patch+json"
 MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
-_LONGEST_LINE = 16 * 1024 * 1024
+_CONNECT_TIMEOUT = aiohttp.ClientTimeout(total=None, sock_connect=10.0)
+_MAX_LINE_BYTES = 16 * 1024 * 1024
 _HEADERS = {"Accept": JSON, "Accept-Encoding": "identity", "User-Agent": "beehive"}
 _ERRORS = (aiohttp.ClientError, TimeoutError, OSError, ValueError)
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 
 
 class Stream:
-    """An open watch. If the server rejected the watch, `refused` holds its response."""
+    """An open watch. If the server rejected the watch, `rejection` holds its response."""
 
-    def __init__(self, response: aiohttp.ClientResponse, refused: Reply | None, where: str) -> None:
+    def __init__(self, response: aiohttp.ClientResponse, rejection: Reply | None, where: str) -> None:
         self._response = response
-        self.refused = refused
+        self.rejection = self.refused = rejection
         self._where = where
 
     async def lines(self) -> AsyncIterator[list[bytes]]:
@@ -47,7 +48,7 @@ class Stream:
             async for chunk in self._response.content.iter_any():
                 head, newline, tail = chunk.rpartition(b"\n")
                 size = size + len(chunk) if not newline else len(tail)
-                if size > _LONGEST_LINE:
+                if size > _MAX_LINE_BYTES:
                     raise UnavailableError(f"{self._where}: a line of the watch is longer than 16 MiB")
                 if not newline:
                     parts.append(chunk)
@@ -84,9 +85,11 @@ class Client:
         query = {"limit": str(limit) if limit else "", "continue": token, "labelSelector": selector}
         return await self._call("GET", path, query, timeout=timeout)
 
-    async def create(self, path: str, body: bytes, timeout: float | None = None, grant: Grant | None = None) -> Reply:
-        """Create an object in the collection at `path`. `grant` works as in `patch`."""
-        return await self._call("POST", path, body=body, timeout=timeout, grant=grant)
+    async def create(
+        self, path: str, body: bytes, timeout: float | None = None, leader_until: LeaderUntil | None = None
+    ) -> Reply:
+        """Create an object in the collection at `path`. `leader_until` works as in `patch`."""
+        return await self._call("POST", path, body=body, timeout=timeout, leader_until=leader_until)
 
     async def replace(self, path: str, body: bytes, timeout: float | None = None) -> Reply:
         """Replace an object. A `resourceVersion` in the body makes the call a compare-and-swap."""
@@ -97,16 +100,16 @@ class Client:
         path: str,
         body: bytes,
         kind: str,
-        grant: Grant | None = None,
-        patience: float = 1.0,
+        leader_until: LeaderUntil | None = None,
+        timeout_factor: float = 1.0,
         query: Mapping[str, str] | None = None,
     ) -> Reply:
         """Patch an object, with `kind` as the content type.
 
-        With `grant`, the request is neither sent nor awaited once leadership has expired. `patience` is a multiplier
-        for the default timeout.
+        With `leader_until`, the request is neither sent nor awaited once leadership has expired. `timeout_factor`
+        multiplies the default timeout.
         """
-        return await self._call("PATCH", path, query, body, kind, patience * self._timeout, grant)
+        return await self._call("PATCH", path, query, body, kind, timeout_factor * self._timeout, leader_until)
 
     async def delete(self, path: str, body: bytes = b"") -> Reply:
         """Delete an object. The body may contain DeleteOptions."""
@@ -129,15 +132,15 @@ class Client:
             "fieldSelector": f"metadata.name={name}" if name else "",
         }
         limits = aiohttp.ClientTimeout(
-            total=None, connect=CONNECTING.sock_connect, sock_read=max(1, round(seconds)) * 1.5
+            total=None, connect=_CONNECT_TIMEOUT.sock_connect, sock_read=max(1, round(seconds)) * 1.5
         )
         generation = self._connection.generation
         response = await self._send("GET", path, query, b"", JSON, limits)
         try:
-            refused = None if response.status == 200 else await self._reply(response)
-            if refused and refused.status == 401:
+            rejection = None if response.status == 200 else await self._reply(response)
+            if rejection and rejection.status == 401:
                 self._connection.renew(generation)
-            yield Stream(response, refused, self.where)
+            yield Stream(response, rejection, self.where)
         finally:
             _abandon(response)
 
@@ -149,31 +152,30 @@ class Client:
         body: bytes = b"",
         kind: str = JSON,
         timeout: float | None = None,
-        grant: Grant | None = None,
+        leader_until: LeaderUntil | None = None,
     ) -> Reply:
         """Send a request. Retry once after a 401, and honor the Retry-After of a 429 while the timeout allows."""
         loop = asyncio.get_running_loop()
-        limit = Limit(loop, loop.time() + (self._timeout if timeout is None else timeout), grant)
+        limit = CallDeadline(loop, loop.time() + (self._timeout if timeout is None else timeout), leader_until)
         renewed = False
         while True:
             limit.deadline += await self._log_in(loop.time)
-            limit.check_grant()
-            generation, asked = self._connection.generation, loop.time()
-            direct, call = self._connection.direct, (method, path, query or {}, body, kind, limit.check_grant)
-            way = self._written(direct, *call) if direct and method in METHODS else self._answered(*call)
+            limit.check_leadership()
+            generation, started = self._connection.generation, loop.time()
             try:
-                reply = await limit.around(way)
+                with limit.scope():
+                    reply = await self._exchange(method, path, query or {}, body, kind, limit.check_leadership)
             except TimeoutError as error:
-                limit.check_grant()
-                raise self._unanswered(_verb(method, query or {}), error) from None
+                limit.check_leadership()
+                raise self._no_response(_verb(method, query or {}), error) from None
             if reply.status == 401 and not renewed:
                 renewed = True
                 self._connection.renew(generation)
                 continue
-            pause = max(0.05, reply.retry_after or 1.0)
-            if reply.status != 429 or loop.time() + pause >= limit.end():
-                return msgspec.structs.replace(reply, took=loop.time() - asked)
-            await asyncio.sleep(pause)
+            delay = max(0.05, reply.retry_after or 1.0)
+            if reply.status != 429 or loop.time() + delay >= limit.end():
+                return msgspec.structs.replace(reply, took=loop.time() - started)
+            await anyio.sleep(delay)
 
     async def _log_in(self, clock: Callable[[], float]) -> float:
         """Load the credentials if necessary and return the seconds spent.
@@ -187,20 +189,10 @@ class Client:
             raise UnavailableError(f"{self.where}: {explain(error)}") from None
         return clock() - began
 
-    async def _written(
-        self, direct: Direct, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, check: Check
-    ) -> Reply:
-        try:
-            response = await direct.request(method, _target(path, query), self._headers(body, kind), body, check)
-        except _ERRORS as error:
-            raise self._unanswered(_VERBS[method], error) from None
-        self.calls[_VERBS[method], str(response.status)] += 1
-        return self._read(*response)
-
-    async def _answered(
+    async def _exchange(
         self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, check: Check
     ) -> Reply:
-        response = await self._send(method, path, query, body, kind, CONNECTING, check)
+        response = await self._send(method, path, query, body, kind, _CONNECT_TIMEOUT, check)
         try:
             return await self._reply(response)
         finally:
@@ -226,14 +218,14 @@ class Client:
                 trace_request_ctx={"check": check},
             )
         except _ERRORS as error:
-            raise self._unanswered(verb, error) from None
+            raise self._no_response(verb, error) from None
         self.calls[verb, str(response.status)] += 1
         return response
 
     def _headers(self, body: bytes, kind: str) -> dict[str, str]:
         return {**_HEADERS, **self._connection.headers(), **({"Content-Type": kind} if body else {})}
 
-    def _unanswered(self, verb: str, error: Exception) -> UnavailableError:
+    def _no_response(self, verb: str, error: Exception) -> UnavailableError:
         self.calls[verb, "none"] += 1
         if untrusted(error):
             self._connection.renew(self._connection.generation)
@@ -244,16 +236,13 @@ class Client:
             body = await response.read()
         except _ERRORS as error:
             raise UnavailableError(f"{self.where}: {explain(error)}") from None
-        return self._read(response.status, response.headers, body)
-
-    def _read(self, status: int, headers: Mapping[str, str], body: bytes) -> Reply:
-        after = headers.get("Retry-After")
-        return Reply(status, body, retry_after(after, self._now()) if after else None)
+        after = response.headers.get("Retry-After")
+        return Reply(response.status, body, retry_after(after, self._now()) if after else None)
 
 
 def _target(path: str, query: Mapping[str, str]) -> str:
-    asked = urlencode({key: value for key, value in query.items() if value}) if query else ""
-    return f"{path}{'&' if '?' in path else '?'}{asked}" if asked else path
+    encoded = urlencode({key: value for key, value in query.items() if value}) if query else ""
+    return f"{path}{'&' if '?' in path else '?'}{encoded}" if encoded else path
 
 
 def _verb(method: str, query: Mapping[str, str]) -> str:

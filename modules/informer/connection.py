@@ -17,7 +17,6 @@ from urllib.request import proxy_bypass_environment  # type: ignore[attr-defined
 
 import aiohttp
 import yaml
-import yarl
 from kubernetes_asyncio.client.api_client import ApiClient
 from kubernetes_asyncio.client.configuration import Configuration
 from kubernetes_asyncio.config import ConfigException, load_kube_config
@@ -25,15 +24,14 @@ from kubernetes_asyncio.config import ConfigException, load_kube_config
 from beehive.errors import ConfigError, Problem, UnavailableError
 from beehive.text import shortened
 from modules.informer.config import Config
-from modules.informer.direct import Direct
 
 _POD = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _CONNECTIONS = 160
 """The pool size. It exceeds what Node patches, job writes, Events and watches use, so Lease calls never wait."""
-_RETIRED = 4
-_TOKEN_FRESH = 0.25
+_MAX_RETIRED = 4
+_TOKEN_CHECK_INTERVAL = 0.25
 """Seconds between checks of the token file. A rejected token is reread immediately."""
-_LACKS = re.compile(r"Expected object with name (?P<name>.*) in .*/(?P<kind>context|cluster|user)s list$")
+_MISSING_ENTRY = re.compile(r"Expected object with name (?P<name>.*) in .*/(?P<kind>context|cluster|user)s list$")
 """Matches the client library's error for a context, cluster or user that is missing from a kubeconfig."""
 
 
@@ -41,7 +39,7 @@ class Connection:
     """An HTTP session with the API server that `config` specifies. Use `async with` to close it."""
 
     def __init__(self, config: Config, environment: Mapping[str, str] = os.environ) -> None:
-        self._config = _located(config, environment)
+        self._config = _with_discovered_server(config, environment)
         self._settings: Configuration | None = None
         self._client: ApiClient | None = None
         self._environment = environment
@@ -49,10 +47,8 @@ class Connection:
         self._token = _TokenFile(self._config.token_file)
         self._retired: list[ApiClient] = []
         """Replaced clients. They stay open because closing a session makes its in-flight calls fail obscurely."""
-        self._made_of: tuple[object, ...] = ()
+        self._fingerprint: tuple[object, ...] = ()
         self._outdated = True
-        self.direct: Direct | None = None
-        """The fast path on the current session's pool. None if a proxy is used or the URL contains a user name."""
         self.generation = 0
         """The number of times that the credentials have been loaded."""
 
@@ -83,26 +79,17 @@ class Connection:
     async def _renewed(self) -> ApiClient:
         """Reload the settings. Create a new client only if the address, proxy or TLS configuration has changed."""
         settings = await self._read()
-        made_of, old = _ingredients(settings), self._client
-        client = old if old and made_of == self._made_of else _client(settings)
+        fingerprint, old = _settings_fingerprint(settings), self._client
+        client = old if old and fingerprint == self._fingerprint else _client(settings)
         if old and client is not old:
             self._retired.append(old)
-            if len(self._retired) > _RETIRED:
+            if len(self._retired) > _MAX_RETIRED:
                 await self._retired.pop(0).close()
         if client is not old:
             self._environment_proxy = _proxy_of(settings.host or "", self._environment)
-        self._settings, self._made_of, self._outdated = settings, made_of, False
+        self._settings, self._fingerprint, self._outdated = settings, fingerprint, False
         self.generation += 1
-        self.direct = self._direct(client.rest_client.pool_manager.connector)
         return client
-
-    def _direct(self, pool: aiohttp.BaseConnector | None) -> Direct | None:
-        try:
-            url = yarl.URL(self.url, encoded=True)
-            plain = url.scheme in ("http", "https") and "@" not in url.raw_authority and not self.proxy
-            return Direct(pool, url, self.tls_name) if plain and pool else None
-        except ValueError:  # a request through the session will report the invalid URL
-            return None
 
     def headers(self) -> dict[str, str]:
         """Return the Authorization header, if there is a token."""
@@ -138,10 +125,10 @@ class Connection:
         try:
             await load_kube_config(path, self._config.context or None, settings, persist_config=False)
         except (ConfigException, yaml.YAMLError, TypeError, KeyError, AttributeError, AssertionError) as error:
-            lacks = _LACKS.search(str(error))
-            text = f"{path} cannot be used: {_words(error)}"
-            if lacks:
-                text = f"{path} has no {lacks['kind']} {lacks['name']}; kubectl config view shows what it has"
+            missing = _MISSING_ENTRY.search(str(error))
+            text = f"{path} cannot be used: {_error_text(error)}"
+            if missing:
+                text = f"{path} has no {missing['kind']} {missing['name']}; kubectl config view lists its entries"
             raise ConfigError("configuration", [Problem("setting", "informer.kubeconfig", text)]) from None
         return settings
 
@@ -172,15 +159,15 @@ class _TokenFile:
                 self._token = self._path.read_text(encoding="ascii").strip()
                 self._read_at = (state.st_mtime_ns, state.st_ino)
         except (OSError, UnicodeError) as error:
-            raise UnavailableError(f"the token file {self._path}: {_words(error)}") from None
-        self._fresh_until = now + _TOKEN_FRESH
+            raise UnavailableError(f"the token file {self._path}: {_error_text(error)}") from None
+        self._fresh_until = now + _TOKEN_CHECK_INTERVAL
         return self._token
 
     def forget(self) -> None:
         self._read_at = None
 
 
-def _located(config: Config, environment: Mapping[str, str]) -> Config:
+def _with_discovered_server(config: Config, environment: Mapping[str, str]) -> Config:
     """Return the connection settings with `server` or `kubeconfig` set, from the environment if necessary."""
     if config.server or config.kubeconfig:
         return config
@@ -191,7 +178,7 @@ def _located(config: Config, environment: Mapping[str, str]) -> Config:
     for path in (*environment.get("KUBECONFIG", "").split(os.pathsep), "~/.kube/config"):
         if path and Path(path).expanduser().is_file():
             return _with(config, "", "", "", path)
-    text = "this is no Pod, and there is no ~/.kube/config; give a kubeconfig file, or informer.server with its URL"
+    text = "this process is not in a Pod and ~/.kube/config does not exist; give a kubeconfig file or informer.server"
     raise ConfigError("configuration", [Problem("setting", "informer.kubeconfig", text)])
 
 
@@ -205,7 +192,7 @@ def _with(config: Config, server: str, token_file: str, ca_file: str, kubeconfig
     )
 
 
-def _ingredients(settings: Configuration) -> tuple[object, ...]:
+def _settings_fingerprint(settings: Configuration) -> tuple[object, ...]:
     files = (settings.ssl_ca_cert, settings.cert_file, settings.key_file)
     return (settings.host, settings.verify_ssl, settings.tls_server_name, settings.proxy, *(map(_state, files)))
 
@@ -223,7 +210,7 @@ def _client(settings: Configuration) -> ApiClient:
     try:
         return _without_environment(ApiClient(settings))
     except (OSError, ssl.SSLError) as error:
-        raise UnavailableError(f"the CA file or the client certificate: {_words(error)}") from None
+        raise UnavailableError(f"the CA file or the client certificate: {_error_text(error)}") from None
 
 
 def _without_environment(client: ApiClient) -> ApiClient:
@@ -265,17 +252,17 @@ def untrusted(error: BaseException) -> bool:
 def explain(error: BaseException) -> str:
     """Return a short explanation of why a call got no response."""
     if isinstance(error, TimeoutError):
-        return "no answer in time"
+        return "the request timed out"
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         return f"its certificate is not trusted ({error.certificate_error}); set informer.caFile"
     if isinstance(error, aiohttp.ClientConnectorError) and error.os_error.errno:
-        return _words(error.os_error)
+        return _error_text(error.os_error)
     if isinstance(error, aiohttp.ServerDisconnectedError | aiohttp.ClientPayloadError):
-        return "the connection was cut"
-    return _words(error)
+        return "the connection was closed unexpectedly"
+    return _error_text(error)
 
 
-def _words(error: BaseException) -> str:
+def _error_text(error: BaseException) -> str:
     """Return the OS message for an errno, or else the error's own text, as one non-empty line."""
     if isinstance(error, OSError) and error.errno and error.errno > 0:
         text = os.strerror(error.errno)

@@ -11,24 +11,24 @@ from beehive.messages.kubernetes import PatchJob, PatchJobStatus, PatchNode, Pat
 
 PATH = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{NAME}"
 STRICT = {"fieldValidation": "Strict"}
-REFUSED = "strict decoding error"
+STRICT_ERROR = "strict decoding error"
 """Appears in the response to a write that sets a field which the CRD lacks."""
-_OF_A_STATUS = PatchOperation("add", "/spec/onOffline", "Skip")
-_OF_THE_REST = PatchOperation("add", "/status", {"observedGeneration": 0})
+_FOR_STATUS_WRITE = PatchOperation("add", "/spec/onOffline", "Skip")
+_FOR_OTHER_WRITE = PatchOperation("add", "/status", {"observedGeneration": 0})
 
-OTHER = Rejected(
-    "the installed CustomResourceDefinition is another one than Beehive's and would drop fields of the job; "
-    "put Beehive's in its place: beehive crd | kubectl apply --server-side --force-conflicts -f -",
+FOREIGN_CRD = Rejected(
+    "the installed CustomResourceDefinition is not Beehive's and would drop fields of the job; "
+    "replace it: beehive crd | kubectl apply --server-side --force-conflicts -f -",
     may_pass=True,
 )
 
 
-def question(request: PatchJobStatus | PatchJob | PatchNode, deleting: bool) -> tuple[PatchOperation, ...]:
+def check_operations(request: PatchJobStatus | PatchJob | PatchNode, deleting: bool) -> tuple[PatchOperation, ...]:
     """Return the patch operations for the CRD check. Nodes need none, nor do non-status writes during deletion."""
     match request:
         case PatchJobStatus():
-            return (_OF_A_STATUS,)
+            return (_FOR_STATUS_WRITE,)
         case PatchJob() if not deleting:
-            return (_OF_THE_REST,)
+            return (_FOR_OTHER_WRITE,)
         case _:
             return ()

@@ -1,44 +1,49 @@
 """Limit an API call to its deadline and to the time for which this process is the leader."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+import anyio
 
 from beehive.errors import UnavailableError
-from modules.informer.responses import Reply
 
-Grant = Callable[[], float]
+LeaderUntil = Callable[[], float]
 """Returns the event loop time at which leadership expires. It is called before and during each write."""
 Check = Callable[[], None]
 """Runs when a call has obtained its connection. Raises UnavailableError if the request may no longer be sent."""
-_LEADS_NOT = "this process does not lead now"
+_NOT_LEADER = "this process is not the leader"
 
 
-class Limit:
+class CallDeadline:
     """One timer that ends a call at its deadline or when leadership expires. Leadership may be renewed meanwhile."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, deadline: float, grant: Grant | None) -> None:
-        self._loop, self.deadline, self._grant = loop, deadline, grant
+    def __init__(self, loop: asyncio.AbstractEventLoop, deadline: float, leader_until: LeaderUntil | None) -> None:
+        self._loop, self.deadline, self._leader_until = loop, deadline, leader_until
 
     def end(self) -> float:
         """Return the event loop time at which the call must end, given the current leadership expiry."""
-        return min(self.deadline, self._grant()) if self._grant else self.deadline
+        return min(self.deadline, self._leader_until()) if self._leader_until else self.deadline
 
-    def check_grant(self) -> None:
+    def check_leadership(self) -> None:
         """Raise UnavailableError if leadership has expired."""
-        if self._grant and self._grant() <= self._loop.time():
-            raise UnavailableError(_LEADS_NOT) from None
+        if self._leader_until and self._leader_until() <= self._loop.time():
+            raise UnavailableError(_NOT_LEADER) from None
 
-    async def around(self, call: Awaitable[Reply]) -> Reply:
-        """Await `call`. Raise TimeoutError if the limit is reached first."""
-        async with asyncio.timeout(None) as scope:
-            self._timer = self._loop.call_at(self.end(), self._look, scope)
+    @contextmanager
+    def scope(self) -> Iterator[None]:
+        """Cancel the enclosed block and raise TimeoutError when the limit is reached."""
+        with anyio.CancelScope() as scope:
+            self._timer = self._loop.call_at(self.end(), self._on_timer, scope)
             try:
-                return await call
+                yield
             finally:
                 self._timer.cancel()
+        if scope.cancelled_caught:
+            raise TimeoutError
 
-    def _look(self, scope: asyncio.Timeout) -> None:
+    def _on_timer(self, scope: anyio.CancelScope) -> None:
         if (end := self.end()) <= self._loop.time():
-            scope.reschedule(end)
+            scope.cancel()
         else:
-            self._timer = self._loop.call_at(end, self._look, scope)
+            self._timer = self._loop.call_at(end, self._on_timer, scope)

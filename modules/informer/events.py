@@ -19,19 +19,19 @@ NAMESPACE = "default"
 """The namespace of Events about cluster-scoped objects."""
 COMBINED = "(combined from similar events) "
 _WINDOW = 600.0
-_MOST_SENTENCES = 10
-_MOST_STORIES = 5000
-_MOST_NOTE = 1024
+_MAX_DISTINCT_NOTES = 10
+_MAX_TRACKED = 5000
+_MAX_NOTE_BYTES = 1024
 _API_VERSIONS = {"Node": "v1", "NodeUpgradeJob": API_VERSION}
 
 Key = tuple[str, str, str, bool, str]
-_Story = tuple[str, str, str, bool]
+_Group = tuple[str, str, str, bool]
 
 
-class Line(Struct, frozen=True):
+class AggregatedEvent(Struct, frozen=True):
     """One Event and its number of occurrences."""
 
-    said: RecordEvent
+    event: RecordEvent
     note: str
     first: float
     last: float
@@ -46,63 +46,63 @@ class EventAggregator:
     def __init__(self, component: str, host: str) -> None:
         self._source = {"component": component, "host": host}
         self._numbers = count()
-        self._lines: dict[Key, Line] = {}
-        self._stories: dict[_Story, tuple[float, set[str]]] = {}
+        self._entries: dict[Key, AggregatedEvent] = {}
+        self._groups: dict[_Group, tuple[float, set[str]]] = {}
 
-    def record(self, said: RecordEvent, now: float) -> tuple[Key, Line]:
+    def record(self, event: RecordEvent, now: float) -> tuple[Key, AggregatedEvent]:
         """Count an occurrence. Return the key and the updated state of the Event that it belongs to."""
-        note = fitted_note(said.note)
-        story = (said.kind, said.uid, said.reason, said.warning)
-        combined = self._is_one_too_many(story, note, now)
-        key = (*story, "" if combined else note)
-        old = self._lines.pop(key, None)
+        note = fitted_note(event.note)
+        group = (event.kind, event.uid, event.reason, event.warning)
+        combined = self._should_combine(group, note, now)
+        key = (*group, "" if combined else note)
+        old = self._entries.pop(key, None)
         if old is None or now - old.last > _WINDOW:
-            old = Line(said, note, now, now, 0, next(self._numbers))
-        line = Line(said, COMBINED + note if combined else note, old.first, now, old.count + 1, old.number)
-        self._lines[key] = line
-        if len(self._lines) > _MOST_STORIES:
-            del self._lines[next(iter(self._lines))]
-        return key, line
+            old = AggregatedEvent(event, note, now, now, 0, next(self._numbers))
+        entry = AggregatedEvent(event, COMBINED + note if combined else note, old.first, now, old.count + 1, old.number)
+        self._entries[key] = entry
+        if len(self._entries) > _MAX_TRACKED:
+            del self._entries[next(iter(self._entries))]
+        return key, entry
 
-    def _is_one_too_many(self, story: _Story, note: str, now: float) -> bool:
-        began, notes = self._stories.pop(story, (now, set()))
+    def _should_combine(self, group: _Group, note: str, now: float) -> bool:
+        began, notes = self._groups.pop(group, (now, set()))
         if now - began > _WINDOW:
             began, notes = now, set()
-        combined = note not in notes and len(notes) >= _MOST_SENTENCES
+        combined = note not in notes and len(notes) >= _MAX_DISTINCT_NOTES
         if not combined:
             notes.add(note)
-        self._stories[story] = (began, notes)
-        if len(self._stories) > _MOST_STORIES:
-            del self._stories[next(iter(self._stories))]
+        self._groups[group] = (began, notes)
+        if len(self._groups) > _MAX_TRACKED:
+            del self._groups[next(iter(self._groups))]
         return combined
 
-    def body(self, line: Line, name: str) -> dict[str, Any]:
+    def body(self, entry: AggregatedEvent, name: str) -> dict[str, Any]:
         """Return the Event object to create."""
-        said = line.said
+        event = entry.event
         return {
             "apiVersion": "v1",
             "kind": "Event",
             "metadata": {"name": name, "namespace": NAMESPACE},
             "involvedObject": {
-                "apiVersion": _API_VERSIONS.get(said.kind, "v1"),
-                "kind": said.kind,
-                "name": said.name,
-                "uid": said.uid,
+                "apiVersion": _API_VERSIONS.get(event.kind, "v1"),
+                "kind": event.kind,
+                "name": event.name,
+                "uid": event.uid,
             },
-            "type": "Warning" if said.warning else "Normal",
-            "reason": said.reason[:128],
+            "type": "Warning" if event.warning else "Normal",
+            "reason": event.reason[:128],
             "source": self._source,
             "reportingComponent": self._source["component"],
-            "firstTimestamp": rfc3339(line.first),
-            **again(line),
+            "firstTimestamp": rfc3339(entry.first),
+            **repeat_patch(entry),
         }
 
 
-def again(line: Line) -> dict[str, Any]:
+def repeat_patch(entry: AggregatedEvent) -> dict[str, Any]:
     """Return the merge patch that updates an Event after another occurrence."""
-    return {"count": line.count, "lastTimestamp": rfc3339(line.last), "message": line.note}
+    return {"count": entry.count, "lastTimestamp": rfc3339(entry.last), "message": entry.note}
 
 
 def fitted_note(note: str) -> str:
     """Return the note within the API server's limit, which is in bytes."""
-    return shortened(note, _MOST_NOTE, utf8_size)
+    return shortened(note, _MAX_NOTE_BYTES, utf8_size)

@@ -8,9 +8,9 @@ from msgspec import Struct
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import from_rfc3339
 
-OURS = "beehive"
+FIELD_MANAGER = "beehive"
 """Beehive's field manager name, which the API server takes from the User-Agent."""
-ANOTHER = "AnotherController"
+ANOTHER_CONTROLLER = "AnotherController"
 """The reason of the Event on a job whose status another controller writes."""
 RECENT = 600.0
 """Seconds for which another controller's write counts, so that the warning ends after it is disabled."""
@@ -26,11 +26,11 @@ class _Meta(Struct, frozen=True, rename="camel", gc=False):
     managed_fields: tuple[_Field, ...] | None = None
 
 
-class _Headed(Struct, frozen=True, gc=False):
+class _MetadataOnly(Struct, frozen=True, gc=False):
     metadata: _Meta = _Meta()
 
 
-_headed = msgspec.json.Decoder(_Headed).decode
+_decode_metadata = msgspec.json.Decoder(_MetadataOnly).decode
 Read = Callable[[bytes | msgspec.Raw], NodeUpgradeJob]
 
 
@@ -50,20 +50,20 @@ class ForeignWriters:
     def reading(self, read: Read) -> Read:
         """Wrap the decoder `read` so that it also records other writers of each job."""
 
-        def noting(raw: bytes | msgspec.Raw) -> NodeUpgradeJob:
+        def recording(raw: bytes | msgspec.Raw) -> NodeUpgradeJob:
             job = read(raw)
             found = foreign(raw)
             if found is not None:  # managedFields loses this entry when Beehive's next write takes over its fields
                 self._last[job.metadata.name] = found
             return job
 
-        return noting
+        return recording
 
     def forget(self, name: str) -> None:
         """Drop the record of a deleted job."""
         self._last.pop(name, None)
 
-    def standing(self, now: float) -> Mapping[str, str]:
+    def recent(self, now: float) -> Mapping[str, str]:
         """Return the other managers that wrote a status within the last ten minutes, by job name."""
         return {name: one.manager for name, one in list(self._last.items()) if now - one.at < RECENT}
 
@@ -71,27 +71,30 @@ class ForeignWriters:
 def foreign(raw: bytes | msgspec.Raw) -> Foreign | None:
     """Return the most recent writer of the job's status other than Beehive, if any."""
     found = [
-        Foreign(one.manager, _moment(one.time))
-        for one in _headed(raw).metadata.managed_fields or ()
-        if one.subresource == "status" and one.manager != OURS
+        Foreign(one.manager, _timestamp(one.time))
+        for one in _decode_metadata(raw).metadata.managed_fields or ()
+        if one.subresource == "status" and one.manager != FIELD_MANAGER
     ]
     return max(found, key=lambda one: one.at, default=None)
 
 
-def _moment(text: str) -> float:
+def _timestamp(text: str) -> float:
     try:
         return from_rfc3339(text)
     except (ValueError, OverflowError):
         return 0.0
 
 
-def warning(standing: Mapping[str, str]) -> str:
+def warning(recent: Mapping[str, str]) -> str:
     """Return the warning about other writers, or an empty string if there are none."""
-    if not standing:
+    if not recent:
         return ""
-    name = min(standing)
-    more = f" and {len(standing) - 1} more" if len(standing) > 1 else ""
+    name = min(recent)
+    more = f" and {len(recent) - 1} more" if len(recent) > 1 else ""
     return (
-        f"{standing[name]} also writes the status of job {name}{more}; two controllers spoil each other's work: "
-        "switch the other one off (docs/beside-kubeedge.md)"
+        f"{recent[name]} also writes the status of job {name}{more}; the two controllers overwrite each other, "
+        "so disable the other one (docs/beside-kubeedge.md)"
     )
+
+
+ANOTHER = ANOTHER_CONTROLLER

@@ -6,14 +6,15 @@ from typing import Generic, TypeVar
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import force_setattr
 
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeCondition
-from beehive.api.nodeupgradejob import API_VERSION, PLURAL, NodeUpgradeJob
-from modules.informer.cache import Kept
-from modules.informer.compaction import shared
+from beehive.api.nodeupgradejob import API_VERSION, COMPLETED, FAILURE, PLURAL, NodeUpgradeJob
+from modules.informer.cache import HasMetadata
 
-T = TypeVar("T", bound=Kept)
+T = TypeVar("T", bound=HasMetadata)
+_STRING_FIELDS = ("node_name", "phase", "since", "historic_version", "current_version", "reason_code", "reason")
 
 
 class ListMeta(Struct, frozen=True, rename="camel"):
@@ -34,16 +35,16 @@ class WatchLine(Struct, frozen=True):
     object: msgspec.Raw
 
 
-class _Headed(Struct, frozen=True):
+class _MetadataOnly(Struct, frozen=True):
     metadata: ObjectMeta
 
 
 page_of = msgspec.json.Decoder(ListBody).decode
 line_of = msgspec.json.Decoder(WatchLine).decode
-_headed = msgspec.json.Decoder(_Headed).decode
+_decode_metadata = msgspec.json.Decoder(_MetadataOnly).decode
 
 
-class SecretMark(Struct, frozen=True):
+class SecretDigest(Struct, frozen=True):
     """The cached form of a Secret. It holds a hash of the data, which reveals changes but not the content."""
 
     metadata: ObjectMeta
@@ -64,7 +65,7 @@ class Kind(Struct, Generic[T], frozen=True):
     """The API path of the collection."""
     read: Callable[[bytes | msgspec.Raw], T]
     """Decodes an object. Raises msgspec.MsgspecError if it is invalid, or ValueError if its version is not numeric."""
-    alike: Callable[[T, T], bool]
+    equivalent: Callable[[T, T], bool]
     page: int
     """The number of objects to request per page."""
     absent: str = ""
@@ -74,7 +75,7 @@ class Kind(Struct, Generic[T], frozen=True):
 def header(raw: bytes | msgspec.Raw) -> ObjectMeta:
     """Decode only the metadata of an object. Return empty metadata if that fails."""
     try:
-        return _headed(raw).metadata
+        return _decode_metadata(raw).metadata
     except msgspec.MsgspecError:
         return ObjectMeta()
 
@@ -90,19 +91,19 @@ def same_node(one: Node, other: Node) -> bool:
         _same_meta(one.metadata, other.metadata)
         and one.spec == other.spec
         and one.status.node_info == other.status.node_info
-        and _standings(one) == _standings(other)
+        and _condition_states(one) == _condition_states(other)
     )
 
 
-def _standings(node: Node) -> list[tuple[str, str, str, str, str | None]]:
-    return [_standing(one) for one in node.status.conditions or ()]
+def _condition_states(node: Node) -> list[tuple[str, str, str, str, str | None]]:
+    return [_state(one) for one in node.status.conditions or ()]
 
 
-def _standing(one: NodeCondition) -> tuple[str, str, str, str, str | None]:
+def _state(one: NodeCondition) -> tuple[str, str, str, str, str | None]:
     return one.type, one.status, one.reason, one.message, one.last_transition_time
 
 
-def same_secret(one: SecretMark, other: SecretMark) -> bool:
+def same_secret(one: SecretDigest, other: SecretDigest) -> bool:
     """Return whether two states of a Secret have the same UID and data."""
     return one.metadata.uid == other.metadata.uid and one.digest == other.digest
 
@@ -130,29 +131,44 @@ def _numbered(one: T) -> T:
     return one
 
 
-def _read_secret(raw: bytes | msgspec.Raw) -> SecretMark:
+def _compacted(job: NodeUpgradeJob) -> NodeUpgradeJob:
+    """Deduplicate the strings in a finished job's node entries. The job is mutated, so it must be newly decoded.
+
+    Finished jobs stay cached until they are deleted. The decoder allocates a new string for every occurrence, so a job
+    of 5,000 nodes would otherwise hold `Successful` 5,000 times and each node name twice.
+    """
+    if job.status.phase in (COMPLETED, FAILURE):
+        texts = {name: name for name in job.spec.node_names or ()}
+        for entry in job.status.node_status or ():
+            for field in _STRING_FIELDS:
+                if value := getattr(entry, field):
+                    force_setattr(entry, field, texts.setdefault(value, value))
+    return job
+
+
+def _read_secret(raw: bytes | msgspec.Raw) -> SecretDigest:
     body = _secret(raw)
-    return _numbered(SecretMark(body.metadata, hashlib.sha256(body.data).digest()))
+    return _numbered(SecretDigest(body.metadata, hashlib.sha256(body.data).digest()))
 
 
 JOBS: Kind[NodeUpgradeJob] = Kind(
     title="NodeUpgradeJobs",
     path=f"/apis/{API_VERSION}/{PLURAL}",
-    read=lambda raw: shared(_numbered(_job(raw))),
-    alike=same_job,
+    read=lambda raw: _compacted(_numbered(_job(raw))),
+    equivalent=same_job,
     page=20,  # a job can be as large as 1 MiB
-    absent="its definition is not installed: kubectl apply -f configs/crd, or beehive crd | kubectl apply -f -",
+    absent="the CRD is not installed; run kubectl apply -f configs/crd, or beehive crd | kubectl apply -f -",
 )
 NODES: Kind[Node] = Kind(
     title="Nodes",
     path="/api/v1/nodes",
     read=lambda raw: _numbered(_node(raw)),
-    alike=same_node,
+    equivalent=same_node,
     page=500,
 )
 
 
-def secrets_in(namespace: str) -> Kind[SecretMark]:
+def secrets_in(namespace: str) -> Kind[SecretDigest]:
     """Return the Kind for the Secrets in one namespace."""
     path = f"/api/v1/namespaces/{namespace}/secrets"
-    return Kind(title="Secrets", path=path, read=_read_secret, alike=same_secret, page=100)
+    return Kind(title="Secrets", path=path, read=_read_secret, equivalent=same_secret, page=100)

@@ -7,36 +7,38 @@ import socket
 import uuid
 from collections.abc import Callable
 
+import anyio
 import msgspec
 
 from beehive.api.lease import Lease
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
-from modules.informer import lease as rules
+from modules.informer import lease as election
 from modules.informer.client import Client
 from modules.informer.config import Config
-from modules.informer.responses import Reply, sentence, succeeded
+from modules.informer.responses import Reply, error_message, succeeded
 
 _THIS_PROCESS = f"{socket.gethostname()}_{uuid.uuid4()}"
 _log = logging.getLogger("beehive.informer")
 _read = msgspec.json.Decoder(Lease).decode
 
 
-class Leadership:
+class LeaderElector:
     """This process's participation in leader election."""
 
-    def __init__(self, client: Client, config: Config, world: Environment, tell: Callable[[float], None]) -> None:
+    def __init__(
+        self, client: Client, config: Config, environment: Environment, on_change: Callable[[float], None]
+    ) -> None:
         self.candidate = True
         """False during shutdown: the Lease is no longer acquired, but it is still renewed while held."""
-        self.trouble = ""
+        self.last_error = ""
         """Why the Lease cannot be read or written. Empty if there is no error."""
         self._client = client
-        self._world = world
-        self._tell = tell
+        self._environment = environment
+        self._on_change = on_change
         self._elect = config.leader_election
-        self._told = 0.0
-        self._standing = rules.Standing()
-        self._terms = rules.Terms(
+        self._state = election.ElectionState()
+        self._settings = election.ElectionSettings(
             name=config.lease.name,
             namespace=config.namespace,
             identity=config.lease.identity or _THIS_PROCESS,
@@ -46,142 +48,144 @@ class Leadership:
         )
         self._path = f"/apis/coordination.k8s.io/v1/namespaces/{config.namespace}/leases"
 
-    def grant(self) -> float:
+    def leader_until(self) -> float:
         """Return the event loop time at which leadership expires, or 0.0 if this process is not the leader."""
-        return self._standing.grant
+        return self._state.leader_until
 
-    async def run(self, on_trouble: Callable[[], None]) -> None:
-        """Take part in the election until cancelled. Call `on_trouble` whenever `trouble` changes."""
+    async def run(self, on_status: Callable[[], None]) -> None:
+        """Take part in the election until cancelled. Call `on_status` whenever `last_error` changes."""
         while True:
-            before = self.trouble
-            await (self._turn() if self._elect else self._lead_alone())
-            if self.trouble != before:
-                _log.warning("%s", self.trouble) if self.trouble else _log.info("the Lease is in order again")
-                on_trouble()
-            await asyncio.sleep(self._pause())
+            before = self.last_error
+            await (self._try_acquire_or_renew() if self._elect else self._lead_without_election())
+            if self.last_error != before:
+                _log.warning("%s", self.last_error) if self.last_error else _log.info("the Lease is accessible again")
+                on_status()
+            await anyio.sleep(self._delay())
 
     async def release(self) -> None:
         """Release the Lease at shutdown so that another process can lead at once. Wait for at most one second."""
-        leading = self._standing.grant > 0
-        self._lose("this process ends", logging.INFO)
+        leading = self._state.leader_until > 0
+        self._lose("it is shutting down", logging.INFO)
         if leading and self._elect:
             try:
-                async with asyncio.timeout(1.0):
-                    await self._give_back()
+                with anyio.fail_after(1.0):
+                    await self._clear_holder()
             except (UnavailableError, TimeoutError) as error:
-                why = error.reason if isinstance(error, UnavailableError) else "no answer in time"
-                _log.warning("the Lease could not be released and will run out: %s", why)
+                reason = error.reason if isinstance(error, UnavailableError) else "the request timed out"
+                _log.warning("the Lease could not be released and will expire: %s", reason)
 
-    async def _give_back(self) -> None:
+    async def _clear_holder(self) -> None:
         """Clear the Lease's holder if it is this process. Retry a conflict, which an interrupted renewal can cause."""
-        while (lease := self._standing.lease) and lease.spec.holder_identity == self._terms.identity:
-            body = msgspec.json.encode(rules.released(lease, self._world.now()))
-            if (await self._client.replace(f"{self._path}/{self._terms.name}", body)).status != 409:
+        while (lease := self._state.lease) and lease.spec.holder_identity == self._settings.identity:
+            body = msgspec.json.encode(election.released(lease, self._environment.now()))
+            if (await self._client.replace(f"{self._path}/{self._settings.name}", body)).status != 409:
                 return
-            await self._look()
+            await self._get_lease()
 
-    async def _lead_alone(self) -> None:
-        self._standing = rules.Standing(grant=math.inf)
+    async def _lead_without_election(self) -> None:
+        self._state = election.ElectionState(leader_until=math.inf)
         self._publish()
 
-    async def _turn(self) -> None:
+    async def _try_acquire_or_renew(self) -> None:
         try:
-            if not (self._standing.grant and self._standing.lease):
-                await self._look()
-            await self._act(rules.decide(self._standing, self._terms, _clock(), self._world.now()))
+            if not (self._state.leader_until and self._state.lease):
+                await self._get_lease()
+            await self._act(election.decide(self._state, self._settings, _clock(), self._environment.now()))
         except UnavailableError as error:
-            self.trouble = f"the Lease {self._terms.namespace}/{self._terms.name}: {error.reason}"
-            if self._standing.grant and _clock() >= self._standing.grant:
-                self._lose(f"it could not be renewed for {self._terms.deadline:g} s")
+            self.last_error = f"the Lease {self._settings.namespace}/{self._settings.name}: {error.reason}"
+            if self._state.leader_until and _clock() >= self._state.leader_until:
+                self._lose(f"the Lease could not be renewed for {self._settings.deadline:g} s")
 
-    async def _act(self, decision: rules.Decision) -> None:
+    async def _act(self, decision: election.Decision) -> None:
         match decision:
-            case rules.Acquire():
+            case election.Acquire():
                 if self.candidate:
                     await self._write(decision.lease)
-            case rules.Renew():
+            case election.Renew():
                 await self._write(decision.lease)
-            case rules.Lost():
-                self._lose(decision.why)
-            case rules.Wait():
+            case election.Lost():
+                self._lose(decision.reason)
+            case election.Wait():
                 pass
 
-    async def _look(self) -> None:
-        reply = await self._client.get(f"{self._path}/{self._terms.name}", timeout=self._patience())
+    async def _get_lease(self) -> None:
+        reply = await self._client.get(f"{self._path}/{self._settings.name}", timeout=self._request_timeout())
         if reply.status == 404:
-            self._standing = rules.seen(self._standing, None, _clock())
+            self._state = election.observed(self._state, None, _clock())
         elif succeeded(reply):
-            self._standing = rules.seen(self._standing, _decoded(reply), _clock())
-            self.trouble = ""
+            self._state = election.observed(self._state, _decoded(reply), _clock())
+            self.last_error = ""
         else:
-            raise self._refused(reply)
+            raise self._describe_rejection(reply)
 
-    async def _write(self, lease: Lease, again: bool = True) -> None:
-        body, sent, lease_before = msgspec.json.encode(lease), _clock(), self._standing.lease
+    async def _write(self, lease: Lease, retry: bool = True) -> None:
+        body, sent, lease_before = msgspec.json.encode(lease), _clock(), self._state.lease
         if lease.metadata.resource_version:
-            reply = await self._client.replace(f"{self._path}/{lease.metadata.name}", body, timeout=self._patience())
+            reply = await self._client.replace(
+                f"{self._path}/{lease.metadata.name}", body, timeout=self._request_timeout()
+            )
         else:
-            reply = await self._client.create(self._path, body, timeout=self._patience())
+            reply = await self._client.create(self._path, body, timeout=self._request_timeout())
         if succeeded(reply):
-            self.trouble = ""
+            self.last_error = ""
             self._lead(_decoded(reply), sent)
             return
-        await self._look()  # the Lease may have been changed, taken over or deleted
-        decision = rules.decide(self._standing, self._terms, _clock(), self._world.now())
-        if isinstance(decision, rules.Lost):
-            self._lose(decision.why)
-        elif isinstance(decision, rules.Renew) and reply.status == 409 and again:
+        await self._get_lease()  # the Lease may have been changed, taken over or deleted
+        decision = election.decide(self._state, self._settings, _clock(), self._environment.now())
+        if isinstance(decision, election.Lost):
+            self._lose(decision.reason)
+        elif isinstance(decision, election.Renew) and reply.status == 409 and retry:
             # An earlier renewal was applied but its response was lost. Retry now, because that timeout used most of the
             # leadership period and a delay would use the rest.
-            await self._write(decision.lease, again=False)
+            await self._write(decision.lease, retry=False)
             return
-        if reply.status != 409 and self._standing.lease == lease_before:
-            raise self._refused(reply)
+        if reply.status != 409 and self._state.lease == lease_before:
+            raise self._describe_rejection(reply)
 
     def _lead(self, lease: Lease, sent: float) -> None:
-        first = not self._standing.grant
-        self._standing = rules.granted(self._standing, lease, sent, _clock(), self._terms)
-        if self._standing.grant <= _clock():
-            self._lose("its renewal came too late")
+        first = not self._state.leader_until
+        self._state = election.acquired(self._state, lease, sent, _clock(), self._settings)
+        if self._state.leader_until <= _clock():
+            self._lose("the Lease was renewed too late")
             return
         if first:
-            _log.info("this process leads as %s", self._terms.identity)
+            _log.info("this process became the leader as %s", self._settings.identity)
         self._publish()
 
-    def _lose(self, why: str, level: int = logging.WARNING) -> None:
-        leading = self._standing.grant > 0
-        self._standing = rules.lost(self._standing)
+    def _lose(self, reason: str, level: int = logging.WARNING) -> None:
+        leading = self._state.leader_until > 0
+        self._state = election.lost(self._state)
         if leading:
-            _log.log(level, "this process leads no more: %s", why)
+            _log.log(level, "this process is no longer the leader: %s", reason)
             self._publish()
 
     def _publish(self) -> None:
-        self._tell(self._standing.grant)
+        self._on_change(self._state.leader_until)
 
-    def _patience(self) -> float:
+    def _request_timeout(self) -> float:
         """Return a Lease call's timeout, which leaves time for a retry and never extends past the leadership expiry."""
-        terms = self._terms
-        patience = max(1.0, terms.deadline * 0.4)
-        return max(0.01, min(patience, self._standing.grant - _clock())) if self._standing.grant else patience
+        settings = self._settings
+        timeout = max(1.0, settings.deadline * 0.4)
+        return max(0.01, min(timeout, self._state.leader_until - _clock())) if self._state.leader_until else timeout
 
-    def _pause(self) -> float:
-        grant = self._standing.grant
-        pause = self._terms.retry * (0.8 + 0.4 * self._world.random())
-        return min(pause, max(0.0, grant - _clock())) if 0 < grant < math.inf else pause
+    def _delay(self) -> float:
+        leader_until = self._state.leader_until
+        delay = self._settings.retry * (0.8 + 0.4 * self._environment.random())
+        return min(delay, max(0.0, leader_until - _clock())) if 0 < leader_until < math.inf else delay
 
-    def _refused(self, reply: Reply) -> UnavailableError:
+    def _describe_rejection(self, reply: Reply) -> UnavailableError:
         if reply.status == 404:
-            namespace = self._terms.namespace
+            namespace = self._settings.namespace
             return UnavailableError(f"there is no namespace {namespace}: kubectl create namespace {namespace}")
         hint = "; apply configs/rbac.yaml" if reply.status == 403 else ""
-        return UnavailableError(sentence(reply) + hint)
+        return UnavailableError(error_message(reply) + hint)
 
 
 def _decoded(reply: Reply) -> Lease:
     try:
         return _read(reply.body)
     except msgspec.MsgspecError as error:
-        raise UnavailableError(f"it cannot be read: {error}") from None
+        raise UnavailableError(f"the response cannot be decoded: {error}") from None
 
 
 def _clock() -> float:

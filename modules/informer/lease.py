@@ -19,7 +19,7 @@ from beehive.api.lease import Lease, LeaseSpec
 from beehive.api.meta import ObjectMeta
 
 
-class Terms(Struct, frozen=True):
+class ElectionSettings(Struct, frozen=True):
     """The election settings. Durations are in seconds, and retry < deadline < duration."""
 
     name: str
@@ -30,16 +30,16 @@ class Terms(Struct, frozen=True):
     retry: float = 2.0
 
 
-class Standing(Struct, frozen=True):
+class ElectionState(Struct, frozen=True):
     """This process's view of the election."""
 
     lease: Lease | None = None
     """The Lease as last seen, or None if there is none."""
     since: float = 0.0
     """When the Lease was first seen in this state."""
-    grant: float = 0.0
+    leader_until: float = 0.0
     """When leadership expires, or 0.0 if this process is not the leader."""
-    told: float = 0.0
+    announced_until: float = 0.0
     """The last expiry time that was announced to the other modules. No new term starts before it, because a module that
     still relies on it would mistake both terms for one and miss what happened between them.
     """
@@ -69,56 +69,56 @@ class Wait(Struct, frozen=True):
 class Lost(Struct, frozen=True):
     """The decision that this process has lost leadership."""
 
-    why: str
+    reason: str
 
 
 Decision: TypeAlias = Acquire | Renew | Wait | Lost
 
 
-def seen(standing: Standing, lease: Lease | None, now: float) -> Standing:
+def observed(state: ElectionState, lease: Lease | None, now: float) -> ElectionState:
     """Record a read of the Lease at `now`. `since` advances only if the Lease has changed."""
-    if lease == standing.lease:
-        return standing
-    return Standing(lease, now, standing.grant, standing.told, vanished=lease is None)
+    if lease == state.lease:
+        return state
+    return ElectionState(lease, now, state.leader_until, state.announced_until, vanished=lease is None)
 
 
-def granted(standing: Standing, lease: Lease, sent: float, now: float, terms: Terms) -> Standing:
+def acquired(state: ElectionState, lease: Lease, sent: float, now: float, settings: ElectionSettings) -> ElectionState:
     """Record that the write sent at `sent` succeeded and returned `lease`."""
-    return Standing(lease, now, sent + terms.deadline, sent + terms.deadline)
+    return ElectionState(lease, now, sent + settings.deadline, sent + settings.deadline)
 
 
-def lost(standing: Standing) -> Standing:
+def lost(state: ElectionState) -> ElectionState:
     """Record the loss of leadership, which may happen before it expires."""
-    return Standing(standing.lease, standing.since, 0.0, standing.told, standing.vanished)
+    return ElectionState(state.lease, state.since, 0.0, state.announced_until, state.vanished)
 
 
-def decide(standing: Standing, terms: Terms, now: float, wall: float) -> Decision:
+def decide(state: ElectionState, settings: ElectionSettings, now: float, wall: float) -> Decision:
     """Decide the next step. `now` is monotonic time, and `wall` is used only for the Lease's timestamps."""
-    lease = standing.lease
+    lease = state.lease
     holder = (lease.spec.holder_identity or "") if lease else ""
-    if standing.grant:
-        if now >= standing.grant:
-            return Lost(f"it could not be renewed for {terms.deadline:g} s")
-        if lease is not None and holder != terms.identity:
-            return Lost(f"{holder} has taken it" if holder else "it was released by somebody else")
+    if state.leader_until:
+        if now >= state.leader_until:
+            return Lost(f"the Lease could not be renewed for {settings.deadline:g} s")
+        if lease is not None and holder != settings.identity:
+            return Lost(f"{holder} has acquired the Lease" if holder else "another client released the Lease")
         if lease is not None:
-            return Renew(_renewed(lease, terms, wall))
-    elif now < standing.told:
-        return Wait(holder, standing.told)
-    return _claim(standing, holder, terms, now, wall)
+            return Renew(_renewed(lease, settings, wall))
+    elif now < state.announced_until:
+        return Wait(holder, state.announced_until)
+    return _claim(state, holder, settings, now, wall)
 
 
-def _claim(standing: Standing, holder: str, terms: Terms, now: float, wall: float) -> Acquire | Wait:
-    lease = standing.lease
-    if standing.vanished and not standing.grant and now < standing.since + terms.duration:
-        return Wait("", standing.since + terms.duration)
+def _claim(state: ElectionState, holder: str, settings: ElectionSettings, now: float, wall: float) -> Acquire | Wait:
+    lease = state.lease
+    if state.vanished and not state.leader_until and now < state.since + settings.duration:
+        return Wait("", state.since + settings.duration)
     if lease is None:
-        return Acquire(_written(ObjectMeta(name=terms.name, namespace=terms.namespace), terms, wall, 0))
-    ends = standing.since + max(terms.duration, float(lease.spec.lease_duration_seconds or 0))
-    if holder and holder != terms.identity and now < ends:
+        return Acquire(_written(ObjectMeta(name=settings.name, namespace=settings.namespace), settings, wall, 0))
+    ends = state.since + max(settings.duration, float(lease.spec.lease_duration_seconds or 0))
+    if holder and holder != settings.identity and now < ends:
         return Wait(holder, ends)
-    transitions = (lease.spec.lease_transitions or 0) + (holder != terms.identity)
-    return Acquire(_written(lease.metadata, terms, wall, transitions))
+    transitions = (lease.spec.lease_transitions or 0) + (holder != settings.identity)
+    return Acquire(_written(lease.metadata, settings, wall, transitions))
 
 
 def released(lease: Lease, wall: float) -> Lease:
@@ -133,10 +133,10 @@ def released(lease: Lease, wall: float) -> Lease:
     return Lease(metadata=lease.metadata, spec=spec)
 
 
-def _renewed(lease: Lease, terms: Terms, wall: float) -> Lease:
+def _renewed(lease: Lease, settings: ElectionSettings, wall: float) -> Lease:
     spec = LeaseSpec(
-        holder_identity=terms.identity,
-        lease_duration_seconds=math.ceil(terms.duration),
+        holder_identity=settings.identity,
+        lease_duration_seconds=math.ceil(settings.duration),
         acquire_time=lease.spec.acquire_time,
         renew_time=micro_time(wall),
         lease_transitions=lease.spec.lease_transitions,
@@ -144,10 +144,10 @@ def _renewed(lease: Lease, terms: Terms, wall: float) -> Lease:
     return Lease(metadata=lease.metadata, spec=spec)
 
 
-def _written(metadata: ObjectMeta, terms: Terms, wall: float, transitions: int) -> Lease:
+def _written(metadata: ObjectMeta, settings: ElectionSettings, wall: float, transitions: int) -> Lease:
     spec = LeaseSpec(
-        holder_identity=terms.identity,
-        lease_duration_seconds=math.ceil(terms.duration),
+        holder_identity=settings.identity,
+        lease_duration_seconds=math.ceil(settings.duration),
         acquire_time=micro_time(wall),
         renew_time=micro_time(wall),
         lease_transitions=transitions,

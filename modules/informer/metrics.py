@@ -20,38 +20,42 @@ from beehive.api.tolerance import tolerance
 from beehive.environment import from_rfc3339
 from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
 
-LEASE = Metric("beehive_lease_held", GAUGE, "1 while this process holds the Lease: the sum over all processes is 1")
-JOBS = Metric("beehive_jobs", GAUGE, "Jobs that exist, by phase; New: not yet looked at", ("phase",))
-SUSPENDED = Metric("beehive_jobs_suspended", GAUGE, "Jobs that are suspended and have not ended")
+LEASE = Metric(
+    "beehive_lease_held", GAUGE, "1 while this process holds the Lease. The sum over all processes should be 1"
+)
+JOBS = Metric("beehive_jobs", GAUGE, "Jobs by phase. `New` means that the job has not been reconciled yet", ("phase",))
+SUSPENDED = Metric("beehive_jobs_suspended", GAUGE, "Unfinished jobs that are suspended")
 NODES = Metric(
-    "beehive_nodes", GAUGE, "Nodes over all jobs that exist, once for each job, by phase and reason code",
+    "beehive_nodes", GAUGE, "Node entries of all jobs, by phase and reason code",
     ("phase", "reason"),
 )  # fmt: skip
 BUDGET = Metric(
     "beehive_job_budget_left", GAUGE,
-    "Failures that an open job still tolerates; the next one after 0 stops it. Of the 20 oldest open jobs",
+    "Further failures that a job tolerates; at 0, the next one stops it. Only for the 20 oldest unfinished jobs",
     ("nodeupgradejob",),
 )  # fmt: skip
 SPENT = Metric(
-    "beehive_job_budget_spent", GAUGE, "Nodes of an open job that failed or fell silent. Of the same jobs",
+    "beehive_job_budget_spent", GAUGE, "Failed and Unknown nodes of each of the 20 oldest unfinished jobs",
     ("nodeupgradejob",),
 )  # fmt: skip
 UNANSWERED = Metric(
     "beehive_dispatch_unanswered_seconds", GAUGE,
-    "Age of the oldest mark in an open job whose node has not said a word yet; 0 where there is none",
+    "Age of the oldest assignment for which the node has sent no report yet, or 0 if there is none",
 )  # fmt: skip
 CALLS = Metric(
-    "beehive_api_calls", COUNTER, "Calls to kube-apiserver by verb and HTTP status; `none` was not answered",
+    "beehive_api_calls", COUNTER, "Calls to kube-apiserver by verb and HTTP status. `none` means no response",
     ("verb", "code"),
 )  # fmt: skip
 CONTESTED = Metric("beehive_jobs_contested", GAUGE, "Jobs whose status another controller wrote within ten minutes")
-EVENTS_DROPPED = Metric("beehive_kubernetes_events_dropped", COUNTER, "Kubernetes Events that found no place")
+EVENTS_DROPPED = Metric(
+    "beehive_kubernetes_events_dropped", COUNTER, "Kubernetes Events that could not be queued or written"
+)
 
 ALL = (LEASE, JOBS, SUSPENDED, NODES, BUDGET, SPENT, UNANSWERED, CALLS, CONTESTED, EVENTS_DROPPED)
 
 _JOB_PHASES = {NEW: "New", INIT: "Init", IN_PROGRESS: "InProgress", COMPLETED: "Completed", FAILURE: "Failure"}
 _NODE_PHASES = (PENDING, IN_PROGRESS, SUCCESSFUL, FAILURE, UNKNOWN, SKIPPED)
-_MOST_JOBS = 20
+_MAX_JOBS = 20
 
 
 def is_open(job: NodeUpgradeJob) -> bool:
@@ -96,14 +100,14 @@ def _counted(job: NodeUpgradeJob) -> Counter[Labels]:
 
 def budgets(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
     """Return how many more failures each of the oldest open jobs tolerates. Below 0, the budget is exceeded."""
-    told: dict[Labels, float] = {}
+    remaining: dict[Labels, float] = {}
     for job in _oldest_open(jobs):
         try:
-            most = tolerance(job.spec.failure_tolerate).most(job.status.total)
+            tolerated = tolerance(job.spec.failure_tolerate).most(job.status.total)
         except ValueError:
             continue
-        told[job.metadata.name,] = most - _lost(job)
-    return told
+        remaining[job.metadata.name,] = tolerated - _lost(job)
+    return remaining
 
 
 def spent(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
@@ -117,12 +121,12 @@ def _lost(job: NodeUpgradeJob) -> int:
 
 def _oldest_open(jobs: Iterable[NodeUpgradeJob]) -> Sequence[NodeUpgradeJob]:
     found = [job for job in jobs if is_open(job) and job.status.total]
-    return sorted(found, key=lambda job: (job.metadata.creation_timestamp or "", job.metadata.uid))[:_MOST_JOBS]
+    return sorted(found, key=lambda job: (job.metadata.creation_timestamp or "", job.metadata.uid))[:_MAX_JOBS]
 
 
 def unanswered(jobs: Iterable[NodeUpgradeJob], now: float) -> float:
     """Return the age in seconds of the oldest InProgress entry that has no report. `now` is wall-clock time."""
-    marks = [
+    assigned_at = [
         entry.since
         for job in jobs
         if is_open(job) and job.status.in_progress
@@ -130,6 +134,6 @@ def unanswered(jobs: Iterable[NodeUpgradeJob], now: float) -> float:
         if entry.phase == IN_PROGRESS and entry.revision == 0 and not entry.action_flow and entry.since
     ]
     try:
-        return max(0.0, now - from_rfc3339(min(marks))) if marks else 0.0
+        return max(0.0, now - from_rfc3339(min(assigned_at))) if assigned_at else 0.0
     except (ValueError, OverflowError):
         return 0.0

@@ -1,9 +1,10 @@
 """The informer's I/O layer. It serves requests concurrently with the reflectors, leader election and Event writes."""
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+import anyio
+from anyio.abc import TaskGroup
 from msgspec.structs import replace
 
 from beehive.api.node import Node
@@ -36,24 +37,24 @@ from beehive.messages.kubernetes import (
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
-from modules.informer import metrics as shown
+from modules.informer import metrics as declared
 from modules.informer.cache import Change, Gone
 from modules.informer.client import Client
 from modules.informer.config import Config, checked
 from modules.informer.connection import Connection
 from modules.informer.foreign_writers import ForeignWriters, warning
-from modules.informer.health import Exhibit
-from modules.informer.kinds import JOBS, NODES, SecretMark, secrets_in
-from modules.informer.leader_election import Leadership
-from modules.informer.leader_label import Role
-from modules.informer.patcher import Writer
+from modules.informer.kinds import JOBS, NODES, SecretDigest, secrets_in
+from modules.informer.leader_election import LeaderElector
+from modules.informer.leader_label import LeaderLabel
+from modules.informer.monitor import JobMonitor
+from modules.informer.patcher import Patcher
 from modules.informer.recorder import Recorder
 from modules.informer.reflector import Reflector
-from modules.informer.uncached import Others
+from modules.informer.uncached import UncachedObjects
 
-_LAST_WRITES = 5.0
-_LAST_EVENTS = 1.0
-_SIGN_OF_LIFE = 5.0
+_WRITE_DRAIN_TIMEOUT = 5.0
+_EVENT_FLUSH_TIMEOUT = 1.0
+_PROGRESS_INTERVAL = 5.0
 
 
 class Informer:
@@ -76,19 +77,19 @@ class Informer:
     asks = ()
 
     def __init__(
-        self, config: Config, world: Environment, client: Callable[[Connection, float], Client] = Client
+        self, config: Config, environment: Environment, client: Callable[[Connection, float], Client] = Client
     ) -> None:
         self._config = checked(config)
-        self._world = world
+        self._environment = environment
         self._make_client = client
-        self.figures = ModuleMetrics(*shown.ALL)
-        self.figures.set(shown.LEASE, 0)
-        self._contest = ForeignWriters()
+        self.metrics = ModuleMetrics(*declared.ALL)
+        self.metrics.set(declared.LEASE, 0)
+        self._foreign_writers = ForeignWriters()
 
     @property
     def warning(self) -> str:
         """A warning for operators that does not affect readiness. Empty if there is none."""
-        return warning(self._contest.standing(self._world.now()))
+        return warning(self._foreign_writers.recent(self._environment.now()))
 
     async def run(self, endpoint: Endpoint) -> None:
         """Serve requests until the inbox closes, then finish in-flight writes and release the Lease.
@@ -97,10 +98,9 @@ class Informer:
         """
         async with Connection(self._config) as connection:
             client = self._make_client(connection, self._config.request_timeout)
-            work = _Work(endpoint, client, self._config, self._world, self.figures, self._contest)
+            run = _Run(endpoint, client, self._config, self._environment, self.metrics, self._foreign_writers)
             try:
-                async with asyncio.TaskGroup() as group:
-                    await work.run(group)
+                await run.run()
             except BaseExceptionGroup as failures:
                 raise _first(failures) from None
 
@@ -111,7 +111,7 @@ def _first(failures: BaseExceptionGroup[BaseException]) -> BaseException:
     return _first(inner) if isinstance(inner, BaseExceptionGroup) else inner
 
 
-class _Work:
+class _Run:
     """The state and tasks of one run of the informer."""
 
     def __init__(
@@ -119,28 +119,29 @@ class _Work:
         endpoint: Endpoint,
         client: Client,
         config: Config,
-        world: Environment,
-        figures: ModuleMetrics,
-        contest: ForeignWriters,
+        environment: Environment,
+        metrics: ModuleMetrics,
+        foreign_writers: ForeignWriters,
     ) -> None:
         self._endpoint = endpoint
-        self._figures = figures
+        self._metrics = metrics
         self._client = client
-        noting = replace(JOBS, read=contest.reading(JOBS.read))
-        self._jobs = Reflector(noting, client, config, world, self._tell_jobs, self._tell_set_back)
-        self._nodes = Reflector(NODES, client, config, world, self._tell_nodes, self._tell_set_back)
-        self._secrets = Reflector(secrets_in(config.namespace), client, config, world, self._tell_secrets)
-        self._leadership = Leadership(client, config, world, self._tell_grant)
-        grant = self._leadership.grant
-        self._role = Role(client, config.namespace, config.pod, grant) if config.pod else None
-        jobs = Writer(self._jobs, client, grant, self._tell_jobs)
-        nodes = Writer(self._nodes, client, grant, self._tell_nodes, config.max_concurrent_writes)
-        self._recorder = Recorder(client, world, grant, nodes.is_busy)
-        clock = asyncio.get_running_loop().time
-        self._exhibit = Exhibit(figures, contest, self._recorder, world, lambda: grant() > clock())
-        self._exhibit.derive(client)
-        others = Others(client, config.namespace)
-        self._answers: dict[type, Callable[[Any, Callable[[], bool]], Awaitable[object]]] = {
+        recording = replace(JOBS, read=foreign_writers.reading(JOBS.read))
+        self._jobs = Reflector(recording, client, config, environment, self._publish_jobs, self._on_restored)
+        self._nodes = Reflector(NODES, client, config, environment, self._publish_nodes, self._on_restored)
+        self._secrets = Reflector(secrets_in(config.namespace), client, config, environment, self._publish_secrets)
+        self._elector = LeaderElector(client, config, environment, self._publish_leadership)
+        leader_until = self._elector.leader_until
+        self._leader_label = LeaderLabel(client, config.namespace, config.pod, leader_until) if config.pod else None
+        jobs = Patcher(self._jobs, client, leader_until, self._publish_jobs)
+        nodes = Patcher(self._nodes, client, leader_until, self._publish_nodes, config.max_concurrent_writes)
+        self._recorder = Recorder(client, environment, leader_until, nodes.is_busy)
+        self._monitor = JobMonitor(
+            metrics, foreign_writers, self._recorder, environment, lambda: leader_until() > anyio.current_time()
+        )
+        self._monitor.derive(client)
+        others = UncachedObjects(client, config.namespace)
+        self._handlers: dict[type, Callable[[Any, Callable[[], bool]], Awaitable[object]]] = {
             ListJobs: lambda request, _: self._list_jobs(request),
             ListNodes: lambda request, _: self._list_nodes(),
             PatchJobStatus: lambda request, wanted: jobs.patch(request, "/status", wanted),
@@ -151,43 +152,47 @@ class _Work:
             GetSecret: lambda request, _: others.get_secret(request),
             PutSecret: lambda request, _: others.put_secret(request),
         }
-        self._answering: set[asyncio.Task[None]] = set()
 
-    async def run(self, group: asyncio.TaskGroup) -> None:
-        look = self._look
-        own = [group.create_task(one.run(look)) for one in (self._jobs, self._nodes, self._secrets)]
-        own += [group.create_task(one) for one in (self._recorder.run(), self._lead(), self._say_until_synced())]
-        own += [group.create_task(self._role.run())] if self._role else []
-        async for envelope in self._endpoint.messages():
-            self._take(envelope, group)
-        await self._finish()
-        for task in own:
-            task.cancel()
-        await asyncio.wait(own)
-        await self._leadership.release()
+    async def run(self) -> None:
+        async with anyio.create_task_group() as background:
+            for reflector in (self._jobs, self._nodes, self._secrets):
+                background.start_soon(reflector.run, self._report_status)
+            background.start_soon(self._recorder.run)
+            background.start_soon(self._lead)
+            background.start_soon(self._report_until_synced)
+            if self._leader_label:
+                background.start_soon(self._leader_label.run)
+            async with anyio.create_task_group() as requests:
+                async for envelope in self._endpoint.messages():
+                    self._take(envelope, requests)
+                requests.cancel_scope.deadline = anyio.current_time() + _WRITE_DRAIN_TIMEOUT
+            with anyio.move_on_after(_EVENT_FLUSH_TIMEOUT):
+                await self._recorder.flush()
+            background.cancel_scope.cancel()
+        await self._elector.release()
 
     async def _lead(self) -> None:
         """Join the election after the first lists. A process that cannot read the objects must not hold the Lease."""
         await self._synced()
-        await self._leadership.run(self._look)
+        await self._elector.run(self._report_status)
 
     async def _synced(self) -> None:
         await self._jobs.synced.wait()
         await self._nodes.synced.wait()
 
-    async def _say_until_synced(self) -> None:
+    async def _report_until_synced(self) -> None:
         """Report progress until the caches are synced, so that a startup that keeps retrying is not considered hung."""
         while not (self._jobs.synced.is_set() and self._nodes.synced.is_set()):
-            self._look()
-            await asyncio.sleep(_SIGN_OF_LIFE)
+            self._report_status()
+            await anyio.sleep(_PROGRESS_INTERVAL)
 
-    def _look(self) -> None:
+    def _report_status(self) -> None:
         """Report readiness, or what the module is waiting for."""
-        troubles = (self._nodes.trouble, self._jobs.trouble, self._leadership.trouble)
-        trouble = next((one for one in troubles if one), "")
+        errors = (self._nodes.last_error, self._jobs.last_error, self._elector.last_error)
+        error = next((one for one in errors if one), "")
         synced = self._jobs.synced.is_set() and self._nodes.synced.is_set()
-        if trouble:
-            self._endpoint.waiting_for(trouble)
+        if error:
+            self._endpoint.waiting_for(error)
         elif synced:
             self._endpoint.ready()
         else:
@@ -196,29 +201,27 @@ class _Work:
 
     # ---- requests ---------------------------------------------------------------------------------------------------
 
-    def _take(self, envelope: Envelope, group: asyncio.TaskGroup) -> None:
+    def _take(self, envelope: Envelope, group: TaskGroup) -> None:
         body = envelope.body
         if isinstance(body, RecordEvent):
             self._recorder.record(body)
         elif isinstance(body, Draining):
-            self._leadership.candidate = False
+            self._elector.candidate = False
         else:
-            task = group.create_task(self._answer(envelope))
-            self._answering.add(task)
-            task.add_done_callback(self._answering.discard)
+            group.start_soon(self._serve, envelope)
 
-    async def _answer(self, envelope: Envelope) -> None:
+    async def _serve(self, envelope: Envelope) -> None:
         """Serve one request in its own task, so that it delays no other. The requester always gets a reply or error."""
         waiting = envelope.answer_to
         if waiting is None:
             raise ValueError(f"{type(envelope.body).__name__} from {envelope.source} is not a request")
         try:
-            answer = await self._answers[type(envelope.body)](envelope.body, lambda: not waiting.done())
-            self._endpoint.reply(envelope, answer)
+            result = await self._handlers[type(envelope.body)](envelope.body, lambda: not waiting.done())
+            self._endpoint.reply(envelope, result)
         except UnavailableError as error:
-            fail(envelope, f"{self._endpoint.name} has no answer: {error.reason}")
+            fail(envelope, f"{self._endpoint.name} could not complete the request: {error.reason}")
         finally:
-            fail(envelope, f"{self._endpoint.name} stopped before it had an answer")
+            fail(envelope, f"{self._endpoint.name} stopped before it completed the request")
 
     async def _list_jobs(self, request: ListJobs) -> Jobs:
         await self._synced()
@@ -230,32 +233,21 @@ class _Work:
         await self._synced()
         return Nodes(self._nodes.cache.objects())
 
-    async def _finish(self) -> None:
-        if self._answering:
-            _, late = await asyncio.wait(set(self._answering), timeout=_LAST_WRITES)
-            for task in late:
-                task.cancel()
-        try:
-            async with asyncio.timeout(_LAST_EVENTS):
-                await self._recorder.flush()
-        except TimeoutError:
-            pass
-
     # ---- published events -------------------------------------------------------------------------------------------
 
-    def _tell_jobs(self, changes: list[Change[NodeUpgradeJob]]) -> None:
-        self._exhibit.jobs_changed(self._jobs.cache.objects(), changes)
+    def _publish_jobs(self, changes: list[Change[NodeUpgradeJob]]) -> None:
+        self._monitor.jobs_changed(self._jobs.cache.objects(), changes)
         self._publish(changes, lambda job: JobChanged(job=job), JobGone)
 
-    def _tell_nodes(self, changes: list[Change[Node]]) -> None:
+    def _publish_nodes(self, changes: list[Change[Node]]) -> None:
         self._publish(changes, lambda node: NodeChanged(node=node), NodeGone)
 
-    def _tell_set_back(self) -> None:
+    def _on_restored(self) -> None:
         self._endpoint.publish(StoreRestored())
         for reflector in (self._jobs, self._nodes, self._secrets):
-            reflector.start_over()
+            reflector.relist()
 
-    def _tell_secrets(self, changes: list[Change[SecretMark]]) -> None:
+    def _publish_secrets(self, changes: list[Change[SecretDigest]]) -> None:
         self._publish(changes, _secret_changed, lambda name, uid: SecretChanged(name=name))
 
     def _publish(self, changes: list[Change[Any]], changed: Callable[[Any], Event], gone: Callable[..., Event]) -> None:
@@ -265,13 +257,13 @@ class _Work:
             else:
                 self._endpoint.publish(changed(change.object))
 
-    def _tell_grant(self, until: float) -> None:
+    def _publish_leadership(self, until: float) -> None:
         self._endpoint.publish(LeadershipChanged(until=until))
-        self._figures.set(shown.LEASE, float(until > 0))
-        self._recorder.granted()
-        if self._role:
-            self._role.tell(until > 0)
+        self._metrics.set(declared.LEASE, float(until > 0))
+        self._recorder.wake()
+        if self._leader_label:
+            self._leader_label.set_leader(until > 0)
 
 
-def _secret_changed(mark: SecretMark) -> SecretChanged:
-    return SecretChanged(name=mark.metadata.name)
+def _secret_changed(secret: SecretDigest) -> SecretChanged:
+    return SecretChanged(name=secret.metadata.name)

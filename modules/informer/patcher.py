@@ -29,79 +29,81 @@ from beehive.messages.kubernetes import (
 )
 from modules.informer.cache import Cache, Change
 from modules.informer.client import JSON_PATCH, STRATEGIC_PATCH, Client
-from modules.informer.crd_check import PATH, STRICT, question
-from modules.informer.deadline import Grant
+from modules.informer.crd_check import PATH, STRICT, check_operations
+from modules.informer.deadline import LeaderUntil
 from modules.informer.kinds import Kind
 from modules.informer.reflector import Reflector
-from modules.informer.responses import Reply, is_missing, refusal, sentence, succeeded
+from modules.informer.responses import Reply, error_message, is_missing, succeeded, write_failure
 
 T = TypeVar("T", NodeUpgradeJob, Node)
 Guarded = PatchJobStatus | PatchJob | PatchNode
 
-_JOBS_AT_ONCE = 16
-_TRIES = 3
-_MOST_PATIENCE = 3.0
+_MAX_JOB_WRITES = 16
+_MAX_ATTEMPTS = 3
+_MAX_TIMEOUT_FACTOR = 3.0
 """The largest multiplier for a write's timeout. No requester waits longer than that."""
 
 
-class Writer(Generic[T]):
-    """The writer for one kind. It calls `grant` before each write and passes the resulting changes to `tell`."""
+class Patcher(Generic[T]):
+    """The writer for one kind. It checks `leader_until` before each write and passes changes to `on_changes`."""
 
     def __init__(
         self,
         reflector: Reflector[T],
         client: Client,
-        grant: Grant,
-        tell: Callable[[list[Change[T]]], None],
-        at_once: int = _JOBS_AT_ONCE,
+        leader_until: LeaderUntil,
+        on_changes: Callable[[list[Change[T]]], None],
+        max_in_flight: int = _MAX_JOB_WRITES,
     ) -> None:
         self._kind: Kind[T] = reflector.kind
         self._cache: Cache[T] = reflector.cache
-        self._start_over = reflector.start_over
-        self._tell: Callable[[list[Change[T]]], None] = tell
+        self._relist = reflector.relist
+        self._on_changes: Callable[[list[Change[T]]], None] = on_changes
         self._client = client
-        self._grant = grant
-        self._lane = asyncio.Semaphore(at_once)
-        self._most, self._under_way = at_once, 0
-        self._patience: dict[str, float] = {}
+        self._leader_until = leader_until
+        self._slots = asyncio.Semaphore(max_in_flight)
+        self._max_in_flight, self._in_flight = max_in_flight, 0
+        self._timeout_factors: dict[str, float] = {}
         """Timeout multipliers by object name, raised after a write gets no response. The server abandons a write when
         the client stops waiting, so a fixed timeout could prevent a slow server from ever storing a large object.
         """
 
     def is_busy(self) -> bool:
         """Return whether more than a quarter of the concurrent write slots are in use."""
-        return self._under_way > self._most / 4
+        return self._in_flight > self._max_in_flight / 4
 
     async def patch(self, request: Guarded, subresource: str, wanted: Callable[[], bool]) -> WriteResult:
         """Wait for a write slot, then apply the patch if `wanted` still returns True."""
-        async with self._lane:
+        async with self._slots:
             if not wanted():
-                return Unreachable("nobody waits for this write any more")
-            self._under_way += 1
+                return Unreachable("the requester is no longer waiting for this write")
+            self._in_flight += 1
             try:
-                answer = await self._guarded(request, subresource)
-                self._patience.pop(request.name, None)
-                return answer
+                result = await self._guarded(request, subresource)
+                self._timeout_factors.pop(request.name, None)
+                return result
             except UnavailableError as error:
-                self._patience[request.name] = min(_MOST_PATIENCE, self._patience.get(request.name, 1.0) + 1.0)
+                self._timeout_factors[request.name] = min(
+                    _MAX_TIMEOUT_FACTOR, self._timeout_factors.get(request.name, 1.0) + 1.0
+                )
                 return Unreachable(error.reason)
             finally:
-                self._under_way -= 1
+                self._in_flight -= 1
 
     async def condition(self, request: PatchNodeCondition, wanted: Callable[[], bool]) -> WriteResult:
         """Write one condition of a Node and leave its other conditions unchanged."""
         body = msgspec.json.encode({"status": {"conditions": [request.condition]}})
-        async with self._lane:
+        async with self._slots:
             if not wanted():
-                return Unreachable("nobody waits for this write any more")
+                return Unreachable("the requester is no longer waiting for this write")
             try:
                 reply = await self._client.patch(
-                    f"{self._address(request.name)}/status", body, STRATEGIC_PATCH, self._grant
+                    f"{self._address(request.name)}/status", body, STRATEGIC_PATCH, self._leader_until
                 )
-                refused = refusal(reply)
-                if isinstance(refused, Conflict):
-                    return await self._as_it_is(request.name, "")
-                return refused or self._stands(reply)
+                rejection = write_failure(reply)
+                if isinstance(rejection, Conflict):
+                    return await self._read_current(request.name, "")
+                return rejection or self._patched(reply)
             except UnavailableError as error:
                 return Unreachable(error.reason)
 
@@ -109,62 +111,64 @@ class Writer(Generic[T]):
         name, uid, decided = request.name, request.uid, request.resource_version
         version = self._cache.guard(name, uid, decided)
         known = self._cache.get(name)
-        asked: tuple[PatchOperation, ...] = question(
+        crd_check: tuple[PatchOperation, ...] = check_operations(
             request, deleting=bool(known and known.metadata.deletion_timestamp)
         )
-        address, query = f"{self._address(name)}{subresource}", STRICT if asked else None
+        address, query = f"{self._address(name)}{subresource}", STRICT if crd_check else None
         # The CRD check overwrites part of the object, so the request's leading tests must run before it.
         tests: tuple[PatchOperation, ...] = tuple(takewhile(lambda one: one.op == "test", request.operations))
-        operations = (*tests, *asked, *request.operations[len(tests) :])
-        answer: WriteResult = Conflict()
-        for _ in range(_TRIES):
+        operations = (*tests, *crd_check, *request.operations[len(tests) :])
+        result: WriteResult = Conflict()
+        for _ in range(_MAX_ATTEMPTS):
             body = guarded(operations, uid, version)
-            patience = self._patience.get(name, 1.0)
-            reply = await self._client.patch(address, body, JSON_PATCH, self._grant, patience, query)
+            timeout_factor = self._timeout_factors.get(name, 1.0)
+            reply = await self._client.patch(address, body, JSON_PATCH, self._leader_until, timeout_factor, query)
             if reply.status == 404 and not isinstance(request, PatchNode):
-                return NotFound() if await self._is_job_gone(name, uid) else Unreachable(sentence(reply))
-            refused = refusal(reply)
-            if not isinstance(refused, Conflict):
-                return refused or self._stands(reply)
-            answer = await self._as_it_is(name, uid)
+                return NotFound() if await self._is_job_gone(name, uid) else Unreachable(error_message(reply))
+            rejection = write_failure(reply)
+            if not isinstance(rejection, Conflict):
+                return rejection or self._patched(reply)
+            result = await self._read_current(name, uid)
             newer = self._cache.guard(name, uid, decided)
-            if not isinstance(answer, Conflict) or reply.status != 409 or newer == version:
-                return answer
+            if not isinstance(result, Conflict) or reply.status != 409 or newer == version:
+                return result
             version = newer  # only a heartbeat changed the object, so the decision is still valid
-        return answer
+        return result
 
     async def _is_job_gone(self, name: str, uid: str) -> bool:
         """Return whether the job has been deleted, which the 404 response to a patch does not prove.
 
         A 404 also names the job when only the status subresource is missing, and names no object after CRD deletion.
         """
-        now = await self._as_it_is(name, uid)
+        now = await self._read_current(name, uid)
         return is_missing(await self._client.get(PATH)) if isinstance(now, Unreachable) else isinstance(now, NotFound)
 
-    async def _as_it_is(self, name: str, uid: str) -> WriteResult:
-        """Read the object from the API server and return it as Stale. Return Missing if it is gone or was recreated."""
+    async def _read_current(self, name: str, uid: str) -> WriteResult:
+        """Read the object from the API server and return it as a Conflict, or NotFound if it is gone or recreated."""
         known = self._cache.get(name)
         reply = await self._client.get(self._address(name))
         if is_missing(reply):
             return NotFound()
         if not succeeded(reply):
-            return Unreachable(sentence(reply))
+            return Unreachable(error_message(reply))
         now = self._learn(reply)
         if known and int(now.metadata.resource_version) < int(known.metadata.resource_version):
-            self._start_over()  # etcd was restored, and only a list may move the cache to older versions
+            self._relist()  # etcd was restored, and only a list may move the cache to older versions
         return NotFound() if uid and now.metadata.uid != uid else Conflict(now)
 
-    def _stands(self, reply: Reply) -> Patched:
+    def _patched(self, reply: Reply) -> Patched:
         return Patched(self._learn(reply), reply.took)
 
     def _learn(self, reply: Reply) -> T:
         try:
             one = self._kind.read(reply.body)
         except (msgspec.MsgspecError, ValueError) as error:
-            raise UnavailableError(f"the answer about one of the {self._kind.title} cannot be read: {error}") from None
+            raise UnavailableError(
+                f"the response to a request for {self._kind.title} cannot be decoded: {error}"
+            ) from None
         changes = self._cache.learn(one)
         if changes:
-            self._tell(changes)
+            self._on_changes(changes)
         return one
 
     def _address(self, name: str) -> str:

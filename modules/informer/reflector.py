@@ -11,25 +11,25 @@ import msgspec
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from modules.informer import watch
-from modules.informer.cache import Cache, Change, Kept
+from modules.informer.cache import Cache, Change, HasMetadata
 from modules.informer.client import Client
 from modules.informer.config import Config
 from modules.informer.kinds import Kind, ListBody, WatchLine, header, line_of, page_of
-from modules.informer.responses import Reply, sentence, status_of, succeeded
+from modules.informer.responses import Reply, error_message, status_of, succeeded
 
-T = TypeVar("T", bound=Kept)
+T = TypeVar("T", bound=HasMetadata)
 
 _log = logging.getLogger("beehive.informer")
-_BREATH = 200_000
+_BYTES_PER_YIELD = 200_000
 """Bytes of a list to decode before yielding to the event loop. 1,000 bytes take about 10 µs; a job can be 1 MiB."""
 
 
 class Reflector(Generic[T]):
     """The list-and-watch loop of one kind.
 
-    `tell` receives each batch of changes after `cache` has been updated. `synced` is set after the first complete list.
-    `trouble` says why no updates arrive, and is otherwise empty. `on_set_back` is called before `tell` when a list
-    shows that etcd was restored.
+    `on_changes` receives each batch of changes after `cache` has been updated. `synced` is set after the first complete
+    list. `last_error` says why no updates arrive, and is otherwise empty. `on_restored` is called before `on_changes`
+    when a list shows that etcd was restored.
     """
 
     def __init__(
@@ -37,45 +37,45 @@ class Reflector(Generic[T]):
         kind: Kind[T],
         client: Client,
         config: Config,
-        world: Environment,
-        tell: Callable[[list[Change[T]]], None],
-        on_set_back: Callable[[], object] = lambda: None,
+        environment: Environment,
+        on_changes: Callable[[list[Change[T]]], None],
+        on_restored: Callable[[], object] = lambda: None,
     ) -> None:
         self.kind = kind
-        self.cache: Cache[T] = Cache(kind.alike)
+        self.cache: Cache[T] = Cache(kind.equivalent)
         self.synced = asyncio.Event()
-        self.trouble = ""
+        self.last_error = ""
         self._client = client
         self._config = config
-        self._world = world
-        self._tell = tell
-        self._on_set_back = on_set_back
-        self._delays = watch.Delays(quiet=min(5.0, config.watch_timeout / 2))
+        self._environment = environment
+        self._on_changes = on_changes
+        self._on_restored = on_restored
+        self._delays = watch.Delays(healthy_after=min(5.0, config.watch_timeout / 2))
         self._state: watch.State = watch.Empty()
-        self._doing = anyio.CancelScope()
+        self._scope = anyio.CancelScope()
         self._collected: list[T] = []
         self._swaps = 0
         self._began = 0
         self._unreadable: dict[str, str] = {}
 
-    async def run(self, on_trouble: Callable[[], None]) -> None:
-        """List and watch until cancelled. Call `on_trouble` when `trouble` or `synced` changes."""
+    async def run(self, on_status: Callable[[], None]) -> None:
+        """List and watch until cancelled. Call `on_status` when `last_error` or `synced` changes."""
         given: watch.Input | None = watch.Begin()
         while given:
-            self._doing = anyio.CancelScope()
-            with self._doing:
-                given = await self._next(given, on_trouble)
-            if self._doing.cancel_called:
-                given = watch.SetBack()
+            self._scope = anyio.CancelScope()
+            with self._scope:
+                given = await self._next(given, on_status)
+            if self._scope.cancel_called:
+                given = watch.Restored()
 
-    def start_over(self) -> None:
+    def relist(self) -> None:
         """End the watch and list again, because etcd was restored."""
         if not watch.will_list(self._state):
-            self._doing.cancel()
+            self._scope.cancel()
 
-    async def _next(self, given: watch.Input, on_trouble: Callable[[], None]) -> watch.Input | None:
+    async def _next(self, given: watch.Input, on_status: Callable[[], None]) -> watch.Input | None:
         effects = self._step(given)
-        self._look(given, on_trouble)
+        self._update_error(given, on_status)
         for effect in effects:
             match effect:
                 case watch.List():
@@ -83,44 +83,43 @@ class Reflector(Generic[T]):
                 case watch.Swap():
                     self._swap(self._collected, effect.version, self._began)
                     self._collected = []
-                    on_trouble()
+                    on_status()
                 case watch.Watch():
-                    return await self._watch(effect.version, on_trouble)
+                    return await self._watch(effect.version, on_status)
                 case watch.Sleep():
-                    await asyncio.sleep(max(0.0, effect.until - asyncio.get_running_loop().time()))
+                    await anyio.sleep_until(effect.until)
                     return watch.Due()
         return None
 
     def _step(self, given: watch.Input) -> tuple[watch.Effect, ...]:
-        self._state, effects = watch.step(self._state, given, asyncio.get_running_loop().time(), self._delays)
+        self._state, effects = watch.step(self._state, given, anyio.current_time(), self._delays)
         return effects
 
-    def _look(self, given: watch.Input, on_trouble: Callable[[], None]) -> None:
-        """Update `trouble`. Once synced, a single failure is not reported. The next success clears the error."""
-        before = self.trouble
+    def _update_error(self, given: watch.Input, on_status: Callable[[], None]) -> None:
+        """Update `last_error`. Once synced, a single failure is not reported. The next success clears the error."""
+        before = self.last_error
         state = self._state
         if isinstance(given, watch.Page | watch.Opened):
-            self.trouble = ""
+            self.last_error = ""
         elif isinstance(state, watch.Waiting) and (state.failures > 1 or not self.synced.is_set()):
-            self.trouble = state.reason
-        if self.trouble != before:
-            _log.warning("no news of %s: %s", self.kind.title, self.trouble) if self.trouble else _log.info(
-                "news of %s come again", self.kind.title
-            )
-            on_trouble()
+            self.last_error = state.reason
+        if self.last_error != before:
+            if self.last_error:
+                _log.warning("cannot watch %s: %s", self.kind.title, self.last_error)
+            else:
+                _log.info("the watch of %s has recovered", self.kind.title)
+            on_status()
 
     # ---- lists -------------------------------------------------------------------------------------------------
 
     async def fresh(self) -> None:
-        """List all objects again now. Raise UnavailableError if the API server is unreachable or rejects the
-        request.
-        """
+        """List all objects again now. Raise UnavailableError if the API server does not return a valid list."""
         began, token, version, collected = self._swaps, "", "", list[T]()
         while True:
             reply = await self._page(token, self.kind.page)
             if not succeeded(reply):
-                raise UnavailableError(self._refused(reply, "list"))
-            body = page_of(reply.body)
+                raise UnavailableError(self._describe_rejection(reply, "list"))
+            body = self._decode_page(reply)
             version, token = version or body.metadata.resource_version, body.metadata.token
             collected += await self._readable(body.items or (), version)
             if not token:
@@ -133,10 +132,10 @@ class Reflector(Generic[T]):
         try:
             reply = await self._page(effect.token, self.kind.page if effect.paged else 0)
             if succeeded(reply):
-                return await self._collect(page_of(reply.body))
-        except (UnavailableError, msgspec.MsgspecError) as error:
+                return await self._collect(self._decode_page(reply))
+        except UnavailableError as error:
             return self._failed(error)
-        return self._not_done(reply, "list")
+        return self._on_rejection(reply, "list")
 
     async def _page(self, token: str, limit: int) -> Reply:
         """Request one page. If a first page is older than the cache, raise the cache's floor to flag the restore."""
@@ -148,21 +147,35 @@ class Reflector(Generic[T]):
                 self.cache.floor = max(self.cache.floor, known)
         return reply
 
-    async def _collect(self, body: ListBody) -> watch.Input:
+    def _decode_page(self, reply: Reply) -> ListBody:
+        """Decode a page. Raise UnavailableError if it is not a list with a numeric version, as from a proxy."""
+        try:
+            body = page_of(reply.body)
+        except msgspec.MsgspecError:
+            raise UnavailableError(self._not_json()) from None
         version = body.metadata.resource_version
         if not version.isdecimal():
-            return watch.Failed(f"a list of {self.kind.title} has the version {version!r}, which is not a number")
+            raise UnavailableError(f"a list of {self.kind.title} has the version {version!r}, which is not a number")
+        return body
+
+    def _not_json(self) -> str:
+        return f"{self._client.where} sent a response that is not Kubernetes JSON"
+
+    async def _collect(self, body: ListBody) -> watch.Input:
+        version = body.metadata.resource_version
         self._collected += await self._readable(body.items or (), version)
         return watch.Page(version, body.metadata.token)
 
     def _swap(self, collected: list[T], version: str, began: int) -> None:
         if int(version) < self.cache.floor and began != self._swaps:
             return  # a list that started later has already been applied
-        if self.cache.is_set_back(collected, version):
-            _log.warning("%s are older than they were, as after a restore of etcd; what stands rules", self.kind.title)
-            self._on_set_back()
+        if self.cache.is_restored(collected, version):
+            _log.warning(
+                "the listed %s are older than the cache, so etcd was restored; using the list", self.kind.title
+            )
+            self._on_restored()
         self._swaps += 1
-        self._tell(self.cache.replace(collected, version))
+        self._on_changes(self.cache.replace(collected, version))
         self.synced.set()
 
     async def _readable(self, items: Iterable[msgspec.Raw], version: str) -> list[T]:
@@ -173,9 +186,9 @@ class Reflector(Generic[T]):
             if one is not None:
                 found.append(one)
             size += len(memoryview(raw))
-            if size >= _BREATH:
+            if size >= _BYTES_PER_YIELD:
                 size = 0
-                await asyncio.sleep(0)
+                await anyio.lowlevel.checkpoint()
         return found
 
     def _known(self, raw: msgspec.Raw, version: str) -> T | None:
@@ -198,26 +211,26 @@ class Reflector(Generic[T]):
             name = header(raw).name
             if self._unreadable.get(name) != str(error) and len(self._unreadable) < 1000:
                 self._unreadable[name] = str(error)
-                _log.warning("%s %s cannot be read and is set aside: %s", self.kind.title, name or "?", error)
+                _log.warning("%s %s cannot be decoded and is ignored: %s", self.kind.title, name or "?", error)
             return None
 
     # ---- watches ----------------------------------------------------------------------------------------------------
 
-    async def _watch(self, version: str, on_trouble: Callable[[], None]) -> watch.Input:
-        seconds = self._config.watch_timeout * (0.8 + 0.2 * self._world.random())
+    async def _watch(self, version: str, on_status: Callable[[], None]) -> watch.Input:
+        seconds = self._config.watch_timeout * (0.8 + 0.2 * self._environment.random())
         try:
             async with self._client.watch(self.kind.path, version, seconds) as stream:
-                if stream.refused:
-                    return self._not_done(stream.refused, "watch")
+                if stream.rejection:
+                    return self._on_rejection(stream.rejection, "watch")
                 self._step(watch.Opened())
-                self._look(watch.Opened(), on_trouble)
+                self._update_error(watch.Opened(), on_status)
                 async for lines in stream.lines():
                     stopped = self._take(lines)
                     if stopped:
                         return stopped
         except (UnavailableError, msgspec.MsgspecError) as error:
             return self._failed(error)
-        return watch.Ended(self._world.random())
+        return watch.Ended(self._environment.random())
 
     def _take(self, lines: list[bytes]) -> watch.Expired | watch.Failed | None:
         version, changes = "", list[Change[T]]()
@@ -226,14 +239,14 @@ class Reflector(Generic[T]):
                 event = line_of(line)
                 if event.type == "ERROR":
                     status = status_of(bytes(event.object))
-                    return self._not_done(Reply(status.code or 500, bytes(event.object)), "watch")
+                    return self._on_rejection(Reply(status.code or 500, bytes(event.object)), "watch")
                 version = self._event(event, changes) or version
         finally:
             if version:
                 self._step(watch.Progress(version))
                 self.cache.passed(version)
             if changes:
-                self._tell(changes)
+                self._on_changes(changes)
         return None
 
     def _event(self, event: WatchLine, changes: list[Change[T]]) -> str:
@@ -250,21 +263,19 @@ class Reflector(Generic[T]):
     # ---- errors -----------------------------------------------------------------------------------------------------
 
     def _failed(self, error: Exception) -> watch.Failed:
-        text = (
-            str(error) if isinstance(error, UnavailableError) else f"{self._client.where} sent something else than JSON"
-        )
+        text = str(error) if isinstance(error, UnavailableError) else self._not_json()
         after = getattr(error, "retry_after", None) or 0.0
-        return watch.Failed(text, after, self._world.random(), unanswered=isinstance(error, UnavailableError))
+        return watch.Failed(text, after, self._environment.random(), unanswered=isinstance(error, UnavailableError))
 
-    def _not_done(self, reply: Reply, verb: str) -> watch.Expired | watch.Failed:
+    def _on_rejection(self, reply: Reply, verb: str) -> watch.Expired | watch.Failed:
         if reply.status == 410:
-            return watch.Expired(self._world.random())
-        return watch.Failed(self._refused(reply, verb), reply.retry_after or 0.0, self._world.random())
+            return watch.Expired(self._environment.random())
+        return watch.Failed(self._describe_rejection(reply, verb), reply.retry_after or 0.0, self._environment.random())
 
-    def _refused(self, reply: Reply, verb: str) -> str:
+    def _describe_rejection(self, reply: Reply, verb: str) -> str:
         where = self._client.where
         if reply.status == 404 and self.kind.absent:
             return f"{self.kind.title} in {where}: {self.kind.absent}"
         if reply.status == 403:
-            return f"the right to {verb} {self.kind.title} in {where}: {sentence(reply)}; apply configs/rbac.yaml"
-        return f"{where}, asked to {verb} {self.kind.title}: {sentence(reply)}"
+            return f"permission to {verb} {self.kind.title} in {where}: {error_message(reply)}; apply configs/rbac.yaml"
+        return f"{where} failed to {verb} {self.kind.title}: {error_message(reply)}"

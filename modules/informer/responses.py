@@ -11,8 +11,8 @@ from beehive.messages.kubernetes import Conflict, NotFound, Rejected, Unreachabl
 from beehive.text import shortened
 from modules.informer import crd_check
 
-_MOST_PATIENCE = 60.0
-_UNTOLD = Status()
+_MAX_RETRY_AFTER = 60.0
+_NO_STATUS = Status()
 _status = msgspec.json.Decoder(Status)
 
 
@@ -36,11 +36,11 @@ def is_missing(reply: Reply) -> bool:
     """Return whether the object does not exist. A 404 from a proxy or for an unserved path names no object."""
     if reply.status != 404:
         return False
-    told = status_of(reply.body)
-    return told.reason == "NotFound" and bool(told.details and told.details.name)
+    status = status_of(reply.body)
+    return status.reason == "NotFound" and bool(status.details and status.details.name)
 
 
-def refusal(reply: Reply) -> Conflict | NotFound | Rejected | Unreachable | None:
+def write_failure(reply: Reply) -> Conflict | NotFound | Rejected | Unreachable | None:
     """Return the result of a failed write, or None if the write succeeded."""
     if succeeded(reply):
         return None
@@ -48,21 +48,21 @@ def refusal(reply: Reply) -> Conflict | NotFound | Rejected | Unreachable | None
         return Conflict()
     if is_missing(reply):
         return NotFound()
-    if reply.status == 422 and crd_check.REFUSED in status_of(reply.body).message:
-        return crd_check.OTHER
+    if reply.status == 422 and crd_check.STRICT_ERROR in status_of(reply.body).message:
+        return crd_check.FOREIGN_CRD
     if reply.status == 422:
         return _invalid(reply)
     if reply.status in {401, 404, 429} or reply.status >= 500 or reply.status < 400:
-        return Unreachable(sentence(reply))
-    return Rejected(sentence(reply), may_pass=reply.status != 413)
+        return Unreachable(error_message(reply))
+    return Rejected(error_message(reply), may_pass=reply.status != 413)
 
 
-def sentence(reply: Reply) -> str:
+def error_message(reply: Reply) -> str:
     """Return the server's error message as one line, or the HTTP status if there is no message."""
-    told = status_of(reply.body)
-    plain = "" if told is not _UNTOLD else shortened(reply.body.decode("utf-8", "replace").strip(), 200)
-    words = " ".join((told.message or plain).split())
-    return words or f"HTTP status {reply.status}"
+    status = status_of(reply.body)
+    plain = "" if status is not _NO_STATUS else shortened(reply.body.decode("utf-8", "replace").strip(), 200)
+    message = " ".join((status.message or plain).split())
+    return message or f"HTTP status {reply.status}"
 
 
 def status_of(body: bytes) -> Status:
@@ -70,7 +70,7 @@ def status_of(body: bytes) -> Status:
     try:
         return _status.decode(body)
     except msgspec.MsgspecError:
-        return _UNTOLD
+        return _NO_STATUS
 
 
 def _invalid(reply: Reply) -> Conflict | Rejected:
@@ -82,7 +82,7 @@ def _invalid(reply: Reply) -> Conflict | Rejected:
     details = status_of(reply.body).details
     if not details or not details.causes:
         return Conflict()
-    return Rejected(sentence(reply), may_pass=not any(cause.field for cause in details.causes))
+    return Rejected(error_message(reply), may_pass=not any(cause.field for cause in details.causes))
 
 
 def retry_after(header: str | None, now: datetime) -> float | None:
@@ -90,9 +90,12 @@ def retry_after(header: str | None, now: datetime) -> float | None:
     if not header:
         return None
     if header.isascii() and header.isdigit():
-        return min(_MOST_PATIENCE, float(header[:6]))
+        return min(_MAX_RETRY_AFTER, float(header[:6]))
     try:
         until = parsedate_to_datetime(header)
-        return min(_MOST_PATIENCE, max(0.0, (until - now).total_seconds()))
+        return min(_MAX_RETRY_AFTER, max(0.0, (until - now).total_seconds()))
     except (ValueError, TypeError):
         return None
+
+
+sentence = error_message

@@ -21,7 +21,7 @@ from beehive.messages.kubernetes import (
     WriteResult,
 )
 from modules.informer.client import JSON_PATCH, MERGE_PATCH, Client
-from modules.informer.responses import is_missing, refusal, sentence, succeeded
+from modules.informer.responses import error_message, is_missing, succeeded, write_failure
 
 
 class _SecretBody(Struct, frozen=True):
@@ -32,7 +32,7 @@ class _SecretBody(Struct, frozen=True):
 _read_secret = msgspec.json.Decoder(_SecretBody).decode
 
 
-class Others:
+class UncachedObjects:
     """Requests for uncached objects. None needs leadership: each write is a compare-and-swap or about this process."""
 
     def __init__(self, client: Client, namespace: str) -> None:
@@ -48,7 +48,7 @@ class Others:
                 return Secret({}, "")
             if not succeeded(reply):
                 hint = "; apply configs/rbac.yaml" if reply.status == 403 else ""
-                return Unreachable(f"Secret {self._namespace}/{request.name}: {sentence(reply)}{hint}")
+                return Unreachable(f"Secret {self._namespace}/{request.name}: {error_message(reply)}{hint}")
             body = _read_secret(reply.body)
             data = {key: base64.b64decode(value, validate=True) for key, value in (body.data or {}).items()}
             return Secret(data, body.metadata.resource_version)
@@ -77,7 +77,7 @@ class Others:
         reply = await self._client.create(self._secrets, msgspec.json.encode(body))
         if reply.status == 404:
             return Unreachable(f"there is no namespace {self._namespace}: kubectl create namespace {self._namespace}")
-        return refusal(reply) or Patched()
+        return write_failure(reply) or Patched()
 
     async def _replace(self, request: PutSecret) -> WriteResult:
         operations = [
@@ -86,17 +86,17 @@ class Others:
         ]
         path = f"{self._secrets}/{quote(request.name, safe='')}"
         reply = await self._client.patch(path, msgspec.json.encode(operations), JSON_PATCH)
-        return refusal(reply) or Patched()
+        return write_failure(reply) or Patched()
 
     async def patch_object(self, request: PatchObject) -> WriteResult:
         """Apply a merge patch to the object at the request's path."""
         if not is_api_path(request.path):
-            return Rejected(f"{request.path!r} is no path of an object in the API")
+            return Rejected(f"{request.path!r} is not the API path of an object")
         try:
             reply = await self._client.patch(request.path, msgspec.json.encode(request.patch), MERGE_PATCH)
         except UnavailableError as error:
             return Unreachable(error.reason)
-        return refusal(reply) or Patched()
+        return write_failure(reply) or Patched()
 
 
 def is_api_path(path: str) -> bool:
@@ -107,3 +107,6 @@ def is_api_path(path: str) -> bool:
 
 def _encoded(data: dict[str, bytes]) -> dict[str, str]:
     return {key: base64.b64encode(value).decode() for key, value in data.items()}
+
+
+Others = UncachedObjects

@@ -83,13 +83,13 @@ class Progress(Struct, frozen=True):
 class Ended(Struct, frozen=True):
     """The server has ended the watch normally."""
 
-    chance: float = 0.5
+    jitter: float = 0.5
 
 
 class Expired(Struct, frozen=True):
     """The server responded with 410, because the version or the continue token has expired."""
 
-    chance: float = 0.5
+    jitter: float = 0.5
 
 
 class Failed(Struct, frozen=True):
@@ -97,13 +97,13 @@ class Failed(Struct, frozen=True):
 
     reason: str
     retry_after: float = 0.0
-    chance: float = 0.5
+    jitter: float = 0.5
     """A uniformly distributed value in [0, 1) that determines the jitter."""
     unanswered: bool = False
     """True if the server did not respond at all."""
 
 
-class SetBack(Struct, frozen=True):
+class Restored(Struct, frozen=True):
     """An etcd restore was detected elsewhere. A watch from a version before the restore would deliver no events."""
 
 
@@ -111,7 +111,7 @@ class Due(Struct, frozen=True):
     """The backoff delay has elapsed."""
 
 
-Input: TypeAlias = Begin | Page | Opened | Progress | Ended | Expired | Failed | SetBack | Due
+Input: TypeAlias = Begin | Page | Opened | Progress | Ended | Expired | Failed | Restored | Due
 
 # ---- effects --------------------------------------------------------------------------------------------------------
 
@@ -150,9 +150,9 @@ class Delays(Struct, frozen=True):
 
     first: float = 0.25
     cap: float = 5.0
-    quiet: float = 5.0
+    healthy_after: float = 5.0
     """A watch that stayed open this long counts as healthy and resets the failure count."""
-    stubborn: int = 3
+    max_failures: int = 3
     """After this many consecutive failures, the version is discarded and a new list is started."""
 
 
@@ -167,12 +167,12 @@ def step(state: State, given: Input, now: float, delays: Delays = Delays()) -> S
             return Watching(state.version, now, state.failures), ()
         case Watching(), Progress():
             return Watching(given.version, state.opened, state.failures), ()
-        case Watching(), Ended() if now - state.opened >= delays.quiet:
+        case Watching(), Ended() if now - state.opened >= delays.healthy_after:
             return Listed(state.version), (Watch(state.version),)
         case ((Listing() | Listed() | Watching()), (Ended() | Expired() | Failed())):
             return _wait(state, given, now, delays)
-        case _, SetBack():
-            return Waiting(now + delays.first, "the store was restored"), (Sleep(now + delays.first),)
+        case _, Restored():
+            return Waiting(now + delays.first, "etcd was restored"), (Sleep(now + delays.first),)
         case Waiting(), Due():
             return _again(state, now)
     return state, ()
@@ -191,15 +191,15 @@ def _page(state: Listing, page: Page) -> Step:
 
 
 def _wait(state: Listing | Listed | Watching, given: Ended | Expired | Failed, now: float, delays: Delays) -> Step:
-    healthy = isinstance(state, Watching) and now - state.opened >= delays.quiet
+    healthy = isinstance(state, Watching) and now - state.opened >= delays.healthy_after
     failures = 1 if healthy else state.failures + 1
     expired = isinstance(given, Expired)
     # A server that was unreachable may come back with a restored etcd, which only a list reveals.
-    away = isinstance(state, Listed) and isinstance(given, Failed) and given.unanswered
-    keep = not (isinstance(state, Listing) or away or expired or failures >= delays.stubborn)
+    unreachable = isinstance(state, Listed) and isinstance(given, Failed) and given.unanswered
+    keep = not (isinstance(state, Listing) or unreachable or expired or failures >= delays.max_failures)
     waiting = Waiting(
-        until=now + _pause(failures, given, delays),
-        reason=_why(given),
+        until=now + _delay(failures, given, delays),
+        reason=_reason(given),
         version=state.version if keep else "",
         # A continue token that expired during paging would expire again, so the next list is not paginated.
         paged=not (expired and isinstance(state, Listing)),
@@ -208,16 +208,16 @@ def _wait(state: Listing | Listed | Watching, given: Ended | Expired | Failed, n
     return waiting, (Sleep(waiting.until),)
 
 
-def _pause(failures: int, given: Ended | Expired | Failed, delays: Delays) -> float:
+def _delay(failures: int, given: Ended | Expired | Failed, delays: Delays) -> float:
     ceiling = min(delays.cap, delays.first * 2.0 ** min(failures - 1, 30))
-    pause = ceiling * (0.5 + given.chance / 2)
-    return max(pause, given.retry_after) if isinstance(given, Failed) else pause
+    delay = ceiling * (0.5 + given.jitter / 2)
+    return max(delay, given.retry_after) if isinstance(given, Failed) else delay
 
 
-def _why(given: Ended | Expired | Failed) -> str:
+def _reason(given: Ended | Expired | Failed) -> str:
     if isinstance(given, Failed):
         return given.reason
-    return "the version is no longer known" if isinstance(given, Expired) else "the watch was closed at once"
+    return "the resource version has expired" if isinstance(given, Expired) else "the watch was closed immediately"
 
 
 def _again(state: Waiting, now: float) -> Step:

@@ -78,7 +78,7 @@ async def test_reports_missing_permissions_and_waits(
 ) -> None:
     own_apiserver.kubectl("delete", "clusterrolebinding", ACCOUNT)
     async with alone(own_place.informer(), ready=False) as peers:
-        await until(lambda: "the right to list Nodes" in peers.module.waits_for, "the missing right is named")
+        await until(lambda: "permission to list Nodes" in peers.module.waits_for, "the missing right is named")
         assert "configs/rbac.yaml" in peers.module.waits_for
         assert not peers.module.is_ready.is_set()
         own_apiserver.kubectl("apply", "-f", str(RBAC))
@@ -105,7 +105,7 @@ async def test_server_restart_during_watch_loses_nothing(own_apiserver: ApiServe
         await until(lambda: "connection refused" in peers.module.waits_for, "it says that the server is away")
         away = await peers.ask(PatchJobStatus(**guards(job), operations=INIT), timeout=20)
         assert not isinstance(away, Patched)
-        await until(lambda: peers.all_of(LeadershipChanged)[-1].until == 0.0, "it leads no more")
+        await until(lambda: peers.all_of(LeadershipChanged)[-1].until == 0.0, "it is no longer the leader")
         await asyncio.to_thread(own_apiserver.start)
         await own_place.label(node["metadata"]["name"], "after")
         await hear(peers, NodeChanged, lambda said: (said.node.metadata.labels or {}).get("step") == "after")

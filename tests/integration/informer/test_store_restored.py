@@ -62,7 +62,9 @@ def test_controller_continues_from_restored_state(own_apiserver: ApiServer, tmp_
             field.wait_for_end("lost")
             assert cloud.process
             if how == "unseen":
-                time.sleep(Delays().quiet)  # the watches now count as healthy, and would resume without a relist
+                time.sleep(
+                    Delays().healthy_after
+                )  # the watches now count as healthy, and would resume without a relist
                 os.kill(cloud.process.pid, signal.SIGSTOP)
             with stopped(server, writes=2 * len(_FILLERS) * (how == "bumped")):
                 shutil.rmtree(server.etcd.data)

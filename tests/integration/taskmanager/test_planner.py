@@ -172,7 +172,7 @@ def test_job_finished_by_kubeedge_is_not_restarted(field: Field) -> None:
     assert saw.ran() == dict.fromkeys(NODES[:2], 1)
     assert {one.node for one in saw.orders} == set(NODES[:2]), "nobody else was told anything"
     assert {name: field.job(name) for name in LEFT} == before
-    assert "ended-in-v1alpha1 cannot be read and is set aside" in cloud.log.read_text()
+    assert "ended-in-v1alpha1 cannot be decoded and is ignored" in cloud.log.read_text()
     field.server.kubectl("delete", "nuj", "north", "--timeout=30s")
 
 

@@ -129,7 +129,7 @@ class InformerOthersContract:
                 PatchNodeCondition(name=node["metadata"]["name"], condition=condition),
             )
             for request in asked:
-                assert await peers.ask(request) == Unreachable("this process does not lead now")
+                assert await peers.ask(request) == Unreachable("this process is not the leader")
             put = PutSecret(name=fresh("secret"), data={}, resource_version="")
             assert await peers.ask(put) == Patched()
             assert not peers.all_of(LeadershipChanged)

@@ -27,7 +27,7 @@ PLACES = {
         200,
     ),
     "event": (events.fitted_note, 1024),
-    "proxy's answer": (lambda text: responses.sentence(responses.Reply(502, text.encode())), 200),
+    "proxy's answer": (lambda text: responses.error_message(responses.Reply(502, text.encode())), 200),
     "etcd": (lambda text: in_words("UNKNOWN", text), 209),
 }
 

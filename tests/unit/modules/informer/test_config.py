@@ -88,13 +88,13 @@ def test_missing_configuration_suggests_kubeconfig(tmp_path: Path, monkeypatch: 
 async def test_invalid_kubeconfig_is_config_error(tmp_path: Path) -> None:
     path = tmp_path / "config"
     no_context = "current-context: a\ncontexts: []\nclusters: []\n"
-    for text, sentence in (
+    for text, error_message in (
         ("a: [", "cannot be used"), ("apiVersion: v1\nkind: Config\n", "cannot be used"),
         (no_context, "has no context a"), ("", "cannot be used"),
     ):  # fmt: skip
         path.write_text(text)
         async with Connection(Config(kubeconfig=str(path)), {}) as connection:
-            with pytest.raises(ConfigError, match=sentence):
+            with pytest.raises(ConfigError, match=error_message):
                 await connection.session()
 
 
@@ -164,7 +164,7 @@ async def test_credential_reload_keeps_active_sessions_open(tmp_path: Path) -> N
 
 def test_connection_error_messages() -> None:
     assert explain(ConnectionRefusedError(111, "Connect call failed ('127.0.0.1', 1)")) == "connection refused"
-    assert explain(TimeoutError()) == "no answer in time"
+    assert explain(TimeoutError()) == "the request timed out"
     assert explain(ValueError()) == "ValueError"
     assert explain(ValueError("two\nlines")) == "two lines"
 
@@ -217,7 +217,7 @@ def test_cached_secret_holds_only_a_hash() -> None:
     mark = kind.read(msgspec.json.encode(body))
     assert b"c2VjcmV0" not in msgspec.json.encode(mark)
     other = kind.read(msgspec.json.encode(body | {"data": {"key": "b3RoZXI="}}))
-    assert not kind.alike(mark, other)
+    assert not kind.equivalent(mark, other)
 
 
 def test_job_decoding() -> None:

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from beehive.messages.kubernetes import PatchJob, PatchJobStatus, PatchNode, Rejected
-from modules.informer.crd_check import OTHER, question
-from modules.informer.responses import Reply, refusal
+from modules.informer.crd_check import FOREIGN_CRD, check_operations
+from modules.informer.responses import Reply, write_failure
 
 WRITE: dict[str, Any] = {"name": "a", "uid": "u", "resource_version": "7", "operations": ()}
 STRICT = (
@@ -31,11 +31,11 @@ def test_crd_check_targets_part_that_write_cannot_change(
     write: PatchJobStatus | PatchJob | PatchNode, deleting: bool, paths: list[str]
 ) -> None:
     """The check must not block the deletion of a job."""
-    assert [one.path for one in question(write, deleting)] == paths
+    assert [one.path for one in check_operations(write, deleting)] == paths
 
 
 def test_foreign_crd_is_transient_rejection() -> None:
-    answer = refusal(Reply(422, STRICT))
-    assert answer == OTHER
+    answer = write_failure(Reply(422, STRICT))
+    assert answer == FOREIGN_CRD
     assert isinstance(answer, Rejected)
     assert answer.may_pass

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.messages.kubernetes import RecordEvent
-from modules.informer.events import COMBINED, EventAggregator, again, fitted_note
+from modules.informer.events import COMBINED, EventAggregator, fitted_note, repeat_patch
 
 
 def said(note: str = "n", uid: str = "u", reason: str = "Started", *, warning: bool = False) -> RecordEvent:
@@ -16,7 +16,7 @@ def test_identical_events_are_counted() -> None:
     ledger = EventAggregator("beehive", "host")
     lines = [ledger.record(said(), now)[1] for now in (0.0, 5.0, 9.0)]
     assert [(one.count, one.first, one.last) for one in lines] == [(1, 0.0, 0.0), (2, 0.0, 5.0), (3, 0.0, 9.0)]
-    assert again(lines[-1]) == {"count": 3, "lastTimestamp": "1970-01-01T00:00:09Z", "message": "n"}
+    assert repeat_patch(lines[-1]) == {"count": 3, "lastTimestamp": "1970-01-01T00:00:09Z", "message": "n"}
 
 
 def test_count_resets_after_ten_minutes() -> None:

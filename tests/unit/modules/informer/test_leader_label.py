@@ -10,7 +10,7 @@ from modules.demo.apiserver.server import Server
 from modules.informer.client import Client
 from modules.informer.config import Config
 from modules.informer.connection import Connection
-from modules.informer.leader_label import Role
+from modules.informer.leader_label import LeaderLabel
 from tests.support.informer import Pods
 
 
@@ -21,7 +21,7 @@ async def pods(server: Server) -> AsyncIterator[Pods]:
 
 
 @contextlib.asynccontextmanager
-async def running(role: Role) -> AsyncIterator[None]:
+async def running(role: LeaderLabel) -> AsyncIterator[None]:
     task = asyncio.create_task(role.run())
     try:
         yield
@@ -41,15 +41,15 @@ async def test_label_follows_leadership(server: Server) -> None:
     async with pods(server) as known:
         await known.made("one", "leader")
         await known.made("two")
-        one, two = (Role(known.client, "kubeedge", name, lambda: math.inf) for name in ("one", "two"))
+        one, two = (LeaderLabel(known.client, "kubeedge", name, lambda: math.inf) for name in ("one", "two"))
         async with running(one), running(two):
             await until(known.leaders, [])
-            one.tell(True)
+            one.set_leader(True)
             await until(known.leaders, ["one"])
-            one.tell(False)
-            two.tell(True)
+            one.set_leader(False)
+            two.set_leader(True)
             await until(known.leaders, ["two"])
-            two.tell(False)
+            two.set_leader(False)
             await until(known.leaders, [])
 
 
@@ -57,18 +57,18 @@ async def test_new_leader_removes_label_from_dead_pod(server: Server) -> None:
     async with pods(server) as known:
         await known.made("dead", "leader")
         await known.made("new")
-        role = Role(known.client, "kubeedge", "new", lambda: math.inf)
+        role = LeaderLabel(known.client, "kubeedge", "new", lambda: math.inf)
         async with running(role):
-            role.tell(True)
+            role.set_leader(True)
             await until(known.leaders, ["new"])
 
 
 async def test_labeling_is_retried_until_pod_exists(server: Server, monkeypatch: Any, caplog: Any) -> None:
-    monkeypatch.setattr("modules.informer.leader_label._AGAIN", 0.01)
+    monkeypatch.setattr("modules.informer.leader_label._RETRY_DELAY", 0.01)
     async with pods(server) as known:
-        role = Role(known.client, "kubeedge", "late", lambda: math.inf)
+        role = LeaderLabel(known.client, "kubeedge", "late", lambda: math.inf)
         async with running(role):
-            role.tell(True)
+            role.set_leader(True)
             async with asyncio.timeout(10):
                 while "may not find the leader" not in caplog.text:  # noqa: ASYNC110
                     await asyncio.sleep(0.01)

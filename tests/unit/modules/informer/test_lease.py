@@ -8,21 +8,21 @@ from beehive.api.lease import Lease, LeaseSpec
 from beehive.api.meta import ObjectMeta
 from modules.informer.lease import (
     Acquire,
+    ElectionSettings,
+    ElectionState,
     Lost,
     Renew,
-    Standing,
-    Terms,
     Wait,
+    acquired,
     decide,
-    granted,
     lost,
     micro_time,
+    observed,
     released,
-    seen,
 )
 
 WALL = 1_767_225_600.25
-TERMS = Terms(name="beehive", namespace="kubeedge", identity="me", duration=15, deadline=10, retry=2)
+TERMS = ElectionSettings(name="beehive", namespace="kubeedge", identity="me", duration=15, deadline=10, retry=2)
 
 
 def held(by: str | None, version: str = "5", seconds: int | None = 15, transitions: int | None = 3) -> Lease:
@@ -39,7 +39,7 @@ def held(by: str | None, version: str = "5", seconds: int | None = 15, transitio
 
 
 def test_missing_lease_is_created() -> None:
-    decision = decide(Standing(), TERMS, 100, WALL)
+    decision = decide(ElectionState(), TERMS, 100, WALL)
     assert isinstance(decision, Acquire)
     assert decision.lease.metadata == ObjectMeta(name="beehive", namespace="kubeedge")
     assert decision.lease.spec == LeaseSpec(
@@ -53,39 +53,39 @@ def test_missing_lease_is_created() -> None:
 
 @pytest.mark.parametrize("nobody", [None, ""])
 def test_released_lease_is_acquired_and_counted(nobody: str | None) -> None:
-    decision = decide(Standing(held(nobody), since=100), TERMS, 100, WALL)
+    decision = decide(ElectionState(held(nobody), since=100), TERMS, 100, WALL)
     assert isinstance(decision, Acquire)
     assert decision.lease.metadata == held(nobody).metadata  # the resourceVersion lets only one candidate win
     assert decision.lease.spec.lease_transitions == 4
 
 
 def test_lease_is_acquired_only_after_it_expires() -> None:
-    standing = Standing(held("other"), since=100)
-    assert decide(standing, TERMS, 114.9, WALL) == Wait("other", 115)
-    taken = decide(standing, TERMS, 115, WALL)
+    state = ElectionState(held("other"), since=100)
+    assert decide(state, TERMS, 114.9, WALL) == Wait("other", 115)
+    taken = decide(state, TERMS, 115, WALL)
     assert isinstance(taken, Acquire)
     assert (taken.lease.spec.holder_identity, taken.lease.spec.lease_transitions) == ("me", 4)
 
 
 @pytest.mark.parametrize(("seconds", "ends"), [(60, 160), (1, 115), (None, 115), (0, 115)])
 def test_longer_of_both_durations_applies(seconds: int | None, ends: float) -> None:
-    assert decide(Standing(held("other", seconds=seconds), since=100), TERMS, 101, WALL) == Wait("other", ends)
+    assert decide(ElectionState(held("other", seconds=seconds), since=100), TERMS, 101, WALL) == Wait("other", ends)
 
 
 def test_timestamps_in_the_lease_are_ignored() -> None:
     """The holder's clock may be years off, so only the local time of each observed change counts."""
     old = held("other")
-    fresh = seen(Standing(old, since=0), old, now=100)
+    fresh = observed(ElectionState(old, since=0), old, now=100)
     assert fresh.since == 0
-    moved = seen(fresh, held("other", version="6"), now=100)
+    moved = observed(fresh, held("other", version="6"), now=100)
     assert moved.since == 100
     assert isinstance(decide(moved, TERMS, 114, WALL), Wait)
 
 
 def test_renewal_changes_only_the_renew_time() -> None:
-    standing = granted(Standing(), held("me"), sent=98, now=99, terms=TERMS)
-    assert standing.grant == 108
-    decision = decide(standing, TERMS, 100, WALL)
+    state = acquired(ElectionState(), held("me"), sent=98, now=99, settings=TERMS)
+    assert state.leader_until == 108
+    decision = decide(state, TERMS, 100, WALL)
     assert isinstance(decision, Renew)
     assert decision.lease.metadata == held("me").metadata
     assert decision.lease.spec.acquire_time == held("me").spec.acquire_time
@@ -94,36 +94,38 @@ def test_renewal_changes_only_the_renew_time() -> None:
 
 
 def test_leadership_ends_at_the_renew_deadline() -> None:
-    standing = granted(Standing(), held("me"), sent=98, now=99, terms=TERMS)
-    assert isinstance(decide(standing, TERMS, 108, WALL), Lost)
+    state = acquired(ElectionState(), held("me"), sent=98, now=99, settings=TERMS)
+    assert isinstance(decide(state, TERMS, 108, WALL), Lost)
 
 
 @pytest.mark.parametrize("holder", ["other", ""])
 def test_leader_that_sees_another_holder_has_lost(holder: str) -> None:
-    standing = seen(granted(Standing(), held("me"), sent=98, now=99, terms=TERMS), held(holder, "9"), 100)
-    assert isinstance(decide(standing, TERMS, 100, WALL), Lost)
+    state = observed(acquired(ElectionState(), held("me"), sent=98, now=99, settings=TERMS), held(holder, "9"), 100)
+    assert isinstance(decide(state, TERMS, 100, WALL), Lost)
 
 
 def test_deleted_lease_is_recreated() -> None:
-    standing = seen(granted(Standing(), held("me"), sent=98, now=99, terms=TERMS), None, 100)
-    decision = decide(standing, TERMS, 100, WALL)
+    state = observed(acquired(ElectionState(), held("me"), sent=98, now=99, settings=TERMS), None, 100)
+    decision = decide(state, TERMS, 100, WALL)
     assert isinstance(decision, Acquire)
     assert decision.lease.metadata.resource_version == ""
 
 
 def test_own_lease_is_reacquired_without_a_transition() -> None:
-    decision = decide(Standing(held("me"), since=100), TERMS, 100, WALL)
+    decision = decide(ElectionState(held("me"), since=100), TERMS, 100, WALL)
     assert isinstance(decision, Acquire)
     assert decision.lease.spec.lease_transitions == 3
 
 
 def test_new_term_waits_for_the_end_of_the_lost_one() -> None:
     """The Lease is stolen and released at once. Modules told "until 108" must not see the next term as the same."""
-    stolen = lost(seen(granted(Standing(), held("me"), sent=98, now=99, terms=TERMS), held("thief", "6"), now=100))
-    assert (stolen.grant, stolen.told) == (0.0, 108)
-    back = seen(stolen, held("", "7"), now=101)
+    stolen = lost(
+        observed(acquired(ElectionState(), held("me"), sent=98, now=99, settings=TERMS), held("thief", "6"), now=100)
+    )
+    assert (stolen.leader_until, stolen.announced_until) == (0.0, 108)
+    back = observed(stolen, held("", "7"), now=101)
     assert decide(back, TERMS, 101, WALL) == Wait("", 108)
-    assert decide(seen(back, None, now=102), TERMS, 102, WALL) == Wait("", 108)
+    assert decide(observed(back, None, now=102), TERMS, 102, WALL) == Wait("", 108)
     assert isinstance(decide(back, TERMS, 108, WALL), Acquire)
 
 
@@ -133,8 +135,8 @@ def test_release_clears_the_holder_and_shortens_the_lease() -> None:
 
 
 def test_lease_duration_is_rounded_up() -> None:
-    terms = Terms(name="a", namespace="b", identity="me", duration=1.5, deadline=0.6, retry=0.2)
-    decision = decide(Standing(), terms, 0, WALL)
+    settings = ElectionSettings(name="a", namespace="b", identity="me", duration=1.5, deadline=0.6, retry=0.2)
+    decision = decide(ElectionState(), settings, 0, WALL)
     assert isinstance(decision, Acquire)
     assert decision.lease.spec.lease_duration_seconds == 2
 

@@ -36,7 +36,7 @@ async def test_leader_stops_without_renewal_and_recovers(place: Place, proxy: Pr
         granted = [one.until for one in peers.all_of(LeadershipChanged)][-2]
         assert clock() >= granted
         before = proxy.count("PATCH")
-        assert await peers.ask(cordon(node)) == Unreachable("this process does not lead now")
+        assert await peers.ask(cordon(node)) == Unreachable("this process is not the leader")
         assert proxy.count("PATCH") == before
         proxy.heal()
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until > clock(), "it leads again")

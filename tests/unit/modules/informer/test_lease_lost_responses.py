@@ -13,7 +13,7 @@ from modules.demo.apiserver import builtin
 from modules.demo.apiserver.application import Application
 from modules.informer.config import Config
 from modules.informer.connection import Connection
-from modules.informer.leader_election import Leadership
+from modules.informer.leader_election import LeaderElector
 from tests.support.fakes.memory_api import MemoryClient
 
 pytestmark = pytest.mark.virtual_time
@@ -31,11 +31,11 @@ class Claim:
         application = Application([*builtin.KINDS], 1000, 60.0, "", clock)
         application.make_namespace(CONFIG.namespace)
         self.client = MemoryClient(Connection(CONFIG), 30.0, application.asgi(), self._guard)
-        self.told: list[float] = []
+        self.announced: list[float] = []
         """The announced leadership expiry times. 0.0 marks a loss."""
         self.renewals = 0
         self._lost = lost
-        self.leadership = Leadership(self.client, CONFIG, world, self.told.append)
+        self.leadership = LeaderElector(self.client, CONFIG, world, self.announced.append)
 
     async def _guard(self, method: str, _: str, carry_out: Callable[[], Awaitable[None]]) -> None:
         await carry_out()
@@ -60,7 +60,7 @@ async def test_one_lost_response_does_not_end_leadership(world: Environment, jit
     claim = Claim(msgspec.structs.replace(world, random=lambda: jitter), lambda number: number % 5 == 0)
     await claim.run(300)
     assert claim.renewals > 60
-    assert 0.0 not in claim.told
+    assert 0.0 not in claim.announced
 
 
 async def test_lease_is_released_after_unanswered_renewal(
@@ -70,5 +70,5 @@ async def test_lease_is_released_after_unanswered_renewal(
     await claim.run(7)
     assert claim.renewals == 3
     await claim.leadership.release()
-    assert claim.told[-1] == 0.0
+    assert claim.announced[-1] == 0.0
     assert await claim.holder() == ""

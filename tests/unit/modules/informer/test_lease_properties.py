@@ -5,7 +5,18 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from beehive.api.lease import Lease
-from modules.informer.lease import Acquire, Lost, Renew, Standing, Terms, decide, granted, lost, released, seen
+from modules.informer.lease import (
+    Acquire,
+    ElectionSettings,
+    ElectionState,
+    Lost,
+    Renew,
+    acquired,
+    decide,
+    lost,
+    observed,
+    released,
+)
 
 
 class Store:
@@ -29,51 +40,51 @@ class Store:
 class Candidate:
     """A candidate process with its own clock offset. The test decides how long its calls take."""
 
-    def __init__(self, number: int, offset: float, terms: Terms) -> None:
+    def __init__(self, number: int, offset: float, settings: ElectionSettings) -> None:
         self.offset = offset
-        self.terms = msgspec.structs.replace(terms, identity=f"candidate-{number}")
-        self.standing = Standing()
+        self.settings = msgspec.structs.replace(settings, identity=f"candidate-{number}")
+        self.state = ElectionState()
         self.answer: tuple[float, Lease | None] | None = None
         self.ended = 0.0
         """The end of the last term that was announced, on the candidate's clock."""
 
     def leads(self, now: float) -> bool:
-        return self.standing.grant > now + self.offset
+        return self.state.leader_until > now + self.offset
 
     def turn(self, store: Store, sent: float) -> None:
         """Read the Lease and act. The response is pending until `hear`, and the next write discards it."""
-        if not self.standing.grant:
-            self.standing = seen(self.standing, store.lease, sent + self.offset)
-        decision = decide(self.standing, self.terms, sent + self.offset, sent)
+        if not self.state.leader_until:
+            self.state = observed(self.state, store.lease, sent + self.offset)
+        decision = decide(self.state, self.settings, sent + self.offset, sent)
         if isinstance(decision, Lost):
             self._lose()
         if not isinstance(decision, Acquire | Renew):
             return
         self.answer = sent, store.write(decision.lease)
 
-    def hear(self, store: Store, heard: float) -> None:
+    def hear(self, store: Store, received: float) -> None:
         """Deliver the response to the last write."""
         answer, self.answer = self.answer, None
         if answer is None:
             return
         sent, lease = answer
         if lease is None:
-            self.standing = seen(self.standing, store.lease, heard + self.offset)
+            self.state = observed(self.state, store.lease, received + self.offset)
             return
-        standing = granted(self.standing, lease, sent + self.offset, heard + self.offset, self.terms)
-        late = standing.grant <= heard + self.offset
-        again, self.standing = not self.standing.grant, standing
+        state = acquired(self.state, lease, sent + self.offset, received + self.offset, self.settings)
+        late = state.leader_until <= received + self.offset
+        again, self.state = not self.state.leader_until, state
         if late:
             self._lose()
         elif again:
-            assert heard + self.offset >= self.ended, "who was told the former grant takes this one for the same"
+            assert received + self.offset >= self.ended, "who was told the former grant takes this one for the same"
 
     def _lose(self) -> None:
-        self.ended = max(self.ended, self.standing.grant)
-        self.standing = lost(self.standing)
+        self.ended = max(self.ended, self.state.leader_until)
+        self.state = lost(self.state)
 
     def release(self, store: Store) -> None:
-        lease, leading = self.standing.lease, self.standing.grant > 0
+        lease, leading = self.state.lease, self.state.leader_until > 0
         self._lose()
         self.answer = None
         if leading and lease:
@@ -93,9 +104,11 @@ turns = st.tuples(
 @given(st.lists(turns, max_size=40), st.lists(st.floats(0, 1e6), min_size=3, max_size=3), st.floats(0.1, 14.9))
 def test_never_two_leaders(happenings: list[tuple[str, int, float]], offsets: list[float], deadline: float) -> None:
     """Writes are applied when sent, and their responses arrive later or never. Other candidates act in between."""
-    terms = Terms(name="l", namespace="n", identity="", duration=15, deadline=deadline, retry=deadline / 2)
+    settings = ElectionSettings(
+        name="l", namespace="n", identity="", duration=15, deadline=deadline, retry=deadline / 2
+    )
     store, now = Store(), 0.0
-    candidates = [Candidate(number, offset, terms) for number, offset in enumerate(offsets)]
+    candidates = [Candidate(number, offset, settings) for number, offset in enumerate(offsets)]
     for what, which, pause in happenings:
         now += pause
         if what == "release":
@@ -106,32 +119,32 @@ def test_never_two_leaders(happenings: list[tuple[str, int, float]], offsets: li
             candidates[which].hear(store, now)
         # The times are large numbers with offsets, so allow for floating-point error.
         leaders = [one for one in candidates if one.leads(now + 1e-6)]
-        assert len(leaders) <= 1, f"{[one.terms.identity for one in leaders]} lead at {now}"
+        assert len(leaders) <= 1, f"{[one.settings.identity for one in leaders]} lead at {now}"
 
 
 @given(st.integers(0, 2), st.floats(0, 1))
 def test_new_leader_is_elected_after_a_crash(dead: int, phase: float) -> None:
     """A successor leads within the lease duration plus one retry period, whichever candidate died."""
-    terms = Terms(name="l", namespace="n", identity="", duration=15, deadline=10, retry=2)
+    settings = ElectionSettings(name="l", namespace="n", identity="", duration=15, deadline=10, retry=2)
     store = Store()
-    candidates = [Candidate(number, 0, terms) for number in range(3)]
+    candidates = [Candidate(number, 0, settings) for number in range(3)]
     candidates[dead].turn(store, 0)
     candidates[dead].hear(store, 0)
     assert candidates[dead].leads(0)
-    now, living = phase * terms.retry, [one for index, one in enumerate(candidates) if index != dead]
+    now, living = phase * settings.retry, [one for index, one in enumerate(candidates) if index != dead]
     while not any(one.leads(now) for one in living):
         for one in living:
             one.turn(store, now)
             one.hear(store, now)
-        now += terms.retry
-        assert now <= terms.duration + 2 * terms.retry + phase
-    assert now >= terms.deadline
+        now += settings.retry
+        assert now <= settings.duration + 2 * settings.retry + phase
+    assert now >= settings.deadline
 
 
 def test_released_lease_is_acquired_at_the_next_poll() -> None:
-    terms = Terms(name="l", namespace="n", identity="")
+    settings = ElectionSettings(name="l", namespace="n", identity="")
     store = Store()
-    first, second = Candidate(0, 0, terms), Candidate(1, 0, terms)
+    first, second = Candidate(0, 0, settings), Candidate(1, 0, settings)
     first.turn(store, 0)
     first.hear(store, 0)
     second.turn(store, 1)

@@ -8,10 +8,12 @@ from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
+from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import ListNodes, NodeChanged
 from modules.informer.cache import Change
 from modules.informer.kinds import JOBS
 from modules.informer.reflector import Reflector
+from modules.informer.responses import Reply
 from tests.support.contracts.faults import Proxy, streams, watches
 from tests.support.contracts.place import Place, until
 from tests.support.fakes.peers import alone
@@ -66,6 +68,19 @@ async def test_only_changed_objects_are_decoded(reader: Reader, place: Place) ->
     assert [name for name, _ in await reader.list()] == ["b"]
     assert len(reader.reflector.cache) == 3
     assert len(reader.told) == 4
+
+
+@pytest.mark.parametrize("body", [b"<html>Log in</html>", b"{}", b'{"metadata": {"resourceVersion": "x"}}'])
+async def test_invalid_list_with_status_200_is_unavailable(reader, place, monkeypatch, body) -> None:
+    await reader.list()
+
+    async def from_a_proxy(*_, **__):
+        return Reply(200, body)
+
+    monkeypatch.setattr(place.client, "list", from_a_proxy)
+    with pytest.raises(UnavailableError, match=r"not Kubernetes JSON|not a number"):
+        await reader.reflector.fresh()
+    assert len(reader.reflector.cache) == 3
 
 
 async def test_all_objects_are_decoded_after_etcd_restore(reader: Reader) -> None:

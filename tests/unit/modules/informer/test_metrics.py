@@ -9,8 +9,8 @@ from modules.informer import Config, metrics
 from modules.informer.client import Client
 from modules.informer.connection import Connection
 from modules.informer.foreign_writers import ForeignWriters, warning
-from modules.informer.health import Exhibit
 from modules.informer.kinds import JOBS
+from modules.informer.monitor import JobMonitor
 from modules.informer.recorder import Recorder
 from tests.support.fakes.jobs import START, a_job, with_spec, with_status
 
@@ -86,17 +86,17 @@ async def test_no_job_metrics_before_first_list() -> None:
     """A jump from 0 to the failures of old jobs would trigger an alert."""
     told = ModuleMetrics(*metrics.ALL)
     client = Client(Connection(Config(server="http://127.0.0.1:1")), 1)
-    exhibit = Exhibit(
+    monitor = JobMonitor(
         told,
         ForeignWriters(),
         Recorder(client, Environment(), lambda: 0.0, lambda: False),
         Environment(),
         lambda: False,
     )
-    exhibit.derive(client)
+    monitor.derive(client)
     of_jobs = (metrics.JOBS, metrics.SUSPENDED, metrics.NODES, metrics.BUDGET, metrics.SPENT, metrics.UNANSWERED)
     assert [told.numbers(one) for one in of_jobs] == [{}] * 6
-    exhibit.jobs_changed((with_status(a_job(), JobStatus(phase="Failure")),), ())
+    monitor.jobs_changed((with_status(a_job(), JobStatus(phase="Failure")),), ())
     assert told.numbers(metrics.JOBS)["Failure",] == 1
     assert told.numbers(metrics.SUSPENDED) == {(): 0}
 
@@ -118,19 +118,19 @@ def written(*fields: tuple[str, str, float]) -> bytes:
 
 
 def test_foreign_writer_is_reported_for_ten_minutes() -> None:
-    contest = ForeignWriters()
-    read = contest.reading(JOBS.read)
+    writers = ForeignWriters()
+    read = writers.reading(JOBS.read)
     ours = ("beehive", "status", START)
     read(written(ours, ("kubectl", "", START)))
-    assert contest.standing(START) == {}
+    assert writers.recent(START) == {}
     job = read(written(ours, ("cloudcore", "status", START - 60), ("older", "status", START - 70)))
     assert job.metadata.name == "north"
-    assert contest.standing(START) == {"north": "cloudcore"}
+    assert writers.recent(START) == {"north": "cloudcore"}
     read(written(ours))
-    assert contest.standing(START) == {"north": "cloudcore"}, "our next write took its fields over"
-    assert contest.standing(START + 541) == {}
-    contest.forget("north")
-    assert contest.standing(START) == {}
+    assert writers.recent(START) == {"north": "cloudcore"}, "our next write took its fields over"
+    assert writers.recent(START + 541) == {}
+    writers.forget("north")
+    assert writers.recent(START) == {}
 
 
 def test_foreign_writer_warning_names_manager_and_docs() -> None:

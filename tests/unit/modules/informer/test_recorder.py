@@ -25,7 +25,7 @@ class Server:
     def __init__(self) -> None:
         self.at: list[float] = []
 
-    async def create(self, path: str, body: bytes, grant: object) -> Reply:
+    async def create(self, path: str, body: bytes, leader_until: object) -> Reply:
         self.at.append(asyncio.get_running_loop().time())
         return Reply(201, body)
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.messages.kubernetes import Conflict, Rejected, Unreachable
-from modules.informer.responses import Reply, refusal, retry_after, sentence
+from modules.informer.responses import Reply, error_message, retry_after, write_failure
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 FAILED_TEST = (
@@ -22,10 +22,10 @@ VIOLATION = (
 
 
 def test_422_is_conflict_without_causes_and_permanent_with_causes() -> None:
-    assert refusal(Reply(422, FAILED_TEST)) == Conflict()
-    assert refusal(Reply(422, VIOLATION)) == Rejected('NodeUpgradeJob "a" is invalid: status.total: wrong')
-    assert refusal(Reply(422, b'{"details":{"causes":null}}')) == Conflict()
-    assert refusal(Reply(422, b"")) == Conflict()
+    assert write_failure(Reply(422, FAILED_TEST)) == Conflict()
+    assert write_failure(Reply(422, VIOLATION)) == Rejected('NodeUpgradeJob "a" is invalid: status.total: wrong')
+    assert write_failure(Reply(422, b'{"details":{"causes":null}}')) == Conflict()
+    assert write_failure(Reply(422, b"")) == Conflict()
 
 
 @pytest.mark.parametrize(
@@ -51,7 +51,7 @@ def test_422_is_conflict_without_causes_and_permanent_with_causes() -> None:
     ],
 )
 def test_result_by_http_status(status: int, kind: type) -> None:
-    refused = refusal(Reply(status))
+    refused = write_failure(Reply(status))
     assert isinstance(refused, kind)
     assert (status == 413) is (isinstance(refused, Rejected) and not refused.may_pass), "rights and webhooks change"
 
@@ -59,18 +59,18 @@ def test_result_by_http_status(status: int, kind: type) -> None:
 @given(st.integers(100, 599), st.binary(max_size=200))
 def test_any_response_has_result_and_one_line_message(status: int, body: bytes) -> None:
     reply = Reply(status, body)
-    refused = refusal(reply)
+    refused = write_failure(reply)
     assert (refused is None) == (200 <= status < 300)
-    assert sentence(reply)
-    assert "\n" not in sentence(reply)
+    assert error_message(reply)
+    assert "\n" not in error_message(reply)
 
 
 def test_error_messages() -> None:
-    assert sentence(Reply(503, b"")) == "HTTP status 503"
-    assert sentence(Reply(404, b"404 page not found\n")) == "404 page not found"
-    assert sentence(Reply(500, b'{"message":"etcd\\n  is away"}')) == "etcd is away"
-    assert sentence(Reply(500, b'{"message":""}')) == "HTTP status 500"
-    assert len(sentence(Reply(502, b"<html>" * 1000))) <= 200
+    assert error_message(Reply(503, b"")) == "HTTP status 503"
+    assert error_message(Reply(404, b"404 page not found\n")) == "404 page not found"
+    assert error_message(Reply(500, b'{"message":"etcd\\n  is away"}')) == "etcd is away"
+    assert error_message(Reply(500, b'{"message":""}')) == "HTTP status 500"
+    assert len(error_message(Reply(502, b"<html>" * 1000))) <= 200
 
 
 @pytest.mark.parametrize(

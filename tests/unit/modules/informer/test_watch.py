@@ -28,7 +28,7 @@ from modules.informer.watch import (
 )
 
 NOW = 100.0
-DELAYS = Delays(first=1.0, cap=8.0, quiet=5.0, stubborn=3)
+DELAYS = Delays(first=1.0, cap=8.0, healthy_after=5.0, max_failures=3)
 
 
 @pytest.mark.parametrize(
@@ -115,12 +115,12 @@ def test_successful_list_does_not_reset_the_backoff() -> None:
 
 
 @pytest.mark.parametrize(("failures", "low", "high"), [(0, 0.5, 1.0), (1, 1.0, 2.0), (2, 2.0, 4.0), (9, 4.0, 8.0)])
-@pytest.mark.parametrize("chance", [0.0, 0.5, 0.999])
-def test_waits_double_up_to_the_cap_with_jitter(failures: int, low: float, high: float, chance: float) -> None:
-    after, _ = step(Listing(failures=failures), Failed("down", chance=chance), NOW, DELAYS)
+@pytest.mark.parametrize("jitter", [0.0, 0.5, 0.999])
+def test_waits_double_up_to_the_cap_with_jitter(failures: int, low: float, high: float, jitter: float) -> None:
+    after, _ = step(Listing(failures=failures), Failed("down", jitter=jitter), NOW, DELAYS)
     assert isinstance(after, Waiting)
     assert low <= after.until - NOW <= high
-    assert after.until - NOW == pytest.approx(low + (high - low) * chance)
+    assert after.until - NOW == pytest.approx(low + (high - low) * jitter)
 
 
 def test_retry_after_is_honoured_beyond_the_cap() -> None:

@@ -182,11 +182,11 @@ async def test_ready_only_after_all_lists(place: Place, proxy: Proxy) -> None:
     ("act", "said"),
     [
         (answers(404, "404 page not found"), "kubectl apply -f configs/crd, or beehive crd | kubectl apply -f -"),
-        (refuses(403, "Forbidden", "nodeupgradejobs is forbidden"), "the right to list NodeUpgradeJobs"),
+        (refuses(403, "Forbidden", "nodeupgradejobs is forbidden"), "permission to list NodeUpgradeJobs"),
         (refuses(401, "Unauthorized", "Unauthorized"), "Unauthorized"),
-        (answers(200, "<html>a login page</html>"), "something else than JSON"),
+        (answers(200, "<html>a login page</html>"), "not Kubernetes JSON"),
         (answers(200, '{"metadata":{"resourceVersion":"x"},"items":[]}'), "not a number"),
-        (breaks, "the connection was cut"),
+        (breaks, "closed unexpectedly"),
     ],
     ids=["no definition", "no right", "no identity", "no JSON", "no version", "breaks"],
 )
@@ -201,7 +201,7 @@ async def test_list_error_is_shown_as_wait_reason(place: Place, proxy: Proxy, ac
 async def test_hung_list_times_out(place: Place, proxy: Proxy) -> None:
     proxy.fail(lists("/nodes"), hangs, times=1)
     async with alone(place.informer(list_timeout=Duration(0.5)), ready=False) as peers:
-        await until(lambda: "no answer in time" in peers.module.waits_for, "it says so")
+        await until(lambda: "the request timed out" in peers.module.waits_for, "it says so")
         await asyncio.wait_for(peers.module.is_ready.wait(), 20)
 
 

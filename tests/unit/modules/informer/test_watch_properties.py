@@ -18,7 +18,7 @@ from modules.informer.watch import (
     Opened,
     Page,
     Progress,
-    SetBack,
+    Restored,
     Sleep,
     State,
     Swap,
@@ -28,7 +28,7 @@ from modules.informer.watch import (
     step,
 )
 
-DELAYS = Delays(first=0.25, cap=5.0, quiet=5.0, stubborn=3)
+DELAYS = Delays(first=0.25, cap=5.0, healthy_after=5.0, max_failures=3)
 chances = st.floats(0, 1, exclude_max=True)
 errors = st.one_of(
     st.builds(Ended, chances), st.builds(Expired, chances), st.builds(Failed, st.just("down"), st.just(0.0), chances)
@@ -39,7 +39,7 @@ anything = st.one_of(
     errors,
     st.just(Begin()),
     st.just(Due()),
-    st.just(SetBack()),
+    st.just(Restored()),
     st.just(Opened()),
     st.builds(Progress, versions),
     st.builds(Page, versions, st.sampled_from(["", "token"])),
@@ -70,12 +70,12 @@ class Run:
 
     def check(self, before: State, what: Input) -> None:
         working = not isinstance(before, Empty | Waiting)
-        long_lived = isinstance(before, Watching) and self.now - before.opened >= DELAYS.quiet
+        long_lived = isinstance(before, Watching) and self.now - before.opened >= DELAYS.healthy_after
         if working and isinstance(what, Expired | Failed):
             assert isinstance(self.state, Waiting)
             assert 0 < self.state.until - self.now <= DELAYS.cap + 1e-6
             assert self.pending == (Sleep(self.state.until),)
-        if isinstance(what, SetBack) or (working and isinstance(what, Expired)):
+        if isinstance(what, Restored) or (working and isinstance(what, Expired)):
             assert isinstance(self.state, Waiting)
             assert self.state.version == ""
         if working and isinstance(what, Ended) and not long_lived:

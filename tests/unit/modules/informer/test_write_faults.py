@@ -47,9 +47,9 @@ SLOW = Lease(duration=Duration(15), renew_deadline=Duration(10), retry_period=Du
         (refuses(403, "Forbidden", "not yours"), Rejected, "not yours"),
         (refuses(400, "BadRequest", "nonsense"), Rejected, "nonsense"),
         (refuses(413, "RequestEntityTooLarge", "too much"), Rejected, "too much"),
-        (answers(200, "written, they say"), Unreachable, "cannot be read"),
-        (breaks, Unreachable, "the connection was cut"),
-        (hangs, Unreachable, "no answer in time"),
+        (answers(200, "written, they say"), Unreachable, "cannot be decoded"),
+        (breaks, Unreachable, "closed unexpectedly"),
+        (hangs, Unreachable, "the request timed out"),
     ],
     ids=["500", "503", "504", "401", "429", "302", "403", "400", "413", "no object", "breaks", "hangs"],
 )
@@ -121,7 +121,7 @@ async def test_timeout_grows_after_slow_write(place: Place, proxy: Proxy) -> Non
         proxy.fail(calls("PATCH", NODES), slowly)
         first = await peers.ask(cordon(node))
         assert isinstance(first, Unreachable)
-        assert "no answer in time" in first.reason
+        assert "the request timed out" in first.reason
         second = await peers.ask(cordon(node))
         assert isinstance(second, Patched)
 

@@ -247,7 +247,7 @@ def test_output_formats(api: Embedded, beehive: Run) -> None:
 
 def test_unknown_context_is_named(api: Embedded, beehive: Run, tmp_path: Path) -> None:
     code, _, err = beehive("list", "--context", "nope")
-    said = f"{tmp_path / 'kubeconfig'} has no context nope; kubectl config view shows what it has"
+    said = f"{tmp_path / 'kubeconfig'} has no context nope; kubectl config view lists its entries"
     assert (code, said in err) == (78, True), err
 
 

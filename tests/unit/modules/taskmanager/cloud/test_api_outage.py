@@ -9,7 +9,7 @@ import pytest
 
 from beehive.environment import Environment
 from beehive.messages.kubernetes import ListJobs, PatchJob, PatchJobStatus, PatchNode, Rejected, Unreachable
-from modules.informer.responses import Reply, refusal
+from modules.informer.responses import Reply, write_failure
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import a_report, phases, success
@@ -37,7 +37,7 @@ async def test_report_is_stored_after_a_transient_rejection(world: Environment, 
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        cluster.tampers = lambda _: refusal(reply)
+        cluster.tampers = lambda _: write_failure(reply)
         await cluster.say("a", success(**MINE))
         await cluster.rest(10)
         assert (cluster.seen(), cluster.cancelled()) == ([], [])

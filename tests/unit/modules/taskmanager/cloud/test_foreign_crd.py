@@ -9,7 +9,7 @@ from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.messages.kubernetes import Jobs, ListJobs, PatchJob, PatchJobStatus, Rejected
 from beehive.messages.tasks import LeaseRequest
-from modules.informer.crd_check import OTHER
+from modules.informer.crd_check import FOREIGN_CRD
 from tests.support.fakes.jobs import a_report, success
 from tests.support.taskmanager.controller import Cluster
 
@@ -28,7 +28,7 @@ class OtherDefinition:
         if not self.installed or not isinstance(request, PatchJobStatus | PatchJob):
             return None
         self.writes += 1
-        return OTHER
+        return FOREIGN_CRD
 
     def read(self, _: ListJobs) -> Jobs | None:
         return Jobs(tuple(pruned(job) for job in self.cluster.store.jobs.values())) if self.installed else None

@@ -8,51 +8,51 @@ from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.messages.kubernetes import RecordEvent
 from beehive.module_metrics import Metric, ModuleMetrics, Values
-from modules.informer import metrics as shown
+from modules.informer import metrics as declared
 from modules.informer.cache import Change, Gone
 from modules.informer.client import Client
-from modules.informer.foreign_writers import ANOTHER, ForeignWriters, warning
+from modules.informer.foreign_writers import ANOTHER_CONTROLLER, ForeignWriters, warning
 from modules.informer.recorder import Recorder
 
 log = logging.getLogger("beehive.informer")
 
 
-class Exhibit:
+class JobMonitor:
     """The metrics and warnings of one run. Scrapes run in another thread, so data is replaced, never mutated."""
 
     def __init__(
         self,
-        figures: ModuleMetrics,
-        contest: ForeignWriters,
+        metrics: ModuleMetrics,
+        foreign_writers: ForeignWriters,
         recorder: Recorder,
-        world: Environment,
-        leads: Callable[[], bool],
+        environment: Environment,
+        is_leader: Callable[[], bool],
     ) -> None:
-        self._figures, self._contest, self._recorder = figures, contest, recorder
-        self._world, self._leads = world, leads
+        self._metrics, self._foreign_writers, self._recorder = metrics, foreign_writers, recorder
+        self._environment, self._is_leader = environment, is_leader
         self._jobs: tuple[NodeUpgradeJob, ...] | None = None
         """None before the first list. A value exported earlier would be wrong, and its correction look like a
         change.
         """
-        self._complained: set[str] = set()
+        self._warned: set[str] = set()
         """The UIDs of jobs for which another writer has already been reported."""
 
     def derive(self, client: Client) -> None:
         """Register the metrics that are computed at scrape time."""
-        derived, count = self._figures.derived, shown.NodeCount()
+        derived, count = self._metrics.derived, declared.NodeCount()
         of_jobs: dict[Metric, Callable[[tuple[NodeUpgradeJob, ...]], Values | float]] = {
-            shown.JOBS: shown.by_phase,
-            shown.SUSPENDED: shown.suspended,
-            shown.NODES: count,
-            shown.BUDGET: shown.budgets,
-            shown.SPENT: shown.spent,
-            shown.UNANSWERED: lambda jobs: shown.unanswered(jobs, self._world.now()),
+            declared.JOBS: declared.by_phase,
+            declared.SUSPENDED: declared.suspended,
+            declared.NODES: count,
+            declared.BUDGET: declared.budgets,
+            declared.SPENT: declared.spent,
+            declared.UNANSWERED: lambda jobs: declared.unanswered(jobs, self._environment.now()),
         }
         for metric, read in of_jobs.items():
             derived(metric, functools.partial(self._once_listed, read))
-        derived(shown.CALLS, lambda: {labels: float(number) for labels, number in tuple(client.calls.items())})
-        derived(shown.CONTESTED, lambda: float(len(self._contest.standing(self._world.now()))))
-        derived(shown.EVENTS_DROPPED, lambda: float(self._recorder.dropped))
+        derived(declared.CALLS, lambda: {labels: float(number) for labels, number in tuple(client.calls.items())})
+        derived(declared.CONTESTED, lambda: float(len(self._foreign_writers.recent(self._environment.now()))))
+        derived(declared.EVENTS_DROPPED, lambda: float(self._recorder.dropped))
 
     def _once_listed(self, read: Callable[[tuple[NodeUpgradeJob, ...]], Values | float]) -> Values | float:
         jobs = self._jobs
@@ -63,19 +63,19 @@ class Exhibit:
         self._jobs = jobs
         for change in changes:
             if isinstance(change, Gone):
-                self._contest.forget(change.name)
-                self._complained.discard(change.uid)
-            elif self._leads():
-                self._complain(change.object)
+                self._foreign_writers.forget(change.name)
+                self._warned.discard(change.uid)
+            elif self._is_leader():
+                self._warn_about_other_writer(change.object)
 
-    def _complain(self, job: NodeUpgradeJob) -> None:
+    def _warn_about_other_writer(self, job: NodeUpgradeJob) -> None:
         """Log a warning and emit an Event if another controller writes the job's status, once per job."""
-        meta, others = job.metadata, self._contest.standing(self._world.now())
-        if meta.name not in others or meta.uid in self._complained:
+        meta, others = job.metadata, self._foreign_writers.recent(self._environment.now())
+        if meta.name not in others or meta.uid in self._warned:
             return
-        self._complained.add(meta.uid)
+        self._warned.add(meta.uid)
         note = warning({meta.name: others[meta.name]})
         log.warning("%s", note)
         self._recorder.record(
-            RecordEvent(kind=KIND, name=meta.name, uid=meta.uid, warning=True, reason=ANOTHER, note=note)
+            RecordEvent(kind=KIND, name=meta.name, uid=meta.uid, warning=True, reason=ANOTHER_CONTROLLER, note=note)
         )

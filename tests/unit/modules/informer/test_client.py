@@ -1,4 +1,4 @@
-"""The fast write path and the aiohttp session must behave the same for the same bytes from a server."""
+"""What the API client sends, and how it handles complete and broken responses."""
 
 import asyncio
 import contextlib
@@ -65,8 +65,8 @@ class Scripted:
 Way = Callable[[Scripted], AbstractAsyncContextManager[Client]]
 
 
-@pytest.fixture(params=["direct", "session"])
-def way(request: pytest.FixtureRequest, tmp_path: Path) -> Way:
+@pytest.fixture
+def way(tmp_path: Path) -> Way:
     token = tmp_path / "token"
     token.write_text("ours")
 
@@ -75,10 +75,6 @@ def way(request: pytest.FixtureRequest, tmp_path: Path) -> Way:
         async with script.listening() as port:
             config = Config(server=f"http://127.0.0.1:{port}/k8s/c-1", token_file=str(token))
             async with Connection(config, {}) as connection:
-                await connection.session()
-                assert connection.direct
-                if request.param == "session":
-                    connection.direct = None
                 yield Client(connection, 5)
 
     return client
@@ -157,7 +153,7 @@ async def test_nothing_is_sent_if_leadership_ends_while_connecting(way: Way, mon
 
     monkeypatch.setattr(aiohttp.TCPConnector, "connect", deposed)
     async with way(script := Scripted(ok(b""))) as client:
-        with pytest.raises(UnavailableError, match="does not lead"):
+        with pytest.raises(UnavailableError, match="not the leader"):
             await client.patch("/nodes/a", b"[]", JSON_PATCH, lambda: until[-1])
         await asyncio.sleep(0.05)
     assert not script.asked
@@ -177,5 +173,4 @@ async def test_write_uses_kubeconfig_tls_settings(tmp_path: Path, name: str, kno
         async with Connection(config, {}) as connection:
             with contextlib.nullcontext() if passes else pytest.raises(UnavailableError, match="not trusted"):
                 await Client(connection, 5).create("/events", b"{}")
-            assert connection.direct
     assert len(script.asked) == passes
