@@ -1,5 +1,5 @@
 # beehive --mode edge --config edge.yaml
-# What is not said here has its default; `beehive config show edge.yaml` prints everything with its value.
+# Omitted settings have their defaults; `beehive config show edge.yaml` prints everything with its value.
 runtime:
   data: /var/lib/beehive
   admin: { port: 10360 } # probes and metrics; 10350 is EdgeCore's readOnlyPort
@@ -10,9 +10,9 @@ edgehub:
 
 upgrader:
   serviceManager: systemd
-  target: # EdgeCore as KubeEdge lays it out; the program is the one that its unit starts
+  target: # EdgeCore in KubeEdge's layout; the program is the one that its unit starts
     service: edgecore
   images:
-    allow: [docker.io/kubeedge/installation-package] # the owner of this host decides what may be installed
+    allow: [docker.io/kubeedge/installation-package] # the repositories from which jobs may install
     requireDigest: false
   soak: 30s

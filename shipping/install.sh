@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs Beehive on this host, or brings it to this version. Safe to run again: what is right already stays.
+# Installs Beehive on this host, or upgrades it to this version. It is safe to run again.
 set -eu
 called_in=$PWD
 cd "$(dirname "$0")"
@@ -9,27 +9,27 @@ usage() {
 sudo ./install.sh [--cloud URL --token-file FILE [--node NAME] [--hub HOST:PORT]] [--no-start] [--root DIR]
 
   --cloud URL        join this cloud: https://cloud.example:10002
-  --hub HOST:PORT    where the agent keeps its session; default: the same host, port 10000
+  --hub HOST:PORT    the address that the agent connects to; default: the same host, port 10000
   --token-file FILE  file with the join token; or set BEEHIVE_JOIN_TOKEN
-  --token TOKEN      the token itself; every process of this host can read it there, so prefer --token-file
+  --token TOKEN      the token itself; other processes can read it, so prefer --token-file
   --node NAME        name of this host's Node object; default: the host's name
   --no-start         install, but start nothing
   --root DIR         install below DIR, for images; implies --no-start
 TEXT
 }
-say() { echo "beehive: $*"; }
+log() { echo "beehive: $*"; }
 die() { echo "beehive: $*" >&2; exit 1; }
 bad() { echo "beehive: $*" >&2; usage >&2; exit 2; }
-put() { # MODE FILE PLACE: whole or not at all, also when the power fails meanwhile
+put() { # MODE FILE PLACE: install a file atomically and durably
     install -m "$1" "$2" "$3.new"
     sync "$3.new" 2>/dev/null || sync
     mv -T "$3.new" "$3"
 }
-runs() { # TREE: whether any process is of this program; what it has not loaded yet it still needs from there
+runs() { # TREE: whether a process runs from this directory, from which it may still load files
     for one in /proc/[0-9]*/exe; do [ ! "$one" -ef "$1/beehive" ] || return 0; done
     return 1
 }
-settle() { # what is said to be installed is there after a power cut in the next moment
+sync_all() { # make the installation durable before reporting success
     sync -f "$lib" "$bin" "$units" "$root/etc/beehive" "$root/var/lib/beehive" 2>/dev/null || sync
 }
 
@@ -45,7 +45,7 @@ while [ $# -gt 0 ]; do
         --cloud) cloud=$2 ;;
         --hub) hub=$2 ;;
         --token) BEEHIVE_JOIN_TOKEN=$2; export BEEHIVE_JOIN_TOKEN
-            echo "beehive: --token shows in the list of processes; prefer --token-file." >&2 ;;
+            echo "beehive: --token is visible in the process list; prefer --token-file." >&2 ;;
         --token-file) token_file=$2 ;;
         --node) node=$2 ;;
         --root) root=${2%/}; start=0 ;;
@@ -55,14 +55,14 @@ done
 case $token_file in '' | /*) ;; *) token_file=$called_in/$token_file ;; esac
 [ -z "$token_file" ] || { [ -f "$token_file" ] && [ -r "$token_file" ]; } || bad "$token_file cannot be read."
 [ -z "$cloud" ] || [ -n "$token_file" ] || [ -n "${BEEHIVE_JOIN_TOKEN:-}" ] || bad "--cloud needs --token-file FILE."
-[ -z "$cloud" ] || [ -z "$root" ] || bad "--cloud and --root do not go together: a host joins by itself."
-[ -n "$cloud" ] || [ -z "$hub$token_file$node" ] || bad "--hub, --token-file and --node go with --cloud URL."
+[ -z "$cloud" ] || [ -z "$root" ] || bad "--cloud cannot be combined with --root, because each host must join with its own identity."
+[ -n "$cloud" ] || [ -z "$hub$token_file$node" ] || bad "--hub, --token-file and --node require --cloud URL."
 host='\[[0-9a-fA-F:]*\]\|[A-Za-z0-9.-][A-Za-z0-9.-]*'
 if [ -n "$cloud" ]; then
     name=$(printf '%s\n' "$cloud" | sed -n "s#^https://\\($host\\)\\(:[0-9]\\{1,5\\}\\)\\{0,1\\}/*\$#\\1#p")
-    [ -n "$name" ] || bad "$cloud is not like https://cloud.example:10002."
+    [ -n "$name" ] || bad "$cloud is not a URL such as https://cloud.example:10002."
     hub=${hub:-$name:10000}
-    printf '%s\n' "$hub" | grep -q "^\\($host\\):[0-9]\\{1,5\\}\$" || bad "$hub is not like cloud.example:10000."
+    printf '%s\n' "$hub" | grep -q "^\\($host\\):[0-9]\\{1,5\\}\$" || bad "$hub is not an address such as cloud.example:10000."
 fi
 
 version=$(cat VERSION) arch=$(cat ARCH) floor=$(cat GLIBC)
@@ -70,7 +70,7 @@ version=$(cat VERSION) arch=$(cat ARCH) floor=$(cat GLIBC)
 [ "$(uname -m)" = "$arch" ] || die "this is Beehive for $arch, and this host is $(uname -m). Get the other tarball."
 if [ -z "$root" ]; then
     libc=$( (getconf GNU_LIBC_VERSION || ldd --version) 2>/dev/null | sed -n '1s/.* \([0-9][0-9.]*\)$/\1/p')
-    [ -n "$libc" ] || die "this host has no GNU C library that can be asked; Beehive needs glibc $floor or newer."
+    [ -n "$libc" ] || die "the version of the GNU C library cannot be determined; Beehive needs glibc $floor or newer."
     oldest=$(printf '%s\n%s\n' "$libc" "$floor" | sort -t. -k1,1n -k2,2n | head -n1)
     [ "$oldest" = "$floor" ] || die "this host has glibc $libc; this build needs $floor or newer. Build it on an older Linux."
 fi
@@ -79,7 +79,7 @@ live=0
 if [ "$live" = 1 ]; then
     busy=$(systemctl list-units --plain --no-legend --state=active,activating 'beehive-tool@*' | cut -d' ' -f1)
     if [ -n "$busy" ]; then
-        echo "beehive: $busy upgrades this host just now. Wait for it, then run this again. Nothing was changed." >&2
+        echo "beehive: $busy is upgrading this host. Wait for it, then run this again. Nothing was changed." >&2
         exit 3
     fi
 fi
@@ -89,11 +89,11 @@ lib=$root/usr/local/lib/beehive bin=$root/usr/local/bin units=$root/etc/systemd/
 was=$(readlink "$lib/current" 2>/dev/null || true)
 for name in beehive kubectl-beehive kubectl-nuj kubectl_complete-beehive kubectl_complete-nuj; do
     if { [ -e "$bin/$name" ] || [ -L "$bin/$name" ]; } && [ "$(readlink "$bin/$name")" != /usr/local/lib/beehive/current/beehive ]; then
-        die "$bin/$name is not of Beehive's making. Move it away, then run this again. Nothing was changed."
+        die "$bin/$name was not installed by Beehive. Move it away, then run this again. Nothing was changed."
     fi
 done
 
-# ---- the program: beside the old one, then by one rename ---------------------------------------------------------
+# ---- Copy the program next to the old one, then switch by rename --------------------------------------------------
 install -d -m 755 "$lib" "$bin" "$units"
 rm -rf "$lib/.new"
 cp -R beehive "$lib/.new"
@@ -112,11 +112,11 @@ else
     mv -T "$lib/.current" "$lib/current"
     rm -rf "$lib/.old"
 fi
-if [ "$(readlink "$lib/tool" 2>/dev/null)" != "$version" ]; then # who installs by hand trusts it
+if [ "$(readlink "$lib/tool" 2>/dev/null)" != "$version" ]; then # a manually installed version is trusted to run keadm
     ln -sfn "$version" "$lib/.tool"
     mv -T "$lib/.tool" "$lib/tool"
 fi
-for old in "$lib"/*/; do # the version before stays, also when this one is installed again
+for old in "$lib"/*/; do # keep the previous version, also when this one is reinstalled
     old=${old%/}
     [ "$was" != "$version" ] && [ ! -L "$old" ] || continue
     case ${old##*/} in "$version" | "$was") ;; *) runs "$old" || rm -rf "$old" ;; esac
@@ -126,7 +126,7 @@ for name in beehive kubectl-beehive kubectl-nuj kubectl_complete-beehive kubectl
     [ -L "$bin/$name" ] || ln -s /usr/local/lib/beehive/current/beehive "$bin/$name"
 done
 
-# ---- settings: never over those that are there -------------------------------------------------------------------
+# ---- Settings; existing ones are never replaced -------------------------------------------------------------------
 install -d -m 700 "$root/etc/beehive" "$root/var/lib/beehive"
 settings=$root/etc/beehive/edge.yaml
 umask 077
@@ -138,45 +138,45 @@ for unit in units/*; do
         changed=1
     fi
 done
-if [ "$changed" = 1 ]; then say "version $version is installed${was:+, it was $was}"; else say "version $version was installed already"; fi
+if [ "$changed" = 1 ]; then log "version $version is installed${was:+ (previously $was)}"; else log "version $version is already installed"; fi
 
 # ---- joining and starting ----------------------------------------------------------------------------------------
 joined=0
 if [ -z "$root" ]; then
     uplink=$("$bin/beehive" config show /etc/beehive/edge.yaml | sed -n '/^edgehub:/,/^[^ ]/p')
     identity=$(printf '%s\n' "$uplink" | sed -n 's/^  identity: *//p')
-    [ ! -e "$identity/node.pem" ] || joined=1 # a try that failed leaves its key, for the next
+    [ ! -e "$identity/node.pem" ] || joined=1 # a failed join leaves only its key, which the next one reuses
 fi
 if [ -n "$cloud" ] && [ "$joined" = 1 ]; then
-    say "this host has joined already; its identity is in $identity. To join anew, move that away"
+    log "this host has already joined; its identity is in $identity. To join again, move that directory away"
 elif [ -n "$cloud" ]; then
     "$bin/beehive" edge join --cloud "$cloud" --config /etc/beehive/edge.yaml ${token_file:+--token-file "$token_file"} \
         ${node:+--node "$node"} || die "the program is installed, but this host has not joined. Run this again."
     joined=1
 fi
-if [ -n "$hub" ] && grep -q '"cloud\.example:10000"' "$settings"; then # nobody has said which cloud; this one let us in
+if [ -n "$hub" ] && grep -q '"cloud\.example:10000"' "$settings"; then # replace the placeholder address
     umask 077
-    sed "s,\"cloud\.example:10000\",\"$hub\"," "$settings" >"$settings.said"
-    put 600 "$settings.said" "$settings"
-    rm -f "$settings.said"
+    sed "s,\"cloud\.example:10000\",\"$hub\"," "$settings" >"$settings.edited"
+    put 600 "$settings.edited" "$settings"
+    rm -f "$settings.edited"
     umask 022
     changed=1
 elif [ -n "$hub" ] && ! printf '%s\n' "$uplink" | tr -d "'" | grep -qxF "  - $hub"; then
-    say "$settings names other servers than $hub, and stays as it is. If that is where the agent should connect," \
-        "write there: servers: [\"$hub\"], then: systemctl restart beehive-edge"
+    log "$settings lists servers other than $hub and was not changed. To make the agent connect there," \
+        "set servers: [\"$hub\"] and run: systemctl restart beehive-edge"
 fi
 if [ "$live" = 0 ]; then
-    settle
-    say "nothing was started. Start it with: systemctl enable beehive-recover beehive-edge &&" \
+    sync_all
+    log "nothing was started. Start it with: systemctl enable beehive-recover beehive-edge &&" \
         "systemctl restart beehive-recover beehive-edge"
     exit 0
 fi
 systemctl daemon-reload
 systemctl enable --quiet beehive-recover.service beehive-edge.service
-settle
+sync_all
 agent=$(systemctl show --property MainPID --value beehive-edge.service)
-if [ "$changed" = 1 ] || ! [ "/proc/$agent/exe" -ef "$lib/current/beehive" ]; then # or it is of a version before
+if [ "$changed" = 1 ] || ! [ "/proc/$agent/exe" -ef "$lib/current/beehive" ]; then # or an older version is running
     systemctl restart beehive-edge.service
 fi
-say "the agent runs: systemctl status beehive-edge"
-if [ "$joined" = 0 ]; then say "this host has joined no cloud yet: ./install.sh --cloud URL --token-file FILE"; fi
+log "the agent is running: systemctl status beehive-edge"
+if [ "$joined" = 0 ]; then log "this host has not joined a cloud yet: ./install.sh --cloud URL --token-file FILE"; fi

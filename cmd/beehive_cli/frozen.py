@@ -6,17 +6,17 @@ from collections.abc import MutableMapping, Sequence
 from pathlib import PurePath
 
 _OWN = ("beehive_cli", "modules.upgrader.tool", "modules.demo.apiserver")
-_KEEPER = "modules.upgrader.host.keeper"
+_SUPERVISOR = "modules.upgrader.host.process_supervisor"
 
 
 def module_asked(arguments: Sequence[str]) -> tuple[str, list[str]] | None:
-    """Return the Beehive module and arguments for `-m NAME …` or `-I -S …/keeper.py …`, otherwise None."""
+    """Return the Beehive module and arguments for `-m NAME …` or `-I -S …/process_supervisor.py …`, otherwise None."""
     if len(arguments) >= 2 and arguments[0] == "-m" and arguments[1] in _OWN:
         return arguments[1], list(arguments[2:])
     if len(arguments) >= 3 and list(arguments[:2]) == ["-I", "-S"]:
         place = PurePath(arguments[2]).with_suffix("").parts
-        if place[-4:] == tuple(_KEEPER.split(".")):
-            return _KEEPER, list(arguments[3:])
+        if place[-4:] == tuple(_SUPERVISOR.split(".")):
+            return _SUPERVISOR, list(arguments[3:])
     return None
 
 

@@ -29,7 +29,7 @@ def state_on(config: Config, now: float) -> HostState:
     from modules.upgrader import status  # noqa: PLC0415
     from modules.upgrader.host.host import Host  # noqa: PLC0415
 
-    return status.state_of(Host(config), now)
+    return status.host_state(Host(config), now)
 
 
 def decide_on(config: Config, word: GiveConfirmation) -> ConfirmationResult:
@@ -45,4 +45,4 @@ def logs_on(config: Config, lines: int) -> LogLines:
     from modules.upgrader import status  # noqa: PLC0415
     from modules.upgrader.host.host import Host  # noqa: PLC0415
 
-    return status.logs_of(Host(config), lines)
+    return status.recent_logs(Host(config), lines)

@@ -14,48 +14,52 @@ _GIB = 1024**3
 _MIB = 1024**2
 
 
-class Objection(Struct, frozen=True):
+class CheckFailure(Struct, frozen=True):
     """A failed check: the reason code and message that explain why the upgrade does not start."""
 
     code: str
     reason: str
 
 
-class Room(Struct, frozen=True):
+class DiskSpace(Struct, frozen=True):
     """The free and the required space of one file system, in bytes."""
 
-    place: str
+    path: str
     free: int
     needs: Mapping[str, int]
     """Required bytes by purpose."""
 
 
-def judge_tool(tool: str, more: Iterable[str] = ()) -> Objection | None:
+def check_tool(tool: str, more: Iterable[str] = ()) -> CheckFailure | None:
     """Fail the check if the provider is neither built in nor in `more`, the providers configured on this host."""
     known = (KEADM, IMAGE_KEADM, *more)
     if tool in known:
         return None
-    return Objection("CheckFailed", f"upgradeTool {tool[:64]!r} is not known on this host; it knows {', '.join(known)}")
+    return CheckFailure(
+        "CheckFailed", f"upgradeTool {tool[:64]!r} is not configured on this host; available: {', '.join(known)}"
+    )
 
 
-def judge_version(installed: str, wanted: str, *, allow_downgrade: bool) -> Objection | None:
+def check_version(installed: str, wanted: str, *, allow_downgrade: bool) -> CheckFailure | None:
     """Fail the check if the wanted version is already installed, or would be a downgrade that is not allowed."""
     if same(installed, wanted):
-        return Objection("AlreadyAtVersion", f"already at {installed}")
+        return CheckFailure("AlreadyAtVersion", f"already at {installed}")
     if is_newer(installed, wanted) and not allow_downgrade:
-        return Objection("Newer", f"{installed} is installed, newer than {wanted}; allowDowngrade is false")
+        return CheckFailure("Newer", f"{installed} is installed, newer than {wanted}; allowDowngrade is false")
     return None
 
 
-def unknown_items(items: Sequence[str]) -> Objection | None:
+def check_items(items: Sequence[str]) -> CheckFailure | None:
     """Fail on an unknown check item, because a check that cannot be run must not count as passed."""
     unknown = [item[:32] for item in items if item not in _ITEMS]
     if not unknown:
         return None
-    return Objection("CheckFailed", f"check item {unknown[0]!r} is not known; known are {', '.join(_ITEMS)}")
+    return CheckFailure(
+        "CheckFailed", f"check item {unknown[0]!r} is not supported; supported items: {', '.join(_ITEMS)}"
+    )
 
 
-def judge_load(measured: Mapping[str, float], limits: Limits) -> Objection | None:
+def check_load(measured: Mapping[str, float], limits: Limits) -> CheckFailure | None:
     """Fail the check if any usage is strictly above its limit, as KubeEdge does.
 
     `measured` maps `cpu`, `mem` and `disk /path` to percentages.
@@ -66,18 +70,18 @@ def judge_load(measured: Mapping[str, float], limits: Limits) -> Objection | Non
         for what, percent in measured.items()
         if percent > allowed[what.partition(" ")[0]]
     ]
-    return Objection("CheckFailed", "; ".join(over)) if over else None
+    return CheckFailure("CheckFailed", "; ".join(over)) if over else None
 
 
-def judge_room(rooms: Sequence[Room]) -> Objection | None:
+def check_disk_space(disk_space: Sequence[DiskSpace]) -> CheckFailure | None:
     """Fail the check for the first file system that lacks space, with a breakdown of the space required."""
-    for room in rooms:
-        needed = sum(room.needs.values())
-        if room.free < needed:
+    for space in disk_space:
+        needed = sum(space.needs.values())
+        if space.free < needed:
             unit, name = (_GIB, "GiB") if needed >= _GIB else (_MIB, "MiB")
-            parts = ", ".join(f"{what} {size / unit:.1f}" for what, size in room.needs.items())
+            parts = ", ".join(f"{what} {size / unit:.1f}" for what, size in space.needs.items())
             text = (
-                f"disk: {room.free / unit:.1f} {name} free on {room.place}, {needed / unit:.1f} {name} needed: {parts}"
+                f"disk: {space.free / unit:.1f} {name} free on {space.path}, {needed / unit:.1f} {name} needed: {parts}"
             )
-            return Objection("CheckFailed", text)
+            return CheckFailure("CheckFailed", text)
     return None

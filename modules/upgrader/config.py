@@ -9,153 +9,158 @@ from beehive.config import Duration, Settings
 
 
 class Target(Struct, frozen=True, kw_only=True, rename="camel"):
-    """What is upgraded. All paths lie below `upgrader.root`. Default: EdgeCore as KubeEdge lays it out."""
+    """The program that is upgraded. All paths are below `upgrader.root`. The defaults match KubeEdge's EdgeCore."""
 
     executable: str = ""
-    """The program that the service starts, and what is swapped unless `link` is given. Empty: the one that its unit
-    starts, if that is called `edgecore`, else `/usr/local/bin/edgecore`."""
+    """The program that the service starts. It is the file that is replaced, unless `link` is set. If empty, it is the
+    program of the service's unit if that is named `edgecore`, and otherwise `/usr/local/bin/edgecore`."""
     runs_from: tuple[str, ...] = ()
-    """Patterns of paths from which the running process may run instead, for programs that unpack themselves, such as
-    `/var/lib/rancher/k3s/data/*/bin/k3s`. Then its own answer to `--version` says which one it is."""
+    """Path patterns from which the process may run instead, for programs that unpack themselves, such as
+    `/var/lib/rancher/k3s/data/*/bin/k3s`. The running copy is then identified by its `--version`."""
     link: str = ""
-    """A symlink to the folder that is installed, such as `/usr/local/lib/beehive/current`: then the program is that
-    whole folder, `executable` lies below the link, the other versions' folders beside it. Empty: it is one file."""
+    """A symlink to the installed directory, such as `/usr/local/lib/beehive/current`. The whole directory is then
+    replaced, `executable` is below the link, and other versions are kept next to it. If empty, the program is one
+    file."""
     tool_link: str = ""
-    """With `link`: a symlink beside it that follows when an upgrade has succeeded. The tool's units start the tool
-    through it, so that a new version that can't even start is never the one to take itself back."""
+    """A second symlink next to `link`, which is updated only after a successful upgrade. keadm's units start through
+    it, so a new version that cannot start never has to roll itself back."""
     image_path: str = "/usr/local/bin/edgecore"
-    """Where the program, or with `link` its folder, lies in the image."""
+    """The path of the program in the image, or of its directory if `link` is set."""
     config: str = "/etc/kubeedge/config/edgecore.yaml"
-    """Its configuration file; saved, and restored by a rollback only. Empty: it has none."""
+    """The program's configuration file. It is backed up, and only a rollback restores it. Empty if there is none."""
     database: str = "/var/lib/kubeedge/edgecore.db"
-    """Its database (SQLite or any file); saved, and restored by a rollback only. Empty: it has none."""
+    """The program's database (SQLite or any other file). It is backed up, and only a rollback restores it. Empty if
+    there is none."""
     service: str = "edgecore"
-    """Name of its service, without `.service`."""
+    """The name of the service, without `.service`."""
     start: tuple[str, ...] = ("{executable}", "--config", "{config}")
-    """How the process manager starts it; `{executable}`, `{config}`, `{database}` and `{root}` are replaced.
-    systemd does not read this: there the unit says it."""
+    """The command line that the `process` service manager runs. `{executable}`, `{config}`, `{database}` and `{root}`
+    are substituted. With systemd, the unit defines the command."""
     control: str = ""
-    """Where the target is Beehive itself: its own socket (`control.socket`). Then the running process is asked there,
-    and must answer with its version and a nonce, at the beginning of the soak and at its end. Empty: the version is
-    that of the running executable."""
+    """The agent's control socket (`control.socket`), if the target is Beehive itself. The running process must then
+    respond there with its version at the start and the end of the soak. If empty, the version is read from the running
+    executable."""
     format: Literal["elf", "any"] = "elf"
-    """`elf`: the program must be an executable of this machine's architecture; `any`: scripts are good too."""
+    """`elf` requires an executable for this machine's architecture; `any` also accepts scripts."""
 
 
 class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
     """A registry that holds copies of images."""
 
     host: str
-    """`host[:port]`."""
+    """The registry's `host[:port]`."""
     prefix: str = ""
-    """Put before the repository, such as `dockerhub-proxy/`."""
+    """A prefix for repository names, such as `dockerhub-proxy/`."""
     only_for: str = ""
-    """Only for images of this registry, such as `docker.io`; empty: for all."""
+    """Use the mirror only for images of this registry, such as `docker.io`. If empty, it is used for all."""
 
 
 class Images(Struct, frozen=True, kw_only=True, rename="camel"):
-    """Where images come from, in this order: layout, archive, mirrors, the registry that the image names."""
+    """The image sources, tried in this order: layout, archive, mirrors, and the image's own registry."""
 
     layout: str = ""
     """A directory in the OCI image layout."""
     archive: str = ""
-    """A tar file: an OCI layout or what `docker save` writes."""
+    """A tar file with an OCI layout or the output of `docker save`."""
     mirrors: tuple[Mirror, ...] = ()
-    """Asked in order, before the image's own registry."""
+    """Mirrors that are tried in order before the image's own registry."""
     registry: bool = True
-    """Ask the registry that the image names."""
+    """Whether to contact the image's own registry."""
     insecure_hosts: tuple[str, ...] = ()
-    """`host[:port]` of registries that are spoken to without TLS."""
+    """The `host[:port]` of each registry that is contacted without TLS."""
     ca_file: str = ""
-    """PEM file with certificate authorities that are trusted beside the system's."""
+    """A PEM file with certificate authorities to trust in addition to the system's."""
     auth_file: str = ""
-    """File with names and passwords at private registries, in the form of docker's `config.json`. Read when a registry
-    asks for one, which is sent to nobody but that registry and its token server. Credential helpers are not run."""
+    """A file with logins for private registries, in the format of Docker's `config.json`. A login is sent only to its
+    registry and that registry's token server. Credential helpers are not run."""
     allow: tuple[str, ...] = ("docker.io/kubeedge/installation-package",)
-    """Repositories from which a job may install here; `*` is anything within one part, `**` any number of parts."""
+    """The repositories from which a job may install. `*` matches within one path component, and `**` any number of
+    components."""
     require_digest: bool = False
     """Install only images whose digest the job pins."""
     attempts: int = 5
-    """How often in a row a download may fail without a new byte; default 5."""
+    """How many times in a row a download may fail without progress."""
     connect_timeout: Duration = Duration(10)
-    """Default 10s."""
+    """The timeout for connecting to a registry."""
     read_timeout: Duration = Duration(30)
-    """Silence after which a transfer counts as cut; default 30s."""
+    """How long a transfer may stall before it is retried."""
 
 
 class Limits(Struct, frozen=True, kw_only=True, rename="camel"):
-    """When a host is too busy or too full to be upgraded; counts if the job asks (`checkItems`), but for `reserve`."""
+    """The thresholds of the Check step. Except for `reserveBytes`, each applies only if it is in the job's
+    `checkItems`."""
 
     cpu_percent: float = 80
-    """Of all processors, over 0.1 s; default 80."""
+    """The maximum usage of all CPUs, measured over 0.1 s."""
     mem_percent: float = 80
-    """Of the memory, without what can be freed; default 80."""
+    """The maximum memory usage, excluding reclaimable memory."""
     disk_percent: float = 80
-    """Of each file system in `diskPaths`; default 80."""
+    """The maximum usage of each file system in `diskPaths`."""
     disk_paths: tuple[str, ...] = ("/",)
-    """Below `upgrader.root`."""
+    """The paths whose file systems are checked, below `upgrader.root`."""
     reserve_bytes: int = 64 * 1024 * 1024
-    """Must stay free beside image, backup and program, whatever the job asks; default 64 MiB."""
+    """The space that must remain free in addition to the image, the backup and the program."""
 
 
 class Provider(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A command that replaces the program; what is around it (backup, stop, start, verification, rollback) is ours."""
+    """A command that replaces the program. Beehive still backs up, stops, starts, verifies and rolls back."""
 
     run: tuple[str, ...]
-    """The command, one word each, never a shell's line. `{version}`, `{image}`, `{keadm}` and `{program}` (as extracted
-    from the image), `{executable}`, `{config}` and `{root}` are replaced."""
+    """The command as a list of arguments; no shell is used. `{version}`, `{image}`, `{executable}`, `{config}` and
+    `{root}` are substituted, and so are `{keadm}` and `{program}`, the files extracted from the image."""
     image: bool = True
-    """Fetch and verify the job's image before; `false`: the command brings the program itself."""
+    """Whether to fetch and verify the job's image first. Set it to `false` if the command obtains the program
+    itself."""
     timeout: Duration = Duration(600)
-    """How long it may take, then it is ended; default 10m."""
+    """How long the command may run before it is killed."""
 
 
 class Cloud(Settings, frozen=True, kw_only=True):
-    """Whom the tool tells its verdict, beside its own record and the report file."""
+    """Where keadm reports its result, in addition to its own record and the report file."""
 
     FORMER_NAMES: ClassVar = {"patience": "timeout"}
 
     identity: str = "/etc/beehive/pki"
-    """Below `upgrader.root`: the directory that `edgehub.identity` names. Where none is, nobody is told."""
+    """The directory that `edgehub.identity` names, below `upgrader.root`. Without an identity, nothing is reported."""
     url: str = ""
-    """URL of the hub's HTTPS port; empty for where this host joined."""
+    """The URL of the hub's HTTPS port. If empty, it is the URL at which this host joined."""
     ca_file: str = ""
-    """File with more CAs that may have signed the hub's certificate, PEM; empty for the identity's CA alone."""
+    """A PEM file with certificate authorities to trust for the hub, in addition to the identity's own."""
     timeout: Duration = Duration(60)
-    """How long it is tried, after the verdict stands and everything runs; default 60s."""
+    """How long keadm tries to report a result, after the result is saved and the service is running."""
 
 
 class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """The section `upgrader`."""
 
     root: str = "/"
-    """Put before every path of the host: a directory can be a host (demo, tests)."""
+    """A prefix for every path of the host, so that a directory can simulate a host in the demo and in tests."""
     state: str = "/var/lib/beehive/upgrader"
-    """Below `root`: requests to the tool, the tool's records, the owner's words, what the process manager knows."""
+    """The directory below `root` for keadm's requests and records, confirmations, and the `process` manager's state."""
     logs: str = "/var/log/kubeedge"
-    """Below `root`: the tool's log, and with the process manager the services'."""
+    """The directory below `root` for keadm's log and, with the `process` manager, the services' logs."""
     target: Target = Target()
-    """What is upgraded."""
+    """The program that is upgraded."""
     providers: dict[str, Provider] = {}
-    """What a job's `upgradeTool` may name beside `keadm` (our own tool) and `image-keadm` (the image's own keadm)."""
+    """The values that a job's `upgradeTool` may have besides `keadm` (Beehive's) and `image-keadm` (the image's)."""
     service_manager: Literal["systemd", "process"] = "systemd"
-    """`process`: no systemd; services are started by a small parent process of ours each."""
+    """`process` is for hosts without systemd: Beehive runs a small supervisor process for each service."""
     tool: tuple[str, ...] = ()
-    """How the process manager starts the tool; empty: this installation's own `keadm`."""
+    """The command with which the `process` manager starts keadm. If empty, it is this installation's keadm."""
     images: Images = Images()
-    """Image sources and the owner's policy."""
+    """The image sources and the host's image policy."""
     cloud: Cloud = Cloud()
-    """Whom the tool tells."""
+    """Where keadm reports its result."""
     limits: Limits = Limits()
-    """Thresholds of the check."""
+    """The thresholds of the Check step."""
     soak: Duration = Duration(30)
-    """How long the new version must stay up without a restart; default 30s."""
+    """How long the new version must stay up without a restart."""
     start_timeout: Duration = Duration(30)
-    """How long a service may take to start; default 30s."""
+    """How long a service may take to start."""
     stop_timeout: Duration = Duration(90)
-    """How long a service may take to stop, then it is killed; default 90s."""
+    """How long a service may take to stop before it is killed."""
     version_timeout: Duration = Duration(10)
-    """How long a program may take to print its version, where it has to be run for that; default 10s."""
+    """How long a program may take to print its version, if it has to be run for that."""
 
 
 def to_json(config: Config) -> bytes:

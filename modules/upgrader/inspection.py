@@ -6,12 +6,12 @@ from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import ObservedState
 from modules.upgrader.host.backup import backup_digests
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.lock import Holder, who_holds
+from modules.upgrader.host.lock import Holder, current_holder
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.tool.record import Record, load_record
 
 
-def look(host: Host, uid: str, attempt: int, now: float) -> ObservedState:
+def observe(host: Host, uid: str, attempt: int, now: float) -> ObservedState:
     """Return the observed state of an attempt. Blocks while it queries the binary and the service manager."""
     record = record_of(host, uid, attempt)
     return ObservedState(
@@ -19,9 +19,9 @@ def look(host: Host, uid: str, attempt: int, now: float) -> ObservedState:
         healthy=is_healthy(host),
         complete=is_complete(host, record),
         unit_runs=unit_runs(host, uid, attempt),
-        verdict=record.verdict if record else None,
-        undecided=record is not None and record.verdict is None,
-        busy_with=busy_with(who_holds(host.layout.lock), uid, attempt, now),
+        verdict=record.result if record else None,
+        undecided=record is not None and record.result is None,
+        busy_with=busy_with(current_holder(host.layout.lock), uid, attempt, now),
     )
 
 
@@ -32,11 +32,11 @@ def record_of(host: Host, uid: str, attempt: int) -> Record | None:
     return None
 
 
-def is_ending(host: Host) -> bool:
+def is_finishing(host: Host) -> bool:
     """Return whether the host lock is held for an attempt that already has a result."""
-    holder = who_holds(host.layout.lock)
+    holder = current_holder(host.layout.lock)
     record = record_of(host, holder.uid, holder.attempt) if holder and holder.uid else None
-    return record is not None and record.verdict is not None
+    return record is not None and record.result is not None
 
 
 def unit_runs(host: Host, uid: str, attempt: int) -> bool:
@@ -62,7 +62,7 @@ def is_complete(host: Host, record: Record | None) -> bool:
 
     digest = host.program.digest()
     if record:
-        return bool(digest) and digest in (record.order.old_digest, record.order.new_digest)
+        return bool(digest) and digest in (record.plan.old_digest, record.plan.new_digest)
     known = backup_digests(host.layout) | extracted_digests(host.layout)
     return digest in known or bool(digest and not backup_digests(host.layout) and host.installed_or_none())
 
@@ -71,4 +71,4 @@ def busy_with(holder: Holder | None, uid: str, attempt: int, now: float) -> str:
     """Describe the lock holder, or return an empty string if the lock is free or held by this attempt."""
     if holder is None or (holder.uid, holder.attempt) == (uid, attempt):
         return ""
-    return holder.phrase(now)
+    return holder.describe(now)

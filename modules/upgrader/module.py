@@ -1,10 +1,9 @@
 """The upgrader's message loop. It runs one step at a time in a separate task, so it can always answer requests."""
 
-import asyncio
-import functools
 from collections.abc import Callable
 
 import anyio
+import anyio.abc
 import anyio.to_thread
 
 from beehive.api.nodeupgradejob import ROLL_BACK
@@ -36,8 +35,8 @@ class Upgrader:
     sends = (StepDone, ConfirmationGiven)
     asks = ()
 
-    def __init__(self, config: Config, world: Environment, host: Host | None = None) -> None:
-        self._world = world
+    def __init__(self, config: Config, environment: Environment, host: Host | None = None) -> None:
+        self._environment = environment
         self._host = host or Host(config)
         self._task: Task | None = None
         """The running step."""
@@ -46,8 +45,8 @@ class Upgrader:
         """A rollback that is queued behind the running step, because the host's state is transient until that ends."""
 
     async def run(self, endpoint: Endpoint) -> None:
-        steps = Steps(self._host, endpoint.publish, self._world.now)
-        async with asyncio.TaskGroup() as group:
+        steps = Steps(self._host, endpoint.publish, self._environment.now)
+        async with anyio.create_task_group() as group:
             endpoint.ready()
             async for envelope in endpoint.messages():
                 match envelope.body:
@@ -55,30 +54,31 @@ class Upgrader:
                         self._begin(group, endpoint, steps, task)
                     case StopStep() as stop:
                         self._stop(stop)
-                    case Inspect() as question:
-                        look = functools.partial(inspection.look, self._host, question.uid, question.attempt)
-                        group.create_task(_answer(endpoint, envelope, look, self._world.now()))
+                    case Inspect(uid=uid, attempt=attempt):
+                        now = self._environment.now()
+                        group.start_soon(_reply, endpoint, envelope, inspection.observe, self._host, uid, attempt, now)
                     case GetHostState():
-                        look_around = functools.partial(status.state_of, self._host)
-                        group.create_task(_answer(endpoint, envelope, look_around, self._world.now()))
-                    case ReadLogs() as question:
-                        group.create_task(_answer(endpoint, envelope, status.logs_of, self._host, question.lines))
-                    case GiveConfirmation() as word:
-                        group.create_task(self._decide(endpoint, envelope, steps, word))
+                        group.start_soon(
+                            _reply, endpoint, envelope, status.host_state, self._host, self._environment.now()
+                        )
+                    case ReadLogs(lines=lines):
+                        group.start_soon(_reply, endpoint, envelope, status.recent_logs, self._host, lines)
+                    case GiveConfirmation() as decision:
+                        group.start_soon(self._decide, endpoint, envelope, steps, decision)
             if self._scope:
                 self._scope.cancel()  # A keadm process that was already started keeps running.
 
-    def _begin(self, group: asyncio.TaskGroup, endpoint: Endpoint, steps: Steps, task: Task) -> None:
-        now = self._task
-        if now is None:
+    def _begin(self, group: anyio.abc.TaskGroup, endpoint: Endpoint, steps: Steps, task: Task) -> None:
+        current = self._task
+        if current is None:
             self._task, self._scope = task, anyio.CancelScope()
-            group.create_task(self._steps(endpoint, steps, task, self._scope))
-        elif (now.uid, now.attempt, now.step) == (task.uid, task.attempt, task.step):
+            group.start_soon(self._steps, endpoint, steps, task, self._scope)
+        elif (current.uid, current.attempt, current.step) == (task.uid, task.attempt, task.step):
             return
         elif task.step == ROLL_BACK:
             self._next = task
         else:
-            reason = f"job {now.job}, attempt {now.attempt}, step {now.step}"
+            reason = f"job {current.job}, attempt {current.attempt}, step {current.step}"
             endpoint.publish(_done(task, code="Busy", reason=reason))
 
     async def _steps(self, endpoint: Endpoint, steps: Steps, task: Task, scope: anyio.CancelScope) -> None:
@@ -96,28 +96,28 @@ class Upgrader:
             self._task = None
         if done is None and not endpoint.inbox.closed:
             steps.stopped(task)
-            done = _done(task, code="Aborted", reason="stopped, for the job was cancelled")
+            done = _done(task, code="Aborted", reason="stopped because the job was cancelled")
         if done is not None:
             endpoint.publish(done)
 
     def _stop(self, stop: StopStep) -> None:
-        now = self._task
-        same = now is not None and (now.uid, now.attempt) == (stop.uid, stop.attempt)
-        if same and self._scope and now and now.step in STOPPABLE:
+        current = self._task
+        same = current is not None and (current.uid, current.attempt) == (stop.uid, stop.attempt)
+        if same and self._scope and current and current.step in STOPPABLE:
             self._scope.cancel()
 
-    async def _decide(self, endpoint: Endpoint, envelope: Envelope, steps: Steps, word: GiveConfirmation) -> None:
+    async def _decide(self, endpoint: Endpoint, envelope: Envelope, steps: Steps, decision: GiveConfirmation) -> None:
         try:
-            decided = await anyio.to_thread.run_sync(status.decide, self._host, word)
+            decided = await anyio.to_thread.run_sync(status.decide, self._host, decision)
         except OSError as error:
-            decided = ConfirmationResult(problem=f"it cannot be written down: {error.strerror or error}")
-        steps.owner_spoke()
+            decided = ConfirmationResult(problem=f"the decision cannot be saved: {error.strerror or error}")
+        steps.notify_decision()
         endpoint.reply(envelope, decided)
 
 
-async def _answer(endpoint: Endpoint, envelope: Envelope, look: Callable[..., object], *arguments: object) -> None:
+async def _reply(endpoint: Endpoint, envelope: Envelope, query: Callable[..., object], *arguments: object) -> None:
     """Reply with the result of a blocking call, run in a worker thread that is abandoned on shutdown."""
-    endpoint.reply(envelope, await anyio.to_thread.run_sync(look, *arguments, abandon_on_cancel=True))
+    endpoint.reply(envelope, await anyio.to_thread.run_sync(query, *arguments, abandon_on_cancel=True))
 
 
 def _done(task: Task, *, code: str, reason: str) -> StepDone:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from beehive.text import shortened
 
-LONGEST = 256
+MAX_REASON = 256
 """The maximum length of a reason, in characters."""
 _HIDDEN = "[removed]"
 _CONTROL = re.compile(
@@ -39,19 +39,19 @@ def without_secrets(text: str) -> str:
     return text
 
 
-def of_error(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
     """Describe an error, with its path if known: `/etc/kubeedge/…: No space left on device`."""
     if isinstance(error, OSError) and error.strerror:
         return f"{error.filename}: {error.strerror}" if error.filename else error.strerror
     return str(error) or type(error).__name__
 
 
-def reason(text: str) -> str:
+def sanitised(text: str) -> str:
     """Sanitise a text for use in a job status and shorten it to 256 characters."""
-    return shortened(without_secrets(one_line(text)), LONGEST)
+    return shortened(without_secrets(one_line(text)), MAX_REASON)
 
 
-def with_last_words(text: str, log: Sequence[str]) -> str:
+def with_last_log_line(text: str, log: Sequence[str]) -> str:
     """Append the last log line, if any: `v1.23.0 exited with code 1 after 0.3 s: "cannot open database: schema 9"`.
 
     Only the last line of a traceback or dump is kept. Secrets are redacted from the whole log first, as they may span
@@ -59,7 +59,7 @@ def with_last_words(text: str, log: Sequence[str]) -> str:
     """
     lines = [line for line in (one_line(line) for line in without_secrets("\n".join(log)).splitlines()) if line]
     if not lines:
-        return reason(text)
-    last, room = without_secrets(lines[-1]), LONGEST - len(': ""')
-    head = shortened(reason(text), max(room // 2, room - len(last)))
-    return f'{head}: "{shortened(last, room - len(head))}"'
+        return sanitised(text)
+    last, budget = without_secrets(lines[-1]), MAX_REASON - len(': ""')
+    head = shortened(sanitised(text), max(budget // 2, budget - len(last)))
+    return f'{head}: "{shortened(last, budget - len(head))}"'

@@ -1,4 +1,4 @@
-"""Stages the new binary: checks the host's image policy, fetches the image, extracts the binary, checks its version."""
+"""Stages the new binary: checks image policy and disk space, fetches and extracts it, and checks its version."""
 
 import platform
 from pathlib import Path
@@ -9,9 +9,14 @@ from msgspec import Struct
 
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader import checks
+from modules.upgrader.checks import CheckFailure, DiskSpace
 from modules.upgrader.config import Images
+from modules.upgrader.host import resources
+from modules.upgrader.host.backup import size_of_data, size_of_installed
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.keadm import is_upstream_keadm
 from modules.upgrader.host.layout import KEADM, MANIFEST, Layout
 from modules.upgrader.host.sequence import next_number
 from modules.upgrader.host.target import program_of
@@ -72,7 +77,7 @@ def check_policy(images: Images, request: ImageRequest) -> None:
     check_image(request.image, request.pin, allow=images.allow, require_digest=images.require_digest)
 
 
-async def look_up(host: Host, request: ImageRequest) -> Resolved:
+async def resolve_image(host: Host, request: ImageRequest) -> Resolved:
     """Resolve the image without writing anything. Raises RejectedError or UnavailableError."""
     images = host.config.images
     return await resolve(request, sources_of(images), access=access_of(images))
@@ -84,28 +89,28 @@ async def find(host: Host, request: ImageRequest) -> Resolved | Extracted:
     An extraction is never reused for another image of the same version or after its tag has moved. A matching name is
     enough only when no source is reachable. Raises RejectedError or UnavailableError.
     """
-    here = await anyio.to_thread.run_sync(load_extracted, host.layout, request.version)
-    if here and request.pin and here.manifest_digest == request.pin:
-        return here
+    staged = await anyio.to_thread.run_sync(load_extracted, host.layout, request.version)
+    if staged and request.pin and staged.manifest_digest == request.pin:
+        return staged
     try:
-        found = await look_up(host, request)
+        found = await resolve_image(host, request)
     except UnavailableError:
-        if here and not request.pin and here.image == in_full(request.image, request.version):
-            return here
+        if staged and not request.pin and staged.image == in_full(request.image, request.version):
+            return staged
         raise
-    return here if here and here.manifest_digest and here.manifest_digest == found.manifest_digest else found
+    return staged if staged and staged.manifest_digest and staged.manifest_digest == found.manifest_digest else found
 
 
-async def bring(host: Host, request: ImageRequest) -> Extracted:
+async def stage(host: Host, request: ImageRequest) -> Extracted:
     """Fetch the image and extract the binary and the image's keadm into the version's staging directory.
 
     The directory is built under a temporary name, so an error or power loss during extraction leaves the previous one
     intact. Raises RejectedError, UnavailableError or OSError.
     """
-    images, layout, folder = host.config.images, host.layout, host.layout.upgrade(request.version)
-    beside = folder.with_name(f".{folder.name}.new")
-    await anyio.to_thread.run_sync(host.files.remove_tree, beside)
-    program, keadm = beside / layout.program, beside / KEADM
+    images, layout, directory = host.config.images, host.layout, host.layout.upgrade(request.version)
+    temporary = directory.with_name(f".{directory.name}.new")
+    await anyio.to_thread.run_sync(host.files.remove_tree, temporary)
+    program, keadm = temporary / layout.program, temporary / KEADM
     tool = WantedFile(path=KEADM_IN_IMAGE, to=keadm, mode=0o755, policy="any", optional=True)
     fetched = await fetch(
         request,
@@ -116,7 +121,7 @@ async def bring(host: Host, request: ImageRequest) -> Extracted:
         limits=Limits(reserve=host.config.limits.reserve_bytes),
     )
     if layout.link:
-        await anyio.to_thread.run_sync(_let_in, layout, program)
+        await anyio.to_thread.run_sync(_make_readable, layout, program)
     extracted = Extracted(
         version=request.version,
         image=fetched.image.reference,
@@ -126,15 +131,15 @@ async def bring(host: Host, request: ImageRequest) -> Extracted:
         keadm=next((file.sha256 for file in fetched.files if file.to == keadm), ""),
         number=next_number(layout.upgrades.glob(f"[!.]*/{MANIFEST}")),
     )
-    host.files.replace(beside / MANIFEST, msgspec.json.format(msgspec.json.encode(extracted), indent=1) + b"\n")
-    await anyio.to_thread.run_sync(_put, host.files, beside, folder)
+    host.files.replace(temporary / MANIFEST, msgspec.json.format(msgspec.json.encode(extracted), indent=1) + b"\n")
+    await anyio.to_thread.run_sync(_commit, host.files, temporary, directory)
     return extracted
 
 
-def _put(files: Files, beside: Path, folder: Path) -> None:
-    files.remove_tree(folder)
-    files.rename(beside, folder)
-    files.sync(folder.parent)
+def _commit(files: Files, temporary: Path, directory: Path) -> None:
+    files.remove_tree(directory)
+    files.rename(temporary, directory)
+    files.sync(directory.parent)
 
 
 def _wanted(host: Host, program: Path) -> tuple[WantedFile, ...]:
@@ -146,19 +151,19 @@ def _wanted(host: Host, program: Path) -> tuple[WantedFile, ...]:
     return started, WantedFile(path=target.image_path, to=program, policy="any", folder=True)
 
 
-def _let_in(layout: Layout, program: Path) -> None:
+def _make_readable(layout: Layout, program: Path) -> None:
     """Make an extracted directory accessible to the unprivileged user that runs the version query."""
-    for folder in (layout.upgrades, program.parent):
-        folder.chmod(0o711)
-    for folder in (program, *(path for path in walk(program) if path.is_dir())):
-        folder.chmod(0o755)
+    for directory in (layout.upgrades, program.parent):
+        directory.chmod(0o711)
+    for directory in (program, *(path for path in walk(program) if path.is_dir())):
+        directory.chmod(0o755)
 
 
 def check_program(host: Host, version: str) -> None:
     """Check the extracted binary before the host is changed. Raises RejectedError unless it reports this version."""
-    said = version_of(host.layout.started(version), host.config.version_timeout)
-    if not same(said, version):
-        raise RejectedError(f"The program in the image says that it is {said}, not {version}")
+    output = version_of(host.layout.started(version), host.config.version_timeout)
+    if not same(output, version):
+        raise RejectedError(f"The program in the image reports version {output}, not {version}")
 
 
 def load_extracted(layout: Layout, version: str) -> Extracted | None:
@@ -168,8 +173,8 @@ def load_extracted(layout: Layout, version: str) -> Extracted | None:
     except (OSError, msgspec.MsgspecError):
         return None
     program = program_of(Files(), layout)
-    whole = same(extracted.version, version) and program.digest_of(layout.artefact(version)) == extracted.program
-    return extracted if whole else None
+    intact = same(extracted.version, version) and program.digest_of(layout.artefact(version)) == extracted.program
+    return extracted if intact else None
 
 
 def extracted_digests(layout: Layout) -> set[str]:
@@ -204,3 +209,55 @@ def access_of(images: Images) -> Access:
         connect_timeout=float(images.connect_timeout),
         read_timeout=float(images.read_timeout),
     )
+
+
+def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
+    """Return the free and required space for each file system involved.
+
+    `image` is the size of the version's layers in bytes, or 0 if the binary is already extracted.
+    """
+    times = 2 if image else 1  # The extracted copy, and a temporary one while the binary is replaced.
+    image = max(0, image - _downloaded(host.layout.download(version)))
+    layout, reserve = host.layout, host.config.limits.reserve_bytes
+    keadm = layout.keadm.stat().st_size if is_upstream_keadm(layout.keadm) else 0
+    needs = {"backup": size_of_installed(layout), "program": times * (host.program.size() + keadm)}
+    # One copy is taken after the old version stops, and a temporary one is needed to restore it.
+    database = 2 * size_of_data(layout)
+    if _device(layout.etc) == _device(layout.state):
+        return [_space_on(layout.etc, {"image": image, **needs, "database": database, "reserve": reserve})]
+    return [
+        _space_on(layout.etc, {**needs, "reserve": reserve}),
+        _space_on(layout.state, {"image": image, "database": database, "reserve": reserve}),
+    ]
+
+
+def _downloaded(directory: Path) -> int:
+    """Return the bytes left by an earlier download, which will be either reused or freed."""
+    return sum(part.stat().st_size for part in directory.glob("*"))
+
+
+def _space_on(path: Path, needs: dict[str, int]) -> DiskSpace:
+    return DiskSpace(str(path), resources.disk_free(path), needs)
+
+
+def _device(path: Path) -> int:
+    while not path.exists():
+        path = path.parent
+    return path.stat().st_dev
+
+
+async def ensure_staged(host: Host, request: ImageRequest) -> Extracted | CheckFailure:
+    """Return the staged binary after checking its version, or the check failure if disk space is short.
+
+    An image is never fetched twice, because a retried job would repeat the download on every node. Raises RejectedError
+    or UnavailableError.
+    """
+    check_policy(host.config.images, request)
+    found = await find(host, request)
+    size = 0 if isinstance(found, Extracted) else found.size
+    if failure := checks.check_disk_space(await anyio.to_thread.run_sync(disk_space, host, request.version, size)):
+        return failure
+    if not isinstance(found, Extracted):
+        found = await stage(host, request)
+    await anyio.to_thread.run_sync(check_program, host, request.version)
+    return found

@@ -6,21 +6,21 @@ from beehive.errors import BeehiveError
 from beehive.messages.host import ConfirmationResult, GiveConfirmation, HostState, LastAttempt, LogLines
 from modules.upgrader import confirmation
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.lock import who_holds
+from modules.upgrader.host.lock import current_holder
 from modules.upgrader.host.service import Service, Status
 from modules.upgrader.redaction import one_line, without_secrets
 from modules.upgrader.tool.record import Record, all_records
 
-_NOBODY_WAITS = "there are no valid upgrade tasks to execute"
+_NOTHING_WAITING = "there are no valid upgrade tasks to execute"
 """The same message that KubeEdge returns in this case."""
 
 
-def state_of(host: Host, now: float) -> HostState:
+def host_state(host: Host, now: float) -> HostState:
     """Return the state of the host. Blocks while it queries the binary and the service manager."""
     status = Status()
     with contextlib.suppress(BeehiveError):
         status = host.services.status(host.service)
-    holder = who_holds(host.layout.lock)
+    holder = current_holder(host.layout.lock)
     return HostState(
         service=host.service.name,
         active=status.active,
@@ -28,35 +28,39 @@ def state_of(host: Host, now: float) -> HostState:
         version=host.installed_or_none(),
         digest=host.program.digest(),
         waiting=confirmation.waiting(host.layout),
-        holder=holder.phrase(now) if holder else "",
+        holder=holder.describe(now) if holder else "",
         last=_last(host),
     )
 
 
-def decide(host: Host, word: GiveConfirmation) -> ConfirmationResult:
+def decide(host: Host, decision: GiveConfirmation) -> ConfirmationResult:
     """Persist the administrator's decision on the waiting upgrade. Raises OSError if it could not be stored."""
-    asked = confirmation.waiting(host.layout)
-    if asked is None:
-        return ConfirmationResult(problem=_NOBODY_WAITS)
-    if word.job and word.job != asked.job:
-        return ConfirmationResult(problem=f"job {one_line(word.job)[:64]} does not wait here; job {asked.job} does")
-    stands = confirmation.say(host.files, host.layout, asked, confirmed=word.confirmed, reason=word.reason)
-    if stands.confirmed != word.confirmed:
-        before = "confirmed" if stands.confirmed else "rejected"
-        problem = f"job {asked.job} was {before} before, and the first word stands"
-        return ConfirmationResult(job=asked.job, version=asked.version, confirmed=stands.confirmed, problem=problem)
-    return ConfirmationResult(job=asked.job, version=asked.version, confirmed=stands.confirmed)
+    waiting = confirmation.waiting(host.layout)
+    if waiting is None:
+        return ConfirmationResult(problem=_NOTHING_WAITING)
+    if decision.job and decision.job != waiting.job:
+        return ConfirmationResult(
+            problem=f"job {one_line(decision.job)[:64]} is not waiting on this host; job {waiting.job} is"
+        )
+    final = confirmation.save_decision(
+        host.files, host.layout, waiting, confirmed=decision.confirmed, reason=decision.reason
+    )
+    if final.confirmed != decision.confirmed:
+        before = "confirmed" if final.confirmed else "rejected"
+        problem = f"job {waiting.job} was already {before}, and the first decision is final"
+        return ConfirmationResult(job=waiting.job, version=waiting.version, confirmed=final.confirmed, problem=problem)
+    return ConfirmationResult(job=waiting.job, version=waiting.version, confirmed=final.confirmed)
 
 
-def logs_of(host: Host, lines: int) -> LogLines:
+def recent_logs(host: Host, lines: int) -> LogLines:
     """Return the last log lines of the latest keadm run, followed by those of the target service. Blocks."""
     found: list[str] = []
     records = list(all_records(host.layout).values())
     services = [host.service]
     if records:
-        order = records[-1].order
+        plan = records[-1].plan
         with contextlib.suppress(BeehiveError):
-            services.insert(0, host.tool_unit(order.uid, order.attempt))
+            services.insert(0, host.tool_unit(plan.uid, plan.attempt))
     for service in services:
         found += (f"{service.name}: {line}" for line in _tail(host, service, lines))
     return LogLines(tuple(without_secrets("\n".join(found)).split("\n")) if found else ())
@@ -66,33 +70,33 @@ def _tail(host: Host, service: Service, lines: int) -> list[str]:
     try:
         return [one_line(line) for line in host.services.log_tail(service, lines)]
     except BeehiveError as error:
-        return [f"its log cannot be read: {error}"]
+        return [f"the log cannot be read: {error}"]
 
 
 def _last(host: Host) -> LastAttempt | None:
-    ended = [(key, record) for key, record in all_records(host.layout).items() if record.verdict]
+    ended = [(key, record) for key, record in all_records(host.layout).items() if record.result]
     if not ended:
         return None
     key, record = ended[-1]
-    assert record.verdict
+    assert record.result
     at = record.ended
     with contextlib.suppress(OSError):
         at = at or host.layout.record(key).stat().st_mtime
     return LastAttempt(
-        job=record.order.job,
-        event=record.order.event,
-        from_version=record.order.from_version,
-        to_version=record.order.to_version,
+        job=record.plan.job,
+        event=record.plan.event,
+        from_version=record.plan.from_version,
+        to_version=record.plan.to_version,
         result=_result(record),
-        reason=record.verdict.reason,
+        reason=record.result.reason,
         at=at,
         seconds=max(0.0, at - record.began),
     )
 
 
 def _result(record: Record) -> str:
-    assert record.verdict
-    if record.verdict.step == "Upgrade":
+    assert record.result
+    if record.result.step == "Upgrade":
         return "upgrade_success"
-    how = "success" if record.verdict.ok else "failed"
-    return f"rollback_{how}" if record.order.event == "Rollback" else f"upgrade_failed_rollback_{how}"
+    how = "success" if record.result.ok else "failed"
+    return f"rollback_{how}" if record.plan.event == "Rollback" else f"upgrade_failed_rollback_{how}"

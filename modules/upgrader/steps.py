@@ -20,25 +20,24 @@ from beehive.messages.host import AttemptResult, ConfirmationGiven, RunStep, Ste
 from beehive.observe import describe
 from beehive.text import shortened
 from modules.upgrader import checks, confirmation, inspection, staging
-from modules.upgrader.checks import Objection
+from modules.upgrader.checks import CheckFailure
 from modules.upgrader.host import resources
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.lock import Busy, Holder, held, who_holds
+from modules.upgrader.host.lock import Busy, Holder, current_holder, held
 from modules.upgrader.host.names import attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
 from modules.upgrader.keadm_runner import KeadmRunner, needs_image
-from modules.upgrader.redaction import LONGEST
-from modules.upgrader.redaction import reason as sentence
-from modules.upgrader.supply import supply
-from modules.upgrader.tool.prune import make_room, sweep
+from modules.upgrader.redaction import MAX_REASON, sanitised
+from modules.upgrader.staging import ensure_staged
+from modules.upgrader.tool.prune import prune_staged, sweep
 from modules.upgrader.tool.result import ROLLBACK_FAILED
 
 Task: TypeAlias = RunStep | WatchStep
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP)
 """The steps that do not affect the running service. The others are run by keadm and cannot be cancelled."""
-_LOOK_AGAIN = 2.0
-_LOOK_SOON = 0.05
-_LETTING_GO = 10.0
+_CONFIRMATION_POLL = 2.0
+_LOCK_POLL = 0.05
+_KEADM_EXIT_TIMEOUT = 10.0
 """Seconds to wait for keadm to exit after it records its result. It notifies EdgeCore and the cloud in that time."""
 
 
@@ -61,9 +60,9 @@ class Steps:
         self._host = host
         self._publish = publish
         self._now = now
-        self._spoke = anyio.Event()
-        self._seam = ErrorBoundary("a step", Environment(), logging.getLogger(__name__))
-        self._meaning: dict[str, Callable[[Task], Awaitable[Outcome]]] = {
+        self._decided = anyio.Event()
+        self._boundary = ErrorBoundary("a step", Environment(), logging.getLogger(__name__))
+        self._handlers: dict[str, Callable[[Task], Awaitable[Outcome]]] = {
             CHECK: self._check,
             WAITING_CONFIRMATION: self._wait,
             BACK_UP: self._back_up,
@@ -73,7 +72,7 @@ class Steps:
 
     async def run(self, task: Task) -> StepDone:
         """Run a step, or detect that it has already completed, and return its result."""
-        with self._seam.guarding(job=task.job, step=task.step) as guard:
+        with self._boundary.guarding(job=task.job, step=task.step) as guard:
             outcome = await self._outcome(task)
         if guard.error:
             outcome = _failed(f"internal error {guard.incident}: {describe(guard.error)}", task)
@@ -83,7 +82,7 @@ class Steps:
             step=task.step,
             ok=outcome.ok,
             code=outcome.code,
-            reason=sentence(outcome.reason),
+            reason=sanitised(outcome.reason),
             from_version=outcome.from_version,
             to_version=outcome.to_version,
         )
@@ -92,10 +91,10 @@ class Steps:
         try:
             attempt_key(task.uid, task.attempt)
             checked_version(task.spec.version)
-            meaning = self._meaning.get(task.step)
-            outcome = await meaning(task) if meaning else _failed(f"{task.step[:32]!r} is not a step", task)
+            handler = self._handlers.get(task.step)
+            outcome = await handler(task) if handler else _failed(f"{task.step[:32]!r} is not a step", task)
         except Busy as error:
-            outcome = Outcome(ok=False, code="Busy", reason=error.holder.phrase(self._now()))
+            outcome = Outcome(ok=False, code="Busy", reason=error.holder.describe(self._now()))
         except (RejectedError, UnavailableError) as error:
             outcome = _failed(error.reason, task)
         except OSError as error:
@@ -107,38 +106,38 @@ class Steps:
 
     async def _check(self, task: Task) -> Outcome:
         spec, version = task.spec, checked_version(task.spec.version)
-        await self._until_let_go()
+        await self._wait_for_keadm_exit()
         await anyio.to_thread.run_sync(self._check_free, task)
         await anyio.to_thread.run_sync(self._host.check_unit)
         installed = await anyio.to_thread.run_sync(self._host.installed)
-        objection = (
-            checks.judge_tool(spec.upgrade_tool, self._host.config.providers)
-            or checks.judge_version(installed, version, allow_downgrade=spec.allow_downgrade)
-            or checks.unknown_items(spec.check_items)
+        failure = (
+            checks.check_tool(spec.upgrade_tool, self._host.config.providers)
+            or checks.check_version(installed, version, allow_downgrade=spec.allow_downgrade)
+            or checks.check_items(spec.check_items)
         )
-        if objection is None:
+        if failure is None:
             await anyio.to_thread.run_sync(self._clean_up, task, installed)
-            objection = checks.judge_load(
-                await anyio.to_thread.run_sync(self._measured, spec.check_items), self._host.config.limits
+            failure = checks.check_load(
+                await anyio.to_thread.run_sync(self._measure, spec.check_items), self._host.config.limits
             )
-        if objection is None and needs_image(self._host, spec.upgrade_tool):
-            objection = await self._bring(task, version)
-        if objection:
-            return Outcome(False, objection.code, objection.reason, installed, version)
+        if failure is None and needs_image(self._host, spec.upgrade_tool):
+            failure = await self._stage(task, version)
+        if failure:
+            return Outcome(False, failure.code, failure.reason, installed, version)
         return Outcome(from_version=installed, to_version=version)
 
-    async def _until_let_go(self) -> None:
+    async def _wait_for_keadm_exit(self) -> None:
         """Wait for a keadm that has recorded its result to exit.
 
         Its attempt may already have been reported, so its lock must not make the next attempt fail as busy.
         """
-        with anyio.move_on_after(_LETTING_GO):
+        with anyio.move_on_after(_KEADM_EXIT_TIMEOUT):
             # Poll, because the lock is held by another process.
-            while await anyio.to_thread.run_sync(inspection.is_ending, self._host):  # noqa: ASYNC110
-                await anyio.sleep(_LOOK_SOON)
+            while await anyio.to_thread.run_sync(inspection.is_finishing, self._host):  # noqa: ASYNC110
+                await anyio.sleep(_LOCK_POLL)
 
     def _check_free(self, task: Task) -> None:
-        holder = who_holds(self._host.layout.lock)
+        holder = current_holder(self._host.layout.lock)
         if inspection.busy_with(holder, task.uid, task.attempt, self._now()):
             raise Busy(holder or Holder(), self._now())
 
@@ -147,9 +146,9 @@ class Steps:
         host, version = self._host, task.spec.version
         with contextlib.suppress(Busy, OSError), held(host.layout.lock, self._holder(task)):
             sweep(host, version)
-            make_room(host, installed, version)
+            prune_staged(host, installed, version)
 
-    def _measured(self, items: tuple[str, ...]) -> dict[str, float]:
+    def _measure(self, items: tuple[str, ...]) -> dict[str, float]:
         measured: dict[str, float] = {}
         if "cpu" in items:
             measured["cpu"] = resources.cpu_percent()
@@ -160,11 +159,11 @@ class Steps:
                 measured[f"disk {path}"] = resources.disk_percent(self._host.layout.below(path))
         return measured
 
-    async def _bring(self, task: Task, version: str) -> Objection | None:
-        brought = await supply(self._host, staging.image_request(task.spec.image, version, task.spec.digests))
-        if isinstance(brought, Objection):
-            return brought
-        if task.spec.upgrade_tool == checks.IMAGE_KEADM and not brought.keadm:
+    async def _stage(self, task: Task, version: str) -> CheckFailure | None:
+        staged = await ensure_staged(self._host, staging.image_request(task.spec.image, version, task.spec.digests))
+        if isinstance(staged, CheckFailure):
+            return staged
+        if task.spec.upgrade_tool == checks.IMAGE_KEADM and not staged.keadm:
             raise RejectedError(f"upgradeTool is {checks.IMAGE_KEADM}, and the image has no {staging.KEADM_IN_IMAGE}")
         return None
 
@@ -175,29 +174,31 @@ class Steps:
             return Outcome()
         host, layout = self._host, self._host.layout
         version = checked_version(task.spec.version)
-        asked = Waiting(job=task.job, uid=task.uid, attempt=task.attempt, version=version, since=self._now())
-        confirmation.wait_for(host.files, layout, asked)
-        while (word := confirmation.said(layout, task.uid, task.attempt)) is None:
-            with anyio.move_on_after(_LOOK_AGAIN):  # Poll as well, because another process may write the decision.
-                await self._spoke.wait()
-            self._spoke = anyio.Event()
+        waiting = Waiting(job=task.job, uid=task.uid, attempt=task.attempt, version=version, since=self._now())
+        confirmation.wait_for(host.files, layout, waiting)
+        while (decision := confirmation.load_decision(layout, task.uid, task.attempt)) is None:
+            with anyio.move_on_after(
+                _CONFIRMATION_POLL
+            ):  # Poll as well, because another process may write the decision.
+                await self._decided.wait()
+            self._decided = anyio.Event()
         confirmation.stop_waiting(host.files, layout)
         self._publish(
-            ConfirmationGiven(uid=task.uid, attempt=task.attempt, confirmed=word.confirmed, reason=word.reason)
+            ConfirmationGiven(uid=task.uid, attempt=task.attempt, confirmed=decision.confirmed, reason=decision.reason)
         )
-        if word.confirmed:
+        if decision.confirmed:
             return Outcome()
-        return Outcome(False, "Rejected", word.reason or "rejected by the node's owner")
+        return Outcome(False, "Rejected", decision.reason or "rejected by the host's administrator")
 
-    def owner_spoke(self) -> None:
+    def notify_decision(self) -> None:
         """Wake the waiting step to check for the administrator's decision."""
-        self._spoke.set()
+        self._decided.set()
 
     def stopped(self, task: Task) -> None:
         """Withdraw the confirmation request of a cancelled step. After a mere restart, the agent resumes the wait."""
         layout = self._host.layout
-        asked = confirmation.waiting(layout)
-        if asked and (asked.uid, asked.attempt) == (task.uid, task.attempt):
+        waiting = confirmation.waiting(layout)
+        if waiting and (waiting.uid, waiting.attempt) == (task.uid, task.attempt):
             with contextlib.suppress(OSError):
                 confirmation.stop_waiting(self._host.files, layout)
 
@@ -229,12 +230,12 @@ class Steps:
 
     async def _upgrade(self, task: Task) -> Outcome:
         return self._with_down_time(
-            task, _of_verdict(UPGRADE, await KeadmRunner(self._host, task, self._now).upgrade())
+            task, _outcome_of(UPGRADE, await KeadmRunner(self._host, task, self._now).upgrade())
         )
 
     async def _roll_back(self, task: Task) -> Outcome:
         return self._with_down_time(
-            task, _of_verdict(ROLL_BACK, await KeadmRunner(self._host, task, self._now).roll_back())
+            task, _outcome_of(ROLL_BACK, await KeadmRunner(self._host, task, self._now).roll_back())
         )
 
     def _with_down_time(self, task: Task, outcome: Outcome) -> Outcome:
@@ -243,14 +244,14 @@ class Steps:
         if outcome.code == ROLLBACK_FAILED or not (record and record.down):
             return outcome
         down = f"{self._host.service.name} was down for {record.down:.1f} s"
-        why = shortened(sentence(outcome.reason), LONGEST - len(down) - 2)
+        why = shortened(sanitised(outcome.reason), MAX_REASON - len(down) - 2)
         return replace(outcome, reason=f"{why}; {down}" if why else down)
 
 
-def _of_verdict(step: str, verdict: AttemptResult) -> Outcome:
+def _outcome_of(step: str, result: AttemptResult) -> Outcome:
     """Convert keadm's result. A successful rollback is a failure of `Upgrade` but a success of `RollBack`."""
-    ok = verdict.ok and step in (verdict.step, ROLL_BACK)
-    return Outcome(ok, verdict.code, verdict.reason, verdict.from_version, verdict.to_version)
+    ok = result.ok and step in (result.step, ROLL_BACK)
+    return Outcome(ok, result.code, result.reason, result.from_version, result.to_version)
 
 
 def _failed(text: str, task: Task) -> Outcome:

@@ -10,6 +10,7 @@ MOVED: dict[str, str] = {
     "modules.etcdmanager.records:OwnRecord": "modules.etcdmanager.progress:OwnRecord",
     "modules.taskmanager.record:Record": "modules.taskmanager.edge.state:Record",
     "modules.upgrader.artefact:Extracted": "modules.upgrader.staging:Extracted",
+    "modules.upgrader.confirmation:Word": "modules.upgrader.confirmation:Decision",
     "modules.admission.keys:keys": "modules.admission.cert_source:keys",
     "modules.cloudhub.vault:Vault": "modules.cloudhub.secret_store:SecretStore",
     "modules.console.papers:declared": "modules.console.docgen:declared",

@@ -15,47 +15,47 @@ from beehive.unix_socket import Peer, ask
 from modules.upgrader.host.version_probe import version_in
 
 _POLL = 0.05
-_ONE = 2.0
+_REQUEST_TIMEOUT = 2.0
 
 
-class _Answer(Struct):
+class _Response(Struct):
     version: str = ""
     nonce: str = ""
 
 
-def version_by_word(place: Path, pid: int, timeout: float) -> str:
-    """Return the version that process `pid` reports on the socket at `place`.
+def agent_version(path: Path, pid: int, timeout: float) -> str:
+    """Return the version that process `pid` reports on the socket at `path`.
 
     Raises RejectedError if there is no valid response within `timeout` seconds, or if another process responds.
     """
     nonce = secrets.token_hex(16)
-    question = msgspec.json.encode({"ask": "hello", "nonce": nonce})
-    line, peer = _asked(place, question, timeout)
+    request = msgspec.json.encode({"ask": "hello", "nonce": nonce})
+    line, peer = _request(path, request, timeout)
     if peer.pid != pid:
-        raise RejectedError(f"pid {peer.pid} answers at {place}, not the service's own pid {pid}")
-    return _version(line, nonce, place)
+        raise RejectedError(f"pid {peer.pid} responds at {path} instead of the service's pid {pid}")
+    return _version(line, nonce, path)
 
 
-def _asked(place: Path, question: bytes, timeout: float) -> tuple[bytes, Peer]:
+def _request(path: Path, request: bytes, timeout: float) -> tuple[bytes, Peer]:
     """Send the request, retrying until the timeout because the agent may not have opened its socket yet."""
     deadline = time.monotonic() + timeout
     while True:
         try:
-            return ask(place, question, _ONE)
+            return ask(path, request, _REQUEST_TIMEOUT)
         except UnavailableError as error:
             if time.monotonic() > deadline:
-                raise RejectedError(f"{error} (asked for {timeout:g} s)") from None
+                raise RejectedError(f"{error} (retried for {timeout:g} s)") from None
         time.sleep(_POLL)
 
 
-def _version(line: bytes, nonce: str, place: Path) -> str:
+def _version(line: bytes, nonce: str, path: Path) -> str:
     try:
-        answer = msgspec.json.decode(line, type=_Answer)
+        response = msgspec.json.decode(line, type=_Response)
     except msgspec.MsgspecError:
-        answer = _Answer()
-    if answer.nonce != nonce:
-        raise RejectedError(f"{place} does not answer what it is asked")
-    found = version_in(answer.version)
+        response = _Response()
+    if response.nonce != nonce:
+        raise RejectedError(f"{path} sent an invalid response")
+    found = version_in(response.version)
     if not found:
-        raise RejectedError(f"{place} names no version")
+        raise RejectedError(f"{path} reports no version")
     return found

@@ -79,90 +79,90 @@ def make_backup(
     unit: Unit = _NO_UNIT,
     *,
     replaced: bool = False,
-    place: Path | None = None,
+    path: Path | None = None,
 ) -> Backup:
     """Back up the installed version under a temporary name and rename it, so a crash leaves no partial backup.
 
-    `place` overrides the version's default directory and must be inside the backup directory. Raises RejectedError for
+    `path` overrides the version's default directory and must be inside the backup directory. Raises RejectedError for
     a damaged database or missing binary, UnavailableError or OSError.
     """
-    place = place or layout.backup(version)
-    beside = place.with_name(f".{place.name}.new")
+    path = path or layout.backup(version)
+    temporary = path.with_name(f".{path.name}.new")
     files.directory(layout.backups)
-    files.remove_tree(beside)
-    files.make_directory(beside)
+    files.remove_tree(temporary)
+    files.make_directory(temporary)
     try:
-        saved = [_save(files, layout, beside, role) for role in _roles(layout)]
-        saved += [_save_unit(files, layout, beside, origin) for origin in unit.files]
+        saved = [_save(files, layout, temporary, role) for role in _roles(layout)]
+        saved += [_save_unit(files, layout, temporary, origin) for origin in unit.files]
         number = next_number(layout.backups.glob(f"[!.]*/{MANIFEST}"))
         backup = Backup(version, tuple(saved), unit.enablement, number, replaced)
-        files.write(beside / MANIFEST, msgspec.json.format(msgspec.json.encode(backup), indent=1) + b"\n", 0o600)
-        files.sync(beside)
-        files.remove_tree(place)
-        files.rename(beside, place)
+        files.write(temporary / MANIFEST, msgspec.json.format(msgspec.json.encode(backup), indent=1) + b"\n", 0o600)
+        files.sync(temporary)
+        files.remove_tree(path)
+        files.rename(temporary, path)
     except (OSError, BeehiveError):
-        files.remove_tree(beside)
+        files.remove_tree(temporary)
         raise
     files.sync(layout.backups)
     return backup
 
 
-def save_program_ahead(files: Files, layout: Layout) -> None:
+def precopy_program(files: Files, layout: Layout) -> None:
     """Copy the installed binary while the service still runs. The next backup uses the copy if it still matches.
 
     On failure the partial copy is removed, and the backup copies the binary itself.
     """
     with contextlib.suppress(OSError):
         files.directory(layout.backups)
-        files.remove_tree(layout.ahead)
-        files.make_directory(layout.ahead)
+        files.remove_tree(layout.precopied)
+        files.make_directory(layout.precopied)
         try:
-            program_of(files, layout).save(layout.ahead / layout.program)
+            program_of(files, layout).save(layout.precopied / layout.program)
         except OSError:
-            files.remove_tree(layout.ahead)
+            files.remove_tree(layout.precopied)
 
 
-def load_backup(layout: Layout, version: str, place: Path | None = None) -> Backup:
+def load_backup(layout: Layout, version: str, path: Path | None = None) -> Backup:
     """Load a version's backup and verify every digest. Raises RejectedError if it is missing or damaged."""
-    place = place or layout.backup(version)
+    path = path or layout.backup(version)
     try:
-        backup = msgspec.json.decode((place / MANIFEST).read_bytes(), type=Backup)
+        backup = msgspec.json.decode((path / MANIFEST).read_bytes(), type=Backup)
     except FileNotFoundError as error:
         raise RejectedError(f"There is no backup of {version} in {layout.backups}") from error
     except msgspec.MsgspecError as error:
         raise RejectedError(
-            f"Backup {place} has no readable {MANIFEST}; make it again: {KEADM_COMMAND} backup edge"
+            f"Backup {path} has no readable {MANIFEST}; create it again: {KEADM_COMMAND} backup edge"
         ) from error
     if not same(backup.version, version):
-        raise RejectedError(f"Backup {place} holds {backup.version}, not {version}")
+        raise RejectedError(f"Backup {path} holds {backup.version}, not {version}")
     for file in backup.files:
         if Path(file.name).name != file.name:
-            raise RejectedError(f"Backup {place} names a file outside itself: {file.name!r}")
+            raise RejectedError(f"Backup {path} names a file outside itself: {file.name!r}")
     if backup.file("executable") is None:
-        raise RejectedError(f"Backup {place} holds no program")
-    return replace(backup, files=tuple(_verified(layout, place, backup, file) for file in backup.files))
+        raise RejectedError(f"Backup {path} contains no program")
+    return replace(backup, files=tuple(_verified(layout, path, backup, file) for file in backup.files))
 
 
-def _verified(layout: Layout, place: Path, backup: Backup, file: SavedFile) -> SavedFile:
+def _verified(layout: Layout, path: Path, backup: Backup, file: SavedFile) -> SavedFile:
     """Return the entry for the file as it is now. Raises RejectedError if the file is damaged."""
-    if not file.name or (digest := _digest(layout, place, file)) == file.sha256:
+    if not file.name or (digest := _digest(layout, path, file)) == file.sha256:
         return file
     with contextlib.suppress(FileNotFoundError):
-        if digest and _is_rewritten_by_kubeedge(place, backup, file):
-            return replace(file, sha256=digest, size=(place / file.name).stat().st_size)
-    raise RejectedError(f"Backup {place} is damaged: {file.name} has not the digest that its manifest says")
+        if digest and _is_rewritten_by_kubeedge(path, backup, file):
+            return replace(file, sha256=digest, size=(path / file.name).stat().st_size)
+    raise RejectedError(f"Backup {path} is damaged: {file.name} does not match the digest in the manifest")
 
 
-def _is_rewritten_by_kubeedge(place: Path, backup: Backup, file: SavedFile) -> bool:
+def _is_rewritten_by_kubeedge(location: Path, backup: Backup, file: SavedFile) -> bool:
     """Return whether KubeEdge's `keadm backup edge` replaced this file with a valid copy.
 
     That command overwrites the database, the configuration and last the binary in this directory. A binary written
     after both the manifest and this file shows that such a run completed; its digest must still match. KubeEdge's keadm
     copies the database while EdgeCore writes to it, so the content is checked as well.
     """
-    copy = place / file.name
+    copy = location / file.name
     manifest, written, program = (
-        path.stat().st_mtime_ns for path in (place / MANIFEST, copy, place / backup.executable.name)
+        path.stat().st_mtime_ns for path in (location / MANIFEST, copy, location / backup.executable.name)
     )
     if program <= manifest or program < written:
         return False
@@ -172,12 +172,12 @@ def _is_rewritten_by_kubeedge(place: Path, backup: Backup, file: SavedFile) -> b
     return file.role == "database" and is_intact(copy)
 
 
-def give_back(files: Files, layout: Layout, backup: Backup) -> None:
+def restore_ownership(files: Files, layout: Layout, backup: Backup) -> None:
     """Apply the recorded owners and modes to the restored files, since a copy may be owned by the user who made it."""
-    for role, place in _roles(layout):
+    for role, path in _roles(layout):
         file = backup.file(role)
-        if file and file.access and place.is_file() and _access(place) != file.access:
-            files.give(place, *file.access)
+        if file and file.access and path.is_file() and _access(path) != file.access:
+            files.give(path, *file.access)
 
 
 def backup_digests(layout: Layout) -> set[str]:
@@ -201,8 +201,8 @@ def size_of_installed(layout: Layout) -> int:
 
 def size_of_data(layout: Layout) -> int:
     """Return the size in bytes of one copy of the database, including its write-ahead log."""
-    place = layout.database
-    files = (place, place.with_name(f"{place.name}-wal")) if place else ()
+    path = layout.database
+    files = (path, path.with_name(f"{path.name}-wal")) if path else ()
     return sum(file.stat().st_size for file in files if file.is_file())
 
 
@@ -213,28 +213,28 @@ def _roles(layout: Layout) -> list[tuple[Role, Path]]:
         ("database", layout.database),
         ("tool", layout.keadm if _has_tool(layout) else None),
     ]
-    return [(role, place) for role, place in roles if place]
+    return [(role, path) for role, path in roles if path]
 
 
 def _save(files: Files, layout: Layout, directory: Path, what: tuple[Role, Path]) -> SavedFile:
-    role, place = what
-    origin = f"/{place.relative_to(layout.root)}"
-    if not place.is_file():
+    role, path = what
+    origin = f"/{path.relative_to(layout.root)}"
+    if not path.is_file():
         if role == "executable":
-            raise RejectedError(f"There is no program at {place}")
+            raise RejectedError(f"There is no program at {path}")
         return SavedFile(role, "", origin)
     if role == "executable":
         return _save_program(files, layout, directory, origin)
-    copy = directory / place.name
+    copy = directory / path.name
     if role == "database":
-        copy_database(files, place, copy)
+        copy_database(files, path, copy)
     else:
-        files.copy(place, copy)
-    return SavedFile(role, place.name, origin, copy.stat().st_size, digest_of(copy), _access(place))
+        files.copy(path, copy)
+    return SavedFile(role, path.name, origin, copy.stat().st_size, digest_of(copy), _access(path))
 
 
-def _access(place: Path) -> tuple[int, int, int]:
-    found = place.stat()
+def _access(path: Path) -> tuple[int, int, int]:
+    found = path.stat()
     return found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode)
 
 
@@ -245,25 +245,25 @@ def _has_tool(layout: Layout) -> bool:
 
 def _save_unit(files: Files, layout: Layout, directory: Path, origin: str) -> SavedFile:
     """Save a unit file as `edgecore.service`, or a drop-in as `edgecore.service.d-10-limits.conf`."""
-    place = layout.below(origin)
-    name = place.name if place.suffix != ".conf" else f"{place.parent.name}-{place.name}"
-    if not place.is_file():  # The unit is masked (linked to /dev/null) or has been removed.
+    path = layout.below(origin)
+    name = path.name if path.suffix != ".conf" else f"{path.parent.name}-{path.name}"
+    if not path.is_file():  # The unit is masked (linked to /dev/null) or has been removed.
         return SavedFile("unit", "", origin)
-    files.copy(place, directory / name)
-    return SavedFile("unit", name, origin, place.stat().st_size, digest_of(directory / name))
+    files.copy(path, directory / name)
+    return SavedFile("unit", name, origin, path.stat().st_size, digest_of(directory / name))
 
 
 def _save_program(files: Files, layout: Layout, directory: Path, origin: str) -> SavedFile:
-    program, copy, ahead = program_of(files, layout), directory / layout.program, layout.ahead / layout.program
+    program, copy, precopied = program_of(files, layout), directory / layout.program, layout.precopied / layout.program
     size, access = program.size(), None if layout.link else _access(layout.executable)
-    if ahead.exists() and program.digest_of(ahead) == program.digest():
-        files.rename(ahead, copy)
+    if precopied.exists() and program.digest_of(precopied) == program.digest():
+        files.rename(precopied, copy)
     else:
         size = program.save(copy)
-    files.remove_tree(layout.ahead)
+    files.remove_tree(layout.precopied)
     return SavedFile("executable", layout.program, origin, size, program.digest_of(copy), access)
 
 
-def _digest(layout: Layout, place: Path, file: SavedFile) -> str:
-    copy = place / file.name
+def _digest(layout: Layout, path: Path, file: SavedFile) -> str:
+    copy = path / file.name
     return program_of(Files(), layout).digest_of(copy) if file.role == "executable" else digest_of(copy)

@@ -34,7 +34,7 @@ def copy_database(files: Files, source: Path, target: Path) -> None:
     Raises RejectedError if the source is damaged, and otherwise UnavailableError or OSError.
     """
     if is_sqlite(source):
-        files.build(target, lambda beside: _back_up(source, beside))
+        files.build(target, lambda temporary: _back_up(source, temporary))
     else:
         files.install(source, target)
 
@@ -47,8 +47,8 @@ def restore_database(files: Files, source: Path, target: Path) -> None:
     an unfinished restore and the restore is repeated.
     """
 
-    def copied(beside: Path) -> None:
-        files.copy(source, beside)
+    def copied(temporary: Path) -> None:
+        files.copy(source, temporary)
         for sibling in _SIBLINGS:
             files.remove(target.with_name(target.name + sibling))
         files.sync(target.parent)
@@ -66,7 +66,7 @@ def set_aside(files: Files, database: Path) -> None:
         files.sync(database.parent)
 
 
-def _back_up(source: Path, beside: Path) -> None:
+def _back_up(source: Path, temporary: Path) -> None:
     """Check the source's integrity and copy it with SQLite's backup API.
 
     The source is opened read-write because SQLite must first roll back any transaction that a killed process left
@@ -79,7 +79,7 @@ def _back_up(source: Path, beside: Path) -> None:
             contextlib.closing(
                 sqlite3.connect(f"{source.absolute().as_uri()}?mode=rw", uri=True, timeout=_BUSY)
             ) as old,
-            contextlib.closing(sqlite3.connect(beside)) as new,
+            contextlib.closing(sqlite3.connect(temporary)) as new,
         ):
             found = old.execute("PRAGMA integrity_check(1)").fetchone()[0]
             if found != "ok":

@@ -11,7 +11,7 @@ from pathlib import Path
 from beehive import files
 
 _CHUNK = 1024 * 1024
-_LONGEST_SYNC = 60.0
+_SYNC_TIMEOUT = 60.0
 
 
 class Files(files.Files):
@@ -67,7 +67,7 @@ class Files(files.Files):
         """
         syncing = threading.Thread(target=os.sync, name="sync", daemon=True)
         syncing.start()
-        syncing.join(_LONGEST_SYNC)
+        syncing.join(_SYNC_TIMEOUT)
 
     def remove_tree(self, path: Path) -> None:
         """Remove a directory recursively if it exists."""

@@ -11,7 +11,7 @@ import modules
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.config import Config
-from modules.upgrader.host.agent_probe import version_by_word
+from modules.upgrader.host.agent_probe import agent_version
 from modules.upgrader.host.backup import Backup, make_backup
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import EXECUTABLE, Layout
@@ -45,10 +45,10 @@ class Host:
         path = os.pathsep.join((ours, *filter(None, (os.environ.get("PYTHONPATH"),))))
         return Service(f"beehive-tool@{key}", argv, _TOOL_RESTARTS, () if self.config.tool else (("PYTHONPATH", path),))
 
-    def back_up(self, version: str, *, replaced: bool = False, place: Path | None = None) -> Backup:
+    def back_up(self, version: str, *, replaced: bool = False, path: Path | None = None) -> Backup:
         """Back up the installed version and its unit files. Raises RejectedError, UnavailableError or OSError."""
         unit = self.services.unit(self.service)
-        return make_backup(self.files, self.layout, version, unit, replaced=replaced, place=place)
+        return make_backup(self.files, self.layout, version, unit, replaced=replaced, path=path)
 
     def installed(self) -> str:
         """Return the version of the installed binary. Raises RejectedError if it cannot be determined."""
@@ -66,7 +66,7 @@ class Host:
         if not self.runs_program(status):
             raise RejectedError(f"{self.service.name} (pid {status.pid}) does not run {self.layout.executable}")
         if self.layout.control:
-            return version_by_word(self.layout.control, status.pid, self.config.start_timeout)
+            return agent_version(self.layout.control, status.pid, self.config.start_timeout)
         timeout = self.config.version_timeout
         return version_of_running(status.pid, self.config.target, self.layout.executable, timeout)
 
@@ -126,16 +126,16 @@ def _services(config: Config, layout: Layout) -> ServiceManager:
 
 
 def _start_command(config: Config, layout: Layout) -> tuple[str, ...]:
-    places = {
+    values = {
         "{executable}": str(layout.executable),
         "{config}": str(layout.config or ""),
         "{database}": str(layout.database or ""),
         "{root}": str(layout.root),
     }
-    return tuple(_filled(word, places) for word in config.target.start)
+    return tuple(_filled(argument, values) for argument in config.target.start)
 
 
-def _filled(word: str, places: dict[str, str]) -> str:
-    for name, place in places.items():
-        word = word.replace(name, place)
-    return word
+def _filled(argument: str, values: dict[str, str]) -> str:
+    for name, path in values.items():
+        argument = argument.replace(name, path)
+    return argument

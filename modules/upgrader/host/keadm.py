@@ -15,7 +15,7 @@ from modules.upgrader.host.version_probe import version_of
 _log = logging.getLogger("beehive.tool")
 
 
-def is_kubeedges(path: Path) -> bool:
+def is_upstream_keadm(path: Path) -> bool:
     """Return whether the path is a regular file with KubeEdge's keadm, not Beehive's keadm, a script or a symlink."""
     if path.is_symlink() or not path.is_file():
         return False
@@ -37,13 +37,15 @@ def update_keadm(host: Host, version: str, digest: str, backup: Backup) -> None:
     elif backup.file("tool") and _is_successor(staged, installed, version, host.config.version_timeout):
         host.files.install(staged, installed, like=installed)
     else:
-        _log.warning("%s stays: the image has no KubeEdge keadm %s for it, or the backup lacks it", installed, version)
+        _log.warning(
+            "not updating %s: the image has no KubeEdge keadm %s for it, or the backup lacks it", installed, version
+        )
 
 
 def restore_keadm(host: Host, saved: Path, digest: str) -> None:
     """Put the backed-up keadm back atomically, but never replace KubeEdge's keadm with another program."""
     installed = host.layout.keadm
-    if digest_of(installed) != digest and (is_kubeedges(saved) or not is_kubeedges(installed)):
+    if digest_of(installed) != digest and (is_upstream_keadm(saved) or not is_upstream_keadm(installed)):
         host.files.install(saved, installed)
 
 
@@ -54,7 +56,7 @@ def sweep_keadm(host: Host) -> None:
 
 
 def _is_successor(staged: Path, installed: Path, version: str, timeout: float) -> bool:
-    if not is_kubeedges(staged) or _machine(staged) != _machine(installed):
+    if not is_upstream_keadm(staged) or _machine(staged) != _machine(installed):
         return False
     try:
         return same(version_of(staged, timeout), version)

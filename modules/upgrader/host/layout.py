@@ -23,7 +23,7 @@ class Layout:
         # The files replaced by the last rollback to the already installed version. Hidden, as it is no rollback target.
         self.replaced = self.backups / ".replaced"
         # The binary, copied in advance for the next backup.
-        self.ahead = self.backups / ".program.new"
+        self.precopied = self.backups / ".program.new"
         self.upgrades = self.etc / "upgrade"
         self.executable = self.below(config.target.executable or EXECUTABLE)
         self.runs_from = tuple(str(self.below(pattern)) for pattern in config.target.runs_from)
@@ -38,7 +38,7 @@ class Layout:
         self.state = self.below(config.state)
         self.records = self.state / "records"
         self.requests = self.state / "requests"
-        self.owner = self.state / "owner"
+        self.confirmations = self.state / "owner"
         self.downloads = self.state / "downloads"
         self.identity = self.below(config.cloud.identity)
         self.running = self.state / "running"

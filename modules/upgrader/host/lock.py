@@ -17,7 +17,7 @@ from msgspec import Struct
 from beehive.errors import BeehiveError
 
 _TRIES = 20
-_PAUSE = 0.025
+_RETRY_DELAY = 0.025
 
 
 class Holder(Struct, frozen=True, kw_only=True):
@@ -33,12 +33,12 @@ class Holder(Struct, frozen=True, kw_only=True):
     since: float = 0.0
     """When the lock was acquired, in seconds since the epoch."""
 
-    def phrase(self, now: float) -> str:
-        """Return a description such as `job north, attempt 1, pid 4021, step Upgrade, since 12 s`."""
-        who = f"job {self.job}, attempt {self.attempt}" if self.job else "somebody on this host"
+    def describe(self, now: float) -> str:
+        """Describe the holder: `job north, attempt 1, pid 4021, step Upgrade, running for 12 s`."""
+        who = f"job {self.job}, attempt {self.attempt}" if self.job else "a manual command"
         parts = [who, f"pid {self.pid}" if self.pid else "", f"step {self.step}" if self.step else ""]
         if self.since:
-            parts.append(f"since {max(0.0, now - self.since):.0f} s")
+            parts.append(f"running for {max(0.0, now - self.since):.0f} s")
         return ", ".join(part for part in parts if part)
 
 
@@ -48,7 +48,7 @@ class Busy(BeehiveError):  # noqa: N818 - named after its reason code
     def __init__(self, holder: Holder, now: float) -> None:
         self.holder = holder
         super().__init__(
-            f"Another upgrade holds this host: {holder.phrase(now)}. Wait for it, or look: beehive edge logs."
+            f"Another operation is running on this host: {holder.describe(now)}. Wait for it, or see beehive edge logs."
         )
 
 
@@ -59,7 +59,7 @@ class Lock:
         self._path = path
         self._descriptor = descriptor
 
-    def say(self, holder: Holder) -> None:
+    def write_holder(self, holder: Holder) -> None:
         """Write the holder's description to the lock file. Errors such as a full disk are ignored."""
         data = msgspec.json.encode(holder) + b"\n"
         with contextlib.suppress(OSError):
@@ -81,7 +81,7 @@ def held(path: Path, holder: Holder) -> Iterator[Lock]:
     """Hold the host lock for the duration of the context. Raises Busy if another process holds it."""
     lock = _take(path, holder)
     try:
-        lock.say(holder)
+        lock.write_holder(holder)
         yield lock
     finally:
         lock.release()
@@ -100,7 +100,7 @@ def lent(path: Path) -> Iterator[None]:
         _aside(path).rename(path)
 
 
-def who_holds(path: Path) -> Holder | None:
+def current_holder(path: Path) -> Holder | None:
     """Return the current holder of the host lock, or None if it is free."""
     return _who_holds(_aside(path)) or _who_holds(path)
 
@@ -121,12 +121,12 @@ def _who_holds(path: Path) -> Holder | None:
 
 
 def _take(path: Path, holder: Holder) -> Lock:
-    """Acquire the lock or raise Busy. Retries briefly, because `who_holds` also takes the lock for a moment."""
+    """Acquire the lock or raise Busy. Retries briefly, because `current_holder` also takes the lock for a moment."""
     found = Holder()
     for _ in range(_TRIES):
         if lending := _who_holds(_aside(path)):  # The usual path must stay free for KubeEdge's keadm.
             found = lending
-            time.sleep(_PAUSE)
+            time.sleep(_RETRY_DELAY)
             continue
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         try:
@@ -134,7 +134,7 @@ def _take(path: Path, holder: Holder) -> Lock:
         except BlockingIOError:
             found = _read(descriptor)
             os.close(descriptor)
-            time.sleep(_PAUSE)
+            time.sleep(_RETRY_DELAY)
             continue
         lending = _who_holds(_aside(path))
         if _is_still(path, descriptor) and lending is None:

@@ -8,7 +8,7 @@ from beehive.api.version import is_version, normalised
 from beehive.errors import RejectedError
 
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_+-]|\.(?!\.)){0,99}")
-_LONGEST_SHOWN = 64
+_MAX_SHOWN = 64
 
 KEADM_COMMAND = "keadm" if getattr(sys, "frozen", False) and Path(sys.executable).name == "keadm" else "beehive keadm"
 """The command in advice to users. A bare `keadm` is KubeEdge's, except where the single-file build has replaced it."""
@@ -17,16 +17,14 @@ KEADM_COMMAND = "keadm" if getattr(sys, "frozen", False) and Path(sys.executable
 def checked_name(text: str) -> str:
     """Return the text if it is safe as a path component and in a unit name. Raises RejectedError otherwise."""
     if not _NAME.fullmatch(text):
-        raise RejectedError(
-            f"{text[:_LONGEST_SHOWN]!r} cannot be the name of a file; use letters, digits, '.', '_', '-', '+'"
-        )
+        raise RejectedError(f"{text[:_MAX_SHOWN]!r} is not a valid file name; use letters, digits, '.', '_', '-', '+'")
     return text
 
 
 def checked_version(text: str) -> str:
     """Return the version as used in directory names (`1.12.1` → `v1.12.1`). Raises RejectedError if it is invalid."""
     if not is_version(text):
-        raise RejectedError(f"{text[:_LONGEST_SHOWN]!r} is not a version; write one like v1.23.0")
+        raise RejectedError(f"{text[:_MAX_SHOWN]!r} is not a version; write one like v1.23.0")
     return checked_name(normalised(text))
 
 

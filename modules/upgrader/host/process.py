@@ -1,4 +1,4 @@
-"""Manages services on a host without systemd, using one supervisor process per service (`keeper.py`) and /proc."""
+"""Manages services on a host without systemd, using /proc and one `process_supervisor.py` per service."""
 
 import contextlib
 import os
@@ -12,26 +12,26 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
-from modules.upgrader.host import keeper
+from modules.upgrader.host import process_supervisor
 from modules.upgrader.host.files import Files
-from modules.upgrader.host.leftovers import unmarked
+from modules.upgrader.host.kill import unmarked
 from modules.upgrader.host.names import checked_name
 from modules.upgrader.host.service import Service, Status, Unit
 
-_LARGEST_LOG = 1024 * 1024
+_MAX_LOG_SIZE = 1024 * 1024
 _TAIL = 64 * 1024
-_STARTING = 30.0
+_START_TIMEOUT = 30.0
 _POLL = 0.01
 _AFTER_KILL = 10.0
-_ENOUGH = (0, 1, 2, 3, 78)
+_FINAL_EXIT_CODES = (0, 1, 2, 3, 78)
 """Deliberate exit codes, after which a restart would change nothing (see `beehive/errors.py`)."""
 
 
 class _State(Struct, frozen=True):
     """The content of a supervisor's state file."""
 
-    keeper: int = 0
-    keeper_ticks: int = 0
+    supervisor: int = msgspec.field(default=0, name="keeper")
+    supervisor_ticks: int = msgspec.field(default=0, name="keeper_ticks")
     boot: str = ""
     pid: int = 0
     ticks: int = 0
@@ -46,7 +46,7 @@ class _State(Struct, frozen=True):
     @property
     def run(self) -> str:
         """Return an identifier of the latest start, for `Status.run`."""
-        return f"{self.keeper}.{self.keeper_ticks}.{self.restarts}" if self.keeper else ""
+        return f"{self.supervisor}.{self.supervisor_ticks}.{self.restarts}" if self.supervisor else ""
 
 
 class ProcessServices:
@@ -67,33 +67,33 @@ class ProcessServices:
         _rotate(log)
         state = str(self._state_file(service))
         what = {"argv": service.argv, "log": str(log), "state": state, "restarts": service.restarts}
-        files.write(spec, msgspec.json.encode({**what, "no_restart": _ENOUGH}), 0o600)
-        _keep(service, spec)
+        files.write(spec, msgspec.json.encode({**what, "no_restart": _FINAL_EXIT_CODES}), 0o600)
+        _supervise(service, spec)
 
     def launch(self, service: Service) -> None:
         self.start(service)
 
     def stop(self, service: Service) -> None:
         state = self._load(service)
-        if state.keeper and keeper.start_ticks(state.keeper) == state.keeper_ticks:
-            _signal(state.keeper, signal.SIGTERM)  # Tell the supervisor not to restart the service.
+        if state.supervisor and process_supervisor.start_ticks(state.supervisor) == state.supervisor_ticks:
+            _signal(state.supervisor, signal.SIGTERM)  # Tell the supervisor not to restart the service.
         self._end(service, signal.SIGTERM)
         if self._wait(service, self._stop_timeout):
             return
         self._end(service, signal.SIGKILL)
         if not self._wait(service, _AFTER_KILL):
-            raise UnavailableError(f"{service.name} (pid {self._load(service).pid}) does not end, not even by SIGKILL")
+            raise UnavailableError(f"{service.name} (pid {self._load(service).pid}) is still running after SIGKILL")
 
     def status(self, service: Service) -> Status:
         state = self._load(service)
         if _runs(state.pid, state.ticks):
             return Status(active=True, pid=state.pid, restarts=state.restarts, run=state.run)
-        if state.pid and _runs(state.keeper, state.keeper_ticks):
-            state = self._seen(service, state)
+        if state.pid and _runs(state.supervisor, state.supervisor_ticks):
+            state = self._wait_for_exit(service, state)
         if state.pid and _runs(state.pid, state.ticks):  # The service has just been restarted.
             return Status(active=True, pid=state.pid, restarts=state.restarts, run=state.run)
         return Status(
-            active=state.again and _runs(state.keeper, state.keeper_ticks),
+            active=state.again and _runs(state.supervisor, state.supervisor_ticks),
             restarts=state.restarts,
             exit_code=state.exit_code,
             signal=state.signal,
@@ -142,13 +142,13 @@ class ProcessServices:
             state = msgspec.json.decode(self._state_file(service).read_bytes(), type=_State)
         except (FileNotFoundError, msgspec.MsgspecError):
             return _State()
-        return state if state.boot == boot_id() else msgspec.structs.replace(state, pid=0, keeper=0, exit_code=None)
+        return state if state.boot == boot_id() else msgspec.structs.replace(state, pid=0, supervisor=0, exit_code=None)
 
-    def _seen(self, service: Service, before: _State) -> _State:
+    def _wait_for_exit(self, service: Service, before: _State) -> _State:
         """Wait up to two seconds for the supervisor to record how the process exited, and return the new state."""
         deadline = time.monotonic() + 2.0
         while (now := self._load(service)) == before and time.monotonic() < deadline:
-            if not _runs(before.keeper, before.keeper_ticks):
+            if not _runs(before.supervisor, before.supervisor_ticks):
                 return self._load(service)
             time.sleep(_POLL)
         return now
@@ -178,22 +178,24 @@ def uptime() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-def _keep(service: Service, spec: Path) -> None:
+def _supervise(service: Service, spec: Path) -> None:
     """Start the service's supervisor and return once the service is running."""
-    command = [sys.executable, "-I", "-S", keeper.__file__, str(spec)]
+    command = [sys.executable, "-I", "-S", process_supervisor.__file__, str(spec)]
     environment = unmarked(os.environ) | dict(service.environment)
     try:
         done = subprocess.run(
-            command, stdin=subprocess.DEVNULL, capture_output=True, env=environment, timeout=_STARTING, check=False
+            command, stdin=subprocess.DEVNULL, capture_output=True, env=environment, timeout=_START_TIMEOUT, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise UnavailableError(f"{service.name} cannot be started: {error}") from error
     if done.returncode:
-        raise UnavailableError(f"{service.name}: {done.stderr.decode(errors='replace').strip() or 'its keeper failed'}")
+        raise UnavailableError(
+            f"{service.name}: {done.stderr.decode(errors='replace').strip() or 'its supervisor failed'}"
+        )
 
 
 def _runs(pid: int, ticks: int) -> bool:
-    return pid > 0 and ticks > 0 and keeper.start_ticks(pid) == ticks
+    return pid > 0 and ticks > 0 and process_supervisor.start_ticks(pid) == ticks
 
 
 def _signal(pid: int, number: signal.Signals) -> None:
@@ -203,5 +205,5 @@ def _signal(pid: int, number: signal.Signals) -> None:
 
 def _rotate(log: Path) -> None:
     with contextlib.suppress(FileNotFoundError):
-        if log.stat().st_size > _LARGEST_LOG:
+        if log.stat().st_size > _MAX_LOG_SIZE:
             log.replace(log.with_suffix(".log.1"))

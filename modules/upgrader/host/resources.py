@@ -25,7 +25,7 @@ def mem_percent() -> float:
         found = {name: int(rest.split()[0]) for name, _, rest in (line.partition(":") for line in lines)}
         return 100.0 * (1 - found["MemAvailable"] / found["MemTotal"])
     except (OSError, KeyError, ValueError) as error:
-        raise UnavailableError(f"The memory's use cannot be read from /proc/meminfo: {error}") from error
+        raise UnavailableError(f"Memory usage cannot be read from /proc/meminfo: {error}") from error
 
 
 def disk_percent(path: Path) -> float:
@@ -47,7 +47,7 @@ def _file_system(path: Path) -> os.statvfs_result:
     try:
         return os.statvfs(path)
     except OSError as error:
-        raise UnavailableError(f"The room on {path} cannot be read: {error.strerror}") from error
+        raise UnavailableError(f"The free space on {path} cannot be read: {error.strerror}") from error
 
 
 def _cpu_ticks() -> tuple[int, int]:
@@ -55,5 +55,5 @@ def _cpu_ticks() -> tuple[int, int]:
     try:
         numbers = [int(text) for text in Path("/proc/stat").read_text(encoding="ascii").split("\n", 1)[0].split()[1:9]]
     except (OSError, ValueError) as error:
-        raise UnavailableError(f"The processors' use cannot be read from /proc/stat: {error}") from error
+        raise UnavailableError(f"CPU usage cannot be read from /proc/stat: {error}") from error
     return sum(numbers), numbers[3] + numbers[4]

@@ -13,7 +13,7 @@ class _Numbered(Struct):
     number: int = 0
 
 
-def age_of(path: Path) -> tuple[int, int]:
+def sort_key(path: Path) -> tuple[int, int]:
     """Return a sort key that is larger for newer files. Files without a number are ordered by modification time."""
     return _number(path), _written(path)
 

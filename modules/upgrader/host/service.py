@@ -87,13 +87,14 @@ def ended(status: Status) -> str:
     digits = 1 if (status.lasted or 0.0) >= 0.1 else 2
     after = f" after {status.lasted:.{digits}f} s" if status.lasted is not None else ""
     if status.signal:
-        return f"was ended by {_signal_name(status.signal)}{after}"
+        return f"was killed by {signal_name(status.signal)}{after}"
     if status.exit_code is None:
-        return f"stopped{after}; nobody saw with which code"
+        return f"stopped{after} with an unknown exit code"
     return f"exited with code {status.exit_code}{after}"
 
 
-def _signal_name(number: int) -> str:
+def signal_name(number: int) -> str:
+    """Return a signal's name. Real-time signals have none and are shown by number."""
     try:
         return signals.Signals(number).name
     except ValueError:

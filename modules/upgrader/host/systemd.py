@@ -9,21 +9,21 @@ from pathlib import Path
 from beehive.errors import UnavailableError
 from modules.upgrader.host.names import checked_name
 from modules.upgrader.host.service import Service, Status, Unit
-from modules.upgrader.redaction import with_last_words
+from modules.upgrader.redaction import with_last_log_line
 
-_ASKING = 20.0
-_RELOADING = 90.0
-_SPARE = 15.0
-_SILENCE = 15.0
+_COMMAND_TIMEOUT = 20.0
+_RELOAD_TIMEOUT = 90.0
+_MARGIN = 15.0
+_UNRESPONSIVE_TIMEOUT = 15.0
 """Seconds for which systemd may be unresponsive. It drops requests while it re-executes after its own upgrade."""
 _POLL = 0.1
-_FEW = 20
+_LOG_LINES = 20
 _ACTIVE = ("active", "activating", "reloading", "deactivating")
-_SHOWN = (
+_STATUS_PROPERTIES = (
     "ActiveState,SubState,MainPID,NRestarts,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic,"
     "ExecMainExitTimestampMonotonic,InvocationID"
 )
-_OF_UNIT = "FragmentPath,DropInPaths,UnitFileState,ExecStart"
+_UNIT_PROPERTIES = "FragmentPath,DropInPaths,UnitFileState,ExecStart"
 _EXITED = "1"  # CLD_EXITED. For CLD_KILLED and CLD_DUMPED, ExecMainStatus is a signal number.
 _KILLED = ("2", "3")
 _BOOTED = Path("/run/systemd/system")
@@ -44,37 +44,37 @@ class SystemdServices:
     def start(self, service: Service) -> None:
         self.forget(service)  # A unit that has hit its start limit cannot start until it is reset.
         try:
-            self._insist(service, self._start, self._start_timeout + _SPARE)
+            self._run_with_retry(service, self._start, self._start_timeout + _MARGIN)
         except UnavailableError as error:
             if not self._ended_at_once(service):
                 raise UnavailableError(self._why(service, error.reason)) from error
 
     def launch(self, service: Service) -> None:
         self.forget(service)
-        _run(("systemctl", "start", "--no-block", _unit(service)), _ASKING)
+        _run(("systemctl", "start", "--no-block", _unit(service)), _COMMAND_TIMEOUT)
 
     def stop(self, service: Service) -> None:
         try:
-            self._insist(service, ("systemctl", "stop"), self._stop_timeout)
+            self._run_with_retry(service, ("systemctl", "stop"), self._stop_timeout)
         except UnavailableError:
             with contextlib.suppress(UnavailableError):
-                _run(("systemctl", "kill", "--signal=SIGKILL", _unit(service)), _ASKING)
-        deadline = time.monotonic() + _SPARE
+                _run(("systemctl", "kill", "--signal=SIGKILL", _unit(service)), _COMMAND_TIMEOUT)
+        deadline = time.monotonic() + _MARGIN
         while self.status(service).active:
             if time.monotonic() > deadline:
                 raise UnavailableError(
-                    f"{_unit(service)} does not end, not even by SIGKILL; see systemctl status {service.name}"
+                    f"{_unit(service)} is still running after SIGKILL; see systemctl status {service.name}"
                 )
             time.sleep(_POLL)
 
     def status(self, service: Service) -> Status:
-        return read_status(_show(_SHOWN, service))
+        return read_status(_show(_STATUS_PROPERTIES, service))
 
     def log_tail(self, service: Service, lines: int) -> list[str]:
         run = self._last_run(service)
-        said = _journal(lines, (f"_SYSTEMD_INVOCATION_ID={run}",)) if run else []
-        if said:
-            return said
+        output = _journal(lines, (f"_SYSTEMD_INVOCATION_ID={run}",)) if run else []
+        if output:
+            return output
         # journald may fail to attribute the output of a very short-lived process to its invocation.
         began = self._shown(service, "ExecMainStartTimestamp")
         since = (f"--since={began}",) if began else ()
@@ -82,32 +82,32 @@ class SystemdServices:
 
     def forget(self, service: Service) -> None:
         with contextlib.suppress(UnavailableError):
-            _run(("systemctl", "reset-failed", _unit(service)), _ASKING)
+            _run(("systemctl", "reset-failed", _unit(service)), _COMMAND_TIMEOUT)
 
     def unit(self, service: Service) -> Unit:
-        return read_unit(_show(_OF_UNIT, service))
+        return read_unit(_show(_UNIT_PROPERTIES, service))
 
     def reload(self) -> None:
-        _run(("systemctl", "daemon-reload"), _RELOADING)
+        _run(("systemctl", "daemon-reload"), _RELOAD_TIMEOUT)
 
     def enable(self, service: Service, *, at_boot: bool) -> None:
         if at_boot:
-            _run(("systemctl", "unmask", "--quiet", _unit(service)), _RELOADING)
-        _run(("systemctl", "enable" if at_boot else "disable", "--quiet", _unit(service)), _RELOADING)
+            _run(("systemctl", "unmask", "--quiet", _unit(service)), _RELOAD_TIMEOUT)
+        _run(("systemctl", "enable" if at_boot else "disable", "--quiet", _unit(service)), _RELOAD_TIMEOUT)
 
-    def _insist(self, service: Service, order: Sequence[str], timeout: float) -> None:
+    def _run_with_retry(self, service: Service, command: Sequence[str], timeout: float) -> None:
         """Run a systemctl command, and retry once if it failed without the service exiting: systemd may have lost
         it.
         """
         end = time.monotonic() + timeout
         try:
-            _run((*order, _unit(service)), timeout)
+            _run((*command, _unit(service)), timeout)
         except UnavailableError:
             status = self.status(service)  # Waits until systemd responds again.
             left = end - time.monotonic()
             if status.exit_code is not None or status.signal or left <= 0:
                 raise
-            _run((*order, _unit(service)), left)
+            _run((*command, _unit(service)), left)
 
     def _ended_at_once(self, service: Service) -> bool:
         """Return whether the binary was executed and has already exited, which callers learn from the status."""
@@ -122,23 +122,25 @@ class SystemdServices:
     def _shown(self, service: Service, name: str) -> str:
         return _properties(_show(name, service)).get(name, "")
 
-    def _why(self, service: Service, said: str) -> str:
+    def _why(self, service: Service, output: str) -> str:
         """Return the cause of a failed start from the journal, because `systemctl` only reports that it failed."""
         with contextlib.suppress(UnavailableError):
             run = self._last_run(service)
-            of_systemd = _journal(_FEW, (f"INVOCATION_ID={run}",)) if run else []
-            told = [line for line in of_systemd if "Failed at step" in line or "timed out" in line]
-            if told:
-                return with_last_words(told[-1].rstrip("."), self.log_tail(service, _FEW))
+            of_systemd = _journal(_LOG_LINES, (f"INVOCATION_ID={run}",)) if run else []
+            causes = [line for line in of_systemd if "Failed at step" in line or "timed out" in line]
+            if causes:
+                return with_last_log_line(causes[-1].rstrip("."), self.log_tail(service, _LOG_LINES))
             if run:
-                return with_last_words(f"{_unit(service)} did not start", self.log_tail(service, _FEW) or [said])
-        return said
+                return with_last_log_line(
+                    f"{_unit(service)} did not start", self.log_tail(service, _LOG_LINES) or [output]
+                )
+        return output
 
 
 def has_unit(name: str) -> bool:
     """Return whether systemd is available and knows this unit or template."""
     try:
-        _run(("systemctl", "cat", name), _ASKING)
+        _run(("systemctl", "cat", name), _COMMAND_TIMEOUT)
     except UnavailableError:
         return False
     return True
@@ -178,10 +180,10 @@ def read_unit(text: str) -> Unit:
 
 def _show(names: str, service: Service) -> str:
     """Return the named properties of a unit. Raises UnavailableError if systemd stays unresponsive."""
-    end = time.monotonic() + _SILENCE
+    end = time.monotonic() + _UNRESPONSIVE_TIMEOUT
     while True:
         try:
-            return _run(("systemctl", "show", f"--property={names}", _unit(service)), _ASKING)
+            return _run(("systemctl", "show", f"--property={names}", _unit(service)), _COMMAND_TIMEOUT)
         except UnavailableError:
             if time.monotonic() > end or not _BOOTED.is_dir():
                 raise
@@ -191,8 +193,8 @@ def _show(names: str, service: Service) -> str:
 def _journal(lines: int, which: Sequence[str]) -> list[str]:
     """Return the last matching journal lines, oldest first, after asking journald to flush pending messages."""
     with contextlib.suppress(UnavailableError):
-        _run(("journalctl", "--sync"), _ASKING)
-    text = _run(("journalctl", "--no-pager", "--quiet", "--output=cat", f"--lines={lines}", *which), _ASKING)
+        _run(("journalctl", "--sync"), _COMMAND_TIMEOUT)
+    text = _run(("journalctl", "--no-pager", "--quiet", "--output=cat", f"--lines={lines}", *which), _COMMAND_TIMEOUT)
     return text.splitlines()[-lines:]
 
 
@@ -217,10 +219,10 @@ def _run(argv: Sequence[str], timeout: float) -> str:
     except FileNotFoundError as error:
         raise UnavailableError(f"This host has no {argv[0]}; set upgrader.serviceManager to process") from error
     except subprocess.TimeoutExpired as error:
-        raise UnavailableError(f"{' '.join(argv)} gave no answer within {timeout:g} s") from error
+        raise UnavailableError(f"{' '.join(argv)} timed out after {timeout:g} s") from error
     if done.returncode:
         if not _BOOTED.is_dir():
             raise UnavailableError("This host was not booted with systemd; set upgrader.serviceManager to process")
-        said = done.stderr.decode(errors="replace").strip().splitlines()
-        raise UnavailableError(f"{' '.join(argv)} failed: {said[0] if said else f'exit code {done.returncode}'}")
+        output = done.stderr.decode(errors="replace").strip().splitlines()
+        raise UnavailableError(f"{' '.join(argv)} failed: {output[0] if output else f'exit code {done.returncode}'}")
     return done.stdout.decode(errors="replace")

@@ -29,7 +29,7 @@ class Program(Protocol):
     def save(self, copy: Path) -> int:
         """Copy the installed program into a backup under construction, and return the size of the copy in bytes."""
 
-    def bring(self, source: Path, version: str) -> None:
+    def prepare(self, source: Path, version: str) -> None:
         """Prepare the replacement without affecting the running service. Idempotent."""
 
     def swap(self, source: Path, version: str, *, like_installed: bool) -> None:
@@ -41,7 +41,7 @@ class Program(Protocol):
     def sweep(self) -> None:
         """Remove temporary files left by an interrupted replacement."""
 
-    def forget_others(self, keep: int, newest_first: Sequence[str]) -> None:
+    def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
         """Delete old versions, keeping the installed one and the newest others, `keep` in total.
 
         `newest_first` lists digests in order of most recent use.
@@ -73,7 +73,7 @@ class FileProgram:
         self._files.copy(self._place, copy)
         return copy.stat().st_size
 
-    def bring(self, source: Path, version: str) -> None:
+    def prepare(self, source: Path, version: str) -> None:
         """Do nothing, as `swap` writes the temporary file."""
 
     def swap(self, source: Path, version: str, *, like_installed: bool) -> None:
@@ -87,7 +87,7 @@ class FileProgram:
         for left in self._place.parent.glob(f".{self._place.name}.new"):
             self._files.remove(left)
 
-    def forget_others(self, keep: int, newest_first: Sequence[str]) -> None:
+    def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
         """Do nothing, as only one version is installed at a time."""
 
 
@@ -119,12 +119,12 @@ class TreeProgram:
         copy_tree(self._files, installed, copy)
         return size_of_tree(copy)
 
-    def bring(self, source: Path, version: str) -> None:
-        self._brought(source, version)
+    def prepare(self, source: Path, version: str) -> None:
+        self._prepared(source, version)
 
     def swap(self, source: Path, version: str, *, like_installed: bool) -> None:
         del like_installed  # A tree keeps its own modes and owners.
-        self._point(self._link, self._brought(source, version))
+        self._point(self._link, self._prepared(source, version))
 
     def trust(self) -> None:
         installed = self._installed()
@@ -138,14 +138,17 @@ class TreeProgram:
             else:
                 self._files.remove_tree(left)
 
-    def forget_others(self, keep: int, newest_first: Sequence[str]) -> None:
+    def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
         needed = {one.name for one in (self._installed(), self._target_of(self._tool) if self._tool else None) if one}
-        others, room = sorted(tree for tree in self._whole() if tree.name not in needed), max(0, keep - len(needed))
-        if len(others) <= room:
+        others, budget = (
+            sorted(tree for tree in self._complete_trees() if tree.name not in needed),
+            max(0, keep - len(needed)),
+        )
+        if len(others) <= budget:
             return
-        age = {digest: place for place, digest in reversed(list(enumerate(newest_first)))}
+        age = {digest: path for path, digest in reversed(list(enumerate(newest_first)))}
         others.sort(key=lambda tree: age.get(digest_of_tree(tree), len(newest_first)))
-        for tree in others[room:]:
+        for tree in others[budget:]:
             with contextlib.suppress(OSError):  # The next attempt retries the removal.
                 self._remove(tree)
 
@@ -160,12 +163,12 @@ class TreeProgram:
             return None
         return tree if tree.is_dir() and not tree.is_symlink() else None
 
-    def _brought(self, source: Path, version: str) -> Path:
+    def _prepared(self, source: Path, version: str) -> Path:
         """Return a version directory with the same content as `source`, creating it if there is none."""
         digest = digest_of_tree(source)
         if not digest:
             raise RejectedError(f"There is no program at {source}")
-        found = next((tree for tree in self._whole() if digest_of_tree(tree) == digest), None)
+        found = next((tree for tree in self._complete_trees() if digest_of_tree(tree) == digest), None)
         if found:
             return found
         name, installed = f"{version}-{digest.partition(':')[2][:_DIGITS]}", self._installed()
@@ -175,26 +178,26 @@ class TreeProgram:
         return tree
 
     def _copy(self, source: Path, tree: Path) -> None:
-        beside = tree.with_name(f".{tree.name}.new")
-        self._files.remove_tree(beside)
+        temporary = tree.with_name(f".{tree.name}.new")
+        self._files.remove_tree(temporary)
         try:
-            copy_tree(self._files, source, beside)
+            copy_tree(self._files, source, temporary)
         except OSError:
             with contextlib.suppress(OSError):
-                self._files.remove_tree(beside)
+                self._files.remove_tree(temporary)
             raise
         self._files.remove_tree(tree)
-        self._files.rename(beside, tree)
+        self._files.rename(temporary, tree)
         self._files.sync(self._trees)
 
     def _point(self, link: Path, tree: Path) -> None:
-        beside = link.with_name(f".{link.name}.new")
-        self._files.remove(beside)
-        self._files.link(beside, tree.name)
-        self._files.rename(beside, link)
+        temporary = link.with_name(f".{link.name}.new")
+        self._files.remove(temporary)
+        self._files.link(temporary, tree.name)
+        self._files.rename(temporary, link)
         self._files.sync(link.parent)
 
-    def _whole(self) -> Iterator[Path]:
+    def _complete_trees(self) -> Iterator[Path]:
         """Yield the complete version directories."""
         for tree in self._trees.glob("[!.]*"):
             if tree.is_dir() and not tree.is_symlink() and (tree / self._executable).is_file():
@@ -202,14 +205,14 @@ class TreeProgram:
 
     def _remove(self, tree: Path) -> None:
         """Rename a tree to a temporary name and delete it, so a crash leaves only files that `sweep` removes."""
-        beside = tree.with_name(f".{tree.name}.new")
-        self._files.remove_tree(beside)
-        self._files.rename(tree, beside)
+        temporary = tree.with_name(f".{tree.name}.new")
+        self._files.remove_tree(temporary)
+        self._files.rename(tree, temporary)
         self._files.sync(self._trees)
-        self._files.remove_tree(beside)
+        self._files.remove_tree(temporary)
 
 
-def _behind(place: Path, root: Path) -> Path:
+def _behind(path: Path, root: Path) -> Path:
     """Resolve a symlinked binary so that replacing it preserves the link. Links leaving the root are not followed."""
-    real = place.resolve()
-    return real if place.is_symlink() and real.is_relative_to(root.resolve()) else place
+    real = path.resolve()
+    return real if path.is_symlink() and real.is_relative_to(root.resolve()) else path

@@ -9,19 +9,19 @@ from pathlib import Path
 from modules.upgrader.host.files import Files, digest_of
 
 
-def digest_of_tree(folder: Path) -> str:
+def digest_of_tree(directory: Path) -> str:
     """Return a `sha256:…` digest over names, file types, contents and executability, or "" if there is no directory."""
-    if folder.is_symlink() or not folder.is_dir():
+    if directory.is_symlink() or not directory.is_dir():
         return ""
     found = hashlib.sha256()
-    for path in walk(folder):
-        found.update(_line(path, os.fsencode(path.relative_to(folder))))
+    for path in walk(directory):
+        found.update(_line(path, os.fsencode(path.relative_to(directory))))
     return f"sha256:{found.hexdigest()}"
 
 
-def size_of_tree(folder: Path) -> int:
+def size_of_tree(directory: Path) -> int:
     """Return the total size of the tree's files in bytes."""
-    return sum(path.lstat().st_size for path in walk(folder) if not path.is_dir()) if folder.is_dir() else 0
+    return sum(path.lstat().st_size for path in walk(directory) if not path.is_dir()) if directory.is_dir() else 0
 
 
 def copy_tree(files: Files, source: Path, target: Path) -> None:
@@ -38,15 +38,15 @@ def copy_tree(files: Files, source: Path, target: Path) -> None:
             files.make_directory(copy)
         else:
             files.copy(path, copy)
-    for folder in (source, *(path for path in walk(source) if path.is_dir() and not path.is_symlink())):
-        copy = target / folder.relative_to(source)
-        files.adopt(copy, folder)
+    for directory in (source, *(path for path in walk(source) if path.is_dir() and not path.is_symlink())):
+        copy = target / directory.relative_to(source)
+        files.adopt(copy, directory)
         files.sync(copy)
 
 
-def walk(folder: Path) -> Iterator[Path]:
+def walk(directory: Path) -> Iterator[Path]:
     """Yield all entries below a directory in a stable order, parents first, without following symlinks."""
-    for path in sorted(folder.iterdir()):
+    for path in sorted(directory.iterdir()):
         yield path
         if path.is_dir() and not path.is_symlink():
             yield from walk(path)

@@ -34,22 +34,20 @@ def restore_unit(
     now = services.unit(service)
     changed = [file for file in saved if digest_of(_place(layout, file.origin)) != file.sha256]
     for file in changed:
-        place = _place(layout, file.origin)
-        files.directory(place.parent)
-        files.install(source / file.name, place)
+        path = _place(layout, file.origin)
+        files.directory(path.parent)
+        files.install(source / file.name, path)
     known = {_place(layout, file.origin) for file in saved}
-    strange = (
-        [place for place in map(layout.below, now.files) if place not in known and place.exists()] if aside else []
-    )
-    for place in strange:
-        files.rename(place, place.with_name(f"{place.name}.failed"))
-        files.sync(place.parent)
-    if changed or strange:
+    extra = [path for path in map(layout.below, now.files) if path not in known and path.exists()] if aside else []
+    for path in extra:
+        files.rename(path, path.with_name(f"{path.name}.failed"))
+        files.sync(path.parent)
+    if changed or extra:
         services.reload()
     enabled = enable_as(services, service, now.enablement, backup.enablement)
     if enabled:
         files.sync_all()  # systemctl does not sync the symlinks it creates.
-    return enabled or bool(changed or strange)
+    return enabled or bool(changed or extra)
 
 
 def enable_as(services: ServiceManager, service: Service, now: str, before: str) -> bool:
@@ -66,8 +64,8 @@ def enable_as(services: ServiceManager, service: Service, now: str, before: str)
 def _place(layout: Layout, origin: str) -> Path:
     """Resolve the path of a saved unit file. Raises RejectedError if it is outside systemd's unit directories."""
     path = PurePosixPath(origin)
-    if ".." in path.parts or not any(path.is_relative_to(folder) for folder in _FOLDERS):
-        raise RejectedError(f"The backup names a unit file at {origin}, where no unit belongs")
+    if ".." in path.parts or not any(path.is_relative_to(directory) for directory in _FOLDERS):
+        raise RejectedError(f"The backup names a unit file at {origin}, outside systemd's unit directories")
     return layout.below(origin)
 
 

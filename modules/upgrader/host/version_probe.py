@@ -19,12 +19,12 @@ from typing import NamedTuple
 from beehive.errors import RejectedError
 from modules.upgrader.config import Target
 from modules.upgrader.host import buildinfo
-from modules.upgrader.host.kill import end_group
+from modules.upgrader.host.kill import kill_group
 
-_NOBODY = 64321
-"""A UID that owns nothing: above the range for regular users, within the range of systemd's dynamic users."""
-_MOST = 64 * 1024
-_BUSY_PAUSE = 0.05
+_PROBE_UID = 65527
+"""A UID that owns nothing: above systemd's dynamic users (up to 65519), below 65532 of distroless images."""
+_MAX_OUTPUT = 64 * 1024
+_BUSY_RETRY_DELAY = 0.05
 _ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8", "HOME": "/"}
 _FOUND = re.compile(
     r"(?<![\w.])(?![0-9]+(?:\.[0-9]+){3})"  # an IPv4 address in a warning is not a version
@@ -107,7 +107,7 @@ def _version(descriptor: int, name: str, timeout: float) -> str:
     """
     try:
         info = buildinfo.read_build_info(descriptor)
-        return version_in(info.kubeedge_version()) or _ask(
+        return version_in(info.kubeedge_version()) or _query(
             descriptor, name, _QUERIES.get(info.package, _VERSION_FLAG), timeout
         )
     except OSError as error:
@@ -116,10 +116,10 @@ def _version(descriptor: int, name: str, timeout: float) -> str:
         os.close(descriptor)
 
 
-def _ask(descriptor: int, name: str, query: _Query, timeout: float) -> str:
+def _query(descriptor: int, name: str, query: _Query, timeout: float) -> str:
     from modules.upgrader.host.sandbox import confinement  # noqa: PLC0415 - a release of EdgeCore needs no ctypes
 
-    user, command = _NOBODY if os.geteuid() == 0 else None, f"{name} {query.argument}"
+    user, command = _PROBE_UID if os.geteuid() == 0 else None, f"{name} {query.argument}"
     argv, descriptors = [name, query.argument], [descriptor]
     with confinement() as confine, contextlib.ExitStack() as opened:
         if query.config:
@@ -133,9 +133,9 @@ def _ask(descriptor: int, name: str, query: _Query, timeout: float) -> str:
     part = query.pattern.search(output)
     found = version_in(part[0]) if part else ""
     if not found and not in_time:
-        raise RejectedError(f"{command} gave no answer within {timeout:g} s")
+        raise RejectedError(f"{command} timed out after {timeout:g} s")
     if not found:
-        raise RejectedError(f"{command} ended with code {child.returncode} and named no version")
+        raise RejectedError(f"{command} exited with code {child.returncode} and printed no version")
     return found
 
 
@@ -153,9 +153,9 @@ def _end(child: "subprocess.Popen[bytes]", command: str, user: int | None) -> No
     assert child.stdout is not None
     child.stdout.close()
     try:
-        end_group(child.pid, user)
+        kill_group(child.pid, user)
     except PermissionError as error:
-        raise RejectedError(f"{command} cannot be ended: {error}") from error
+        raise RejectedError(f"{command} cannot be killed: {error}") from error
     child.wait()
 
 
@@ -189,22 +189,22 @@ def _started(
         except OSError as error:
             if error.errno != errno.ETXTBSY or time.monotonic() > deadline:
                 raise RejectedError(f"{argv[0]} cannot be run: {error.strerror}") from error
-        time.sleep(_BUSY_PAUSE)
+        time.sleep(_BUSY_RETRY_DELAY)
 
 
 def _read(child: "subprocess.Popen[bytes]", deadline: float) -> tuple[str, bool]:
     """Read the child's output until EOF, the size limit or the deadline. Also return whether the deadline was met."""
     assert child.stdout is not None
-    said = b""
+    output = b""
     with selectors.DefaultSelector() as selector:
         selector.register(child.stdout, selectors.EVENT_READ)
-        while len(said) < _MOST:
+        while len(output) < _MAX_OUTPUT:
             if not selector.select(max(0.0, deadline - time.monotonic())):
-                return said.decode("utf-8", "replace"), False
-            piece = os.read(child.stdout.fileno(), _MOST)
+                return output.decode("utf-8", "replace"), False
+            piece = os.read(child.stdout.fileno(), _MAX_OUTPUT)
             if not piece:
                 break
-            said += piece
+            output += piece
     with contextlib.suppress(subprocess.TimeoutExpired):
         child.wait(max(0.01, deadline - time.monotonic()))
-    return said.decode("utf-8", "replace"), True
+    return output.decode("utf-8", "replace"), True

@@ -18,7 +18,7 @@ from modules.upgrader.images.request import Limits
 from modules.upgrader.images.tar import TarReader
 from modules.upgrader.images.unpack import Extent, open_extent
 
-_MOST_FILES: Final = 10_000
+_MAX_FILES: Final = 10_000
 _LINKS: Final = 5
 
 
@@ -57,8 +57,8 @@ class ArchiveFiles:
             return data
 
         for number, member in enumerate(TarReader(counted)):
-            if number >= _MOST_FILES:
-                raise RejectedError(f"{self._file} has more than the {_MOST_FILES:,} files that are allowed.")
+            if number >= _MAX_FILES:
+                raise RejectedError(f"{self._file} has more than the {_MAX_FILES:,} files that are allowed.")
             name = posixpath.normpath(member.name)
             if member.kind == "file":
                 self._extents[name] = Extent(self._file, at, member.size)
@@ -111,7 +111,7 @@ class DockerImages:
         body = read_all(self._blobs[config.digest], self._limits.document)
         diff_ids = decode(CONFIG, body, "The image's configuration").rootfs.diff_ids
         if len(diff_ids) != len(saved.layers):
-            raise RejectedError(f"{self.name} is broken: its configuration names another number of layers.")
+            raise RejectedError(f"{self.name} is corrupt: its configuration lists a different number of layers.")
         pairs = zip(saved.layers, diff_ids, strict=True)
         layers = [self._blob(name, LAYER_TYPES[3], diff_id) for name, diff_id in pairs]
         manifest = {"schemaVersion": 2, "mediaType": MANIFEST_TYPES[1], "config": config, "layers": layers}

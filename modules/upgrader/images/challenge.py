@@ -11,7 +11,7 @@ from beehive.errors import RejectedError
 
 _SCHEME: Final = re.compile(r"\s*,?\s*([A-Za-z0-9._~+/-]+)(?:\s+|$)")
 _PARAMETER: Final = re.compile(r'\s*,?\s*([A-Za-z0-9._~+-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]+))')
-_LONGEST: Final = 8192
+_MAX_LENGTH: Final = 8192
 
 
 class Challenge(msgspec.Struct, frozen=True):
@@ -33,7 +33,7 @@ _TOKEN: Final = msgspec.json.Decoder(_Token)
 def parse(header: str) -> list[Challenge]:
     """Return the challenges in a header, stopping at the first part that cannot be parsed."""
     found: list[Challenge] = []
-    at, text = 0, header[:_LONGEST]
+    at, text = 0, header[:_MAX_LENGTH]
     while scheme := _SCHEME.match(text, at):
         at = scheme.end()
         parameters: dict[str, str] = {}
@@ -63,10 +63,10 @@ def read_token(body: bytes) -> str:
     try:
         answer = _TOKEN.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise RejectedError("The registry's token server answered with something that is no token.") from error
+        raise RejectedError("The registry's token server returned an invalid token.") from error
     token = answer.token or answer.access_token
     if not re.fullmatch(r"[\x21-\x7e]+", token):
-        raise RejectedError("The registry's token server answered with something that is no token.")
+        raise RejectedError("The registry's token server returned an invalid token.")
     return token
 
 

@@ -47,7 +47,7 @@ def parse(data: bytes) -> dict[str, Credentials]:
     try:
         logins = _FILE.decode(data).auths
     except (msgspec.MsgspecError, RecursionError):
-        raise ValueError("it is not of the form of docker's config.json") from None
+        raise ValueError("it is not in the format of Docker's config.json") from None
     found = {}
     for key, login in logins.items():
         host, _, path = key.rpartition("://")[2].partition("/")

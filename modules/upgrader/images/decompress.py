@@ -12,7 +12,7 @@ CHUNK: Final = 256 * 1024
 _GZIP: Final = b"\x1f\x8b"
 _ZSTD: Final = b"\x28\xb5\x2f\xfd"
 _ZSTD_SKIPPABLE: Final = b"\x2a\x4d\x18"  # Preceded by a byte from 0x50 to 0x5f.
-_LARGEST_WINDOW: Final = 1 << 27
+_MAX_WINDOW: Final = 1 << 27
 
 
 class Measured:
@@ -32,7 +32,7 @@ class Measured:
         self.size += len(data)
         if self.size > self._limit:
             raise RejectedError(f"{self._what} has more than the {self._limit:,} bytes that are allowed.")
-        if len(data) > BLOCK_WORTH_ASKING:
+        if len(data) > CHECKPOINT_INTERVAL:
             self._checkpoint()
         return data
 
@@ -47,7 +47,7 @@ class Measured:
             raise RejectedError(f"{self._what} has the digest {found}, not {digest} as its image says.")
 
 
-BLOCK_WORTH_ASKING: Final = 4096
+CHECKPOINT_INTERVAL: Final = 4096
 """Reads of up to this many bytes skip the cancellation check."""
 
 
@@ -103,14 +103,14 @@ class _Gzip:
         try:
             output = self._member.decompress(data, count)
         except zlib.error as error:
-            raise RejectedError(f"A layer of the image is broken gzip: {error}.") from error
+            raise RejectedError(f"A layer of the image is corrupt gzip data: {error}.") from error
         self._pending = self._member.unused_data if self._member.eof else self._member.unconsumed_tail
         return output
 
     def _last(self, count: int) -> bytes:
         output = self._step(b"", count)
         if not output and not self._member.eof:
-            raise RejectedError("A layer of the image is cut off.")
+            raise RejectedError("A layer of the image is truncated.")
         return output
 
 
@@ -118,13 +118,13 @@ def _zstd(source: _Pushback) -> Read:
     import zstandard  # noqa: PLC0415 - only for layers that need it
 
     # A truncated frame looks like a normal end of stream. The digest of the uncompressed layer detects it.
-    decompressor = zstandard.ZstdDecompressor(max_window_size=_LARGEST_WINDOW)
+    decompressor = zstandard.ZstdDecompressor(max_window_size=_MAX_WINDOW)
     stream = decompressor.stream_reader(cast("IO[bytes]", source), read_across_frames=True)
 
     def read(count: int) -> bytes:
         try:
             return bytes(stream.read(count))
         except zstandard.ZstdError as error:
-            raise RejectedError(f"A layer of the image is broken zstd: {error}.") from error
+            raise RejectedError(f"A layer of the image is corrupt zstd data: {error}.") from error
 
     return read

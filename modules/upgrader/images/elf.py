@@ -48,7 +48,7 @@ def check_elf(header: bytes, path: str, architecture: str) -> None:
     """Raise RejectedError unless the header matches `architecture`, an OCI name such as `arm/v7`."""
     wanted = _MACHINES.get(architecture.partition("/")[0])
     if wanted is None:
-        raise RejectedError(f"Programs for {architecture} cannot be told from others; set this file's check to 'any'.")
+        raise RejectedError(f"Programs for {architecture} cannot be recognised; set this file's check to 'any'.")
     found = machine(header)
     if found is None:
         raise RejectedError(f"{path} in the image is not an ELF executable; it cannot run on this host.")

@@ -26,7 +26,7 @@ _DEFAULT_LIMITS = Limits()
 _T = TypeVar("_T")
 
 
-class _Brought(msgspec.Struct, frozen=True):
+class _Downloaded(msgspec.Struct, frozen=True):
     """An image whose layers are available locally."""
 
     found: Found
@@ -66,17 +66,17 @@ async def fetch(
     wanted = tuple(files)
     check_files(wanted)
 
-    async def use(images: Images) -> _Brought:
-        return await _bring(images, await look(images, request, limits), work)
+    async def use(images: Images) -> _Downloaded:
+        return await _download(images, await look(images, request, limits), work)
 
     try:
-        brought = await _first(request, sources, access, limits, use)
-        placed = await anyio.to_thread.run_sync(_place, brought, wanted, request.architecture, limits)
+        downloaded = await _first(request, sources, access, limits, use)
+        placed = await anyio.to_thread.run_sync(_place, downloaded, wanted, request.architecture, limits)
     except RejectedError:
         await anyio.to_thread.run_sync(partial.clean, work)
         raise
     await anyio.to_thread.run_sync(partial.clean, work)
-    return Fetched(image=brought.found.image, files=placed, received=brought.received)
+    return Fetched(image=downloaded.found.image, files=placed, received=downloaded.received)
 
 
 async def _first(
@@ -114,10 +114,10 @@ def _sum(
             f"This host has no source for images of {repository.host}; set upgrader.images.registry, or a mirror."
         )
     text = " ".join(dict.fromkeys(problem.reason for problem in problems))
-    passing = [problem for problem in problems if isinstance(problem, UnavailableError)]
-    if not passing:
+    transient = [problem for problem in problems if isinstance(problem, UnavailableError)]
+    if not transient:
         return problems[0] if len(problems) == 1 else RejectedError(text)
-    waits = [problem.retry_after for problem in passing if problem.retry_after is not None]
+    waits = [problem.retry_after for problem in transient if problem.retry_after is not None]
     return UnavailableError(text, min(waits, default=None))
 
 
@@ -135,19 +135,19 @@ async def _opened(source: Source, repository: Repository, access: Access, limits
         yield await anyio.to_thread.run_sync(read_archive, source.file, repository, limits)
 
 
-async def _bring(images: Images, found: Found, work: Path) -> _Brought:
+async def _download(images: Images, found: Found, work: Path) -> _Downloaded:
     blobs = found.manifest.layers
     await anyio.to_thread.run_sync(partial.sweep, work, blobs)
     pairs = zip(blobs, found.config.rootfs.diff_ids, strict=True)
     layers = [Layer(await images.layer(blob, work), blob.digest, diff_id) for blob, diff_id in pairs]
-    return _Brought(found, tuple(layers), images.received)
+    return _Downloaded(found, tuple(layers), images.received)
 
 
 def _place(
-    brought: _Brought, files: tuple[WantedFile, ...], architecture: str, limits: Limits
+    downloaded: _Downloaded, files: tuple[WantedFile, ...], architecture: str, limits: Limits
 ) -> tuple[PlacedFile, ...]:
     try:
-        return extract(brought.layers, files, architecture, limits, anyio.from_thread.check_cancelled)
+        return extract(downloaded.layers, files, architecture, limits, anyio.from_thread.check_cancelled)
     except OSError as error:
         raise _of_disk(error) from error
 
@@ -155,5 +155,5 @@ def _place(
 def _of_disk(error: OSError) -> UnavailableError:
     where = f" ({error.filename})" if error.filename else ""
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
-        return UnavailableError(f"The disk is full{where}; make room and try again.")
+        return UnavailableError(f"The disk is full{where}; free some space and try again.")
     return UnavailableError(f"Files of this host cannot be used{where}: {error.strerror or error}.")

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     import httpx
 
 _REDIRECTS: Final = (301, 302, 303, 307, 308)
-_MOST_HOPS: Final = 5
-_MAY_PASS: Final = (408, 425, 429, 500, 502, 503, 504)
+_MAX_REDIRECTS: Final = 5
+_TRANSIENT: Final = (408, 425, 429, 500, 502, 503, 504)
 _CERTIFICATE_DATES: Final = (9, 10)  # Not yet valid, or expired. A wrong local clock causes the same errors.
 
 
@@ -52,20 +52,20 @@ class RegistryHttp:
                     await response.aclose()
 
     async def _answer(self, address: str, headers: dict[str, str]) -> "httpx.Response":
-        asked = False
-        for _ in range(_MOST_HOPS + 2):
+        requested = False
+        for _ in range(_MAX_REDIRECTS + 2):
             response = await self._send(address, headers, self._authorization)
             if response.status_code in (200, 206):
                 return response
             await response.aclose()
             if response.status_code in _REDIRECTS:
                 address = str(response.url.join(response.headers.get("location", "")))
-            elif response.status_code == 401 and not asked and self._is_ours(str(response.url)):
-                asked = True
+            elif response.status_code == 401 and not requested and self._is_ours(str(response.url)):
+                requested = True
                 self._authorization = await self._authorize(response)
             else:
-                raise _meaning(response, self._address)
-        raise RejectedError(f"Registry {self._address} sends us from one address to the next without end.")
+                raise _status_error(response, self._address)
+        raise RejectedError(f"Registry {self._address} redirected too many times.")
 
     async def _send(self, address: str, headers: dict[str, str], authorization: str) -> "httpx.Response":
         url = self._checked(address)
@@ -81,30 +81,30 @@ class RegistryHttp:
         host = url.netloc.decode("ascii")
         if url.scheme == "http" and not {host, f"{host}:80"} & set(self._access.plain_http):
             raise RejectedError(
-                f"Registry {self._address} wants to speak to {host} without TLS; list it in"
-                " upgrader.images.insecureHosts if that is meant."
+                f"Registry {self._address} redirected to {host} without TLS; list it in"
+                " upgrader.images.insecureHosts if that is intended."
             )
         if url.scheme not in ("http", "https") or not url.host or url.userinfo or (url.port or 0) > 65535:
-            raise RejectedError(f"Registry {self._address} sends us to an address that cannot be used.")
+            raise RejectedError(f"Registry {self._address} redirected to an invalid address.")
         return url
 
     def _is_ours(self, address: str) -> bool:
         return address.startswith(f"{self._base}/")
 
     async def _authorize(self, response: "httpx.Response") -> str:
-        asked_for = challenge.parse(", ".join(response.headers.get_list("www-authenticate")))
+        requested = challenge.parse(", ".join(response.headers.get_list("www-authenticate")))
         file = self._access.auth_file
         who = await anyio.to_thread.run_sync(credentials_for, self._address, file)
         mine = challenge.basic(who.username, who.password) if who else ""
-        for one in asked_for:
+        for one in requested:
             if one.scheme == "bearer":
                 return f"Bearer {await self._token(challenge.token_address(one, self._repository), mine)}"
-        if mine and any(one.scheme == "basic" for one in asked_for):
+        if mine and any(one.scheme == "basic" for one in requested):
             return mine
-        mend = (
+        advice = (
             f"add a login for it to {file}" if file else "name a file with a login for it in upgrader.images.authFile"
         )
-        raise RejectedError(f"Registry {self._address} wants to know who we are; {mend}.")
+        raise RejectedError(f"Registry {self._address} requires authentication; {advice}.")
 
     async def _token(self, address: str, mine: str) -> str:
         request = self._client.build_request("GET", self._checked(address), headers={"User-Agent": "beehive"})
@@ -113,7 +113,7 @@ class RegistryHttp:
         response = await self._client.send(request, stream=True)
         try:
             if response.status_code != 200:
-                raise _meaning(response, f"{self._address} (its token server)")
+                raise _status_error(response, f"{self._address} (its token server)")
             return challenge.read_token(await read_bounded(response, self._limits.document))
         finally:
             await response.aclose()
@@ -125,7 +125,7 @@ async def read_bounded(response: "httpx.Response", limit: int) -> bytes:
     async for piece in response.aiter_raw():
         size += len(piece)
         if size > limit:
-            raise RejectedError(f"{response.url.host} answers with more than the {limit:,} bytes that are allowed.")
+            raise RejectedError(f"{response.url.host} returned more than the {limit:,} bytes that are allowed.")
         pieces.append(piece)
     return b"".join(pieces)
 
@@ -152,19 +152,19 @@ def _tls(access: Access) -> ssl.SSLContext:
     return context
 
 
-def _meaning(response: "httpx.Response", address: str) -> RejectedError | UnavailableError:
+def _status_error(response: "httpx.Response", address: str) -> RejectedError | UnavailableError:
     status = response.status_code
     if status == 404:
         return ImageNotFoundError(f"Registry {address} has no such image.")
     if status in (401, 403):
         return RejectedError(
-            f"Registry {address} does not let us pull (HTTP {status}); check its login in upgrader.images.authFile."
+            f"Registry {address} denied the pull (HTTP {status}); check its login in upgrader.images.authFile."
         )
-    if status in _MAY_PASS:
+    if status in _TRANSIENT:
         wait = response.headers.get("retry-after", "")
         after = float(wait) if wait.isascii() and wait.isdigit() and len(wait) < 6 else None
-        return UnavailableError(f"Registry {address} is not able to answer now (HTTP {status}).", after)
-    return RejectedError(f"Registry {address} answers with HTTP {status}.")
+        return UnavailableError(f"Registry {address} is temporarily unavailable (HTTP {status}).", after)
+    return RejectedError(f"Registry {address} returned HTTP {status}.")
 
 
 class _translated:  # noqa: N801 - named like a function, as context managers usually are
@@ -180,10 +180,10 @@ class _translated:  # noqa: N801 - named like a function, as context managers us
         import httpx  # noqa: PLC0415
 
         if isinstance(error, httpx.InvalidURL):
-            raise RejectedError(f"Registry {self._address} sends us to an address that cannot be used.") from error
+            raise RejectedError(f"Registry {self._address} redirected to an invalid address.") from error
         if isinstance(error, httpx.HTTPError | httpx.StreamError):
-            asked = error.request.url.netloc.decode() if isinstance(error, httpx.TransportError) else self._address
-            via = "" if asked == self._address else f" (it sent us to {asked})"
+            requested = error.request.url.netloc.decode() if isinstance(error, httpx.TransportError) else self._address
+            via = "" if requested == self._address else f" (it redirected to {requested})"
             raise _transport(error, self._address + via) from error
 
 

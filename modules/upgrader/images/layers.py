@@ -19,8 +19,8 @@ Place = tuple[int, int]
 """The index of a layer and the index of a member within it."""
 _WHITEOUT: Final = ".wh."
 _OPAQUE: Final = ".wh..wh..opq"
-_MOST_LINKS: Final = 40
-_LONGEST_PATH: Final = 4096
+_MAX_LINKS: Final = 40
+_MAX_PATH: Final = 4096
 _STEPS_PER_ENTRY: Final = 32
 
 
@@ -70,7 +70,7 @@ class Tree:
             if parts and parts[0].startswith(".wh..wh.") and parts != [_OPAQUE]:
                 continue  # Metadata that the old AUFS storage driver left at the top of a layer.
             if any(part.startswith(_WHITEOUT) for part in above):
-                raise RejectedError(f"The image has an entry below the removal mark of another: {_shown(member.name)}.")
+                raise RejectedError(f"The image has an entry below a whiteout entry: {_shown(member.name)}.")
             if last.startswith(_WHITEOUT):
                 self._remove(above, last)
             else:
@@ -85,9 +85,9 @@ class Tree:
         if node is None:
             raise RejectedError(f"The image has no {path}.")
         if node.kind == "missing":
-            raise RejectedError(f"{way} is a hard link to {_shown(node.target)}, which is not there.")
+            raise RejectedError(f"{way} is a hard link to {_shown(node.target)}, which does not exist.")
         if node.kind != "file":
-            what = {"folder": "a folder", "sparse": "a sparse file", "special": "a device, pipe or unknown thing"}
+            what = {"folder": "a folder", "sparse": "a sparse file", "special": "a device, pipe or unknown file type"}
             raise RejectedError(f"{way} is {what.get(node.kind, node.kind)}, not a regular file.")
         if node.size > self._limits.file:
             raise RejectedError(f"{way} has {node.size:,} bytes, more than the {self._limits.file:,} that are allowed.")
@@ -126,10 +126,10 @@ class Tree:
             raise RejectedError(f"The names of the image's files have more than {self._limits.names:,} bytes.")
         for text in (member.name, member.target if member.kind == "link" else ""):
             parts = _split(text)
-            if ".." in parts or "\0" in text or len(text) > _LONGEST_PATH:
-                raise RejectedError(f"The image has an entry whose name leads elsewhere: {_shown(text)}.")
+            if ".." in parts or "\0" in text or len(text) > _MAX_PATH:
+                raise RejectedError(f"The image has an entry whose name leaves its root: {_shown(text)}.")
             if any(part in (".wh.", ".wh..", ".wh...") for part in parts):
-                raise RejectedError(f"The image removes what has no name: {_shown(text)}.")
+                raise RejectedError(f"The image has a whiteout without a name: {_shown(text)}.")
         return _split(member.name)
 
     def _count(self) -> None:
@@ -142,7 +142,7 @@ class Tree:
         for part in above:
             folder = folder.children.get(part) if folder else None
         if folder is not None and folder.kind != "folder":
-            folder.contested = f"the image removes something below {_shown('/'.join(above))}, which is no folder"
+            folder.contested = f"the image removes something below {_shown('/'.join(above))}, which is not a folder"
         elif folder is not None and mark == _OPAQUE:
             folder.children.clear()
         elif folder is not None:
@@ -151,7 +151,7 @@ class Tree:
     def _add(self, layer: int, parts: list[str], number: int, member: Member) -> None:
         if not parts:
             if member.kind != "folder":
-                raise RejectedError("The image puts something in the place of its root folder.")
+                raise RejectedError("The image replaces its root folder.")
             return
         folder = self._folder(parts[:-1], layer)
         if folder is None:
@@ -163,7 +163,7 @@ class Tree:
             return
         node = self._node(layer, number, member)
         if before is not None and before.layer == layer:
-            node.contested = f"{_shown(member.name)} is there twice in one layer"
+            node.contested = f"{_shown(member.name)} occurs twice in one layer"
         folder.children[parts[-1]] = node
 
     def _node(self, layer: int, number: int, member: Member) -> Node:
@@ -198,15 +198,14 @@ class Tree:
         while (below := node.children.get(parts[depth])) and below.kind == "folder":
             node, depth = below, depth + 1
         link = node.children[parts[depth]]
-        link.contested = (
-            f"the image puts {_shown('/'.join(parts))} below {_shown('/'.join(parts[: depth + 1]))}, no folder"
-        )
+        parent = _shown("/".join(parts[: depth + 1]))
+        link.contested = f"the image puts {_shown('/'.join(parts))} below {parent}, which is not a folder"
         followed = self._walk(self._root, parts[:-1], "")
         if followed is not None and followed.kind == "folder":
             self._count()
-            ghost = Node("missing", layer)
-            ghost.contested = link.contested
-            followed.children[parts[-1]] = ghost
+            implicit = Node("missing", layer)
+            implicit.contested = link.contested
+            followed.children[parts[-1]] = implicit
 
     def _walk(self, start: Node, parts: list[str], way: str, *, last: bool = True) -> Node | None:
         """Resolve a path as the kernel would with the image as root. If `way` is set, reject contested paths."""
@@ -225,12 +224,12 @@ class Tree:
             if node is None:
                 return None
             if node.contested and way:
-                raise RejectedError(f"{way} cannot be told for certain: {node.contested}.")
+                raise RejectedError(f"{way} is ambiguous: {node.contested}.")
             if node.kind != "symlink" or (not todo and not last):
                 stack.append(node)
                 continue
             links += 1
-            if links > _MOST_LINKS or not node.target or len(node.target) > _LONGEST_PATH:
+            if links > _MAX_LINKS or not node.target or len(node.target) > _MAX_PATH:
                 if not way:
                     return None
                 raise RejectedError(f"{way} leads through too many links, or an empty one.")

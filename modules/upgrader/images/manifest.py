@@ -119,7 +119,7 @@ def decode(decoder: msgspec.json.Decoder[_T], body: bytes, what: str) -> _T:
 def architecture_of(kernel_name: str) -> str:
     """Convert the output of `uname -m` to an OCI architecture name."""
     if kernel_name not in _KERNEL_NAMES:
-        raise RejectedError(f"Machine {kernel_name!r} is none that images are built for.")
+        raise RejectedError(f"Machine {kernel_name!r} is not a supported architecture.")
     return _KERNEL_NAMES[kernel_name]
 
 
@@ -131,7 +131,7 @@ def read_document(body: bytes, declared: str = "") -> Index | Manifest:
     what = "The image's manifest"
     kind = decode(_KIND, body, what)
     if bool(bytes(kind.manifests)) == bool(bytes(kind.layers)):
-        raise RejectedError(_strange(kind))
+        raise RejectedError(_unsupported(kind))
     document = decode(_MANIFEST, body, what) if bytes(kind.layers) else decode(_INDEX, body, what)
     fitting = INDEX_TYPES if isinstance(document, Index) else MANIFEST_TYPES
     for media_type in filter(None, (kind.media_type, declared)):
@@ -140,7 +140,7 @@ def read_document(body: bytes, declared: str = "") -> Index | Manifest:
     return document
 
 
-def _strange(kind: _Kind) -> str:
+def _unsupported(kind: _Kind) -> str:
     if kind.schema_version == 1:
         return "The image is in Docker's schema 1, which has no digests to verify; push it again with a current tool."
     return "The image's manifest is neither an index nor a manifest, or both at once."
@@ -192,7 +192,7 @@ def check_manifest(manifest: Manifest, limits: Limits) -> int:
     for descriptor in (manifest.config, *manifest.layers):
         check_digest(descriptor.digest)
         if descriptor.size < 0:
-            raise RejectedError("The image's manifest names a size below zero.")
+            raise RejectedError("The image's manifest lists a negative size.")
     for layer in manifest.layers:
         if layer.media_type not in LAYER_TYPES:
             raise RejectedError(f"The image has a layer of type {layer.media_type[:99]!r}, which cannot be read here.")
@@ -208,8 +208,8 @@ def read_config(body: bytes, manifest: Manifest, architecture: str) -> Config:
     """Parse the configuration, and reject it if it is for another platform or does not match the manifest."""
     config = decode(CONFIG, body, "The image's configuration")
     wanted = acceptable(architecture)
-    unsaid = config.os == "linux" and not config.variant and config.architecture == wanted[0][0]
-    if not unsaid and _normal(config.os, config.architecture, config.variant) not in wanted:
+    unspecified = config.os == "linux" and not config.variant and config.architecture == wanted[0][0]
+    if not unspecified and _normal(config.os, config.architecture, config.variant) not in wanted:
         built = "/".join(filter(None, (config.os, config.architecture, config.variant)))
         raise RejectedError(
             f"The image's configuration says that it is built for {built}; this host is linux/{architecture}."

@@ -25,7 +25,7 @@ _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 _WRITTEN = re.compile(r"(?::[A-Za-z0-9_][A-Za-z0-9._-]{0,127})?(?:@sha256:[0-9a-fA-F]{64})?")
 """The optional tag and digest that may follow a repository name."""
 _VERSION = re.compile(r"v?[0-9]+\.[0-9]+\.[0-9]+(?:[-+.][0-9A-Za-z.+-]+)?")
-_LONGEST = 255
+_MAX_LENGTH = 255
 
 
 class Repository(msgspec.Struct, frozen=True):
@@ -63,12 +63,14 @@ def parse_repository(image: str) -> Repository:
     written = _WRITTEN.fullmatch(image.removeprefix(text) if image else "")
     if (
         not written
-        or len(image) > 2 * _LONGEST
-        or len(path) > _LONGEST
+        or len(image) > 2 * _MAX_LENGTH
+        or len(path) > _MAX_LENGTH
         or not _HOST.fullmatch(host)
         or not _PATH.fullmatch(path)
     ):
-        raise RejectedError(f"{image[:_LONGEST]!r} is not the name of an image; write one like {DEFAULT_REPOSITORY}.")
+        raise RejectedError(
+            f"{image[:_MAX_LENGTH]!r} is not the name of an image; write one like {DEFAULT_REPOSITORY}."
+        )
     return Repository(host.lower(), path)
 
 
@@ -82,10 +84,12 @@ def without_tag(image: str) -> str:
 def tag_of(version: str) -> str:
     """Return a version's tag: `1.12.1` → `v1.12.1`, and `v1.30.4+k3s1` → `v1.30.4-k3s1`, as tags cannot contain `+`."""
     if not _VERSION.fullmatch(version):
-        raise RejectedError(f"{version[:_LONGEST]!r} is not a version; write one like v1.23.0.")
+        raise RejectedError(f"{version[:_MAX_LENGTH]!r} is not a version; write one like v1.23.0.")
     tag = (version if version.startswith("v") else f"v{version}").replace("+", "-")
     if not _TAG.fullmatch(tag):
-        raise RejectedError(f"Version {version[:_LONGEST]!r} makes no image tag; a tag has at most 128 characters.")
+        raise RejectedError(
+            f"Version {version[:_MAX_LENGTH]!r} is not a valid image tag; a tag has at most 128 characters."
+        )
     return tag
 
 
@@ -98,5 +102,5 @@ def check_digest(digest: str) -> str:
     """Return the digest in lower case. Raises RejectedError unless it is `sha256:` and 64 hexadecimal digits."""
     lowered = digest.lower()
     if not _DIGEST.fullmatch(lowered):
-        raise RejectedError(f"{digest[:_LONGEST]!r} is not a digest; write sha256: and 64 hexadecimal digits.")
+        raise RejectedError(f"{digest[:_MAX_LENGTH]!r} is not a digest; write sha256: and 64 hexadecimal digits.")
     return lowered

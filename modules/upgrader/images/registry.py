@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     import httpx
 
 _ACCEPT: Final = ", ".join(MANIFEST_TYPES + INDEX_TYPES)
-_LONGEST_PAUSE: Final = 30.0
-_LOOK_UPS: Final = 3
+_MAX_BACKOFF: Final = 30.0
+_LOOKUP_ATTEMPTS: Final = 3
 _CONTENT_RANGE: Final = re.compile(r"bytes ([0-9]+)-[0-9]+/(?:[0-9]+|\*)")
 
 
@@ -33,40 +33,38 @@ _T = TypeVar("_T")
 class RegistryImages:
     """One repository in one registry."""
 
-    def __init__(self, name: str, path: str, access: Access, limits: Limits, door: http.RegistryHttp) -> None:
+    def __init__(self, name: str, path: str, access: Access, limits: Limits, client: http.RegistryHttp) -> None:
         self.name = name
         self.received = 0
         self.keeps_digests = True
         self._path = path
         self._access = access
         self._limits = limits
-        self._door = door
+        self._http = client
 
     async def document(self, reference: str) -> tuple[bytes, str]:
-        return await self._patiently(lambda: self._document(reference))
+        return await self._with_retries(lambda: self._document(reference))
 
     async def small(self, blob: Descriptor) -> bytes:
-        return await self._patiently(lambda: self._small(blob))
+        return await self._with_retries(lambda: self._small(blob))
 
     async def _document(self, reference: str) -> tuple[bytes, str]:
         path = f"/v2/{self._path}/manifests/{reference}"
-        async with self._door.get(path, {"Accept": _ACCEPT}) as response:
+        async with self._http.get(path, {"Accept": _ACCEPT}) as response:
             body = await http.read_bounded(response, self._limits.document)
             declared = response.headers.get("content-type", "").partition(";")[0].strip()
             stated = response.headers.get("docker-content-digest", "")
         if stated.startswith("sha256:") and stated != f"sha256:{hashlib.sha256(body).hexdigest()}":
-            raise RejectedError(
-                f"{self.name} handed out a manifest that does not have the digest it was announced with."
-            )
+            raise RejectedError(f"{self.name} returned a manifest that does not have its announced digest.")
         return body, declared
 
     async def _small(self, blob: Descriptor) -> bytes:
         if blob.size > self._limits.document:
             raise RejectedError(f"The image's configuration has {blob.size:,} bytes, more than are allowed.")
-        async with self._door.get(f"/v2/{self._path}/blobs/{blob.digest}", {}) as response:
+        async with self._http.get(f"/v2/{self._path}/blobs/{blob.digest}", {}) as response:
             body = await http.read_bounded(response, self._limits.document)
         if len(body) != blob.size or f"sha256:{hashlib.sha256(body).hexdigest()}" != blob.digest:
-            raise RejectedError(f"{self.name} handed out a configuration that is not the one its manifest names.")
+            raise RejectedError(f"{self.name} returned a configuration that is not the one its manifest names.")
         return body
 
     async def layer(self, blob: Descriptor, work: Path) -> Extent:
@@ -79,38 +77,38 @@ class RegistryImages:
                 await self._complete(partial, blob)
             if not partial.is_right():
                 partial.restart()
-                raise RejectedError(f"{self.name} handed out a layer that does not have its digest {blob.digest}.")
+                raise RejectedError(f"{self.name} returned a layer that does not have its digest {blob.digest}.")
             return partial.extent()
         finally:
             partial.close()
 
     async def _complete(self, partial: Partial, blob: Descriptor) -> None:
-        fruitless = 0
+        failures = 0
         while partial.size < blob.size:
             before = partial.size
             try:
                 await self._transfer(partial, blob)
             except UnavailableError as error:
-                fruitless = 0 if partial.size > before else fruitless + 1
-                if fruitless >= self._access.attempts:
+                failures = 0 if partial.size > before else failures + 1
+                if failures >= self._access.attempts:
                     raise
-                await self._rest(error, fruitless)
+                await self._rest(error, failures)
 
-    async def _patiently(self, call: Callable[[], Awaitable[_T]]) -> _T:
-        for fruitless in range(1, min(self._access.attempts, _LOOK_UPS)):
+    async def _with_retries(self, call: Callable[[], Awaitable[_T]]) -> _T:
+        for failures in range(1, min(self._access.attempts, _LOOKUP_ATTEMPTS)):
             try:
                 return await call()
             except UnavailableError as error:
-                await self._rest(error, fruitless)
+                await self._rest(error, failures)
         return await call()
 
-    async def _rest(self, error: UnavailableError, fruitless: int) -> None:
-        wait = error.retry_after or self._access.pause * 2 ** (fruitless - 1)
-        await anyio.sleep(min(wait, _LONGEST_PAUSE) if fruitless else 0)
+    async def _rest(self, error: UnavailableError, failures: int) -> None:
+        wait = error.retry_after or self._access.pause * 2 ** (failures - 1)
+        await anyio.sleep(min(wait, _MAX_BACKOFF) if failures else 0)
 
     async def _transfer(self, partial: Partial, blob: Descriptor) -> None:
         headers = {"Range": f"bytes={partial.size}-"} if partial.size else {}
-        async with self._door.get(f"/v2/{self._path}/blobs/{blob.digest}", headers) as response:
+        async with self._http.get(f"/v2/{self._path}/blobs/{blob.digest}", headers) as response:
             if partial.size and not _continues(response, partial.size):
                 await anyio.to_thread.run_sync(partial.restart)
             self._check_length(response, blob.size - partial.size)
@@ -123,7 +121,7 @@ class RegistryImages:
     def _check_length(self, response: "httpx.Response", expected: int) -> None:
         stated = response.headers.get("content-length", "")
         if stated and stated != str(expected):
-            raise RejectedError(f"{self.name} hands out {stated[:20]} bytes where the manifest names {expected:,}.")
+            raise RejectedError(f"{self.name} returns {stated[:20]} bytes where the manifest names {expected:,}.")
 
 
 def _continues(response: "httpx.Response", offset: int) -> bool:
@@ -132,7 +130,7 @@ def _continues(response: "httpx.Response", offset: int) -> bool:
         return False
     found = _CONTENT_RANGE.fullmatch(response.headers.get("content-range", ""))
     if not found or int(found[1]) != offset:
-        raise UnavailableError("The registry answered with another part of a layer than was asked for.")
+        raise UnavailableError("The registry returned a different range of a layer than was requested.")
     return True
 
 
@@ -158,5 +156,5 @@ async def _pieces(response: "httpx.Response") -> AsyncIterator[bytes]:
 @asynccontextmanager
 async def opened(address: str, path: str, access: Access, limits: Limits) -> AsyncIterator[RegistryImages]:
     """Yield the repository `path` of the registry at `address`."""
-    async with http.opened(address, path, access, limits) as door:
-        yield RegistryImages(f"Registry {address}", path, access, limits, door)
+    async with http.opened(address, path, access, limits) as client:
+        yield RegistryImages(f"Registry {address}", path, access, limits, client)

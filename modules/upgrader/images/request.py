@@ -107,7 +107,7 @@ class Fetched(msgspec.Struct, frozen=True, kw_only=True):
 def check_files(files: tuple[WantedFile, ...]) -> None:
     """Raise RejectedError if no file is requested, or if a destination is relative, contains `..` or is repeated."""
     if not files:
-        raise RejectedError("No file is wanted from the image; name at least one.")
+        raise RejectedError("No file is requested from the image; name at least one.")
     places = [file.to for file in files]
     for file in files:
         if not file.to.is_absolute() or ".." in file.to.parts:
@@ -115,4 +115,4 @@ def check_files(files: tuple[WantedFile, ...]) -> None:
                 f"{file.to} is not an absolute path without '..'; say where {file.path} is to be placed."
             )
         if places.count(file.to) > 1:
-            raise RejectedError(f"{file.to} is named twice as the place of a file; give each file its own.")
+            raise RejectedError(f"{file.to} is the destination of two files; give each file its own.")

@@ -45,7 +45,7 @@ async def look(images: Images, request: ImageRequest, limits: Limits) -> Found:
         digest = check_digest(entry.digest)
         document = read_document(await _listed(images, entry), entry.media_type)
     if isinstance(document, Index):
-        raise RejectedError("The image's index leads from one index to the next without end.")
+        raise RejectedError("The image's index is nested too deeply.")
     size = check_manifest(document, limits)
     config = read_config(await images.small(document.config), document, request.architecture)
     image = Resolved(
@@ -72,18 +72,14 @@ async def _pinned(images: Images, pin: str, tag: str) -> tuple[bytes, str]:
             ) from error
         raise
     if _digest(body) != pin:
-        raise RejectedError(
-            f"{images.name} handed out a manifest with the digest {_digest(body)} where {pin} is pinned."
-        )
+        raise RejectedError(f"{images.name} returned a manifest with the digest {_digest(body)} where {pin} is pinned.")
     return body, declared
 
 
 async def _listed(images: Images, entry: Descriptor) -> bytes:
     body, _ = await images.document(entry.digest)
     if len(body) != entry.size or _digest(body) != entry.digest:
-        raise RejectedError(
-            f"{images.name} handed out a manifest that is not the one its index names ({entry.digest})."
-        )
+        raise RejectedError(f"{images.name} returned a manifest that is not the one its index names ({entry.digest}).")
     return body
 
 

@@ -19,7 +19,7 @@ Kind = Literal["file", "folder", "symlink", "link", "sparse", "special"]
 BLOCK: Final = 512
 _ZERO: Final = bytes(BLOCK)
 _CHUNK: Final = 256 * 1024
-_LONGEST_HEADER: Final = 1024 * 1024
+_MAX_HEADER: Final = 1024 * 1024
 _KINDS: Final[dict[bytes, Kind]] = {
     b"0": "file",
     b"\0": "file",
@@ -79,7 +79,7 @@ class TarReader:
         """Return up to `count` bytes of the current member, or empty bytes at its end."""
         data = self._source(min(count, self._left)) if self._left else b""
         if self._left and not data:
-            raise RejectedError("A layer of the image is cut off.")
+            raise RejectedError("A layer of the image is truncated.")
         self._left -= len(data)
         return data
 
@@ -113,7 +113,7 @@ class TarReader:
         if block == _ZERO:
             second = self._exactly(BLOCK, may_end=True)
             if second not in (b"", _ZERO):
-                raise RejectedError("A layer of the image goes on after its end mark.")
+                raise RejectedError("A layer of the image has data after its end marker.")
             return None
         _check_sum(block)
         return block
@@ -124,12 +124,12 @@ class TarReader:
             pieces.append(piece)
             left -= len(piece)
         if left and not (may_end and left == count):
-            raise RejectedError("A layer of the image is cut off.")
+            raise RejectedError("A layer of the image is truncated.")
         return b"".join(pieces)
 
     def _whole_data(self, block: bytes) -> bytes:
         size = _number(block[124:136])
-        if size > _LONGEST_HEADER:
+        if size > _MAX_HEADER:
             raise RejectedError(f"A layer of the image has a header of {size:,} bytes.")
         self._begin(size)
         pieces = []
@@ -189,7 +189,7 @@ def _number(field: bytes) -> int:
         return value
     digits = field.strip(b" \0")
     if digits.strip(b"01234567"):
-        raise RejectedError("A layer of the image has a header that is no number.")
+        raise RejectedError("A layer of the image has an invalid number in a header.")
     return int(digits or b"0", 8)
 
 
@@ -204,7 +204,7 @@ def _check_sum(block: bytes) -> None:
         return
     signed = sum(byte - 256 if byte > 127 else byte for byte in rest)  # Some old writers sum signed bytes.
     if stated != signed:
-        raise RejectedError("A layer of the image has a broken header, or is no tar archive.")
+        raise RejectedError("A layer of the image has a corrupt header, or is not a tar archive.")
 
 
 def _records(data: bytes) -> dict[str, str]:
@@ -216,7 +216,7 @@ def _records(data: bytes) -> dict[str, str]:
         length = int(head) if head.isdigit() else 0
         key, equals, value = data[at + len(head) + 1 : at + length - 1].partition(b"=")
         if not space or not equals or not key or data[at + length - 1 : at + length] != b"\n":
-            raise RejectedError("A layer of the image has a broken extended header.")
+            raise RejectedError("A layer of the image has a corrupt extended header.")
         records[key.decode("utf-8", "surrogateescape")] = _pax_text(value)
         at += length
     return {key: value for key, value in records.items() if value}

@@ -55,7 +55,7 @@ def extract(
     files = _spread(tree, files)
     nodes = [tree.find(file.path) for file in files]
     places = [node.place for node in nodes]
-    _check_room(folder, sum(node.size for node in nodes), limits)
+    _check_space(folder, sum(node.size for node in nodes), limits)
     with Staging() as staging:
         wanted: dict[int, dict[int, list[Staged]]] = {}
         for file, (layer_number, member) in zip(files, places, strict=True):
@@ -66,18 +66,17 @@ def extract(
         return staging.commit(architecture)
 
 
-def _check_room(folder: Path, size: int, limits: Limits) -> None:
+def _check_space(folder: Path, size: int, limits: Limits) -> None:
     """Check before writing that `size` bytes are within the limit and fit on the file system of `folder`."""
     if size > limits.unpacked:
         raise RejectedError(
-            f"The files that are wanted of the image take {size:,} bytes, more than the {limits.unpacked:,} that are"
-            " allowed."
+            f"The requested files of the image take {size:,} bytes, more than the {limits.unpacked:,} that are allowed."
         )
-    room = max(0, disk_free(folder) - limits.reserve)
-    if size > room:
+    budget = max(0, disk_free(folder) - limits.reserve)
+    if size > budget:
         raise UnavailableError(
-            f"{folder} has room for {room:,} bytes of the image's files, and {size:,} are needed; make room and try"
-            " again."
+            f"{folder} has {budget:,} bytes free for the image's files, and {size:,} are needed; free some space and"
+            " try again."
         )
 
 

@@ -66,47 +66,49 @@ def _settings_or_default(arguments: argparse.Namespace) -> Config:
 
 def _settings(arguments: argparse.Namespace) -> Config:
     """Load the `upgrader` section of the agent's configuration file and apply the flags on top."""
-    place: Path = arguments.settings or _SETTINGS
-    if not place.exists() and arguments.settings is None:
+    path: Path = arguments.settings or _SETTINGS
+    if not path.exists() and arguments.settings is None:
         text = ""
     else:
         try:
-            text = place.read_text(encoding="utf-8")
+            text = path.read_text(encoding="utf-8")
         except (OSError, UnicodeDecodeError) as error:
-            raise ConfigError(str(place), [Problem("file", "", f"cannot be read: {error}")]) from error
+            raise ConfigError(str(path), [Problem("file", "", f"cannot be read: {error}")]) from error
     flags = {"upgrader.root": arguments.root} if arguments.root else {}
     if arguments.config:
         flags["upgrader.target.config"] = arguments.config
-    source = configuration.Source(name=str(place), text=text, flags=flags)
+    source = configuration.Source(name=str(path), text=text, flags=flags)
     loaded: Config = configuration.load({"upgrader": Config}, source, others=True)["upgrader"]
     return loaded
 
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
-        prog="keadm", description="Upgrade, back up or roll back the agent of this edge host.", allow_abbrev=False
+        prog="keadm",
+        description="Upgrade, back up or roll back the target program on this edge host.",
+        allow_abbrev=False,
     )
     actions = parser.add_subparsers(required=True, metavar="ACTION")
-    backup = _action(actions, "backup", "save the installed version")
+    backup = _action(actions, "backup", "back up the installed version")
     backup.set_defaults(command=commands.backup)
-    upgrade = _action(actions, "upgrade", "bring this host to another version; roll back by itself if that fails")
+    upgrade = _action(actions, "upgrade", "install another version, and roll back automatically if it fails")
     upgrade.set_defaults(command=commands.upgrade)
-    upgrade.add_argument("--toVersion", dest="to_version", default="", metavar="VERSION", help="such as v1.23.0")
+    upgrade.add_argument("--toVersion", dest="to_version", default="", metavar="VERSION", help="for example v1.23.0")
     upgrade.add_argument("--image", default=_IMAGE, help=f"repository of the installation package (default {_IMAGE})")
-    upgrade.add_argument("--image-digest", default="", metavar="sha256:…", help="install only this image")
-    upgrade.add_argument("--force", action="store_true", help="do not ask")
-    upgrade.add_argument("--request", type=Path, metavar="FILE", help="what the agent asks for")
+    upgrade.add_argument("--image-digest", default="", metavar="sha256:…", help="require this image digest")
+    upgrade.add_argument("--force", action="store_true", help="do not ask for confirmation")
+    upgrade.add_argument("--request", type=Path, metavar="FILE", help="run the request that the agent wrote")
     _deprecated(upgrade)
-    rollback = _action(actions, "rollback", "go back to a version that was saved")
+    rollback = _action(actions, "rollback", "restore a version from its backup")
     rollback.set_defaults(command=commands.rollback)
-    rollback.add_argument("--historical-version", default="", metavar="VERSION", help="default: the last one saved")
-    recover = actions.add_parser("recover", help="finish or undo what was interrupted; done at every boot")
+    rollback.add_argument("--historical-version", default="", metavar="VERSION", help="default: the latest backup")
+    recover = actions.add_parser("recover", help="finish or roll back an interrupted operation; runs at every boot")
     recover.add_argument("what", choices=("edge",), metavar="edge", help="this host")
     _common(recover)
     recover.set_defaults(command=recovery.command)
-    control = actions.add_parser("ctl", help="say yes or no to an upgrade that waits for its owner", allow_abbrev=False)
+    control = actions.add_parser("ctl", help="confirm or reject the upgrade that is waiting", allow_abbrev=False)
     control.add_argument("word", choices=("confirm", "reject"))
-    control.add_argument("--reason", default="", help="why not")
+    control.add_argument("--reason", default="", help="the reason for a rejection")
     _common(control)
     control.set_defaults(command=commands.control)
     return parser
@@ -118,16 +120,16 @@ def _action(
     action = actions.add_parser(name, help=text, description=text, allow_abbrev=False)
     action.add_argument("what", choices=("edge",), metavar="edge", help="this host")
     _common(action)
-    action.add_argument("--dry-run", action="store_true", help="say what would be done, and change nothing")
-    action.add_argument("--pre-run", type=Path, metavar="PROGRAM", help="run before; it must succeed")
-    action.add_argument("--post-run", type=Path, metavar="PROGRAM", help="run after success")
+    action.add_argument("--dry-run", action="store_true", help="print what would be done, and change nothing")
+    action.add_argument("--pre-run", type=Path, metavar="PROGRAM", help="run this program first; it must succeed")
+    action.add_argument("--post-run", type=Path, metavar="PROGRAM", help="run this program after success")
     return action
 
 
 def _common(action: argparse.ArgumentParser) -> None:
-    action.add_argument("--config", default="", metavar="FILE", help="the agent's configuration file on this host")
-    action.add_argument("--settings", type=Path, metavar="FILE", help=f"our own configuration (default {_SETTINGS})")
-    action.add_argument("--root", default="", metavar="DIR", help="a directory that is the host (default /)")
+    action.add_argument("--config", default="", metavar="FILE", help="the target's configuration file (edgecore.yaml)")
+    action.add_argument("--settings", type=Path, metavar="FILE", help=f"Beehive's settings file (default {_SETTINGS})")
+    action.add_argument("--root", default="", metavar="DIR", help="the root directory of the host (default /)")
 
 
 def _deprecated(upgrade: argparse.ArgumentParser) -> None:

@@ -2,7 +2,7 @@
 
 The POST is keadm's last action. It is retried for a limited time, and again after each boot until the cloud responds.
 The agent's own report carries the same result in more detail, and the cloud counts the attempt once. Nothing is posted
-to KubeEdge's CloudCore (see `Order.is_posted`).
+to KubeEdge's CloudCore (see `Plan.is_posted`).
 """
 
 import contextlib
@@ -26,19 +26,19 @@ from beehive.errors import UnavailableError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
-from modules.upgrader.redaction import one_line, reason
-from modules.upgrader.tool.record import Order
+from modules.upgrader.redaction import one_line, sanitised
+from modules.upgrader.tool.record import Plan
 
 _log = logging.getLogger("beehive.tool")
 _NO_CHECK_TIME = 0x200000
 """OpenSSL's X509_V_FLAG_NO_CHECK_TIME."""
-_ONE_TRY = 15.0
+_REQUEST_TIMEOUT = 15.0
 """The timeout of one request in seconds. The cloud responds within 10."""
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.5, 10.0
-_SAID = 4096
+_INITIAL_BACKOFF, _MAX_BACKOFF = 0.5, 10.0
+_MAX_RESPONSE = 4096
 
 
-class _About(Struct, frozen=True):
+class _IdentityFile(Struct, frozen=True):
     """The fields read from the `identity.json` that `beehive edge join` writes."""
 
     node: str
@@ -54,7 +54,7 @@ class Identity(Struct, frozen=True):
     context: ssl.SSLContext
 
 
-class Word(Struct, frozen=True, rename="pascal"):
+class ResultBody(Struct, frozen=True, rename="pascal"):
     """The request body of `POST /nodeupgrade`, in KubeEdge's format."""
 
     upgrade_id: str = msgspec.field(name="UpgradeID")
@@ -66,7 +66,7 @@ class Word(Struct, frozen=True, rename="pascal"):
     reason: str
 
 
-class Answer(Struct, frozen=True):
+class Response(Struct, frozen=True):
     """The cloud's response. Status 0 means that none was received."""
 
     status: int
@@ -75,21 +75,21 @@ class Answer(Struct, frozen=True):
     """The `Retry-After` delay in seconds."""
 
 
-def word_of(node: str, order: Order, verdict: AttemptResult) -> Word:
+def body_of(node: str, plan: Plan, result: AttemptResult) -> ResultBody:
     """Convert a result to KubeEdge's format. `HistoryID` identifies the attempt."""
-    if verdict.step == "Upgrade":
+    if result.step == "Upgrade":
         status = "upgrade_success"
     else:
-        status = f"upgrade_failed_rollback_{'success' if verdict.ok else 'failed'}"
-    failed = order.to_version if order.event == "Upgrade" else order.from_version
-    return Word(
-        upgrade_id=order.job,
-        history_id=f"{order.uid}.{order.attempt}",
+        status = f"upgrade_failed_rollback_{'success' if result.ok else 'failed'}"
+    failed = plan.to_version if plan.event == "Upgrade" else plan.from_version
+    return ResultBody(
+        upgrade_id=plan.job,
+        history_id=f"{plan.uid}.{plan.attempt}",
         node_name=node,
-        from_version=order.backup,
+        from_version=plan.backup,
         to_version=failed,
         status=status,
-        reason=verdict.reason,
+        reason=result.reason,
     )
 
 
@@ -98,75 +98,77 @@ def is_final(status: int) -> bool:
     return not (status == 0 or status in (408, 425, 429) or status >= 500)
 
 
-def tell(host: Host, order: Order, verdict: AttemptResult, *, now: Callable[[], float] = time.time) -> bool:
+def post_result(host: Host, plan: Plan, result: AttemptResult, *, now: Callable[[], float] = time.time) -> bool:
     """Post the result until it is accepted, rejected or time runs out. Return False if it should be retried later."""
     try:
         identity = load_identity(host.layout.identity, host.config.cloud, now())
     except UnavailableError as error:
-        _log.info("the cloud is not told: %s", error)
+        _log.info("not reporting the result to the cloud: %s", error)
         return False
-    body = msgspec.json.encode(word_of(identity.node, order, verdict))
-    end, pause = time.monotonic() + host.config.cloud.timeout, _FIRST_PAUSE
+    body = msgspec.json.encode(body_of(identity.node, plan, result))
+    end, backoff = time.monotonic() + host.config.cloud.timeout, _INITIAL_BACKOFF
     while True:
-        answer = post(identity, body, min(_ONE_TRY, max(0.1, end - time.monotonic())))
-        if is_final(answer.status):
-            _say(answer)
+        reply = post(identity, body, min(_REQUEST_TIMEOUT, max(0.1, end - time.monotonic())))
+        if is_final(reply.status):
+            _log_response(reply)
             return True
-        pause = min(_LONGEST_PAUSE, max(pause, answer.wait))
-        if time.monotonic() + pause > end:
-            _log.warning("the cloud was not told: %s; the agent's own report will", answer.text)
+        backoff = min(_MAX_BACKOFF, max(backoff, reply.wait))
+        if time.monotonic() + backoff > end:
+            _log.warning("reporting the result to the cloud failed: %s; the agent will report it", reply.text)
             return False
-        time.sleep(pause)
-        pause *= 2
+        time.sleep(backoff)
+        backoff *= 2
 
 
-def load_identity(folder: Path, config: Cloud, now: float) -> Identity:
+def load_identity(directory: Path, config: Cloud, now: float) -> Identity:
     """Load the node's identity. Raises UnavailableError if the host has not joined or the identity is unusable.
 
     If the clock is earlier than the start of the node certificate's validity, only the cloud's CA and name are verified
     and validity dates are ignored, as in the agent.
     """
     try:
-        about = msgspec.json.decode((folder / "identity.json").read_bytes(), type=_About)
+        about = msgspec.json.decode((directory / "identity.json").read_bytes(), type=_IdentityFile)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
-        context.load_verify_locations(folder / "ca.crt")
+        context.load_verify_locations(directory / "ca.crt")
         if config.ca_file:
             context.load_verify_locations(config.ca_file)
-        context.load_cert_chain(folder / "node.pem")
+        context.load_cert_chain(directory / "node.pem")
     except FileNotFoundError:
-        raise UnavailableError(f"this host has no identity in {folder}") from None
+        raise UnavailableError(f"this host has no identity in {directory}") from None
     except (OSError, ssl.SSLError, msgspec.MsgspecError) as error:
-        raise UnavailableError(f"the identity in {folder} cannot be used: {error}") from None
+        raise UnavailableError(f"the identity in {directory} cannot be used: {error}") from None
     if now < about.begins:
         context.verify_flags |= ssl.VerifyFlags(_NO_CHECK_TIME)
     url = (config.url or about.cloud).rstrip("/")
     parts = urlsplit(url)
     if parts.scheme != "https" or not parts.hostname:
-        raise UnavailableError(f"{folder}/identity.json names no cloud like https://cloud.example.org:10002")
+        raise UnavailableError(
+            f"{directory}/identity.json contains no cloud URL such as https://cloud.example.org:10002"
+        )
     return Identity(about.node, url, context)
 
 
-def post(identity: Identity, body: bytes, timeout: float) -> Answer:
+def post(identity: Identity, body: bytes, timeout: float) -> Response:
     """Send one request, using the environment's proxies and following no redirects. Status 0 means no response."""
     request = urllib.request.Request(  # noqa: S310 - load_identity accepts only https
         f"{identity.url}/nodeupgrade", data=body, headers={"Content-Type": "application/json"}, method="POST"
     )
-    opener = urllib.request.build_opener(urllib.request.HTTPSHandler(context=identity.context), _Nowhere())
+    opener = urllib.request.build_opener(urllib.request.HTTPSHandler(context=identity.context), _NoRedirects())
     try:
         with opener.open(request, timeout=timeout) as response:
-            return Answer(response.status, _text(response))
+            return Response(response.status, _text(response))
     except urllib.error.HTTPError as error:
-        text = f"{identity.url} answers {error.code}"
+        text = f"{identity.url} returned HTTP {error.code}"
         with error, contextlib.suppress(OSError, http.client.HTTPException):
             text = _text(error)
-        return Answer(error.code, text, _wait(error.headers))
+        return Response(error.code, text, _wait(error.headers))
     except (OSError, http.client.HTTPException) as error:
         cause = error.reason if isinstance(error, urllib.error.URLError) else error
-        return Answer(0, f"{identity.url} does not answer: {one_line(str(cause) or type(error).__name__)}")
+        return Response(0, f"{identity.url} is unreachable: {one_line(str(cause) or type(error).__name__)}")
 
 
-class _Nowhere(urllib.request.HTTPRedirectHandler):
+class _NoRedirects(urllib.request.HTTPRedirectHandler):
     """A handler that blocks redirects, which would turn the POST into a GET and send the certificate elsewhere."""
 
     def redirect_request(
@@ -182,7 +184,7 @@ class _Nowhere(urllib.request.HTTPRedirectHandler):
 
 
 def _text(response: io.IOBase | urllib.error.HTTPError) -> str:
-    return one_line(response.read(_SAID).decode("utf-8", "replace"))
+    return one_line(response.read(_MAX_RESPONSE).decode("utf-8", "replace"))
 
 
 def _wait(headers: email.message.Message) -> float:
@@ -190,8 +192,8 @@ def _wait(headers: email.message.Message) -> float:
     return float(text) if text.isdigit() else 0.0
 
 
-def _say(answer: Answer) -> None:
-    if answer.status == http.client.OK:
-        _log.info("the cloud has the verdict")
+def _log_response(reply: Response) -> None:
+    if reply.status == http.client.OK:
+        _log.info("the cloud accepted the result")
     else:
-        _log.warning("the cloud does not take the verdict: %s %s", answer.status, reason(answer.text))
+        _log.warning("the cloud rejected the result: %s %s", reply.status, sanitised(reply.text))

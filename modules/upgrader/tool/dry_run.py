@@ -12,10 +12,9 @@ from modules.upgrader import checks
 from modules.upgrader.host.backup import load_backup, size_of_installed
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.lock import Busy, who_holds
-from modules.upgrader.room import rooms
-from modules.upgrader.tool.copies import left_for, whose
+from modules.upgrader.host.lock import Busy, current_holder
 from modules.upgrader.tool.record import open_records
+from modules.upgrader.tool.restore import describe_copy, unrestored_copy
 
 _MB = 1_000_000
 
@@ -24,7 +23,7 @@ def backup(host: Host) -> list[str]:
     """Return the steps of a backup. Raises the same precondition errors as the real command."""
     _check_free(host)
     installed = host.installed()
-    return [*_first(host), f"save {installed}: {_size(host)} to {host.layout.backup(installed)}"]
+    return [*_interrupted(host), f"save {installed}: {_size(host)} to {host.layout.backup(installed)}"]
 
 
 def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
@@ -36,25 +35,25 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     host.check_unit()
     installed = host.installed()
     if same(installed, version):
-        return [f"{host.service.name} is at {version} already: nothing"]
+        return [f"{host.service.name} is already at {version}: nothing to do"]
     request = staging.image_request(image, version, None)
     request = replace(request, pin=check_digest(pin) if pin else "")
     staging.check_policy(host.config.images, request)
     found = asyncio.run(staging.find(host, request))
     if isinstance(found, staging.Extracted):
-        brought, image_size = f"use what was extracted from {found.image} already", 0
+        staged, image_size = f"use the program already staged from {found.image}", 0
     else:
-        brought = f"fetch {found.reference} from {found.source}: {found.size / _MB:.1f} MB"
+        staged = f"fetch {found.reference} from {found.source}: {found.size / _MB:.1f} MB"
         image_size = found.size
-    objection = checks.judge_room(rooms(host, version, image_size))
-    if objection:
-        raise RejectedError(objection.reason)
+    failure = checks.check_disk_space(staging.disk_space(host, version, image_size))
+    if failure:
+        raise RejectedError(failure.reason)
     return [
-        *_first(host),
-        brought,
+        *_interrupted(host),
+        staged,
         f"save {installed}: {_size(host)} to {host.layout.backup(installed)}",
-        *_swapped(host, f"replace {_place(host)} by {version}"),
-        f"if anything of that fails, put {installed} back with its configuration, database and unit",
+        *_swapped(host, f"replace {_place(host)} with {version}"),
+        f"if any step fails, restore {installed} with its configuration, database and unit",
     ]
 
 
@@ -68,17 +67,17 @@ def rollback(host: Host, to: str) -> list[str]:
         for file in saved.files
         if file.role in ("config", "unit", "tool") and file.name and digest_of(_below(host, file.origin)) != file.sha256
     ]
-    left = left_for(host.layout, to)
-    data = f" ({whose(left[1].began)})" if left else ""
+    left = unrestored_copy(host.layout, to)
+    data = f" ({describe_copy(left[1].began)})" if left else ""
     changed += [f"{file.origin}{data}" for file in saved.files if file.role == "database" and file.name]
-    what = ", ".join(changed) or "nothing, for all is as it was saved"
+    what = ", ".join(changed) or "nothing, because the host matches the backup"
     stop, change, start = _swapped(host, f"restore from {host.layout.backup(to)}: {what}")
     installed = host.installed_or_none()
     if not installed:  # The installed binary is broken, so it is not saved as a fallback.
-        return [*_first(host), stop, change, start]
-    place = host.layout.replaced if same(installed, to) else host.layout.backup(installed)
-    keep = f"save {installed}: {_size(host)} to {place}"
-    return [*_first(host), stop, keep, change, start, f"if anything of that fails, put {installed} back"]
+        return [*_interrupted(host), stop, change, start]
+    path = host.layout.replaced if same(installed, to) else host.layout.backup(installed)
+    keep = f"save {installed}: {_size(host)} to {path}"
+    return [*_interrupted(host), stop, keep, change, start, f"if any step fails, restore {installed}"]
 
 
 def _below(host: Host, origin: str) -> Path:
@@ -86,21 +85,21 @@ def _below(host: Host, origin: str) -> Path:
 
 
 def _check_free(host: Host) -> None:
-    holder = who_holds(host.layout.lock)
+    holder = current_holder(host.layout.lock)
     if holder:
         raise Busy(holder, time.time())
 
 
-def _first(host: Host) -> list[str]:
+def _interrupted(host: Host) -> list[str]:
     """List the interrupted attempts that would be finished first."""
     return [
-        f"first end what was interrupted in {record.phase.value}: {_whose(record.order.job, record.order.attempt)}"
+        f"first finish what was interrupted in {record.phase.value}: {_origin(record.plan.job, record.plan.attempt)}"
         for record in open_records(host.layout).values()
     ]
 
 
-def _whose(job: str, attempt: int) -> str:
-    return f"job {job}, attempt {attempt}" if job else "asked for by hand"
+def _origin(job: str, attempt: int) -> str:
+    return f"job {job}, attempt {attempt}" if job else "started manually"
 
 
 def _swapped(host: Host, change: str) -> list[str]:

@@ -9,12 +9,12 @@ from logging.handlers import RotatingFileHandler
 from modules.upgrader.host.host import Host
 
 NAME = "keadm.log"
-LARGEST = 512 * 1024
+MAX_SIZE = 512 * 1024
 """The maximum size of the log in bytes. One rotated file of the same size is kept."""
 
 
 @contextlib.contextmanager
-def kept(host: Host) -> Iterator[None]:
+def capturing(host: Host) -> Iterator[None]:
     """Copy keadm's log messages to the log file within this context. Write errors are ignored."""
     handler = _handler(host)
     if handler is None:
@@ -33,11 +33,11 @@ def kept(host: Host) -> Iterator[None]:
 
 
 def _handler(host: Host) -> RotatingFileHandler | None:
-    place = host.layout.logs / NAME
+    path = host.layout.logs / NAME
     try:
-        host.files.directory(place.parent)
-        os.close(os.open(place, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600))
-        handler = _Quiet(place, maxBytes=LARGEST, backupCount=1, encoding="utf-8", errors="backslashreplace")
+        host.files.directory(path.parent)
+        os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600))
+        handler = _Quiet(path, maxBytes=MAX_SIZE, backupCount=1, encoding="utf-8", errors="backslashreplace")
     except OSError:
         return None
     handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)-5s %(message)s"))

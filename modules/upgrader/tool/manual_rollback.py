@@ -7,49 +7,49 @@ from msgspec.structs import replace
 from beehive.api.version import same
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Order, Record
+from modules.upgrader.tool.record import Plan, Record
 
 
-def on_the_way(record: Record, phase: Phase, following: Phase, problem: str) -> tuple[Record, Phase]:
+def rollback_transition(record: Record, phase: Phase, following: Phase, problem: str) -> tuple[Record, Phase]:
     """Return the updated record and next phase. `following` is what would come next in a failed upgrade."""
     if phase is Phase.PREPARE:
         return record, Phase.ROLLBACK_FAILED if problem else Phase.UNDO_STOP
     if phase is Phase.UNDO_STOP and record.kept is None:
         return record, Phase.UNDO_KEEP
     if problem and phase is Phase.UNDO_KEEP:  # Nothing has been changed yet.
-        return turned_round(record, problem), Phase.UNDO_START
-    if problem and phase is not Phase.UNDO_STOP and has_way_back(record):
-        return turned_round(record, problem), Phase.UNDO_STOP
+        return reverted(record, problem), Phase.UNDO_START
+    if problem and phase is not Phase.UNDO_STOP and can_revert(record):
+        return reverted(record, problem), Phase.UNDO_STOP
     return record, following
 
 
-def has_way_back(record: Record) -> bool:
+def can_revert(record: Record) -> bool:
     """Return whether a requested rollback has saved the version it replaces and has not yet begun to revert."""
-    return bool(record.kept) and not came_back(record.order)
+    return bool(record.kept) and not is_reverted(record.plan)
 
 
 def given_up(record: Record, why: str) -> Record:
     """Update the record after too many tries: revert a requested rollback if possible, or set an upgrade's reason."""
-    if has_way_back(record):
-        return replace(turned_round(record, why), phase=Phase.UNDO_STOP)
-    return record if record.order.event == "Rollback" else replace(record, reason=record.reason or why)
+    if can_revert(record):
+        return replace(reverted(record, why), phase=Phase.UNDO_STOP)
+    return record if record.plan.event == "Rollback" else replace(record, reason=record.reason or why)
 
 
-def came_back(order: Order) -> bool:
+def is_reverted(plan: Plan) -> bool:
     """Return whether a requested rollback was reverted. Older records show this only through their versions."""
-    return order.event == "Rollback" and (order.turned or order.backup != order.to_version)
+    return plan.event == "Rollback" and (plan.reverting or plan.backup != plan.to_version)
 
 
-def kept_in(layout: Layout, order: Order) -> Path:
+def replaced_backup(layout: Layout, plan: Plan) -> Path:
     """Return where a requested rollback saves the files it replaces. This is never the backup being restored."""
-    same_version = same(order.from_version, order.to_version)
-    return layout.replaced if same_version else layout.backup(order.from_version)
+    same_version = same(plan.from_version, plan.to_version)
+    return layout.replaced if same_version else layout.backup(plan.from_version)
 
 
-def turned_round(record: Record, problem: str) -> Record:
+def reverted(record: Record, problem: str) -> Record:
     """Return the record changed to restore the version that was installed before the requested rollback."""
-    order = record.order
+    plan = record.plan
     back = replace(
-        order, backup=order.from_version, old_digest=order.new_digest, new_digest=order.old_digest, turned=True
+        plan, backup=plan.from_version, old_digest=plan.new_digest, new_digest=plan.old_digest, reverting=True
     )
-    return replace(record, order=back, reason=problem, undo_problem="")
+    return replace(record, plan=back, reason=problem, rollback_error="")

@@ -31,10 +31,10 @@ class Phase(enum.Enum):
     ROLLBACK_FAILED = "rollback-failed"
 
 
-ENDS = frozenset({Phase.DONE, Phase.ROLLED_BACK, Phase.ROLLBACK_FAILED})
+TERMINAL = frozenset({Phase.DONE, Phase.ROLLED_BACK, Phase.ROLLBACK_FAILED})
 UNDO = frozenset({Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE, Phase.UNDO_START, Phase.UNDO_VERIFY})
 BEFORE_SWAP = frozenset({Phase.PREPARE, Phase.STOP, Phase.SAVE})
-MOST_INTERRUPTIONS = 3
+MAX_INTERRUPTIONS = 3
 
 NEXT: Mapping[Phase, tuple[Phase, Phase]] = MappingProxyType(
     {
@@ -55,18 +55,18 @@ NEXT: Mapping[Phase, tuple[Phase, Phase]] = MappingProxyType(
 )
 
 
-class Standing(Struct, frozen=True):
+class Progress(Struct, frozen=True):
     """The part of an attempt's record that determines where a restarted keadm resumes."""
 
     phase: Phase
     starts: int
     """The number of keadm starts for this attempt, including the current one."""
     restore_failed: bool = False
-    asked: bool = False
+    requested: bool = False
     """Whether the attempt is itself a requested rollback."""
 
 
-class Found(Struct, frozen=True):
+class Observed(Struct, frozen=True):
     """The host state that a restarted keadm observes: which binary is installed, and what the service did."""
 
     old: bool
@@ -84,15 +84,15 @@ def after(phase: Phase, *, ok: bool, undo_failed: bool = False) -> Phase:
     return Phase.ROLLBACK_FAILED if following is Phase.ROLLED_BACK and undo_failed else following
 
 
-def resume(standing: Standing, found: Found) -> Phase:
+def resume(progress: Progress, found: Observed) -> Phase:
     """Return the phase at which a restarted keadm resumes. The observed state takes precedence over the record."""
-    phase = standing.phase
-    if phase in ENDS:
+    phase = progress.phase
+    if phase in TERMINAL:
         return phase
     if phase in UNDO:
-        return _resume_undo(standing, found)
-    if standing.starts > MOST_INTERRUPTIONS:
-        return way_back(standing, found)
+        return _resume_undo(progress, found)
+    if progress.starts > MAX_INTERRUPTIONS:
+        return first_rollback_phase(progress, found)
     if phase is Phase.PREPARE:
         return phase
     if phase in (Phase.STOP, Phase.SAVE):
@@ -105,15 +105,15 @@ def resume(standing: Standing, found: Found) -> Phase:
     return Phase.STOP if found.old and phase is Phase.SWAP else Phase.UNDO_STOP
 
 
-def way_back(standing: Standing, found: Found) -> Phase:
+def first_rollback_phase(progress: Progress, found: Observed) -> Phase:
     """Return the first phase of a rollback. Before the swap, it is enough to start the old version.
 
     A requested rollback always restores, because the backup may differ from the host even if the binary is the same.
     """
-    untouched = standing.phase in BEFORE_SWAP and found.old and not standing.asked
+    untouched = progress.phase in BEFORE_SWAP and found.old and not progress.requested
     return Phase.UNDO_START if untouched else Phase.UNDO_STOP
 
 
-def _resume_undo(standing: Standing, found: Found) -> Phase:
-    started = standing.phase in (Phase.UNDO_START, Phase.UNDO_VERIFY)
-    return Phase.UNDO_START if started and (found.old or standing.restore_failed) else Phase.UNDO_STOP
+def _resume_undo(progress: Progress, found: Observed) -> Phase:
+    started = progress.phase in (Phase.UNDO_START, Phase.UNDO_VERIFY)
+    return Phase.UNDO_START if started and (found.old or progress.restore_failed) else Phase.UNDO_STOP

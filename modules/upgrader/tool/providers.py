@@ -18,13 +18,14 @@ from modules.upgrader.checks import IMAGE_KEADM, KEADM
 from modules.upgrader.config import Provider
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.kill import kill_leftovers, mark
 from modules.upgrader.host.layout import KEADM as KEADM_NAME
-from modules.upgrader.host.leftovers import end_leftovers, mark
 from modules.upgrader.host.lock import lent
 from modules.upgrader.host.names import attempt_key
-from modules.upgrader.redaction import with_last_words
+from modules.upgrader.host.service import signal_name
+from modules.upgrader.redaction import with_last_log_line
 from modules.upgrader.staging import load_extracted
-from modules.upgrader.tool.record import Order
+from modules.upgrader.tool.record import Plan
 
 _KUBEEDGE = Provider(
     run=("{keadm}", "upgrade", "edge", "--force", "--toVersion", "{version}", "--image", "{image}"),
@@ -38,124 +39,124 @@ _ENVIRONMENT = {
 _TAIL = 16 * 1024
 
 
-def is_ours(order: Order) -> bool:
+def is_builtin(plan: Plan) -> bool:
     """Return whether Beehive's keadm replaces the binary itself."""
-    return order.tool == KEADM
+    return plan.tool == KEADM
 
 
-def replace_program(host: Host, order: Order) -> Order:
+def replace_program(host: Host, plan: Plan) -> Plan:
     """Install the new binary and return the plan updated with its digest. Raises RejectedError or OSError."""
-    if is_ours(order):
-        host.program.swap(host.layout.artefact(order.to_version), order.to_version, like_installed=True)
-        found, blame = host.program.digest(), "what was written; the disk is faulty"
+    if is_builtin(plan):
+        host.program.swap(host.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
+        found, expected = host.program.digest(), "what was written; the disk is faulty"
     else:
-        _have_it_replaced(host, order)
+        _run_provider(host, plan)
         host.files.sync_all()  # The binary must be durable before the record says it is installed.
-        found, blame = host.program.digest(), "the program of the image that was checked"
-        if found == order.old_digest != order.new_digest:
-            raise RejectedError(f"{order.tool} ended well and replaced nothing")
-    if order.new_digest and found != order.new_digest:
-        raise RejectedError(f"{host.layout.executable} is not {blame}")
-    return replace(order, new_digest=found)
+        found, expected = host.program.digest(), "the program of the image that was checked"
+        if found == plan.old_digest != plan.new_digest:
+            raise RejectedError(f"{plan.tool} exited successfully but did not replace the program")
+    if plan.new_digest and found != plan.new_digest:
+        raise RejectedError(f"{host.layout.executable} is not {expected}")
+    return replace(plan, new_digest=found)
 
 
-def _have_it_replaced(host: Host, order: Order) -> None:
+def _run_provider(host: Host, plan: Plan) -> None:
     """Run an external provider to completion. Raises RejectedError with its last line of output if it fails."""
-    provider = _KUBEEDGE if order.tool == IMAGE_KEADM else host.config.providers.get(order.tool)
+    provider = _KUBEEDGE if plan.tool == IMAGE_KEADM else host.config.providers.get(plan.tool)
     if provider is None:
-        raise RejectedError(f"upgradeTool {order.tool!r} is not known on this host any more")
+        raise RejectedError(f"upgradeTool {plan.tool!r} is no longer configured on this host")
     if provider.image:
-        _check_keadm(host, order)
-    argv = argv_of(provider, _places(host, order))
+        _check_keadm(host, plan)
+    argv = argv_of(provider, _placeholders(host, plan))
     with lent(host.layout.lock):  # KubeEdge's keadm does not run while the lock file exists.
-        _run(host, order, argv, provider.timeout)
+        _run(host, plan, argv, provider.timeout)
 
 
-def argv_of(provider: Provider, places: Mapping[str, str]) -> tuple[str, ...]:
+def argv_of(provider: Provider, values: Mapping[str, str]) -> tuple[str, ...]:
     """Return the provider's arguments with placeholders substituted. A flag whose value is empty is omitted."""
-    words: list[str] = []
-    for word in provider.run:
-        filled = _filled(word, places)
-        if filled or not word:
-            words.append(filled)
-        elif words and words[-1].startswith("--"):
-            words.pop()
-    return tuple(words)
+    arguments: list[str] = []
+    for argument in provider.run:
+        filled = _filled(argument, values)
+        if filled or not argument:
+            arguments.append(filled)
+        elif arguments and arguments[-1].startswith("--"):
+            arguments.pop()
+    return tuple(arguments)
 
 
-def _filled(word: str, places: Mapping[str, str]) -> str:
+def _filled(argument: str, values: Mapping[str, str]) -> str:
     """Substitute placeholders in a single pass, so that values from a job are never treated as templates."""
-    parts = word.split("{")
+    parts = argument.split("{")
     filled = [parts[0]]
     for part in parts[1:]:
         name, closed, rest = part.partition("}")
-        filled.append(f"{places[name]}{rest}" if closed and name in places else f"{{{part}")
+        filled.append(f"{values[name]}{rest}" if closed and name in values else f"{{{part}")
     return "".join(filled)
 
 
-def _places(host: Host, order: Order) -> dict[str, str]:
+def _placeholders(host: Host, plan: Plan) -> dict[str, str]:
     layout = host.layout
     return {
-        "version": order.to_version,
-        "image": order.image,
-        "keadm": str(layout.upgrade(order.to_version) / KEADM_NAME),
-        "program": str(layout.artefact(order.to_version)),
+        "version": plan.to_version,
+        "image": plan.image,
+        "keadm": str(layout.upgrade(plan.to_version) / KEADM_NAME),
+        "program": str(layout.artefact(plan.to_version)),
         "executable": str(layout.executable),
         "config": str(layout.config or ""),
         "root": str(layout.root),
     }
 
 
-def _check_keadm(host: Host, order: Order) -> None:
+def _check_keadm(host: Host, plan: Plan) -> None:
     """Verify the staged keadm's digest before it is run as root. Raises RejectedError on a mismatch."""
-    extracted = load_extracted(host.layout, order.to_version)
-    place = host.layout.upgrade(order.to_version) / KEADM_NAME
-    if extracted is None or not extracted.keadm or digest_of(place) != extracted.keadm:
-        raise RejectedError(f"{place} is not the keadm of the image that was checked; start the upgrade anew")
+    extracted = load_extracted(host.layout, plan.to_version)
+    path = host.layout.upgrade(plan.to_version) / KEADM_NAME
+    if extracted is None or not extracted.keadm or digest_of(path) != extracted.keadm:
+        raise RejectedError(f"{path} is not the keadm of the image that was checked; start the upgrade again")
 
 
-def end_provider(host: Host, order: Order) -> str:
+def kill_provider(host: Host, plan: Plan) -> str:
     """Kill a provider's remaining processes, so they cannot interfere, and sync their writes to disk.
 
     Returns an error message if processes may remain, and otherwise an empty string.
     """
-    if is_ours(order):
+    if is_builtin(plan):
         return ""
     try:
-        end_leftovers(_key(host, order))
-    except RejectedError as refusal:
-        return refusal.reason
+        kill_leftovers(_key(host, plan))
+    except RejectedError as rejection:
+        return rejection.reason
     except OSError as error:  # Old kernels do not support pidfd.
-        return f"what {order.tool} started may still run, and cannot be looked for: {error.strerror}"
+        return f"processes that {plan.tool} started may still be running and cannot be listed: {error.strerror}"
     finally:
         host.files.sync_all()
     return ""
 
 
-def _key(host: Host, order: Order) -> str:
+def _key(host: Host, plan: Plan) -> str:
     """Return the process marker. It includes the root, as hosts simulated on one machine share the attempt key."""
-    return f"{attempt_key(order.uid, order.attempt)}:{host.layout.root}"
+    return f"{attempt_key(plan.uid, plan.attempt)}:{host.layout.root}"
 
 
-def _run(host: Host, order: Order, argv: tuple[str, ...], timeout: float) -> None:
-    name = order.tool
-    with tempfile.TemporaryFile() as said:
+def _run(host: Host, plan: Plan, argv: tuple[str, ...], timeout: float) -> None:
+    name = plan.tool
+    with tempfile.TemporaryFile() as output:
         try:
             child = subprocess.Popen(
                 argv,
                 stdin=subprocess.DEVNULL,
-                stdout=said,
+                stdout=output,
                 stderr=subprocess.STDOUT,
                 cwd="/",
-                env=_ENVIRONMENT | mark(_key(host, order)),
+                env=_ENVIRONMENT | mark(_key(host, plan)),
                 process_group=0,
             )
         except OSError as error:
             raise RejectedError(f"{name}: {argv[0]} cannot be run: {error.strerror}") from error
         if how := _failure(child, timeout):
-            if stuck := end_provider(host, order):
-                how = f"{how}; {stuck}"
-            raise RejectedError(with_last_words(f"{name} {how}", _tail(said)))
+            if remaining := kill_provider(host, plan):
+                how = f"{how}; {remaining}"
+            raise RejectedError(with_last_log_line(f"{name} {how}", _tail(output)))
 
 
 def _failure(child: "subprocess.Popen[bytes]", timeout: float) -> str:
@@ -165,13 +166,13 @@ def _failure(child: "subprocess.Popen[bytes]", timeout: float) -> str:
     except subprocess.TimeoutExpired:
         os.killpg(child.pid, signal.SIGKILL)
         child.wait()
-        return f"had not ended after {timeout:g} s"
+        return f"timed out after {timeout:g} s"
     if code < 0:
-        return f"was ended by {signal.Signals(-code).name}"
+        return f"was killed by {signal_name(-code)}"
     return f"exited with code {code}" if code else ""
 
 
-def _tail(said: IO[bytes]) -> list[str]:
-    size = said.seek(0, os.SEEK_END)
-    said.seek(max(0, size - _TAIL))
-    return said.read().decode("utf-8", "replace").splitlines()[-20:]
+def _tail(output: IO[bytes]) -> list[str]:
+    size = output.seek(0, os.SEEK_END)
+    output.seek(max(0, size - _TAIL))
+    return output.read().decode("utf-8", "replace").splitlines()[-20:]

@@ -8,8 +8,8 @@ from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import checked_version
-from modules.upgrader.host.sequence import age_of
-from modules.upgrader.tool.record import Order, all_records, open_records
+from modules.upgrader.host.sequence import sort_key
+from modules.upgrader.tool.record import Plan, all_records, open_records
 
 KEPT_VERSIONS = 2
 """The number of staged versions to keep, and also the number of backups."""
@@ -17,22 +17,22 @@ KEPT_VERSIONS = 2
 
 def outdated(newest_first: Sequence[str], needed: Set[str], keep: int = KEPT_VERSIONS) -> list[str]:
     """Return the versions to delete. Needed versions are kept, plus the newest others up to `keep` in total."""
-    room = max(0, keep - sum(version in needed for version in newest_first))
-    return [version for version in newest_first if version not in needed][room:]
+    budget = max(0, keep - sum(version in needed for version in newest_first))
+    return [version for version in newest_first if version not in needed][budget:]
 
 
-def forget_outdated(host: Host, ended: Order) -> None:
+def prune_versions(host: Host, ended: Plan) -> None:
     """Delete old versions after the attempt `ended` has finished. The caller must hold the host lock.
 
     Versions that unfinished attempts need are kept, and so are directories without a Beehive manifest.
     """
     needed = {ended.from_version, ended.to_version, ended.backup} | _needed(host)
-    for place in (host.layout.upgrades, host.layout.backups):
-        _forget(host.files, place, outdated(_newest_first(place), needed))
-    host.program.forget_others(KEPT_VERSIONS, _programs_newest_first(host.layout))
+    for path in (host.layout.upgrades, host.layout.backups):
+        _remove_versions(host.files, path, outdated(_newest_first(path), needed))
+    host.program.prune_others(KEPT_VERSIONS, _programs_newest_first(host.layout))
 
 
-def make_room(host: Host, installed: str, version: str) -> None:
+def prune_staged(host: Host, installed: str, version: str) -> None:
     """Delete old staged binaries before `version` is staged. The caller must hold the host lock.
 
     This also covers cancelled upgrades, which never reach the cleanup at the end of an attempt.
@@ -40,7 +40,7 @@ def make_room(host: Host, installed: str, version: str) -> None:
     coming = checked_version(version)
     others = [other for other in _newest_first(host.layout.upgrades) if other != coming]
     needed = {coming, checked_version(installed)} | _needed(host)
-    _forget(host.files, host.layout.upgrades, outdated([coming, *others], needed))
+    _remove_versions(host.files, host.layout.upgrades, outdated([coming, *others], needed))
 
 
 def sweep(host: Host, version: str) -> None:
@@ -57,34 +57,34 @@ def sweep(host: Host, version: str) -> None:
 
 def _needed(host: Host) -> set[str]:
     """Return the versions that unfinished attempts need."""
-    orders = [record.order for record in open_records(host.layout).values()]
-    return {version for order in orders for version in (order.from_version, order.to_version, order.backup)}
+    orders = [record.plan for record in open_records(host.layout).values()]
+    return {version for plan in orders for version in (plan.from_version, plan.to_version, plan.backup)}
 
 
-def _forget(files: Files, place: Path, versions: Iterable[str]) -> None:
+def _remove_versions(files: Files, path: Path, versions: Iterable[str]) -> None:
     for version in versions:
         with contextlib.suppress(OSError):  # The next attempt retries the removal.
-            _remove(files, place / version)
+            _remove(files, path / version)
 
 
 def _programs_newest_first(layout: Layout) -> list[str]:
     """Return the binary digests of the recorded attempts, newest first by sequence number rather than by time."""
-    orders = [record.order for record in reversed(all_records(layout).values())]
-    return [digest for order in orders for digest in (order.new_digest, order.old_digest) if digest]
+    orders = [record.plan for record in reversed(all_records(layout).values())]
+    return [digest for plan in orders for digest in (plan.new_digest, plan.old_digest) if digest]
 
 
-def _newest_first(place: Path) -> list[str]:
-    return [path.parent.name for path in sorted(_ours(place), key=age_of, reverse=True)]
+def _newest_first(location: Path) -> list[str]:
+    return [path.parent.name for path in sorted(_manifests(location), key=sort_key, reverse=True)]
 
 
-def _ours(place: Path) -> Iterable[Path]:
-    return (path for path in place.glob(f"[!.]*/{MANIFEST}") if not path.parent.is_symlink())
+def _manifests(location: Path) -> Iterable[Path]:
+    return (path for path in location.glob(f"[!.]*/{MANIFEST}") if not path.parent.is_symlink())
 
 
-def _remove(files: Files, folder: Path) -> None:
+def _remove(files: Files, directory: Path) -> None:
     """Rename a directory to a temporary name and delete it, so a crash leaves only files that `sweep` removes."""
-    beside = folder.with_name(f".{folder.name}.new")
-    files.remove_tree(beside)
-    files.rename(folder, beside)
-    files.sync(folder.parent)
-    files.remove_tree(beside)
+    temporary = directory.with_name(f".{directory.name}.new")
+    files.remove_tree(temporary)
+    files.rename(directory, temporary)
+    files.sync(directory.parent)
+    files.remove_tree(temporary)

@@ -15,7 +15,7 @@ from modules.upgrader.host.sequence import next_number
 from modules.upgrader.tool.phases import Phase
 
 
-class Order(Struct, frozen=True, kw_only=True):
+class Plan(Struct, frozen=True, kw_only=True):
     """The plan of an attempt, with everything that another process needs to finish it or roll it back."""
 
     job: str = ""
@@ -36,7 +36,7 @@ class Order(Struct, frozen=True, kw_only=True):
     """The job's image, for providers that fetch it themselves."""
     backup: str
     """The version whose backup a rollback restores."""
-    turned: bool = False
+    reverting: bool = msgspec.field(default=False, name="turned")
     """Whether a requested rollback failed and is reverting to the version that it replaced."""
 
     @property
@@ -52,7 +52,7 @@ class Order(Struct, frozen=True, kw_only=True):
 class Record(Struct, frozen=True, kw_only=True):
     """The progress of an attempt. It is written at every transition, so `phase` may have started but not finished."""
 
-    order: Order
+    plan: Plan = msgspec.field(name="order")
     phase: Phase = Phase.PREPARE
     starts: int = 0
     """How many times keadm has started or resumed the attempt."""
@@ -60,13 +60,13 @@ class Record(Struct, frozen=True, kw_only=True):
     """How many boots found the attempt unfinished."""
     reason: str = ""
     """Why the upgrade failed, or empty if it has not."""
-    undo_problem: str = ""
+    rollback_error: str = msgspec.field(default="", name="undo_problem")
     """The error that occurred during the rollback, if any."""
     saved_database: str = ""
     """The digest of the database copy taken while the old version was stopped, or empty if there is none."""
     data_since: float = 0.0
     """The start of the attempt whose database copy this rollback adopted, in seconds since the epoch, or 0."""
-    at_rest: bool = False
+    data_untouched: bool = msgspec.field(default=False, name="at_rest")
     """Whether only the old version can have accessed the database since it was copied, so no restore is needed."""
     kept: bool | None = None
     """Whether a requested rollback saved the version it replaces. None means not yet; False means it was damaged."""
@@ -81,12 +81,12 @@ class Record(Struct, frozen=True, kw_only=True):
     stopped_boot: str = ""
     down: float = 0.0
     """The downtime in seconds: from `stopped_at`, or from a later reboot, until the service started again."""
-    verdict: AttemptResult | None = None
+    result: AttemptResult | None = msgspec.field(default=None, name="verdict")
     announced: str = ""
     """The content written to the report file before the service's last start. Unused if the agent runs the job."""
-    told: bool = False
+    reported: bool = msgspec.field(default=False, name="told")
     """Whether the result has been written to the report file."""
-    answered: bool = False
+    acknowledged: bool = msgspec.field(default=False, name="answered")
     """Whether the cloud has responded to keadm's POST of the result. Used only for attempts of a job."""
     ended: float = 0.0
     """When the result was reached, in seconds since the epoch. It is 0 while unfinished and in older records."""
@@ -117,24 +117,24 @@ def numbered(layout: Layout, record: Record) -> Record:
 
 def open_records(layout: Layout) -> dict[str, Record]:
     """Return the records of attempts that have no result yet."""
-    return {key: record for key, record in all_records(layout).items() if record.verdict is None}
+    return {key: record for key, record in all_records(layout).items() if record.result is None}
 
 
-def untold_records(layout: Layout) -> dict[str, Record]:
+def unreported_records(layout: Layout) -> dict[str, Record]:
     """Return the records whose result has not been written to the report file."""
-    return {key: record for key, record in all_records(layout).items() if record.verdict and not record.told}
+    return {key: record for key, record in all_records(layout).items() if record.result and not record.reported}
 
 
-def unanswered(layout: Layout) -> Record | None:
+def unacknowledged(layout: Layout) -> Record | None:
     """Return the record of the latest job attempt if the cloud has not yet responded to the POST of its result."""
-    last = next((one for one in reversed(all_records(layout).values()) if one.order.job), None)
-    return last if last and last.order.is_posted and last.verdict and last.told and not last.answered else None
+    last = next((one for one in reversed(all_records(layout).values()) if one.plan.job), None)
+    return last if last and last.plan.is_posted and last.result and last.reported and not last.acknowledged else None
 
 
 def prune_records(files: Files, layout: Layout, keep: int) -> None:
     """Delete the records, database copies and requests of all but the last `keep` finished attempts."""
     records = all_records(layout)
-    ended = [key for key, record in records.items() if record.verdict]
+    ended = [key for key, record in records.items() if record.result]
     forgotten = ended[: max(0, len(ended) - keep)]
     needed = {_unit(record) for key, record in records.items() if key not in forgotten}
     for key in forgotten:
@@ -145,7 +145,7 @@ def prune_records(files: Files, layout: Layout, keep: int) -> None:
 
 
 def _unit(record: Record) -> str:
-    return unit_key(record.order.uid, record.order.attempt)
+    return unit_key(record.plan.uid, record.plan.attempt)
 
 
 def _read(path: Path) -> Record | None:

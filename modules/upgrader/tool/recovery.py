@@ -26,65 +26,65 @@ from modules.upgrader.host.process import boot_id
 from modules.upgrader.host.service import Service, ServiceManager, Status
 from modules.upgrader.host.systemd import SystemdServices
 from modules.upgrader.inspection import unit_runs
-from modules.upgrader.tool.attempts import conclude, host_of, settle
+from modules.upgrader.tool.attempts import finish, finish_interrupted, host_of
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.manual_rollback import given_up
-from modules.upgrader.tool.phases import MOST_INTERRUPTIONS, Phase
-from modules.upgrader.tool.providers import is_ours
-from modules.upgrader.tool.record import Order, Record, open_records, unanswered, untold_records
+from modules.upgrader.tool.phases import MAX_INTERRUPTIONS, Phase
+from modules.upgrader.tool.providers import is_builtin
+from modules.upgrader.tool.record import Plan, Record, open_records, unacknowledged, unreported_records
 from modules.upgrader.tool.reexec import request_of
 from modules.upgrader.tool.request import read_request, write_request
 
 _ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})
 """The phases that need only a stopped service, and can therefore run at boot."""
-_GAVE_UP = "the tool ended again and again without a verdict"
+_GAVE_UP = "keadm exited repeatedly without a result"
 
 
-class Occasion(enum.Enum):
+class Trigger(enum.Enum):
     """The reason why recovery was started."""
 
     BOOT = "boot"
     TOOL_FAILED = "tool failed"
-    PERSON = "person"
+    MANUAL = "person"
 
 
-def occasion(environment: Mapping[str, str]) -> Occasion:
+def trigger(environment: Mapping[str, str]) -> Trigger:
     """Determine from systemd's environment variables why recovery was started.
 
     The unit's runtime directory is empty after each boot. From systemd 251 on, MONITOR_UNIT names the failed unit that
     triggered this run.
     """
-    folder = environment.get("RUNTIME_DIRECTORY", "")
-    if not folder:
-        return Occasion.PERSON
-    again = environment.get("MONITOR_UNIT") or _marker(folder).exists()
-    return Occasion.TOOL_FAILED if again else Occasion.BOOT
+    directory = environment.get("RUNTIME_DIRECTORY", "")
+    if not directory:
+        return Trigger.MANUAL
+    again = environment.get("MONITOR_UNIT") or _marker(directory).exists()
+    return Trigger.TOOL_FAILED if again else Trigger.BOOT
 
 
 def command(arguments: argparse.Namespace, config: Config | None) -> int:
     """Run `keadm recover edge`. Raises Busy while another keadm holds the host lock."""
     del arguments
     assert config is not None
-    host, why = Host(config), occasion(os.environ)
-    if why is Occasion.BOOT:
+    host, why = Host(config), trigger(os.environ)
+    if why is Trigger.BOOT:
         _marker(os.environ["RUNTIME_DIRECTORY"]).touch()
-        if not _runs_meanwhile(host):
+        if not _target_is_running(host):
             return at_boot(host)
-        why = Occasion.TOOL_FAILED
-    if why is Occasion.TOOL_FAILED and _goes_on(host):
+        why = Trigger.TOOL_FAILED
+    if why is Trigger.TOOL_FAILED and _keadm_restarts(host):
         return EXIT_OK
     host.files.directory(host.layout.etc)
     with held(host.layout.lock, _holder(open_records(host.layout))):
         found = open_records(host.layout)
-        if why is Occasion.TOOL_FAILED:
+        if why is Trigger.TOOL_FAILED:
             _roll_back(host)
-        settle(host)
+        finish_interrupted(host)
     if found:  # Otherwise a keadm that fails while posting would trigger recovery in an endless loop.
-        _tell_again(host)
+        _retry_cloud_report(host)
     return EXIT_OK
 
 
-def _runs_meanwhile(host: Host) -> bool:
+def _target_is_running(host: Host) -> bool:
     """Return whether an unfinished attempt's service is up, as when this unit was installed after the boot."""
     found = [host_of(host, record) for record in open_records(host.layout).values()]
     with contextlib.suppress(UnavailableError):
@@ -95,52 +95,52 @@ def _runs_meanwhile(host: Host) -> bool:
 def at_boot(host: Host) -> int:
     """Run the on-disk phases of unfinished attempts, then queue keadm's units. Errors must not stop the boot."""
     code, found = EXIT_OK, open_records(host.layout)
-    _sweep(host)
-    if found or untold_records(host.layout) or host.layout.lock.exists():
-        code = _mend(host, found)
+    if host.layout.etc.is_dir():  # Otherwise nothing has ever run here, and the lock cannot be created.
+        code = _recover_all(host, found)
     for record in found.values():
         _launch(host, record)
     if not found:
-        _tell_again(host)
+        _retry_cloud_report(host)
     return code
 
 
-def _mend(host: Host, found: Mapping[str, Record]) -> int:
+def _recover_all(host: Host, found: Mapping[str, Record]) -> int:
     problems: list[Exception] = []
-    with _left_to_the_tool(problems), held(host.layout.lock, _holder(found)):
+    with _collect_errors(problems), held(host.layout.lock, _holder(found)):
+        _sweep(host)
         for key, record in found.items():
-            with _left_to_the_tool(problems):
-                AtBoot(host, key, record).mend()
-        for key, record in untold_records(host.layout).items():
-            with _left_to_the_tool(problems):
+            with _collect_errors(problems):
+                BootExecutor(host, key, record).recover()
+        for key, record in unreported_records(host.layout).items():
+            with _collect_errors(problems):
                 own = host_of(host, record)
-                conclude(own, UpgradeExecutor(own, key, record))
+                finish(own, UpgradeExecutor(own, key, record))
     return EXIT_FAILED if problems else EXIT_OK
 
 
 @contextlib.contextmanager
-def _left_to_the_tool(problems: list[Exception]) -> Iterator[None]:
+def _collect_errors(problems: list[Exception]) -> Iterator[None]:
     """Print and collect one attempt's error, so that the other attempts are still recovered."""
     try:
         yield
     except (BeehiveError, OSError) as error:
-        print(f"{error}: left to the tool", file=sys.stderr)
+        print(f"{error}; keadm will retry", file=sys.stderr)
         problems.append(error)
 
 
 def _holder(found: Mapping[str, Record]) -> Holder:
     """Return a lock holder that names the attempt, so that the agent waits for recovery as it would for keadm."""
-    us = Holder(step="Recover", pid=os.getpid(), boot=boot_id(), since=time.time())
-    order = next((record.order for record in found.values()), None)
-    return replace(us, job=order.job, uid=order.uid, attempt=order.attempt) if order else us
+    holder = Holder(step="Recover", pid=os.getpid(), boot=boot_id(), since=time.time())
+    plan = next((record.plan for record in found.values()), None)
+    return replace(holder, job=plan.job, uid=plan.uid, attempt=plan.attempt) if plan else holder
 
 
 def _sweep(host: Host) -> None:
-    """Delete temporary files left by a power loss. This is safe because nothing else is running yet."""
+    """Delete temporary files left by a power loss. The caller must hold the host lock."""
     layout = host.layout
     with contextlib.suppress(OSError):
-        for folder in (layout.records, layout.requests, layout.etc):
-            for left in folder.glob(".*.new"):
+        for directory in (layout.records, layout.requests, layout.etc):
+            for left in directory.glob(".*.new"):
                 host.files.remove(left)
         for left in layout.backups.glob(".*.new"):
             host.files.remove_tree(left)
@@ -148,35 +148,35 @@ def _sweep(host: Host) -> None:
         sweep_keadm(host)
 
 
-class AtBoot(UpgradeExecutor):
+class BootExecutor(UpgradeExecutor):
     """The executor used at boot, before the target service starts."""
 
     def __init__(self, host: Host, key: str, record: Record) -> None:
         own = host_of(host, record)
-        super().__init__(Host(own.config, files=host.files, services=_Still(own.services)), key, record)
+        super().__init__(Host(own.config, files=host.files, services=_StoppedServices(own.services)), key, record)
 
-    def mend(self) -> None:
+    def recover(self) -> None:
         """Count the boot and run the on-disk phases until the service can safely start. Raises OSError."""
         boots = self.record.boots + 1
-        undo = boots >= MOST_INTERRUPTIONS
+        undo = boots >= MAX_INTERRUPTIONS
         if undo:
-            vain = f"this host came up {boots} times without a verdict, last in {self.record.phase.value}"
-            self.record = given_up(self.record, vain)
-        # Offset the increment in `_take_up`, because a boot does not count as a keadm start.
+            reason = f"this host booted {boots} times without a result, last in {self.record.phase.value}"
+            self.record = given_up(self.record, reason)
+        # Offset the increment in `_resume`, because a boot does not count as a keadm start.
         self.record = replace(self.record, boots=boots, starts=self.record.starts - 1)
         self.program.sweep()
-        self._take_up(undo)
-        while self.record.phase in _ON_DISK and not self._needs_more():
+        self._resume(undo)
+        while self.record.phase in _ON_DISK and not self._needs_provider():
             phase = self.record.phase
-            self._go_on(phase, self._perform(phase))
+            self._advance(phase, self._perform(phase))
         self.announce()  # systemd starts the service next, as part of the boot.
 
-    def _needs_more(self) -> bool:
+    def _needs_provider(self) -> bool:
         """Return whether an external provider would run next. It may need other services, so the old binary boots."""
-        return self.record.phase is Phase.SWAP and not is_ours(self.record.order)
+        return self.record.phase is Phase.SWAP and not is_builtin(self.record.plan)
 
 
-class _Still:
+class _StoppedServices:
     """A service manager for early boot, which treats all services as stopped but can read and change their units."""
 
     def __init__(self, services: ServiceManager) -> None:
@@ -205,19 +205,19 @@ class _Still:
         """Do nothing, as there is no state to discard."""
 
 
-def _goes_on(host: Host) -> bool:
+def _keadm_restarts(host: Host) -> bool:
     """Return whether systemd will restart keadm. From version 254 on, it triggers recovery after every failure."""
     found = open_records(host.layout).values()
-    return any(unit_runs(host_of(host, one), one.order.uid, one.order.attempt) for one in found)
+    return any(unit_runs(host_of(host, one), one.plan.uid, one.plan.attempt) for one in found)
 
 
 def _roll_back(host: Host) -> None:
     for key, record in open_records(host.layout).items():
-        own = _out_of_order(host_of(host, record))
-        conclude(own, UpgradeExecutor(own, key, given_up(record, _GAVE_UP)), undo=True)
+        own = _ignoring_order(host_of(host, record))
+        finish(own, UpgradeExecutor(own, key, given_up(record, _GAVE_UP)), undo=True)
 
 
-def _out_of_order(host: Host) -> Host:
+def _ignoring_order(host: Host) -> Host:
     """Return a host that starts the service without waiting for this recovery unit, which it is ordered after."""
     config = host.config
     if config.service_manager != "systemd":
@@ -228,31 +228,31 @@ def _out_of_order(host: Host) -> Host:
 
 def _launch(host: Host, record: Record) -> None:
     """Queue keadm's unit to start after recovery, first writing a request if the attempt was manual and has none."""
-    order, own = record.order, host_of(host, record)
-    place = host.layout.request(unit_key(order.uid, order.attempt))
-    request = request_of(order, own.config)
+    plan, own = record.plan, host_of(host, record)
+    path = host.layout.request(unit_key(plan.uid, plan.attempt))
+    request = request_of(plan, own.config)
     try:
-        if not _is_request(place, order):
+        if not _is_request(path, plan):
             write_request(host.files, host.layout, request)
-        own.services.launch(own.tool_unit(order.uid, order.attempt))
+        own.services.launch(own.tool_unit(plan.uid, plan.attempt))
     except (BeehiveError, OSError) as error:
-        print(f"The tool cannot be started again: {error}", file=sys.stderr)
+        print(f"keadm cannot be restarted: {error}", file=sys.stderr)
 
 
-def _tell_again(host: Host) -> None:
+def _retry_cloud_report(host: Host) -> None:
     """Start keadm's unit to post a result that the cloud has not acknowledged, for `cloud.timeout` seconds."""
     with contextlib.suppress(OSError):
-        untold = unanswered(host.layout)
-        if untold and (host.layout.identity / "identity.json").exists():
-            _launch(host, untold)
+        pending = unacknowledged(host.layout)
+        if pending and (host.layout.identity / "identity.json").exists():
+            _launch(host, pending)
 
 
-def _is_request(place: Path, order: Order) -> bool:
+def _is_request(path: Path, plan: Plan) -> bool:
     with contextlib.suppress(ConfigError):
-        request, _ = read_request(place)
-        return (request.uid, request.attempt) == (order.uid, order.attempt)
+        request, _ = read_request(path)
+        return (request.uid, request.attempt) == (plan.uid, plan.attempt)
     return False
 
 
-def _marker(folder: str) -> Path:
-    return Path(folder) / "recovered"
+def _marker(directory: str) -> Path:
+    return Path(directory) / "recovered"

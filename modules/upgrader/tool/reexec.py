@@ -12,49 +12,49 @@ from beehive.messages.host import AttemptResult
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.lock import Busy, Holder, Lock, who_holds
+from modules.upgrader.host.lock import Busy, Holder, Lock, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, unit_key
 from modules.upgrader.host.service import ended
 from modules.upgrader.host.systemd import has_unit
-from modules.upgrader.tool.attempts import carry_out
-from modules.upgrader.tool.record import Order, load_record
+from modules.upgrader.tool.attempts import run_attempt
+from modules.upgrader.tool.record import Plan, load_record
 from modules.upgrader.tool.request import Request, settings_of, write_request
 
 _POLL = 0.1
-_PATIENCE = 15.0
+_RESUME_TIMEOUT = 15.0
 """Seconds to wait for another process to resume an attempt after keadm exits without a result."""
 
 
-def carry_out_elsewhere(host: Host, order: Order, lock: Lock) -> AttemptResult:
+def run_in_unit(host: Host, plan: Plan, lock: Lock) -> AttemptResult:
     """Run the attempt, in its own unit if possible, and return its result. Raises Busy, UnavailableError or OSError."""
-    if not _can_move(host):
-        return carry_out(host, order)
-    unit = host.tool_unit(order.uid, order.attempt)
-    write_request(host.files, host.layout, request_of(order, host.config))
+    if not _has_own_unit(host):
+        return run_attempt(host, plan)
+    unit = host.tool_unit(plan.uid, plan.attempt)
+    write_request(host.files, host.layout, request_of(plan, host.config))
     lock.release()  # The unit acquires the lock itself.
     host.services.start(unit)
-    print(f"Goes on in {unit.name}.service, whatever becomes of this terminal: journalctl -u {unit.name}", flush=True)
-    return _followed(host, order)
+    print(f"Continuing in {unit.name}.service, even if this terminal closes: journalctl -u {unit.name}", flush=True)
+    return _wait_for_result(host, plan)
 
 
-def request_of(order: Order, config: Config) -> Request:
+def request_of(plan: Plan, config: Config) -> Request:
     """Convert a plan into a request for keadm's unit."""
-    undo = order.event == "Rollback"
+    undo = plan.event == "Rollback"
     return Request(
-        job=order.job,
-        uid=order.uid,
-        attempt=order.attempt,
+        job=plan.job,
+        uid=plan.uid,
+        attempt=plan.attempt,
         undo=undo,
-        from_version=order.backup,
-        to_version=order.backup if undo else order.to_version,
-        digest="" if undo else order.new_digest,
-        tool=order.tool,
-        image=order.image,
+        from_version=plan.backup,
+        to_version=plan.backup if undo else plan.to_version,
+        digest="" if undo else plan.new_digest,
+        tool=plan.tool,
+        image=plan.image,
         settings=settings_of(config),
     )
 
 
-def _can_move(host: Host) -> bool:
+def _has_own_unit(host: Host) -> bool:
     if host.config.service_manager != "systemd" or host.layout.requests != Layout(Config()).requests:
         return False  # The packaged unit reads requests only from the default directory.
     return "/beehive-tool@" not in _control_group() and has_unit("beehive-tool@.service")
@@ -69,21 +69,21 @@ def _control_group() -> str:
     return Path("/proc/self/cgroup").read_text(encoding="utf-8")
 
 
-def _followed(host: Host, order: Order) -> AttemptResult:
-    unit, key = host.tool_unit(order.uid, order.attempt), attempt_key(order.uid, order.attempt)
+def _wait_for_result(host: Host, plan: Plan) -> AttemptResult:
+    unit, key = host.tool_unit(plan.uid, plan.attempt), attempt_key(plan.uid, plan.attempt)
     alive = time.monotonic()
     while True:
         status = host.services.status(unit)
         record = load_record(host.layout, key)
-        if record and record.verdict and not status.active:
-            return record.verdict
-        if status.active or who_holds(host.layout.lock):
+        if record and record.result and not status.active:
+            return record.result
+        if status.active or current_holder(host.layout.lock):
             alive = time.monotonic()
         if not status.active and status.exit_code == EXIT_BUSY and record is None:
-            raise Busy(who_holds(host.layout.lock) or Holder(), time.time())
-        if time.monotonic() - alive > _PATIENCE:
+            raise Busy(current_holder(host.layout.lock) or Holder(), time.time())
+        if time.monotonic() - alive > _RESUME_TIMEOUT:
             raise UnavailableError(
-                f"The tool {ended(status)} without a verdict (unit {unit_key(order.uid, order.attempt)}); "
-                f"bring it to its end: {KEADM_COMMAND} recover edge"
+                f"keadm {ended(status)} without a result (unit {unit_key(plan.uid, plan.attempt)}); "
+                f"to finish the operation, run: {KEADM_COMMAND} recover edge"
             )
         time.sleep(_POLL)

@@ -49,7 +49,7 @@ def read_request(path: Path) -> tuple[Request, Config]:
     except OSError as error:
         problem = f"cannot be read: {error.strerror}"
     except (msgspec.MsgspecError, ValueError) as error:
-        problem = f"is no request to the tool: {error}"
+        problem = f"is not a valid keadm request: {error}"
     raise ConfigError(str(path), [Problem("file", "", problem)])
 
 

@@ -3,7 +3,7 @@
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
 from modules.upgrader.host.names import KEADM_COMMAND
-from modules.upgrader.redaction import LONGEST, reason
+from modules.upgrader.redaction import MAX_REASON, sanitised
 from modules.upgrader.tool.phases import UNDO, Phase
 from modules.upgrader.tool.record import Record
 
@@ -11,39 +11,41 @@ ROLLED_BACK = "RolledBack"
 ROLLBACK_FAILED = "RollbackFailed"
 
 
-def verdict_of(record: Record, installed: str, running: str = "", mend: str = "") -> AttemptResult:
+def result_of(record: Record, installed: str, running: str = "", repair: str = "") -> AttemptResult:
     """Return the result for the record's terminal phase.
 
     `installed` and `running` are the versions of the installed binary and the running process, or empty if unknown.
     `mend` is the repair command to suggest. In the result, `from_version` is the version before the attempt and
     `to_version` is the one installed after it.
     """
-    order = record.order
-    before, step = order.from_version, "RollBack"
+    plan = record.plan
+    before, step = plan.from_version, "RollBack"
     if record.phase is Phase.DONE:
-        return AttemptResult("Upgrade", True, "", "", before, order.to_version)
+        return AttemptResult("Upgrade", True, "", "", before, plan.to_version)
     if record.phase is Phase.ROLLED_BACK:
-        return AttemptResult(step, True, ROLLED_BACK, reason(record.reason), before, order.backup)
-    return AttemptResult(step, False, ROLLBACK_FAILED, _explained(record, installed, running, mend), before, installed)
+        return AttemptResult(step, True, ROLLED_BACK, sanitised(record.reason), before, plan.backup)
+    return AttemptResult(
+        step, False, ROLLBACK_FAILED, _explained(record, installed, running, repair), before, installed
+    )
 
 
-def why_undone(record: Record, starts: int) -> str:
+def rollback_reason(record: Record, starts: int) -> str:
     """Return the reason for rolling back a resumed upgrade. A requested rollback has no reason."""
-    if record.order.event == "Rollback":
+    if record.plan.event == "Rollback":
         return ""
     if starts > 1 and record.phase not in UNDO:
         return f"the upgrade was interrupted {starts - 1} times, last in {record.phase.value}"
     return "the upgrade was interrupted"
 
 
-def _explained(record: Record, installed: str, running: str, mend: str) -> str:
+def _explained(record: Record, installed: str, running: str, repair: str) -> str:
     """Explain why the upgrade and the rollback failed. Each cause is shortened separately, so both remain visible."""
-    advice = _advice(installed, running, mend or rollback_to(record.order.backup))
-    first, undo = reason(record.reason), reason(record.undo_problem or "unknown")
+    advice = _advice(installed, running, repair or rollback_to(record.plan.backup))
+    first, undo = sanitised(record.reason), sanitised(record.rollback_error or "unknown")
     label = "; rollback failed: " if first else "rollback failed: "
-    room = LONGEST - len(label) - len(advice)
-    first = shortened(first, max(room // 3, room - len(undo)))
-    return f"{first}{label}{shortened(undo, room - len(first))}{advice}"
+    budget = MAX_REASON - len(label) - len(advice)
+    first = shortened(first, max(budget // 3, budget - len(undo)))
+    return f"{first}{label}{shortened(undo, budget - len(first))}{advice}"
 
 
 def rollback_to(backup: str) -> str:
@@ -51,11 +53,11 @@ def rollback_to(backup: str) -> str:
     return f"{KEADM_COMMAND} rollback edge" + (f" --historical-version {backup}" if backup else "")
 
 
-def with_mend(problem: str, installed: str, running: str, command: str) -> str:
+def with_repair_advice(problem: str, installed: str, running: str, command: str) -> str:
     """Append the running and installed versions and a repair command to an error. Only the error is truncated."""
     advice = _advice(installed, running, command)
-    return f"{shortened(reason(problem), LONGEST - len(advice))}{advice}"
+    return f"{shortened(sanitised(problem), MAX_REASON - len(advice))}{advice}"
 
 
 def _advice(installed: str, running: str, command: str) -> str:
-    return f"; runs: {running or 'nothing'}; on disk: {installed or 'no program that answers'}; mend it: {command}"
+    return f"; runs: {running or 'nothing'}; on disk: {installed or 'unknown version'}; to fix: {command}"

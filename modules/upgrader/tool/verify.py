@@ -6,7 +6,7 @@ from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import Status, ended
-from modules.upgrader.redaction import with_last_words
+from modules.upgrader.redaction import with_last_log_line
 
 _POLL = 0.05
 _LINES = 20
@@ -43,22 +43,22 @@ def _until_active(host: Host, version: str) -> Status:
             return status
         ended_by_itself = not status.pid and (status.exit_code is not None or status.signal)
         if not status.active or status.restarts or ended_by_itself:
-            raise _gone(host, version, status)
+            raise _exit_error(host, version, status)
         if late:
-            raise RejectedError(f"{version} was not up within {host.config.start_timeout:g} s")
+            raise RejectedError(f"{version} did not start within {host.config.start_timeout:g} s")
         time.sleep(_POLL)
 
 
 def _check(host: Host, version: str, first: Status) -> None:
     status = host.services.status(host.service)
     if not status.active or status.pid != first.pid or status.restarts != first.restarts:
-        raise _gone(host, version, status)
+        raise _exit_error(host, version, status)
 
 
-def _gone(host: Host, version: str, status: Status) -> RejectedError:
+def _exit_error(host: Host, version: str, status: Status) -> RejectedError:
     try:
         log = host.services.log_tail(host.service, _LINES)
     except UnavailableError:
         log = []
-    what = f"was started again {status.restarts} times" if status.restarts else ended(status)
-    return RejectedError(with_last_words(f"{version} {what}", log))
+    what = f"was restarted {status.restarts} times" if status.restarts else ended(status)
+    return RejectedError(with_last_log_line(f"{version} {what}", log))

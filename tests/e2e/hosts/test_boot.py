@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.tool.phases import UNDO, Phase
 from modules.upgrader.tool.record import save_record
-from tests.support.hosts.cuts import at_rest, judged, moments, reached
+from tests.support.hosts.cuts import data_untouched, judged, moments, reached
 from tests.support.hosts.edge import NEW, OLD, UID, UNIT, Edge
 from tests.support.hosts.forge import Forge
 from tests.support.hosts.machine import copy_image, wait_until
@@ -73,7 +73,7 @@ def swapping(forge: Forge, half_swapped: Path) -> Iterator[Edge]:
 
 def test_interrupted_swap_is_finished_before_the_service_starts(swapping: Edge) -> None:
     swapping.machine.boot()
-    wait_until(lambda: at_rest(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: data_untouched(swapping), "the end", 45, swapping.explain)
     assert judged(swapping, standin(NEW), standin(OLD)) == "new"
     assert swapping.starts() == [OLD, NEW], "the target was started once, and with the new program"
 
@@ -84,7 +84,7 @@ def test_swap_with_a_lost_binary_is_rolled_back_at_boot(swapping: Edge) -> None:
     swapping.layout.artefact(NEW).write_bytes(b"half")
     swapping.layout.executable.write_bytes(b"half")
     swapping.machine.boot()
-    wait_until(lambda: at_rest(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: data_untouched(swapping), "the end", 45, swapping.explain)
     assert judged(swapping, standin(NEW), standin(OLD)) == "old"
     assert swapping.starts() == [OLD, OLD]
 
@@ -94,7 +94,7 @@ def test_invalid_settings_do_not_block_recovery(swapping: Edge) -> None:
     swapping.machine.mount()
     swapping.machine.path("/etc/beehive/edge.yaml").write_text("upgrader: [")
     swapping.machine.boot()
-    wait_until(lambda: at_rest(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: data_untouched(swapping), "the end", 45, swapping.explain)
     assert judged(swapping, standin(NEW), standin(OLD)) == "new"
 
 
@@ -113,13 +113,13 @@ def test_third_boot_without_a_result_rolls_back(swapping: Edge) -> None:
         machine.pull_the_plug()
     (cut / "stepping").unlink()
     machine.boot()
-    wait_until(lambda: at_rest(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: data_untouched(swapping), "the end", 45, swapping.explain)
     assert judged(swapping, standin(NEW), standin(OLD)) == "old"
     record = swapping.record()
     assert record
-    assert record.verdict
+    assert record.result
     assert record.boots == 3
-    assert record.verdict.reason.startswith("this host came up 3 times without a verdict")
+    assert record.result.reason.startswith("this host booted 3 times without a result")
     assert swapping.starts()[-1] == OLD
 
 
@@ -134,17 +134,17 @@ def test_repeatedly_killed_keadm_is_rolled_back_without_a_reboot(edge: Make) -> 
     for kill in range(3):
         wait_until(lambda n=kill + 1: (r := host.record()) and r.starts == n, "the tool at work", 30, host.explain)  # type: ignore[misc]
         host.machine.kill_main(UNIT)
-    wait_until(lambda: at_rest(host), "the end", 45, host.explain)
+    wait_until(lambda: data_untouched(host), "the end", 45, host.explain)
     record = host.record()
     assert record
-    assert record.verdict
-    assert (record.verdict.step, record.verdict.ok) == ("RollBack", True), f"{record} {host.explain()}"
-    assert "the tool ended again and again without a verdict" in record.verdict.reason
+    assert record.result
+    assert (record.result.step, record.result.ok) == ("RollBack", True), f"{record} {host.explain()}"
+    assert "keadm exited repeatedly without a result" in record.result.reason
     assert host.running() == OLD
     assert digest_of(host.layout.executable) == digest_of(standin(OLD))
     assert host.report()["success"]
     assert not host.layout.lock.exists()
-    told = "the cloud is not told: the identity in"  # Logged by keadm's unit, despite its earlier failures.
+    told = "to the cloud: the identity in"  # Logged by keadm's unit, despite its earlier failures.
     wait_until(
         lambda: host.machine.journal("-u", UNIT).count(told), "its verdict is to be told at once", 60, host.explain
     )
@@ -161,9 +161,9 @@ def test_rollback_completes_if_recovery_is_killed_too(edge: Make) -> None:
         host.machine.kill_main(UNIT)
     wait_until(lambda: (r := host.record()) and r.phase in UNDO, "the recovery at work", 45, host.explain)
     host.machine.kill_main(RECOVER)
-    record = host.until_verdict()
-    assert record.verdict
-    assert (record.verdict.step, record.verdict.ok) == ("RollBack", True), f"{record} {host.explain()}"
+    record = host.until_result()
+    assert record.result
+    assert (record.result.step, record.result.ok) == ("RollBack", True), f"{record} {host.explain()}"
     assert host.running() == OLD
 
 
@@ -185,22 +185,22 @@ def test_recovery_does_nothing_between_keadm_restarts(edge: Make) -> None:
     between = host.record()
     assert between
     assert (between.verdict, between.starts) == (None, 1), "neither it nor the tool has done anything"
-    record = host.until_verdict()
-    assert record.verdict
-    assert (record.verdict.step, record.verdict.ok, record.starts) == ("Upgrade", True, 2), host.explain()
+    record = host.until_result()
+    assert record.result
+    assert (record.result.step, record.result.ok, record.starts) == ("Upgrade", True, 2), host.explain()
 
 
 @pytest.mark.exhaustive
 def test_boot_writes_an_unreported_result_to_the_report_file(edge: Make) -> None:
     host = edge(standin(NEW))
     host.upgrade()
-    record = host.until_verdict()
+    record = host.until_result()
     wanted = host.layout.report.read_bytes()
     host.layout.report.unlink()
     host.machine.shut_down()
     host.machine.boot()
     assert not host.layout.report.exists(), "EdgeCore took it: it is not told twice"
-    save_record(Files(), host.layout, f"{UID}-0", replace(record, told=False))
+    save_record(Files(), host.layout, f"{UID}-0", replace(record, reported=False))
     host.machine.shut_down()
     host.machine.boot()
     assert host.layout.report.read_bytes() == wanted
@@ -215,7 +215,7 @@ def test_version_that_crashes_after_a_power_loss_is_rolled_back(forge: Forge) ->
         wait_until(lambda: host.running() == NEW, "the new version", 30, host.explain)
         host.machine.pull_the_plug()
         host.machine.boot()
-        wait_until(lambda: at_rest(host), "the end", 60, host.explain)
+        wait_until(lambda: data_untouched(host), "the end", 60, host.explain)
         assert host.running() == OLD
         assert host.report()["event"] == "Rollback"
     finally:

@@ -11,7 +11,7 @@ import pytest
 
 from modules.upgrader.config import Config
 from modules.upgrader.host.files import digest_of
-from tests.support.hosts.cuts import at_rest, judged
+from tests.support.hosts.cuts import data_untouched, judged
 from tests.support.hosts.edge import NEW, OLD, Edge
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.rounds import Rounds, fill, over, sound, unit_list
@@ -25,13 +25,13 @@ _ALL = os.environ.get("BEEHIVE_CUTS") == "all"
 def taken_back(host: Edge, seconds: float = 60.0) -> str:
     """Run the upgrade, assert that it is rolled back, and return the reason."""
     host.upgrade()
-    record = host.until_verdict(seconds)
-    assert record.verdict
-    assert (record.verdict.step, record.verdict.ok) == ("RollBack", True), record
+    record = host.until_result(seconds)
+    assert record.result
+    assert (record.result.step, record.result.ok) == ("RollBack", True), record
     assert host.running() == OLD
     assert digest_of(host.layout.executable) == digest_of(standin(OLD))
     assert not host.layout.lock.exists()
-    return record.verdict.reason
+    return record.result.reason
 
 
 # ---- The new version ------------------------------------------------------------------------------------------------
@@ -73,9 +73,9 @@ def test_old_version_that_does_not_stop_is_killed(edge: Make) -> None:
 
     host = edge(standin(NEW), old=standin(OLD, Variant.HANGING), prepare=patient)
     host.upgrade()
-    record = host.until_verdict()
-    assert record.verdict
-    assert record.verdict.ok
+    record = host.until_result()
+    assert record.result
+    assert record.result.ok
     assert host.running() == NEW
     assert host.starts() == [OLD, NEW]
     assert record.down >= host.config.stop_timeout
@@ -105,7 +105,7 @@ def test_full_disk_at_any_write_leaves_a_working_host(edge: Make) -> None:
         wait_until(lambda: over(host), f"the tool ends with {leave} blocks", 90, host.explain)
         runs = host.running()
         filler.unlink()
-        if not (record := host.record()) or record.verdict is None:  # Not even the record or result could be written.
+        if not (record := host.record()) or record.result is None:  # Not even the record or result could be written.
             assert runs == before, f"with {leave} blocks {runs or 'nothing'} runs"
             host.machine.say("/usr/local/bin/keadm", "recover", "edge")
         wait_until(lambda: over(host), f"the attempt with {leave} blocks is settled", 60, host.explain)
@@ -146,7 +146,7 @@ def test_read_only_disk_leaves_an_intact_binary(edge: Make, moment: str) -> None
     assert "Traceback" not in by_hand.stderr
     host.machine.pull_the_plug()
     host.machine.boot()
-    wait_until(lambda: at_rest(host), "the end", 60, host.explain)
+    wait_until(lambda: data_untouched(host), "the end", 60, host.explain)
     assert judged(host, standin(NEW), standin(OLD)) in ("old", "new")
 
 
@@ -301,6 +301,6 @@ def test_wrong_or_jumping_clock_does_not_affect_an_upgrade(edge: Make, jump: str
     assert host.running() == NEW
     record = host.record()
     assert record
-    assert record.verdict
-    assert (record.verdict.step, record.verdict.ok) == ("Upgrade", True)
+    assert record.result
+    assert (record.result.step, record.result.ok) == ("Upgrade", True)
     assert 0 < record.down < 60, "measured by a clock that cannot jump"

@@ -86,7 +86,7 @@ def lives(process):
         text = process.read_text()
     except OSError:
         return False
-    return "\\nUid:\\t64321\\t" in text and "\\nState:\\tZ" not in text
+    return "\\nUid:\\t65527\\t" in text and "\\nState:\\tZ" not in text
 
 deadline = time.monotonic() + 10
 while (left := [one for one in Path("/proc").glob("[0-9]*/status") if lives(one)]) and time.monotonic() < deadline:
@@ -100,8 +100,8 @@ _OF_THE_UNIT = re.compile(r"^CapabilityBoundingSet=(.*)$", re.MULTILINE)
     ("text", "answer"),
     [
         ("echo v1.23.0", "v1.23.0"),
-        ("sleep 27.1828 & sleep 27.1828", "edgecore --version gave no answer within 0.5 s"),
-        ("while :; do kill -9 -1 2> /dev/null; done", "edgecore --version gave no answer within 0.5 s"),
+        ("sleep 27.1828 & sleep 27.1828", "edgecore --version timed out after 0.5 s"),
+        ("while :; do kill -9 -1 2> /dev/null; done", "edgecore --version timed out after 0.5 s"),
     ],
     ids=["answers", "hangs", "kills all that it can"],
 )

@@ -101,7 +101,7 @@ def wrong(host: Edge, kill: Kill, before: str, begun: Sequence[str], report: Tas
         "" if digest_of(host.layout.executable) == digest_of(standin(ends)) else "another program lies on the disk",
         "" if begun.count(version) == 1 else f"started: {list(begun)}",
         "a lock is left" if host.layout.lock.exists() else "",
-        "" if record and record.verdict else "no verdict",
+        "" if record and record.result else "no verdict",
         host.machine.run("systemctl", "--failed", "--plain", "--no-legend").strip(),
     ]
     return "; ".join(problem for problem in problems if problem)

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from beehive.messages.host import Waiting
-from modules.upgrader.confirmation import said, wait_for
+from modules.upgrader.confirmation import load_decision, wait_for
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.tool.record import open_records
@@ -23,7 +23,7 @@ def test_manual_upgrade_runs_in_a_unit_and_returns_its_result(edge: Make) -> Non
     host.machine.run("systemctl", "stop", "beehive-edge")
     done = host.machine.say(*UPGRADE, timeout=90)
     assert done.returncode == 0, done.stderr + host.explain()
-    assert "Goes on in beehive-tool@" in done.stdout
+    assert "Continuing in beehive-tool@" in done.stdout
     assert f"edgecore is upgraded: {OLD} → {NEW}." in done.stdout
     assert host.running() == NEW
     back = host.machine.say(KEADM, "rollback", "edge", timeout=90)
@@ -57,12 +57,12 @@ def test_completed_commands_survive_an_immediate_power_loss(edge: Make) -> None:
     host.machine.boot()
     backup = load_backup(host.layout, OLD)
     assert backup.executable.sha256 == digest_of(standin(OLD))
-    word = said(host.layout, UID, 0)
+    word = load_decision(host.layout, UID, 0)
     assert word
     assert word.confirmed
 
     host.upgrade()
-    assert host.until_verdict().order.to_version == NEW
+    assert host.until_result().plan.to_version == NEW
     done = host.machine.say(KEADM, "rollback", "edge", timeout=90)
     assert done.returncode == 0, done.stderr
     host.machine.pull_the_plug()

@@ -57,7 +57,7 @@ def settled(host: Itself, before: int) -> Record:
 
     def over() -> bool:
         record = last(host)
-        told = record is not None and record.number > before and record.verdict is not None and record.told
+        told = record is not None and record.number > before and record.result is not None and record.reported
         return told and not open_records(host.layout) and not tools_at_work(host) and host.speaks() is not None
 
     wait_until(over, "the attempt is settled", 240, host.explain)
@@ -68,18 +68,18 @@ def settled(host: Itself, before: int) -> Record:
 
 def wrong(host: Itself, record: Record) -> str:
     """Describe the host's problems after an attempt, or return an empty string if there are none."""
-    assert record.verdict
-    ended = record.verdict.to_version
-    order = record.order
-    digest = order.new_digest if record.verdict.step == "Upgrade" else order.old_digest
+    assert record.result
+    ended = record.result.to_version
+    plan = record.plan
+    digest = plan.new_digest if record.result.step == "Upgrade" else plan.old_digest
     link, tool = (host.machine.path(f"{LIB}/{name}").resolve() for name in ("current", "tool"))
-    words = [one for one in host.agent().finished if one.report.uid == order.uid]
+    words = [one for one in host.agent().finished if one.report.uid == plan.uid]
     problems = [
-        "" if record.verdict.ok else f"verdict {record.verdict}",
+        "" if record.result.ok else f"verdict {record.result}",
         "" if host.speaks() == ended.removeprefix("v") else f"{host.speaks()} answers, not {ended}",
         "" if digest_of_tree(link) == digest else f"the tree of {ended} is not whole",
         "" if tool == link else "tools do not start from what has proved itself",
-        "" if len(words) == bool(order.job) else f"{len(words)} final words",
+        "" if len(words) == bool(plan.job) else f"{len(words)} final words",
         "a lock is left" if host.layout.lock.exists() else "",
         *(f"{left} is left" for left in link.parent.glob(".*")),
         host.machine.run("systemctl", "--failed", "--plain", "--no-legend").strip(),
@@ -100,7 +100,7 @@ class Cuts:
         """Upgrade to the next version and cut the power in this phase."""
         number = self._number()
         uid = f"{number + 1:08x}-0000-4000-8000-000000000000"
-        self.host.order(NEXT, self.layer, uid)
+        self.host.plan(NEXT, self.layer, uid)
         self._cut(phase, number)
 
     def roll_back(self, phase: Phase) -> None:
@@ -117,10 +117,10 @@ class Cuts:
     def _cut(self, phase: Phase, number: int) -> None:
         cut_in(self.host, phase, number)
         record = settled(self.host, number)
-        assert record.verdict
-        if record.order.job:
+        assert record.result
+        if record.plan.job:
             self.host.final_word()
-        self.tried.append(f"{record.order.event} cut in {phase.value}: ended at {record.verdict.to_version}")
+        self.tried.append(f"{record.plan.event} cut in {phase.value}: ended at {record.result.to_version}")
         if problem := wrong(self.host, record):
             self.wrong.append(f"{self.tried[-1]}: {problem}")
 

@@ -77,7 +77,7 @@ def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: 
         code, said = host.say_to_shell(f"{UNPACK} && {line}")
     assert code == 0, said
     assert "edge-7 has joined" in said
-    assert "the agent runs" in said
+    assert "the agent is running" in said
     assert [one for one in seen.lines if b"edge\0join\0" in one], "the onlooker saw how it joined"
     assert not [one for one in seen.lines | seen.environments if token.encode() in one]
     for unit in (AGENT, "beehive-recover.service"):
@@ -87,8 +87,8 @@ def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: 
     before, process = host.listing(), host.machine.show(AGENT, "MainPID", "InvocationID", "NRestarts")
     code, said = host.say_to_shell(line)
     assert code == 0, said
-    assert "was installed already" in said
-    assert "has joined already" in said
+    assert "is already installed" in said
+    assert "has already joined" in said
     assert host.listing() == before
     assert host.machine.show(AGENT, "MainPID", "InvocationID", "NRestarts") == process
 
@@ -182,7 +182,7 @@ def test_installation_survives_an_immediate_power_loss(bare: Make) -> None:
     host = bare()
     code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
     assert code == 0, said
-    assert "the agent runs" in said
+    assert "the agent is running" in said
     host.machine.pull_the_plug()
     host.machine.boot()
     wait_until(lambda: host.state(AGENT) == "active", "the agent runs", 60, host.explain)
@@ -234,7 +234,7 @@ def test_job_upgrades_the_host_and_uninstall_keeps_backups(bare: Make, cluster: 
 
     code, said = host.say_to_shell(line)
     assert code == 0, said
-    assert "has joined already" in said
+    assert "has already joined" in said
     wait_until(host.is_connected, "it has its session again", 60, host.explain)
 
 
@@ -251,7 +251,7 @@ def test_install_and_uninstall_are_blocked_during_an_upgrade(bare: Make) -> None
     host = bare()
     code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
     assert code == 0, said
-    assert "this host has joined no cloud yet" in said
+    assert "this host has not joined a cloud yet" in said
     tool = "[Service]\nExecStart=\nExecStart=/bin/sleep infinity\n"
     drop_in = host.machine.path("/etc/systemd/system/beehive-tool@.service.d/busy.conf")
     drop_in.parent.mkdir()
@@ -261,7 +261,7 @@ def test_install_and_uninstall_are_blocked_during_an_upgrade(bare: Make) -> None
     before = host.listing()
     for script in (f"echo 9.9.9 > {TREE}/VERSION; {TREE}/install.sh", f"{TREE}/uninstall.sh"):
         code, said = host.say_to_shell(script)
-        assert (code, "beehive-tool@6b1f2c34-0.service upgrades this host just now" in said) == (3, True), said
+        assert (code, "beehive-tool@6b1f2c34-0.service is upgrading this host" in said) == (3, True), said
     assert host.listing() == before
 
 

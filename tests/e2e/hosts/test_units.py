@@ -55,9 +55,9 @@ def test_rollback_reverts_a_providers_unit_changes(edge: Make) -> None:
     host.machine.path("/root/meddle.sh").write_text(MEDDLE)
     by_provider(host, "/bin/sh", "/root/meddle.sh", "{program}", "{executable}")
     host.upgrade()
-    record = host.until_verdict()
-    assert record.verdict
-    assert (record.verdict.code, record.verdict.ok) == ("RolledBack", True), host.explain()
+    record = host.until_result()
+    assert record.result
+    assert (record.result.code, record.result.ok) == ("RolledBack", True), host.explain()
     assert NEW in host.starts(), "the provider had done its work"
     assert shown(host) == before
     assert host.machine.path(f"{UNIT}.d/99-new.conf.failed").exists()
@@ -75,9 +75,9 @@ def test_unsynced_provider_write_survives_a_power_loss(edge: Make) -> None:
     host = edge(standin(NEW))
     by_provider(host, "/usr/bin/install", "-m", "755", "{program}", "{executable}")
     host.upgrade()
-    record = host.until_verdict()
-    assert record.verdict
-    assert (record.verdict.step, record.verdict.ok) == ("Upgrade", True), host.explain()
+    record = host.until_result()
+    assert record.result
+    assert (record.result.step, record.result.ok) == ("Upgrade", True), host.explain()
     host.machine.pull_the_plug()
     host.machine.boot()
     assert digest_of(host.layout.executable) == digest_of(standin(NEW)), "what was called a success is whole"

@@ -27,7 +27,7 @@ def upgraded(host: Edge) -> Record:
     assert before["ActiveState"] == "active"
     assert "bystander.service" in units
     host.upgrade()
-    record = host.until_verdict()
+    record = host.until_result()
     assert host.machine.show("bystander.service", *_SEEN) == before
     assert boot_of(host) == boot
     assert unit_list(host) == units
@@ -46,16 +46,16 @@ def boot_of(host: Edge) -> str:
 
 def taken_back(host: Edge, record: Record) -> str:
     """Assert that the upgrade was fully rolled back, and return the reason."""
-    assert record.verdict
-    assert (record.verdict.step, record.verdict.ok, record.verdict.code) == ("RollBack", True, "RolledBack"), record
+    assert record.result
+    assert (record.result.step, record.result.ok, record.result.code) == ("RollBack", True, "RolledBack"), record
     assert host.running() == OLD
     assert digest_of(host.layout.executable) == digest_of(standin(OLD))
     assert schema(host) == 8
     report = host.report()
     assert (report["event"], report["success"]) == ("Rollback", True)
     assert (report["fromVersion"], report["toVersion"]) == (NEW, OLD)
-    assert report["errorMessage"] == record.verdict.reason
-    return record.verdict.reason
+    assert report["errorMessage"] == record.result.reason
+    return record.result.reason
 
 
 def schema(host: Edge) -> int:
@@ -71,8 +71,8 @@ def schema(host: Edge) -> int:
 def test_good_version_is_installed_and_stays_up(edge: Make) -> None:
     host = edge(standin(NEW))
     record = upgraded(host)
-    assert record.verdict
-    assert (record.verdict.step, record.verdict.ok) == ("Upgrade", True), record
+    assert record.result
+    assert (record.result.step, record.result.ok) == ("Upgrade", True), record
     assert host.running() == NEW
     assert host.starts() == [OLD, NEW]
     assert digest_of(host.layout.executable) == digest_of(standin(NEW))
@@ -91,11 +91,11 @@ def test_delayed_exec_does_not_cause_a_rollback(edge: Make) -> None:
     drop_in.write_text("[Service]\nStandardInput=file:/var/lib/kubeedge/gate\n")
     host.machine.run("systemctl", "daemon-reload")
     host.upgrade()
-    wait_until(lambda: verifying(host) or verdict(host), "the verification", seen=host.explain)
+    wait_until(lambda: verifying(host) or result(host), "the verification", seen=host.explain)
     assert host.main_pid(), "systemd calls it up"
     assert host.starts() == [OLD], "and it does not run its program yet"
     wait_until(lambda: passed(gate), "it stands at the gate", seen=host.explain)
-    ended = host.until_verdict().verdict
+    ended = host.until_result().result
     assert ended is not None
     assert ended.ok, ended
     assert host.running() == NEW, host.explain()
@@ -107,9 +107,9 @@ def verifying(host: Edge) -> bool:
     return record is not None and record.phase is Phase.VERIFY
 
 
-def verdict(host: Edge) -> object:
+def result(host: Edge) -> object:
     record = host.record()
-    return record and record.verdict
+    return record and record.result
 
 
 def passed(gate: Path) -> bool:
@@ -157,7 +157,7 @@ def test_rollback_restores_migrated_data(edge: Make, tmp_path: Path) -> None:
     old = standin(OLD, schema=8)
     host = edge(standin(NEW, Variant.MIGRATING, schema=9), old=old)
     host.upgrade()
-    assert host.until_verdict().verdict
+    assert host.until_result().result
     assert schema(host) == 9
     back = host.machine.say("/usr/local/bin/keadm", "rollback", "edge", timeout=120)
     assert back.returncode == 0, back.stderr + host.explain()

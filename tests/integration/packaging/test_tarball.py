@@ -147,7 +147,7 @@ def test_reinstall_changes_nothing_and_keeps_settings(host: Root) -> None:
     settings = host.written / "etc/beehive/edge.yaml"
     settings.write_text(settings.read_text() + "\n# mine\n")
     before = listing(host)
-    assert "was installed already" in installed(host)
+    assert "is already installed" in installed(host)
     assert listing(host) == before
     assert settings.read_text().endswith("# mine\n")
     assert settings.stat().st_mode & 0o777 == 0o600
@@ -179,7 +179,7 @@ def test_new_version_replaces_old_and_keeps_it(host: Root) -> None:
     assert ((lib / "current").readlink(), (lib / "tool").readlink()) == (Path("9.9.9"), Path("9.9.9"))
     kept = {"current", "tool", "9.9.8", "9.9.9", "uninstall.sh"}
     assert {path.name for path in lib.iterdir()} == kept
-    assert "was installed already" in installed(host)
+    assert "is already installed" in installed(host)
     assert {path.name for path in lib.iterdir()} == kept
     assert host.run("beehive", "routes", "--mode", "edge").returncode == 0
 
@@ -216,7 +216,7 @@ def command(name: str, does: str) -> str:
         ("echo riscv64 > ARCH", "this is Beehive for riscv64, and this host is x86_64"),
         ("echo x >> beehive/beehive", "this tarball is damaged; fetch it again. Nothing was changed."),
         ("rm LICENSE", "this tarball is damaged"),
-        ("mkdir -p /usr/local/bin; echo mine > /usr/local/bin/beehive", "bin/beehive is not of Beehive's making"),
+        ("mkdir -p /usr/local/bin; echo mine > /usr/local/bin/beehive", "bin/beehive was not installed by Beehive"),
     ],
 )  # fmt: skip
 def test_failed_precondition_changes_nothing(host: Root, spoil: str, said: str) -> None:
@@ -254,13 +254,19 @@ def test_every_locked_package_has_a_wheel_for_arm64() -> None:
         (("--cloud", "https://x:10002"), "--cloud needs --token-file FILE"),
         (("--cloud",), "--cloud needs a value"),
         (("--cloud", "https://x:10002", "--token-file", "/none"), "/none cannot be read"),
-        (("--cloud", "https://x:10002", "--token", "t", "--root", "/mnt"), "do not go together"),
+        (("--cloud", "https://x:10002", "--token", "t", "--root", "/mnt"), "cannot be combined"),
         (("--cloud", "https://x:10002", "--token-file", "/root"), "/root cannot be read"),
-        (("--cloud", "http://x:10002", "--token", "t"), "http://x:10002 is not like https://cloud.example:10002"),
-        (("--cloud", "https://x/path", "--token", "t"), "is not like https://cloud.example:10002"),
-        (("--cloud", "https://x:10002", "--token", "t", "--hub", "x"), "x is not like cloud.example:10000"),
-        (("--cloud", "https://x;id:10002", "--token", "t"), "is not like https://cloud.example:10002"),
-        (("--node", "edge-7"), "go with --cloud URL"),
+        (
+            ("--cloud", "http://x:10002", "--token", "t"),
+            "http://x:10002 is not a URL such as https://",
+        ),
+        (("--cloud", "https://x/path", "--token", "t"), "is not a URL such as https://cloud.example:10002"),
+        (
+            ("--cloud", "https://x:10002", "--token", "t", "--hub", "x"),
+            "x is not an address such as cloud.example:10000",
+        ),
+        (("--cloud", "https://x;id:10002", "--token", "t"), "is not a URL such as https://cloud.example:10002"),
+        (("--node", "edge-7"), "require --cloud URL"),
     ],
 )
 def test_invalid_arguments_are_usage_errors(host: Root, words: tuple[str, ...], said: str) -> None:
@@ -300,7 +306,7 @@ def test_token_can_be_passed_on_command_line(host: Root, cluster: Cluster) -> No
     token, url = cluster.cloud.join_token(), f"https://127.0.0.1:{cluster.cloud.https_port}"
     done = host.run("/root/beehive/install.sh", "--cloud", url, "--token", token, "--node", "edge-8")
     assert (done.returncode, "edge-8 has joined" in done.stdout) == (0, True), done.stderr
-    assert "--token shows in the list of processes; prefer --token-file." in done.stderr
+    assert "--token is visible in the process list; prefer --token-file." in done.stderr
 
 
 def test_install_joins_only_once(host: Root, cluster: Cluster) -> None:
@@ -315,7 +321,7 @@ def test_install_joins_only_once(host: Root, cluster: Cluster) -> None:
     assert {path.stat().st_mode & 0o077 for path in identity.iterdir()} == {0}
     assert 'servers: ["127.0.0.1:10000"]' in (host.written / "etc/beehive/edge.yaml").read_text()
     before = {path.name: path.read_bytes() for path in identity.iterdir()}
-    assert "has joined already" in installed(host, *words)
+    assert "has already joined" in installed(host, *words)
     assert {path.name: path.read_bytes() for path in identity.iterdir()} == before
     settings = [path.read_text(errors="replace") for path in (host.written / "etc").rglob("*") if path.is_file()]
     assert token not in "".join(settings)
@@ -331,10 +337,10 @@ def test_failed_cloud_address_is_not_saved_and_hub_mismatch_is_reported(host: Ro
     assert 'servers: ["127.0.0.1:10000"]' in settings.read_text()
 
     before = settings.read_text()
-    assert "names other servers" not in installed(host, *right)
+    assert "lists servers other" not in installed(host, *right)
     said = installed(host, *right, "--hub", "127.0.0.1:30100")
-    assert "/etc/beehive/edge.yaml names other servers than 127.0.0.1:30100, and stays as it is" in said
-    assert 'write there: servers: ["127.0.0.1:30100"], then: systemctl restart beehive-edge' in said
+    assert "/etc/beehive/edge.yaml lists servers other than 127.0.0.1:30100 and was not changed" in said
+    assert 'set servers: ["127.0.0.1:30100"] and run: systemctl restart beehive-edge' in said
     assert settings.read_text() == before
 
 

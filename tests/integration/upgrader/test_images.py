@@ -134,7 +134,7 @@ async def test_private_ca_and_basic_authentication(
     for access, reason in (
         (Access(auth_file=me), "certificate of registry .* is not trusted"),
         (Access(ca_file=ca_file), "a login for it"),
-        (Access(ca_file=ca_file, auth_file=stranger), r"does not let us pull \(HTTP 401\)"),
+        (Access(ca_file=ca_file, auth_file=stranger), r"denied the pull \(HTTP 401\)"),
     ):
         with pytest.raises(RejectedError, match=reason):
             await take(tmp_path, asked(), access, source)
@@ -350,7 +350,7 @@ async def test_bearer_tokens_of_a_real_registry(
                 config.write(f"auth: {{token: {{{more}}}}}\n")
             registry.start()
             source = RegistrySource(host=registry.address)
-            with pytest.raises(RejectedError, match=f"wants to speak to {address} without TLS"):
+            with pytest.raises(RejectedError, match=f"redirected to {address} without TLS"):
                 await take(tmp_path, asked(), plain(registry), source)
             access = Access(plain_http=(registry.address, address), pause=0.01)
             await take(tmp_path, asked(), access, source)

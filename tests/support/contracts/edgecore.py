@@ -19,7 +19,7 @@ from modules.upgrader.config import Config, Target
 from modules.upgrader.host import buildinfo
 from modules.upgrader.host.backup import load_backup, make_backup
 from modules.upgrader.host.files import Files, digest_of
-from modules.upgrader.host.keadm import is_kubeedges
+from modules.upgrader.host.keadm import is_upstream_keadm
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.version_probe import version_of, version_of_running
 from tests.support.hosts.machine import wait_until
@@ -115,7 +115,7 @@ class EdgeCoreContract:
     def test_the_version_is_in_the_build_information(self, programs, name, version):
         with programs(name, version).open("rb") as file:
             assert buildinfo.read_build_info(file.fileno()).kubeedge_version() == version
-        assert is_kubeedges(programs(name, version)) is (name == "keadm")
+        assert is_upstream_keadm(programs(name, version)) is (name == "keadm")
 
     @pytest.mark.parametrize("version", [OLD, NEW])
     @pytest.mark.parametrize("name", ["edgecore", "keadm"])

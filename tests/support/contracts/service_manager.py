@@ -72,7 +72,7 @@ class Contract:
         os.kill(manager.status(service).pid, signal.SIGKILL)
         until(lambda: not manager.status(service).active, "the end")
         assert (manager.status(service).exit_code, manager.status(service).signal) == (None, signal.SIGKILL)
-        assert "was ended by SIGKILL" in ended(manager.status(service))
+        assert "was killed by SIGKILL" in ended(manager.status(service))
 
     def test_service_that_ignores_sigterm_is_killed(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("stubborn", (str(script(tmp_path, "trap '' TERM\necho up\nwhile :; do sleep 60; done")),))

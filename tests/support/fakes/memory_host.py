@@ -12,7 +12,7 @@ from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.service import Service, Status, Unit
-from modules.upgrader.tool.record import Order, Record
+from modules.upgrader.tool.record import Plan, Record
 from tests.support.fakes.sqlite_data import migrate
 
 OLD, NEW = "v1.22.0", "v1.23.0"
@@ -223,9 +223,9 @@ class MemoryHost(Host):
     def runs_installed(self, status: Status) -> bool:
         return status.active and self.memory.running == self.installed()
 
-    def order(self) -> Order:
+    def plan(self) -> Plan:
         """Build the plan for an upgrade from the old version to the new one."""
-        return Order(
+        return Plan(
             job="north",
             uid="6b1f",
             attempt=0,
@@ -238,4 +238,4 @@ class MemoryHost(Host):
 
     def record(self) -> Record:
         """Build the record with which keadm's first run starts."""
-        return Record(order=self.order())
+        return Record(plan=self.plan())

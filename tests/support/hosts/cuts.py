@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from modules.upgrader.tool.record import open_records
-from modules.upgrader.tool.report import encode, of_verdict
+from modules.upgrader.tool.report_file import encode, report_of
 from tests.support.hosts.database import damage
 from tests.support.hosts.edge import NEW, OLD, UNIT, Edge
 from tests.support.hosts.forge import Forge
@@ -106,7 +106,7 @@ def recovered(forge: Forge, cut: Cut, new: Path, old: Path, matrix: Matrix) -> N
     host = cut.shape(forge.machine(cut.disk), soak=SOAK)
     try:
         host.machine.boot()
-        wait_until(lambda: at_rest(host), "the attempt is at its end", 45, host.explain)
+        wait_until(lambda: data_untouched(host), "the attempt is at its end", 45, host.explain)
         _note(matrix, cut, host, judged(host, new, old), 1)
     except HostsError as problem:
         matrix.wrong.append(f"{cut.run} {cut.number} {cut.name}: {problem}")
@@ -122,7 +122,7 @@ def _note(matrix: Matrix, cut: Cut, host: Edge, ended: str, boots: int) -> None:
         matrix.wrong.append(f"{cut.run} {cut.number} {cut.name}: {ended}\n{host.explain()}")
 
 
-def at_rest(host: Edge) -> bool:
+def data_untouched(host: Edge) -> bool:
     """Return whether no attempt is unfinished, neither keadm nor recovery is running, and the service is up."""
     if open_records(host.layout) or not host.running():
         return False
@@ -150,12 +150,12 @@ def judged(host: Edge, new: Path, old: Path) -> str:
     if record is None:
         problems += ["" if ended == "old" else "the new version runs without a record"]
         problems += ["a report without a record"] if host.layout.report.exists() else []
-    elif record.verdict is None:
+    elif record.result is None:
         problems += ["no verdict"]
     else:
         steps = {"old": ("RollBack", True), "new": ("Upgrade", True)}
-        problems += ["" if (record.verdict.step, record.verdict.ok) == steps[ended] else f"verdict {record.verdict}"]
-        wanted = encode(of_verdict(record.order, record.verdict))
+        problems += ["" if (record.result.step, record.result.ok) == steps[ended] else f"verdict {record.result}"]
+        wanted = encode(report_of(record.plan, record.result))
         problems += ["" if _read(host.layout.report) == wanted else f"report {_read(host.layout.report)!r}"]
     return "; ".join(problem for problem in problems if problem) or ended
 
@@ -218,7 +218,7 @@ def random_cuts(forge: Forge, seed: int, new: Path, old: Path, matrix: Matrix, k
             boots += 1
             moment = time.monotonic() + chance.uniform(0.3, 3.5)
         wait_until(host.machine.has_booted, "its last boot", 60)
-        wait_until(lambda: at_rest(host), "the attempt is at its end", 45, host.explain)
+        wait_until(lambda: data_untouched(host), "the attempt is at its end", 45, host.explain)
         _note(matrix, cut, host, judged(host, new, old), boots - 1)
     except HostsError as problem:
         matrix.wrong.append(f"random {kind} {seed}, boot {boots}: {problem}")

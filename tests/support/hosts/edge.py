@@ -229,7 +229,7 @@ class Edge:
         assert kept
         return kept
 
-    def until_verdict(self, seconds: float = 60.0) -> Record:
+    def until_result(self, seconds: float = 60.0) -> Record:
         """Wait until the attempt has a result and keadm has exited, and return the record."""
         wait_until(self._settled, "the attempt has a verdict and no tool runs", seconds, self.explain)
         record = self.record()
@@ -238,7 +238,7 @@ class Edge:
 
     def _settled(self) -> bool:
         record = self.record()
-        if not (record and record.verdict and self.layout.report.exists()):
+        if not (record and record.result and self.layout.report.exists()):
             return False
         return not {self.state(self.unit), self.state("beehive-recover.service")} & {
             "active",

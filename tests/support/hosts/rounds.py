@@ -38,9 +38,9 @@ class Rounds:
         """Upgrade to the next version and assert that it succeeds."""
         version = self.ask()
         self.host.upgrade()
-        record = self.host.until_verdict()
-        assert record.verdict
-        assert (record.verdict.step, record.verdict.ok) == ("Upgrade", True), f"{record} {self.host.explain()}"
+        record = self.host.until_result()
+        assert record.result
+        assert (record.result.step, record.result.ok) == ("Upgrade", True), f"{record} {self.host.explain()}"
         assert self.host.running() == version
 
 

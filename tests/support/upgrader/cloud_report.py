@@ -8,12 +8,12 @@ from beehive.messages.host import AttemptResult
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import unit_key
-from modules.upgrader.tool.record import Order
+from modules.upgrader.tool.record import Plan
 from modules.upgrader.tool.request import Request, settings_of, write_request
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.hub.loopback import UID, Hub
 
-ORDER = Order(
+ORDER = Plan(
     job="north", uid=UID, attempt=2, from_version=OLD, to_version=NEW, old_digest="", new_digest="", backup=OLD
 )
 GOOD = AttemptResult("Upgrade", True, "", "", OLD, NEW)

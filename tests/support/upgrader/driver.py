@@ -21,13 +21,13 @@ def upgrader(host: EdgeHost, **settings: object) -> Upgrader:
     return Upgrader(msgspec.structs.replace(host.config, **settings), Environment())
 
 
-def order(step: str, *, attempt: int = 0, uid: str = UID, **spec: object) -> RunStep:
+def run_step(step: str, *, attempt: int = 0, uid: str = UID, **spec: object) -> RunStep:
     wanted = {"version": NEW, "image": IMAGE} | spec
     return RunStep(job="north", uid=uid, attempt=attempt, step=step, spec=TaskSpec(**wanted))  # type: ignore[arg-type]
 
 
 async def done(peers: Peers, step: str, **more: object) -> StepDone:
-    await peers.send(order(step, **more))  # type: ignore[arg-type]
+    await peers.send(run_step(step, **more))  # type: ignore[arg-type]
     ended = await peers.heard(StepDone, 60)
     assert (ended.step, ended.uid) == (step, more.get("uid", UID))
     return ended
@@ -37,7 +37,7 @@ async def look(peers: Peers, attempt: int = 0) -> ObservedState:
     return await peers.ask(Inspect(uid=UID, attempt=attempt, version=NEW), 30)
 
 
-async def at_rest(peers: Peers) -> ObservedState:
+async def data_untouched(peers: Peers) -> ObservedState:
     """Wait for keadm to write its report and exit, and return the observed state."""
     with anyio.fail_after(10):
         while (evidence := await look(peers)).unit_runs:  # noqa: ASYNC110 - polls another process

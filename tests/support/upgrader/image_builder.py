@@ -26,10 +26,10 @@ MACHINES = {"amd64": (2, 1, 62), "arm64": (2, 1, 183), "arm": (1, 1, 40), "s390x
 
 def program(architecture: str = "amd64", text: bytes = b"keadm", kind: int = 2) -> bytes:
     """Return the start of an ELF header followed by `text`."""
-    bits, order, machine = MACHINES[architecture.partition("/")[0]]
-    name = "little" if order == 1 else "big"
+    bits, plan, machine = MACHINES[architecture.partition("/")[0]]
+    name = "little" if plan == 1 else "big"
     ends = kind.to_bytes(2, name) + machine.to_bytes(2, name)  # type: ignore[arg-type]
-    return b"\x7fELF" + bytes([bits, order, 1]) + bytes(9) + ends + text
+    return b"\x7fELF" + bytes([bits, plan, 1]) + bytes(9) + ends + text
 
 
 class Entry:

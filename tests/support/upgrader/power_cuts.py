@@ -14,11 +14,11 @@ from modules.upgrader.host.database import copy_database
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.tool import plan, recovery
-from modules.upgrader.tool.attempts import conclude, settle
+from modules.upgrader.tool import planning, recovery
+from modules.upgrader.tool.attempts import finish, finish_interrupted
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Order, Record, load_record, open_records, save_record, untold_records
+from modules.upgrader.tool.record import Plan, Record, load_record, open_records, save_record, unreported_records
 from tests.support.fakes.cut_disk import Cut, RecordingFiles, Tree, lay, read
 from tests.support.fakes.memory_host import FILE, NEW, OLD, MemoryHost, MemoryServices, data_of
 from tests.support.fakes.sqlite_data import OWNERS, files_of, leave, migrate, said
@@ -74,7 +74,7 @@ class CutHost(MemoryHost):
 # ---- the attempt that is interrupted --------------------------------------------------------------------------------
 
 
-def prepared(root: Path, new: str, target: Target, *, rollback: bool, wanted: str, data: str, failed: bool) -> Order:
+def prepared(root: Path, new: str, target: Target, *, rollback: bool, wanted: str, data: str, failed: bool) -> Plan:
     """Prepare a host for an upgrade to `new`, or for a rollback from `new` to `wanted`, and return the plan.
 
     `data` may be a key of `SQLITE`. `failed` adds an earlier rollback that could not restore the data.
@@ -83,7 +83,7 @@ def prepared(root: Path, new: str, target: Target, *, rollback: bool, wanted: st
     if data in SQLITE:
         leave(host.memory.database, *SQLITE[data])
     host.files.directory(host.layout.etc)
-    order = host.order()
+    plan = host.plan()
     if rollback:
         host.layout.executable.write_text(wanted)
         if failed:
@@ -92,8 +92,8 @@ def prepared(root: Path, new: str, target: Target, *, rollback: bool, wanted: st
         host.layout.executable.write_text(new)
         if host.layout.database:
             migrate(host.layout.database, host.installed())
-        order = plan.rollback(host, "6b1f", host.installed(), OLD)
-    return order
+        plan = planning.rollback(host, "6b1f", host.installed(), OLD)
+    return plan
 
 
 def leave_copy(host: MemoryHost) -> None:
@@ -102,69 +102,69 @@ def leave_copy(host: MemoryHost) -> None:
     host.files.directory(host.layout.records)
     copy_database(host.files, host.layout.database, host.layout.saved_database("0a-0"))
     before = Record(
-        order=host.order(),
+        plan=host.plan(),
         phase=Phase.ROLLBACK_FAILED,
         number=1,
         saved_database=digest_of(host.layout.saved_database("0a-0")),
-        verdict=AttemptResult("RollBack", False, "RollbackFailed", "disk full", OLD, OLD),
-        told=True,
+        result=AttemptResult("RollBack", False, "RollbackFailed", "disk full", OLD, OLD),
+        reported=True,
     )
     save_record(host.files, host.layout, "0a-0", before)
     migrate(host.layout.database, "a year ago")
 
 
-def carried_out(root: Path, order: Order, target: Target) -> CutHost:
+def carried_out(root: Path, plan: Plan, target: Target) -> CutHost:
     """Run the attempt from its current state to its result, recording all changes."""
     host = CutHost(root, target=target)
     host.memory.running = host.installed()
     with held(host.layout.lock, Holder()):
-        settle(host, but=KEY)
-        conclude(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or Record(order=order)))
+        finish_interrupted(host, excluding=KEY)
+        finish(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or Record(plan=plan)))
     return host
 
 
-def recovered(host: CutHost, order: Order) -> AttemptResult:
+def recovered(host: CutHost, plan: Plan) -> AttemptResult:
     """Simulate a boot: run the boot unit, the target and keadm. Without a record, the step is requested again."""
     recovery.at_boot(host)
     host.memory.boot()
     record = load_record(host.layout, KEY)
     if record is None:
-        assert host.installed() == order.from_version, "nothing was begun"
-    elif record.verdict is None:
+        assert host.installed() == plan.from_version, "nothing was begun"
+    elif record.result is None:
         assert host.memory.launched[-1:] == [f"beehive-tool@{KEY}"], "somebody is left to act"
     with held(host.layout.lock, Holder()):
-        settle(host, but=KEY)
+        finish_interrupted(host, excluding=KEY)
         # A rollback's request asks for the undo each time that its unit starts.
-        undo = order.event == "Rollback" and record is not None
-        return conclude(host, UpgradeExecutor(host, KEY, record or Record(order=order)), undo=undo)
+        undo = plan.event == "Rollback" and record is not None
+        return finish(host, UpgradeExecutor(host, KEY, record or Record(plan=plan)), undo=undo)
 
 
 # ---- invariants after recovery --------------------------------------------------------------------------------------
 
 
-def assert_good(host: CutHost, order: Order, verdict: AttemptResult) -> str:
+def assert_good(host: CutHost, plan: Plan, result: AttemptResult) -> str:
     """Check that a complete old or new version runs, that the report agrees, and that the host is not locked."""
     layout = host.layout
-    assert verdict.ok, verdict
-    ended, came_back = verdict.to_version, order.event == "Rollback" and bool(verdict.reason)
-    is_new = came_back or verdict.step == "Upgrade"
-    assert host.program.digest() == (order.new_digest if is_new else order.old_digest)
+    assert result.ok, result
+    ended, is_reverted = result.to_version, plan.event == "Rollback" and bool(result.reason)
+    is_new = is_reverted or result.step == "Upgrade"
+    assert host.program.digest() == (plan.new_digest if is_new else plan.old_digest)
     assert host.memory.running == ended
     assert layout.config
     assert layout.config.read_text() == "kind: EdgeCore\n"
-    if layout.database and (came_back or not is_new):
-        assert said(layout.database) == (f"data of {order.from_version}" if came_back else OWNERS)
+    if layout.database and (is_reverted or not is_new):
+        assert said(layout.database) == (f"data of {plan.from_version}" if is_reverted else OWNERS)
     report = json.loads(layout.report.read_bytes())
-    assert report["success"] is not came_back
-    assert (report["event"], report["toVersion"]) == (verdict.step.title(), OLD if came_back else ended)
+    assert report["success"] is not is_reverted
+    assert (report["event"], report["toVersion"]) == (result.step.title(), OLD if is_reverted else ended)
     assert not open_records(layout)
-    assert not untold_records(layout)
+    assert not unreported_records(layout)
     assert not layout.lock.exists()
     assert not list(layout.root.rglob(".*.new"))
-    assert came_back or not list(layout.records.glob("*.database"))
+    assert is_reverted or not list(layout.records.glob("*.database"))
     if layout.link and layout.tool_link:
         assert layout.tool_link.readlink() == layout.link.readlink(), "tools start from what has proved itself"
-    return AS_BEFORE if came_back and ended == order.to_version else ended
+    return AS_BEFORE if is_reverted and ended == plan.to_version else ended
 
 
 def assert_recorded(host: CutHost) -> None:
@@ -197,8 +197,8 @@ def same_but_for_times(tree: Tree, starts: int) -> bytes:
 class Sweep:
     """A sweep that recovers from each distinct state once and counts the outcomes."""
 
-    def __init__(self, place: Path, order: Order, target: Target) -> None:
-        self.place, self.order, self.target = place, order, target
+    def __init__(self, place: Path, plan: Plan, target: Target) -> None:
+        self.place, self.plan, self.target = place, plan, target
         self.seen: set[bytes] = set()
         self.ends: dict[str, int] = {}
         self.states = 0
@@ -217,7 +217,7 @@ class Sweep:
         lay({**cut.tree, LOCK: (0o600, b'{"pid": 4711')}, self.place)
         host = CutHost(self.place, starts, self.target)
         try:
-            ended = assert_good(host, self.order, recovered(host, self.order))
+            ended = assert_good(host, self.plan, recovered(host, self.plan))
         except (AssertionError, OSError) as error:
             raise AssertionError(f"cut after {cut.after}\n{error!r}") from error
         self.ends[ended] = self.ends.get(ended, 0) + 1
@@ -237,10 +237,10 @@ def sweep(
     failed: bool = False,
 ) -> Sweep:
     """Cut the power at every point of the attempt, and up to `again` more times during recovery."""
-    order = prepared(place / "host", new, target, rollback=rollback, wanted=wanted, data=data, failed=failed)
-    host = carried_out(place / "host", order, target)
+    plan = prepared(place / "host", new, target, rollback=rollback, wanted=wanted, data=data, failed=failed)
+    host = carried_out(place / "host", plan, target)
     assert_recorded(host)
-    made = Sweep(place / "cut", order, target)
+    made = Sweep(place / "cut", plan, target)
     hosts = [host]
     for left in range(again, -1, -1):
         cuts = [(cut, starts) for one in hosts for cut, starts in made.cuts_of(one, most)]

@@ -9,7 +9,7 @@ from modules.upgrader.host.backup import make_backup
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.tool import main
 from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Order, Record, save_record
+from modules.upgrader.tool.record import Plan, Record, save_record
 from tests.support.fakes.edge_host import EdgeHost
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
 
@@ -24,17 +24,17 @@ def run(host: EdgeHost) -> int:
     return main(["recover", "edge", "--settings", str(place)])
 
 
-def given_up(host: EdgeHost, folder: Path) -> Order:
+def given_up(host: EdgeHost, folder: Path) -> Plan:
     """Leave the host with the new binary installed and a record without a result, and return the plan."""
     artefact = host.layout.artefact(NEW)
     artefact.parent.mkdir(parents=True)
     artefact.write_bytes(host.layout.executable.read_bytes().replace(OLD.encode(), NEW.encode()))
-    order = msgspec.structs.replace(
-        MemoryHost(folder / "memory").order(),
+    plan = msgspec.structs.replace(
+        MemoryHost(folder / "memory").plan(),
         old_digest=digest_of(host.layout.executable),
         new_digest=digest_of(artefact),
     )
     make_backup(host.host.files, host.layout, OLD)
     host.install(artefact.read_bytes())
-    save_record(host.host.files, host.layout, KEY, Record(order=order, phase=Phase.VERIFY, starts=3))
-    return order
+    save_record(host.host.files, host.layout, KEY, Record(plan=plan, phase=Phase.VERIFY, starts=3))
+    return plan

@@ -11,16 +11,16 @@ from modules.informer import events, responses
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.size import fitted
 from modules.upgrader import redaction
-from modules.upgrader.tool.result import with_mend
+from modules.upgrader.tool.result import with_repair_advice
 from tests.support.fakes.jobs import a_job
 
 CAUSE = "no space left on device"
 ERROR = f"pull failed: {'while reading a layer: ' * 100}{CAUSE}"
 PLACES = {
-    "agent": (redaction.reason, 256),
-    "failed rollback": (lambda text: with_mend(text, "v1", "v1", "keadm rollback edge"), 256),
-    "last log line": (lambda text: redaction.with_last_words("exited", [text]), 256),
-    "log line after a long error": (lambda text: redaction.with_last_words(f"pull failed {'x ' * 200}", [text]), 256),
+    "agent": (redaction.sanitised, 256),
+    "failed rollback": (lambda text: with_repair_advice(text, "v1", "v1", "keadm rollback edge"), 256),
+    "last log line": (lambda text: redaction.with_last_log_line("exited", [text]), 256),
+    "log line after a long error": (lambda text: redaction.with_last_log_line(f"pull failed {'x ' * 200}", [text]), 256),
     "cloud": (codes.one_line, 256),
     "large job": (
         lambda text: fitted(NodeEntry(node_name="a", phase="Failure", reason=text), a_job("a"), 10, 200).reason,
@@ -44,7 +44,7 @@ def test_both_ends_of_a_long_error_are_kept(place):
 
 def test_secret_is_redacted_before_shortening():
     text = f"{'x ' * 100}password={'s3cr3t' * 60} {CAUSE}"
-    for short in (redaction.reason(text), redaction.with_last_words("exited", [text])):
+    for short in (redaction.sanitised(text), redaction.with_last_log_line("exited", [text])):
         assert "s3cr3t" not in short
         assert CAUSE in short
 

@@ -16,7 +16,7 @@ from beehive.messages.host import Waiting
 from beehive_cli.keadm import run as keadm
 from beehive_cli.root import run
 from modules.upgrader.config import Config
-from modules.upgrader.confirmation import said, wait_for
+from modules.upgrader.confirmation import load_decision, wait_for
 from modules.upgrader.host.host import Host
 from tests import TOP
 
@@ -189,7 +189,7 @@ def test_decision_is_stored_without_agent(
     shown = capsys.readouterr().out
     assert "job north, to v1.23.0" in shown
     assert "The agent does not run now" in shown
-    word_said = said(host.layout, UID, 1)
+    word_said = load_decision(host.layout, UID, 1)
     assert word_said is not None
     assert word_said.confirmed is confirmed
 
@@ -197,11 +197,11 @@ def test_decision_is_stored_without_agent(
 def test_decision_for_other_job_or_reversal_is_rejected(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file, host = waiting(tmp_path)
     assert run(["edge", "confirm", "south", "--config", str(file)]) == EXIT_FAILED
-    assert capsys.readouterr().err == "job south does not wait here; job north does\n"
+    assert capsys.readouterr().err == "job south is not waiting on this host; job north is\n"
     assert run(["edge", "reject", "--reason", "shift", "--config", str(file)]) == EXIT_OK
     assert run(["edge", "confirm", "--config", str(file)]) == EXIT_FAILED
-    assert "job north was rejected before, and the first word stands" in capsys.readouterr().err
-    found = said(host.layout, UID, 1)
+    assert "job north was already rejected, and the first decision is final" in capsys.readouterr().err
+    found = load_decision(host.layout, UID, 1)
     assert found is not None
     assert (found.confirmed, found.reason) == (False, "shift")
 

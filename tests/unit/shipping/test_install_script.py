@@ -61,7 +61,7 @@ def test_every_command_links_to_the_current_version(tree: Path) -> None:
     assert links(tree) == dict.fromkeys(NAMES, TARGET)
     lib = tree.parent / "root/usr/local/lib/beehive"
     assert (str((lib / "current").readlink()), str((lib / "tool").readlink())) == ("1.2.3", "1.2.3")
-    assert "version 1.2.3 was installed already" in install(tree).stdout
+    assert "version 1.2.3 is already installed" in install(tree).stdout
 
 
 @pytest.mark.parametrize("name", sorted(NAMES))
@@ -70,7 +70,7 @@ def test_foreign_link_aborts_the_install_without_changes(tree: Path, name: str) 
     place.parent.mkdir(parents=True)
     place.symlink_to("/opt/theirs")
     done = install(tree)
-    assert (done.returncode, f"bin/{name} is not of Beehive's making" in done.stderr) == (1, True), done.stderr
+    assert (done.returncode, f"bin/{name} was not installed by Beehive" in done.stderr) == (1, True), done.stderr
     assert links(tree) == {name: "/opt/theirs"}
     assert not (tree.parent / "root/usr/local/lib").exists()
 

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from beehive_cli.frozen import clean, module_asked
-from modules.upgrader.host import keeper
+from modules.upgrader.host import process_supervisor
 from shipping.inventory import inventory, licence, may_be_shipped
 from shipping.native import libraries
 from shipping.packing import artefact, glibc_floor
@@ -24,11 +24,14 @@ from tests import TOP
         (["-m", "modules.upgrader.tool", "upgrade", "edge"], ("modules.upgrader.tool", ["upgrade", "edge"])),
         (["-m", "beehive_cli", "--mode", "edge"], ("beehive_cli", ["--mode", "edge"])),
         (["-m", "modules.demo.apiserver"], ("modules.demo.apiserver", [])),
-        (["-I", "-S", keeper.__file__, "spec"], ("modules.upgrader.host.keeper", ["spec"])),
-        (["-I", "-S", "/lib/modules/upgrader/host/keeper.pyc", "s"], ("modules.upgrader.host.keeper", ["s"])),
+        (["-I", "-S", process_supervisor.__file__, "spec"], ("modules.upgrader.host.process_supervisor", ["spec"])),
+        (
+            ["-I", "-S", "/lib/modules/upgrader/host/process_supervisor.pyc", "s"],
+            ("modules.upgrader.host.process_supervisor", ["s"]),
+        ),
         (["-m", "http.server"], None),
         (["-m"], None),
-        (["-I", "-S", "/tmp/keeper.py", "s"], None),
+        (["-I", "-S", "/tmp/process_supervisor.py", "s"], None),
         (["-I", "-S"], None),
         (["-c", "import os"], None),
         (["--mode", "cloud"], None),

@@ -10,17 +10,17 @@ from modules.upgrader import staging
 from modules.upgrader.host import resources
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.images import ImageRequest, fetch
-from modules.upgrader.room import rooms
+from modules.upgrader.staging import disk_space
 from modules.upgrader.steps import Steps
 from modules.upgrader.tool.prune import sweep
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
-from tests.support.upgrader.driver import order
+from tests.support.upgrader.driver import run_step
 
 Make = Callable[..., EdgeHost]
 
 
 async def check(host: EdgeHost, version: str, *items: str) -> StepDone:
-    return await Steps(host.host, lambda _: None).run(order("Check", version=version, check_items=items))
+    return await Steps(host.host, lambda _: None).run(run_step("Check", version=version, check_items=items))
 
 
 def folders(host: EdgeHost) -> list[str]:
@@ -46,10 +46,10 @@ async def test_repeated_check_does_not_fetch_the_same_image(edge: Make, monkeypa
 
     monkeypatch.setattr(staging, "fetch", counted)
     assert (await check(host, NEW)).ok
-    (before,) = rooms(host.host, NEW, 5000)
+    (before,) = disk_space(host.host, NEW, 5000)
     assert (await check(host, NEW)).ok
     assert fetched == [NEW]
-    (after,) = rooms(host.host, NEW, 0)
+    (after,) = disk_space(host.host, NEW, 0)
     assert after.needs["program"] * 2 == before.needs["program"]
     host.offer(program(NEW, note="mended"), NEW)
     assert (await check(host, NEW)).ok
@@ -78,8 +78,8 @@ async def test_partial_download_reduces_the_required_space(edge: Make) -> None:
     part = host.layout.download(NEW) / "sha256-1.part"
     part.parent.mkdir(parents=True)
     part.write_bytes(bytes(3000))
-    assert [room.needs["image"] for room in rooms(host.host, NEW, 5000)] == [2000]
-    assert [room.needs["image"] for room in rooms(host.host, OLD, 5000)] == [5000]
+    assert [room.needs["image"] for room in disk_space(host.host, NEW, 5000)] == [2000]
+    assert [room.needs["image"] for room in disk_space(host.host, OLD, 5000)] == [5000]
     sweep(host.host, NEW)
     assert part.exists(), "the download goes on from there"
 
@@ -87,7 +87,7 @@ async def test_partial_download_reduces_the_required_space(edge: Make) -> None:
 async def test_cleanup_is_skipped_while_the_host_is_locked(edge: Make) -> None:
     host = edge()
     (host.layout.upgrades / ".v1.9.0.new").mkdir(parents=True)
-    mine = order("Check")
+    mine = run_step("Check")
     with held(host.layout.lock, Holder(job="north", uid=mine.uid, attempt=mine.attempt, step="Upgrade")):
         assert (await check(host, NEW)).ok
     assert folders(host) == [".v1.9.0.new", NEW]

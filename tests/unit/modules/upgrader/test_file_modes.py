@@ -13,7 +13,7 @@ from modules.upgrader.config import Config
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key, checked_name, checked_version, unit_key
 from tests.support.fakes.peers import alone
-from tests.support.upgrader.driver import UID, Make, at_rest, done, order, upgrader
+from tests.support.upgrader.driver import UID, Make, data_untouched, done, run_step, upgrader
 
 HOSTILE = [
     "", ".", "..", "../x", "a/b", "/etc/passwd", "a\0b", "a\nb", "a b", "-rf", "--help", "~", "$(reboot)", "`id`",
@@ -47,13 +47,13 @@ async def test_upgrade_files_are_private(edge: Make, open_umask: None) -> None:
     assert host.layout.database
     host.layout.database.chmod(0o600)
     async with alone(upgrader(host)) as peers:
-        await peers.send(order("WaitingConfirmation", uid="1" + UID[1:], require_confirmation=True))
+        await peers.send(run_step("WaitingConfirmation", uid="1" + UID[1:], require_confirmation=True))
         assert (await done(peers, "Check", uid="2" + UID[1:])).code == "Busy"
     async with alone(upgrader(host)) as peers:
         for step in ("Check", "BackUp", "Upgrade"):
             ended = await done(peers, step)
             assert ended.ok, ended
-        await at_rest(peers)
+        await data_untouched(peers)
     # The unprivileged version query must be able to run these. Their directories are private.
     programs = {host.layout.artefact("v1.23.0"), host.layout.backup("v1.22.0") / host.layout.executable.name}
     programs.add(host.layout.upgrade("v1.23.0") / "keadm")
@@ -96,7 +96,7 @@ async def test_step_with_malicious_version_or_uid_writes_nothing(edge: Make) -> 
     before = set(host.root.rglob("*"))
     async with alone(upgrader(host)) as peers:
         for name in HOSTILE:
-            for task in (order("Check", version=name), order("BackUp", uid=name), order("Upgrade", uid=name)):
+            for task in (run_step("Check", version=name), run_step("BackUp", uid=name), run_step("Upgrade", uid=name)):
                 await peers.send(task)
                 ended = await peers.heard(StepDone, 30)
                 assert (ended.ok, "Traceback" in ended.reason) == (False, False), (task, ended)

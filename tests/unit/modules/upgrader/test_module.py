@@ -9,10 +9,10 @@ import pytest
 from beehive.messages.host import Inspect, StepDone
 from modules.upgrader.config import Images, Limits
 from modules.upgrader.host.backup import Backup
-from modules.upgrader.host.lock import Holder, held, who_holds
+from modules.upgrader.host.lock import Holder, current_holder, held
 from tests.support.fakes.edge_host import NEW, OLD, program
 from tests.support.fakes.peers import alone
-from tests.support.upgrader.driver import CRASHING, UID, Make, at_rest, done, look, order, upgrader
+from tests.support.upgrader.driver import CRASHING, UID, Make, data_untouched, done, look, run_step, upgrader
 
 # ---- Complete upgrades ----------------------------------------------------------------------------------------------
 
@@ -33,7 +33,7 @@ async def test_good_version_passes_all_steps(edge: Make) -> None:
         assert down
         assert float(down[1]) < 3
         assert (upgraded.from_version, upgraded.to_version) == (OLD, NEW)
-        evidence = await at_rest(peers)
+        evidence = await data_untouched(peers)
         assert (evidence.installed, evidence.healthy, evidence.complete) == (NEW, True, True)
         assert evidence.busy_with == ""
         assert evidence.verdict
@@ -68,7 +68,7 @@ async def test_lock_names_the_agent_pid_during_backup(edge: Make, monkeypatch: p
     back_up, seen = module._host.back_up, list[Holder | None]()
 
     def looked_at(version: str) -> Backup:
-        seen.append(who_holds(host.layout.lock))
+        seen.append(current_holder(host.layout.lock))
         return back_up(version)
 
     monkeypatch.setattr(module._host, "back_up", looked_at)
@@ -142,7 +142,7 @@ async def test_check_reports_exceeded_resource_limits(
     ("new", "reason"),
     [
         (program(NEW, says="v9.9.9"), "says that it is v9.9.9, not v1.23.0"),
-        (b"#!/bin/sh\nexit 4\n", "ended with code 4 and named no version"),
+        (b"#!/bin/sh\nexit 4\n", "exited with code 4 and printed no version"),
         (b"just words", "Exec format error"),
     ],
 )
@@ -185,9 +185,9 @@ async def test_check_waits_for_a_finished_keadm_to_exit(edge: Make) -> None:
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
         assert (await done(peers, "Upgrade")).ok
-        await at_rest(peers)
+        await data_untouched(peers)
         with held(host.layout.lock, Holder(job="north", uid=UID, attempt=0, pid=4021, step="Upgrade")):
-            await peers.send(order("Check", attempt=1))
+            await peers.send(run_step("Check", attempt=1))
             with pytest.raises(AssertionError):
                 await peers.heard(StepDone, 0.5)
         assert (await peers.heard(StepDone, 60)).code == "AlreadyAtVersion"
@@ -200,7 +200,7 @@ async def test_malicious_names_are_rejected_and_write_nothing(edge: Make) -> Non
         for step in ("Check", "BackUp", "Upgrade", "RollBack"):
             refused = await done(peers, step, uid="../../../tmp/x")
             assert not refused.ok
-            assert "cannot be the name of a file" in refused.reason
+            assert "is not a valid file name" in refused.reason
         assert "is not a step" in (await done(peers, "Dance")).reason
         evidence = await peers.ask(Inspect(uid="../..", attempt=0, version="../.."))
         assert (evidence.installed, evidence.verdict, evidence.unit_runs) == (OLD, None, False)

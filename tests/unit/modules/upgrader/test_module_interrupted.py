@@ -12,29 +12,29 @@ import pytest
 from beehive.errors import UnavailableError
 from beehive.messages.host import ConfirmationGiven, StepDone, StopStep, WatchStep
 from modules.upgrader import confirmation
-from modules.upgrader.host import keeper
+from modules.upgrader.host import process_supervisor
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.service import Service
-from modules.upgrader.tool import plan
+from modules.upgrader.tool import planning
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Record, save_record
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program, until
 from tests.support.fakes.peers import alone
-from tests.support.upgrader.driver import UID, Make, done, look, order, upgrader
+from tests.support.upgrader.driver import UID, Make, done, look, run_step, upgrader
 
 
 async def test_restarted_agent_waits_for_the_running_keadm(edge: Make) -> None:
     host = edge(soak=1.5)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
-        await peers.send(order("Upgrade"))
+        await peers.send(run_step("Upgrade"))
         await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start")
     async with alone(upgrader(host)) as peers:
         evidence = await look(peers)
         assert evidence.unit_runs
         assert evidence.verdict is None
         assert evidence.busy_with == "", "it is this attempt itself that holds the host"
-        await peers.send(WatchStep(job="north", uid=UID, attempt=0, step="Upgrade", spec=order("Upgrade").spec))
+        await peers.send(WatchStep(job="north", uid=UID, attempt=0, step="Upgrade", spec=run_step("Upgrade").spec))
         assert (await peers.heard(StepDone, 60)).ok
     assert host.starts() == [OLD, NEW]
 
@@ -43,7 +43,7 @@ async def test_agent_restarts_keadm_if_its_supervisor_died_too(edge: Make) -> No
     host = edge(soak=1.5)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
-        await peers.send(order("Upgrade"))
+        await peers.send(run_step("Upgrade"))
         await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start")
         unit = host.host.tool_unit(UID, 0)
         pid = host.host.services.status(unit).pid
@@ -62,7 +62,7 @@ def kill_with_its_keeper(host: EdgeHost) -> None:
     parent = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
     for one in (parent, pid):
         os.kill(one, signal.SIGKILL)
-    until(lambda: not keeper.start_ticks(pid), "its end")
+    until(lambda: not process_supervisor.start_ticks(pid), "its end")
 
 
 async def test_repeatedly_killed_keadm_triggers_a_rollback(edge: Make) -> None:
@@ -70,7 +70,7 @@ async def test_repeatedly_killed_keadm_triggers_a_rollback(edge: Make) -> None:
     host = edge(soak=4.0)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
-        await peers.send(order("Upgrade"))
+        await peers.send(run_step("Upgrade"))
         await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
         for _ in range(3):
             await anyio.to_thread.run_sync(kill_with_its_keeper, host)
@@ -84,16 +84,16 @@ async def test_repeatedly_killed_keadm_triggers_a_rollback(edge: Make) -> None:
 async def test_keadm_that_cannot_roll_back_suggests_recover(edge: Make, tmp_path: Path) -> None:
     """A shell command that always fails stands in for keadm, and the attempt already has a record."""
     host = edge()
-    record = Record(order=plan.upgrade_by_hand(host.host, UID, OLD, NEW, "0" * 64), phase=Phase.VERIFY)
+    record = Record(plan=planning.manual_upgrade(host.host, UID, OLD, NEW, "0" * 64), phase=Phase.VERIFY)
     save_record(host.host.files, host.layout, f"{UID}-0", record)
     asked = tmp_path / "asked"
     tool = ("/bin/sh", "-c", f'cat "$5" >> {asked}; echo >> {asked}; exit 1', "tool")
     async with alone(upgrader(host, tool=tool)) as peers:
-        await peers.send(order("Upgrade"))
+        await peers.send(run_step("Upgrade"))
         ended = await peers.heard(StepDone, 60)
     assert (ended.ok, ended.code) == (False, "RollbackFailed")
-    assert "the tool exited with code 1" in ended.reason
-    assert ended.reason.endswith(f"runs: {OLD}; on disk: {OLD}; mend it: beehive keadm recover edge")
+    assert "keadm exited with code 1" in ended.reason
+    assert ended.reason.endswith(f"runs: {OLD}; on disk: {OLD}; to fix: beehive keadm recover edge")
     undone = [msgspec.json.decode(line)["undo"] for line in asked.read_text().splitlines()]
     assert undone == [False] * 3 + [True] * 3
 
@@ -105,7 +105,7 @@ async def test_agent_waits_for_recovery_of_the_same_attempt(edge: Make) -> None:
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
         with held(host.layout.lock, Holder(job="north", uid=UID, attempt=0, step="Recover")):
-            await peers.send(order("Upgrade"))
+            await peers.send(run_step("Upgrade"))
             turned_away = lambda: host.host.services.status(unit).exit_code == 3  # noqa: E731
             await anyio.to_thread.run_sync(until, turned_away, "the tool is turned away")
             with pytest.raises(AssertionError):
@@ -120,7 +120,7 @@ async def test_keadm_that_cannot_run_changes_nothing(edge: Make) -> None:
         assert (await done(peers, "Check")).ok
         failed = await done(peers, "Upgrade")
         assert (failed.ok, failed.code) == (False, "RolledBack")
-        assert "the tool exited with code 1" in failed.reason
+        assert "keadm exited with code 1" in failed.reason
         assert (await done(peers, "RollBack")).reason == "nothing was changed"
     assert host.starts() == [OLD]
 
@@ -137,7 +137,7 @@ async def test_failed_unit_start_is_retried(
     def start(service: Service) -> None:
         if left[0]:
             left[0] -= 1
-            raise UnavailableError("its keeper failed")
+            raise UnavailableError("its supervisor failed")
         begin(service)
 
     monkeypatch.setattr(services, "start", start)
@@ -146,7 +146,7 @@ async def test_failed_unit_start_is_retried(
         ended = await done(peers, "Upgrade")
         assert ended.ok is good
         if not good:
-            assert (ended.code, ended.reason) == ("RolledBack", "the tool could not be started: its keeper failed")
+            assert (ended.code, ended.reason) == ("RolledBack", "keadm could not be started: its supervisor failed")
     assert host.starts() == ([OLD, NEW] if good else [OLD])
 
 
@@ -173,7 +173,7 @@ async def test_upgrade_with_a_modified_staged_binary_changes_nothing(edge: Make)
         host.layout.artefact(NEW).write_bytes(b"tampered")
         failed = await done(peers, "Upgrade")
         assert (failed.ok, failed.code) == (False, "RolledBack")
-        assert "the new program is not there whole" in failed.reason
+        assert "the staged program is missing or damaged" in failed.reason
     assert host.starts() == [OLD]
 
 
@@ -183,14 +183,14 @@ async def test_upgrade_with_a_modified_staged_binary_changes_nothing(edge: Make)
 async def test_one_step_runs_at_a_time_and_requests_are_answered(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
-        await peers.send(order("WaitingConfirmation", require_confirmation=True))
-        await peers.send(order("WaitingConfirmation", require_confirmation=True))
+        await peers.send(run_step("WaitingConfirmation", require_confirmation=True))
+        await peers.send(run_step("WaitingConfirmation", require_confirmation=True))
         assert (await look(peers)).installed == OLD
         busy = await done(peers, "Check", uid="another")
         assert (busy.code, busy.reason) == ("Busy", "job north, attempt 0, step WaitingConfirmation")
         waiting = confirmation.waiting(host.layout)
         assert waiting
-        confirmation.say(host.host.files, host.layout, waiting, confirmed=True)
+        confirmation.save_decision(host.host.files, host.layout, waiting, confirmed=True)
         assert (await peers.heard(ConfirmationGiven)).confirmed
         assert (await peers.heard(StepDone)).ok
         assert len(peers.all_of(StepDone)) == 2, "the same step said twice is one step"
@@ -199,12 +199,14 @@ async def test_one_step_runs_at_a_time_and_requests_are_answered(edge: Make) -> 
 async def test_rejection_is_final(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
-        await peers.send(order("WaitingConfirmation", require_confirmation=True))
+        await peers.send(run_step("WaitingConfirmation", require_confirmation=True))
         await look(peers)
         waiting = confirmation.waiting(host.layout)
         assert waiting
-        confirmation.say(host.host.files, host.layout, waiting, confirmed=False, reason="shift \x1b[31mhas begun")
-        confirmation.say(host.host.files, host.layout, waiting, confirmed=True)
+        confirmation.save_decision(
+            host.host.files, host.layout, waiting, confirmed=False, reason="shift \x1b[31mhas begun"
+        )
+        confirmation.save_decision(host.host.files, host.layout, waiting, confirmed=True)
         said = await peers.heard(ConfirmationGiven)
         assert (said.confirmed, said.reason) == (False, "shift has begun")
         ended = await peers.heard(StepDone)
@@ -215,16 +217,16 @@ async def test_rejection_is_final(edge: Make) -> None:
 async def test_confirmation_wait_survives_a_restart(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
-        await peers.send(order("WaitingConfirmation", require_confirmation=True))
+        await peers.send(run_step("WaitingConfirmation", require_confirmation=True))
         await look(peers)
     first = confirmation.waiting(host.layout)
     assert first
     assert peers.all_of(StepDone) == [], "an agent that ends has not decided for the owner"
     async with alone(upgrader(host)) as peers:
-        await peers.send(order("WaitingConfirmation", require_confirmation=True))
+        await peers.send(run_step("WaitingConfirmation", require_confirmation=True))
         await look(peers)
         assert confirmation.waiting(host.layout) == first
-        confirmation.say(host.host.files, host.layout, first, confirmed=True)
+        confirmation.save_decision(host.host.files, host.layout, first, confirmed=True)
         assert (await peers.heard(StepDone)).ok
     assert confirmation.waiting(host.layout) is None
 
@@ -232,7 +234,7 @@ async def test_confirmation_wait_survives_a_restart(edge: Make) -> None:
 async def test_stop_cancels_a_wait_but_not_an_upgrade(edge: Make) -> None:
     host = edge(soak=1.0)
     async with alone(upgrader(host)) as peers:
-        await peers.send(order("WaitingConfirmation", require_confirmation=True))
+        await peers.send(run_step("WaitingConfirmation", require_confirmation=True))
         await peers.send(StopStep(uid="another", attempt=0))
         await look(peers)
         assert peers.all_of(StepDone) == [], "another attempt's cancel is not ours"
@@ -240,7 +242,7 @@ async def test_stop_cancels_a_wait_but_not_an_upgrade(edge: Make) -> None:
         assert (await peers.heard(StepDone)).code == "Aborted"
         assert confirmation.waiting(host.layout) is None, "nobody is asked for a yes to what was called off"
         assert (await done(peers, "Check")).ok
-        await peers.send(order("Upgrade"))
+        await peers.send(run_step("Upgrade"))
         await peers.send(StopStep(uid=UID, attempt=0))
         assert (await peers.heard(StepDone, 60)).ok
     assert host.starts() == [OLD, NEW]
@@ -250,8 +252,8 @@ async def test_rollback_waits_for_the_running_upgrade(edge: Make) -> None:
     host = edge(soak=1.0)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
-        await peers.send(order("Upgrade"))
-        await peers.send(order("RollBack"))
+        await peers.send(run_step("Upgrade"))
+        await peers.send(run_step("RollBack"))
         first, second = await peers.heard(StepDone, 60), await peers.heard(StepDone, 60)
         assert (first.step, first.ok) == ("Upgrade", True)
         assert (second.step, second.ok, second.to_version) == ("RollBack", True, NEW), "what the tool said stands"
@@ -263,7 +265,7 @@ async def test_started_upgrade_waits_for_the_lock(edge: Make) -> None:
     host = edge(soak=4.0)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
-        await peers.send(order("Upgrade"))
+        await peers.send(run_step("Upgrade"))
         await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
         await anyio.to_thread.run_sync(kill_with_its_keeper, host)
         with held(host.layout.lock, Holder(step="Upgrade", pid=7)):
@@ -279,7 +281,7 @@ async def test_rollback_waits_for_the_lock(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
         with held(host.layout.lock, Holder(job="", step="Upgrade")):
-            await peers.send(order("RollBack"))
+            await peers.send(run_step("RollBack"))
             await look(peers)
             assert peers.all_of(StepDone) == [], "busy is no failed rollback"
         back = await peers.heard(StepDone)

@@ -175,7 +175,7 @@ async def test_a_bug_in_a_step_fails_the_attempt_and_no_module(host, monkeypatch
 
 @pytest.mark.long
 async def test_confirmation_wait_survives_upgrader_restart(host, monkeypatch):
-    monkeypatch.setattr(status, "state_of", bug)
+    monkeypatch.setattr(status, "host_state", bug)
     async with supervised(host) as (endpoint, keepers):
         while not (waiting := confirmation.waiting(host.layout)):  # noqa: ASYNC110
             await asyncio.sleep(0.02)
@@ -183,5 +183,5 @@ async def test_confirmation_wait_survives_upgrader_restart(host, monkeypatch):
         while not keepers["upgrader"].restarts:  # noqa: ASYNC110
             await asyncio.sleep(0.02)
         asked.cancel()
-        confirmation.say(host.host.files, host.layout, waiting, confirmed=False)
+        confirmation.save_decision(host.host.files, host.layout, waiting, confirmed=False)
         assert (await until(endpoint, lambda report: report.final)).code == "Rejected"

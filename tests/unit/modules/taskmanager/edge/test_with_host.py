@@ -33,7 +33,7 @@ from modules.control.module import Control
 from modules.control.requests import Answer, Decide, Question, Status
 from modules.taskmanager.config import EdgeConfig
 from modules.taskmanager.edge.module import EdgeTaskManager
-from modules.upgrader.host import keeper
+from modules.upgrader.host import process_supervisor
 from modules.upgrader.module import Upgrader
 from tests.support.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program, until
 from tests.support.fakes.simulation import Side
@@ -188,7 +188,7 @@ def kill_tool_and_keeper(host: EdgeHost) -> None:
     keeper_of_it = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
     for one in (keeper_of_it, pid):
         os.kill(one, signal.SIGKILL)
-    until(lambda: keeper.start_ticks(pid) == 0, "its end")
+    until(lambda: process_supervisor.start_ticks(pid) == 0, "its end")
 
 
 async def test_attempt_cancelled_during_confirmation_can_restart(
@@ -228,7 +228,7 @@ async def test_administrator_can_confirm_after_a_restart(host: EdgeHost) -> None
         assert seen.attempts.in_hand
         assert 3500 < seen.attempts.in_hand.owner_left <= 3600
         wrong = await ask(host, Decide(confirmed=True, job="south"))
-        assert wrong.problem == "job south does not wait here; job north does"
+        assert wrong.problem == "job south is not waiting on this host; job north is"
         assert host.starts() == [OLD]
         assert (await ask(host, Decide(confirmed=True, job="north"))).problem == ""
         assert (await cloud.until(final=True)).code == ""
@@ -258,7 +258,9 @@ async def test_rejection_is_final_across_restarts(host: EdgeHost) -> None:
         assert (await ask(host, Decide(confirmed=True))).problem == "there are no valid upgrade tasks to execute"
         await cloud.say(order(attempt=2, require_confirmation=True))
         await cloud.until(attempt=2, code="WaitingConfirmation")
-        assert sorted(path.name for path in host.layout.owner.iterdir()) == ["waiting.json"], "old words are forgotten"
+        assert sorted(path.name for path in host.layout.confirmations.iterdir()) == ["waiting.json"], (
+            "old words are forgotten"
+        )
     assert host.starts() == [OLD]
 
 

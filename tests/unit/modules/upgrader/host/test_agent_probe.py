@@ -15,7 +15,7 @@ from beehive.config import Duration
 from beehive.errors import RejectedError
 from beehive.unix_socket import listen
 from modules.upgrader.config import Config, Target
-from modules.upgrader.host.agent_probe import version_by_word
+from modules.upgrader.host.agent_probe import agent_version
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import Service, Status
 from modules.upgrader.tool.verify import verify
@@ -69,14 +69,14 @@ def speaking(tmp_path: Path) -> Iterator[Callable[..., Path]]:
 
 
 def test_response_with_matching_nonce_is_accepted(speaking: Callable[..., Path]) -> None:
-    assert version_by_word(speaking(), os.getpid(), 5) == "v0.2.0"
+    assert agent_version(speaking(), os.getpid(), 5) == "v0.2.0"
 
 
 @pytest.mark.parametrize(
     ("how", "why"),
     [
-        (lambda _: b'{"version": "0.2.0", "nonce": "of yesterday"}\n', "does not answer what it is asked"),
-        (lambda _: b"garbage\n", "does not answer what it is asked"),
+        (lambda _: b'{"version": "0.2.0", "nonce": "of yesterday"}\n', "sent an invalid response"),
+        (lambda _: b"garbage\n", "sent an invalid response"),
         (lambda question: json.dumps({"nonce": question["nonce"]}).encode() + b"\n", "names no version"),
         (lambda _: b"", "sent an incomplete response"),
         (lambda _: b"x" * 300_000, "sent an incomplete response"),
@@ -84,25 +84,25 @@ def test_response_with_matching_nonce_is_accepted(speaking: Callable[..., Path])
 )
 def test_invalid_response_is_rejected(speaking: Callable[..., Path], how: Answerer, why: str) -> None:
     with pytest.raises(RejectedError, match=why):
-        version_by_word(speaking(how), os.getpid(), 0.3)
+        agent_version(speaking(how), os.getpid(), 0.3)
 
 
 def test_response_from_another_pid_is_rejected(speaking: Callable[..., Path]) -> None:
-    with pytest.raises(RejectedError, match=f"pid {os.getpid()} answers at .*, not the service's own pid 4711"):
-        version_by_word(speaking(), 4711, 5)
+    with pytest.raises(RejectedError, match=f"pid {os.getpid()} responds at .* instead of the service's pid 4711"):
+        agent_version(speaking(), 4711, 5)
 
 
 def test_probe_waits_for_the_socket_until_the_timeout(tmp_path: Path) -> None:
     place = tmp_path / "control.sock"
     began = time.monotonic()
     with pytest.raises(RejectedError, match="nobody answers"):
-        version_by_word(place, os.getpid(), 0.3)
+        agent_version(place, os.getpid(), 0.3)
     assert time.monotonic() - began < 3
     late = threading.Timer(0.3, lambda: made.append(Speaking(place, honest)))
     made: list[Speaking] = []
     late.start()
     try:
-        assert version_by_word(place, os.getpid(), 20) == "v0.2.0"
+        assert agent_version(place, os.getpid(), 20) == "v0.2.0"
     finally:
         late.join()
         made[0].end()

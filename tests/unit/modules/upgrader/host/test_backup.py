@@ -122,7 +122,10 @@ def test_interrupted_backup_is_complete_or_absent(layout: Layout, monkeypatch: p
             ),
             "names a file outside itself",
         ),
-        (lambda folder: (folder / "manifest.json").write_text('{"version":"v1.22.0","files":[]}'), "holds no program"),
+        (
+            lambda folder: (folder / "manifest.json").write_text('{"version":"v1.22.0","files":[]}'),
+            "contains no program",
+        ),
         (lambda folder: (folder / "manifest.json").write_text('{"version":"v9.9.9","files":[]}'), "holds v9.9.9"),
     ],
 )
@@ -184,12 +187,12 @@ def test_sync_all_times_out_on_a_hung_file_system(monkeypatch: pytest.MonkeyPatc
         time.sleep(0.2)
         said.append("on the disk")
 
-    monkeypatch.setattr(files, "_LONGEST_SYNC", 0.05)
+    monkeypatch.setattr(files, "_SYNC_TIMEOUT", 0.05)
     monkeypatch.setattr("os.sync", never)
     Files().sync_all()
     assert said == ["asked"]
     answers.set()
-    monkeypatch.setattr(files, "_LONGEST_SYNC", 60.0)
+    monkeypatch.setattr(files, "_SYNC_TIMEOUT", 60.0)
     monkeypatch.setattr("os.sync", late)
     Files().sync_all()
     assert said == ["asked", "on the disk"], "one that answers late is waited for"

@@ -8,7 +8,7 @@ from beehive.messages.host import AttemptResult
 from modules.upgrader.host.database import restore_database
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.tool.attempts import carry_out
+from modules.upgrader.tool.attempts import run_attempt
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
 from tests.support.fakes.sqlite_data import OWNERS, leave, said
 
@@ -29,7 +29,7 @@ def full(*_: object) -> None:
 def upgraded(host: MemoryHost) -> AttemptResult:
     host.files.directory(host.layout.etc)
     with held(host.layout.lock, Holder()):
-        return carry_out(host, host.order())
+        return run_attempt(host, host.plan())
 
 
 @pytest.mark.parametrize(("mode", "hot"), LEFT, ids=NAMES)
@@ -50,8 +50,8 @@ def test_upgrade_preserves_the_data(tmp_path: Path, mode: str, hot: bool) -> Non
     host = MemoryHost(tmp_path)
     assert host.layout.database
     leave(host.layout.database, mode, hot)
-    verdict = upgraded(host)
-    assert (verdict.step, host.memory.running) == ("Upgrade", NEW), verdict.reason
+    result = upgraded(host)
+    assert (result.step, host.memory.running) == ("Upgrade", NEW), result.reason
     assert said(host.layout.database) == OWNERS
 
 
@@ -71,7 +71,7 @@ def test_failed_swap_keeps_the_old_version_and_its_data(
         copy(source, target, like)
 
     monkeypatch.setattr(host.disk, "copy", tight)
-    verdict = upgraded(host)
-    assert (verdict.ok, verdict.code, host.memory.running) == (True, "RolledBack", OLD), verdict.reason
-    assert "No space left on device" in verdict.reason
+    result = upgraded(host)
+    assert (result.ok, result.code, host.memory.running) == (True, "RolledBack", OLD), result.reason
+    assert "No space left on device" in result.reason
     assert said(host.layout.database) == OWNERS

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from modules.upgrader.host.lock import Busy, Holder, held, lent, who_holds
+from modules.upgrader.host.lock import Busy, Holder, current_holder, held, lent
 
 NORTH = Holder(job="north", uid="6b1f", attempt=1, step="Upgrade", pid=4021, since=100.0)
 
@@ -16,15 +16,15 @@ NORTH = Holder(job="north", uid="6b1f", attempt=1, step="Upgrade", pid=4021, sin
 def test_busy_error_names_the_holder(tmp_path: Path) -> None:
     path = tmp_path / "idempotency_record"
     with held(path, NORTH):
-        assert who_holds(path) == NORTH
+        assert current_holder(path) == NORTH
         with pytest.raises(Busy) as refused, held(path, Holder(since=112.0)):
             raise AssertionError("two hold it")
         assert str(refused.value) == (
-            "Another upgrade holds this host: job north, attempt 1, pid 4021, step Upgrade, since 12 s."
-            " Wait for it, or look: beehive edge logs."
+            "Another operation is running on this host: job north, attempt 1, pid 4021, step Upgrade, running for 12 s."
+            " Wait for it, or see beehive edge logs."
         )
-        assert who_holds(path) == NORTH, "a refused one has changed nothing"
-    assert who_holds(path) is None
+        assert current_holder(path) == NORTH, "a refused one has changed nothing"
+    assert current_holder(path) is None
     assert not path.exists(), "KubeEdge's own keadm takes the mere file for a lock"
 
 
@@ -32,9 +32,9 @@ def test_busy_error_names_the_holder(tmp_path: Path) -> None:
 def test_stale_lock_file_does_not_block(tmp_path: Path, left: str) -> None:
     path = tmp_path / "idempotency_record"
     path.write_text(left)
-    assert who_holds(path) is None
+    assert current_holder(path) is None
     with held(path, NORTH):
-        assert who_holds(path) == NORTH
+        assert current_holder(path) == NORTH
 
 
 def test_lock_is_released_when_its_holder_dies(tmp_path: Path) -> None:
@@ -55,7 +55,7 @@ def test_lock_is_released_when_its_holder_dies(tmp_path: Path) -> None:
     child.kill()
     child.communicate()
     with held(path, NORTH):
-        assert who_holds(path) == NORTH
+        assert current_holder(path) == NORTH
 
 
 def test_shared_lock_blocks_only_while_held(tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ def test_shared_lock_blocks_only_while_held(tmp_path: Path) -> None:
     try:
         with pytest.raises(Busy) as refused, held(path, NORTH):
             pass
-        assert "somebody on this host" in str(refused.value)
+        assert "a manual command" in str(refused.value)
     finally:
         os.close(looking)
     with held(path, NORTH):

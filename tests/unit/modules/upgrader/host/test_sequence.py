@@ -10,9 +10,9 @@ import pytest
 from msgspec.structs import replace
 
 from modules.upgrader.host.backup import make_backup
-from modules.upgrader.host.sequence import age_of, next_number
-from modules.upgrader.tool import plan
-from modules.upgrader.tool.attempts import conclude
+from modules.upgrader.host.sequence import next_number, sort_key
+from modules.upgrader.tool import planning
+from modules.upgrader.tool.attempts import finish
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.record import Record, all_records, load_record, prune_records, save_record
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
@@ -55,16 +55,16 @@ def test_last_backup_is_the_one_made_last(
     host = MemoryHost(tmp_path)
     save(host, *first)
     save(host, *second)
-    assert plan.last_backup(host, OLD) == last
+    assert planning.last_backup(host, OLD) == last
     back_up(host, *then)
-    assert plan.last_backup(host, OLD) == then[0], "saved anew, it is the newest"
+    assert planning.last_backup(host, OLD) == then[0], "saved anew, it is the newest"
 
 
 def test_binary_is_compared_with_the_latest_backup(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     back_up(host, "v1.20.0", 1_700_000_000)
     back_up(host, "v1.21.0", 60)
-    assert plan.is_as_saved(host, "v1.21.0")
+    assert planning.matches_latest_backup(host, "v1.21.0")
 
 
 def test_pruning_ignores_a_clock_set_back(tmp_path: Path) -> None:
@@ -80,7 +80,7 @@ def test_pruning_ignores_a_clock_set_back(tmp_path: Path) -> None:
         os.utime(manifest, (written, written))
     host.layout.executable.write_text(f"{OLD} good")
     (host.layout.artefact(NEW).parent / "manifest.json").touch()
-    assert conclude(host, UpgradeExecutor(host, "6b1f-0", host.record())).ok
+    assert finish(host, UpgradeExecutor(host, "6b1f-0", host.record())).ok
     assert sorted(path.name for path in host.layout.backups.iterdir()) == [OLD, "v1.3.0"]
     assert sorted(path.name for path in host.layout.upgrades.iterdir()) == [NEW, "v1.3.0"]
 
@@ -90,8 +90,8 @@ def test_latest_record_is_kept_after_a_clock_set_back(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     for number, now in enumerate((2e9, 1.9e9, 60.0)):
         host.layout.executable.write_text(f"{OLD} good")
-        order = replace(host.order(), uid=f"u{number}")
-        UpgradeExecutor(host, f"u{number}-0", Record(order=order), now=partial(float, now)).run()
+        plan = replace(host.plan(), uid=f"u{number}")
+        UpgradeExecutor(host, f"u{number}-0", Record(plan=plan), now=partial(float, now)).run()
         host.memory.stop(host.service)
         host.memory.boot()
     assert list(all_records(host.layout)) == ["u0-0", "u1-0", "u2-0"]
@@ -116,7 +116,7 @@ def test_unreadable_file_counts_as_oldest(tmp_path: Path, content: bytes) -> Non
     bad.write_bytes(content)
     good.write_text('{"number": 1}')
     os.utime(good, (60, 60))
-    assert age_of(bad) < age_of(good)
-    assert age_of(tmp_path / "absent") == (0, 0)
+    assert sort_key(bad) < sort_key(good)
+    assert sort_key(tmp_path / "absent") == (0, 0)
     assert next_number([bad, good, tmp_path / "absent"]) == 2
     assert next_number([]) == 1

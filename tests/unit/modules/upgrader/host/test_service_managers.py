@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from modules.upgrader.host import keeper
+from modules.upgrader.host import process_supervisor
 from modules.upgrader.host.process import ProcessServices
 from modules.upgrader.host.service import Service, ServiceManager
 from tests.support.contracts.service_manager import STAYS, Contract, script
@@ -46,7 +46,7 @@ class TestProcessServices(Contract):
         stranger = subprocess.Popen(["/bin/sleep", "60"])
         try:
             state = tmp_path / "running" / "reused.json"
-            ticks = keeper.start_ticks(stranger.pid)
+            ticks = process_supervisor.start_ticks(stranger.pid)
             boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
             state.write_text(f'{{"pid": {stranger.pid}, "ticks": {ticks + 1}, "boot": "{boot}"}}')
             assert not manager.status(service).active

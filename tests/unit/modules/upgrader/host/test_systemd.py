@@ -54,7 +54,7 @@ def test_status_is_retried(losing: Callable[..., SystemdServices]) -> None:
 
 
 def test_persistent_failure_raises(losing: Callable[..., SystemdServices], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(systemd, "_SILENCE", 0.3)
+    monkeypatch.setattr(systemd, "_UNRESPONSIVE_TIMEOUT", 0.3)
     with pytest.raises(UnavailableError, match="Connection reset by peer"):
         losing("active", *["show"] * 1000).status(EDGECORE)
 

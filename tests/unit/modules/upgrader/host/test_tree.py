@@ -11,9 +11,9 @@ from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.host.backup import load_backup, make_backup
 from modules.upgrader.host.tree import digest_of_tree
-from modules.upgrader.tool.attempts import conclude
+from modules.upgrader.tool.attempts import finish
 from modules.upgrader.tool.executor import UpgradeExecutor
-from modules.upgrader.tool.prune import forget_outdated
+from modules.upgrader.tool.prune import prune_versions
 from modules.upgrader.tool.record import load_record, open_records, save_record
 from modules.upgrader.tool.recovery import at_boot
 from tests.support.fakes.memory_host import NEW, OLD, TREE, Killed, MemoryHost, lay_tree
@@ -36,7 +36,7 @@ def tree_host(root: Path, new: str = GOOD) -> MemoryHost:
 
 
 def run(host: MemoryHost) -> AttemptResult:
-    return conclude(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or host.record()))
+    return finish(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or host.record()))
 
 
 def linked(host: MemoryHost, link: Path | None) -> str:
@@ -47,10 +47,10 @@ def linked(host: MemoryHost, link: Path | None) -> str:
     return version
 
 
-def assert_good(host: MemoryHost, verdict: AttemptResult) -> None:
+def assert_good(host: MemoryHost, result: AttemptResult) -> None:
     """Assert that the service, the target link and keadm's link all use the same working version."""
-    assert verdict.ok, verdict
-    there = NEW if verdict.step == "Upgrade" else OLD
+    assert result.ok, result
+    there = NEW if result.step == "Upgrade" else OLD
     assert (linked(host, host.layout.link), linked(host, host.layout.tool_link), host.memory.running) == (there,) * 3
     assert host.layout.link
     assert not list(host.layout.link.parent.glob(".*"))
@@ -72,10 +72,10 @@ def test_upgrade_copies_the_tree_then_switches_the_link(tmp_path: Path) -> None:
 
 def test_rollback_only_switches_the_link(tmp_path: Path) -> None:
     host = tree_host(tmp_path, CRASHING)
-    verdict = run(host)
-    assert (verdict.step, verdict.code) == ("RollBack", "RolledBack")
-    assert "exited with code 1" in verdict.reason
-    assert_good(host, verdict)
+    result = run(host)
+    assert (result.step, result.code) == ("RollBack", "RolledBack")
+    assert "exited with code 1" in result.reason
+    assert_good(host, result)
     assert host.disk.steps.count("rename current") == 2
     assert host.layout.link
     assert os.readlink(host.layout.link) == "0-installed"
@@ -95,7 +95,7 @@ def test_power_loss_at_any_step_leaves_a_complete_tree(tmp_path: Path, new: str)
             run(host)
         host.memory.running = ""
         at_boot(host)
-        assert host.program.digest() in (host.order().old_digest, host.order().new_digest)
+        assert host.program.digest() in (host.plan().old_digest, host.plan().new_digest)
         host.memory.boot()
         if load_record(host.layout, KEY):
             assert_good(host, run(host))
@@ -134,7 +134,7 @@ def test_any_change_in_a_saved_tree_is_detected(tmp_path: Path, damage: str) -> 
         case _:
             (lib / "same").unlink()
             (lib / "same").symlink_to("deep/part")
-    with pytest.raises(RejectedError, match="is damaged: edgecore has not the digest"):
+    with pytest.raises(RejectedError, match="is damaged: edgecore does not match the digest"):
         load_backup(host.layout, OLD)
 
 
@@ -174,14 +174,14 @@ def test_pruning_uses_sequence_numbers_not_timestamps(tmp_path: Path) -> None:
     host = tree_host(tmp_path)
     assert host.layout.link
     trees = host.layout.link.parent
-    used = replace(host.record(), told=True, verdict=AttemptResult("Upgrade", True, "", "", OLD, NEW))
+    used = replace(host.record(), reported=True, result=AttemptResult("Upgrade", True, "", "", OLD, NEW))
     for number, (name, written) in enumerate({"v1.8.0-a": 2_000_000_000, "v1.9.0-b": 60}.items(), start=1):
         lay_tree(trees / name, f"{name} good")
-        order = replace(used.order, uid=f"u{number}", new_digest=digest_of_tree(trees / name))
-        save_record(host.disk, host.layout, f"u{number}-0", replace(used, order=order, number=number))
+        plan = replace(used.plan, uid=f"u{number}", new_digest=digest_of_tree(trees / name))
+        save_record(host.disk, host.layout, f"u{number}-0", replace(used, plan=plan, number=number))
         os.utime(trees / name, (written, written))
     lay_tree(trees / "v1.0.0-never-used", "v1.0.0 good")
-    forget_outdated(host, replace(used.order, new_digest=""))
+    prune_versions(host, replace(used.plan, new_digest=""))
     left = {tree.name for tree in trees.iterdir() if not tree.is_symlink()}
     assert left == {"0-installed", "v1.9.0-b"}
 

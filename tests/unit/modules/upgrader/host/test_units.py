@@ -10,10 +10,10 @@ import pytest
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.systemd import read_unit
-from modules.upgrader.tool.attempts import conclude
+from modules.upgrader.tool.attempts import finish
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.plan import rollback
+from modules.upgrader.tool.planning import rollback
 from modules.upgrader.tool.record import Record, load_record
 from modules.upgrader.tool.recovery import at_boot
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
@@ -63,9 +63,9 @@ def assert_as_before(host: MemoryHost, root: Path) -> None:
 
 
 def run(host: MemoryHost, record: Record | None = None) -> str:
-    verdict = conclude(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or record or host.record()))
-    assert verdict.ok, verdict
-    return verdict.step
+    result = finish(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or record or host.record()))
+    assert result.ok, result
+    return result.step
 
 
 def test_backup_has_unit_drop_ins_and_enablement(tmp_path: Path) -> None:
@@ -110,7 +110,7 @@ def test_rollback_restores_a_disabled_service(tmp_path: Path, now: str) -> None:
     host.memory.enablement = "disabled"
     host.back_up(OLD)
     host.memory.enablement = now
-    assert run(host, Record(order=rollback(host, "6b1f", NEW, OLD))) == "RollBack"
+    assert run(host, Record(plan=rollback(host, "6b1f", NEW, OLD))) == "RollBack"
     assert host.memory.enablement == "disabled"
 
 
@@ -120,7 +120,7 @@ def test_requested_rollback_keeps_new_drop_ins(tmp_path: Path) -> None:
     host.back_up(OLD)
     mine = tmp_path / f"{UNIT}.d/50-mine.conf"
     mine.write_text("[Service]\n")
-    assert run(host, Record(order=rollback(host, "6b1f", NEW, OLD))) == "RollBack"
+    assert run(host, Record(plan=rollback(host, "6b1f", NEW, OLD))) == "RollBack"
     assert mine.exists()
 
 
@@ -133,9 +133,9 @@ def test_unit_path_outside_systemd_directories_is_rejected(tmp_path: Path, origi
     (unit,) = [file for file in text["files"] if file["name"] == "edgecore.service"]
     unit["origin"] = origin
     manifest.write_text(json.dumps(text))
-    verdict = conclude(host, UpgradeExecutor(host, KEY, Record(order=rollback(host, "6b1f", NEW, OLD))))
-    assert not verdict.ok
-    assert "where no unit belongs" in verdict.reason
+    result = finish(host, UpgradeExecutor(host, KEY, Record(plan=rollback(host, "6b1f", NEW, OLD))))
+    assert not result.ok
+    assert "outside systemd's unit directories" in result.reason
     assert not (tmp_path / "etc/passwd").exists()
     assert host.memory.running == OLD, "all else is put back"
 
@@ -167,7 +167,7 @@ def test_rollback_restores_keadm(tmp_path: Path) -> None:
     host.layout.keadm.chmod(0o755)
     host.back_up(OLD)
     host.layout.keadm.write_text("keadm of the image")
-    assert run(host, Record(order=rollback(host, "6b1f", NEW, OLD))) == "RollBack"
+    assert run(host, Record(plan=rollback(host, "6b1f", NEW, OLD))) == "RollBack"
     assert host.layout.keadm.read_text() == "keadm of before"
     assert host.layout.keadm.stat().st_mode & 0o777 == 0o755
 

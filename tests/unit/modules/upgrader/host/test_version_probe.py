@@ -59,7 +59,7 @@ def test_probe_drops_privileges_groups_and_environment(
     """Only root can switch user. Any other caller keeps its UID and groups."""
     monkeypatch.setenv("BEEHIVE_TOKEN", "hunter2")
     root, groups = os.geteuid() == 0, len({os.getegid(), *os.getgroups()})
-    expected = "v64321.1.0" if root else f"v{os.geteuid()}.{groups}.0"
+    expected = "v65527.1.0" if root else f"v{os.geteuid()}.{groups}.0"
     assert version_of(program(WHO), 10) == expected
 
 
@@ -71,10 +71,10 @@ def test_probe_keeps_the_uid_when_not_root(program: Callable[[str], Path], monke
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("exit 3", "code 3 and named no version"),
-        ("sleep 60", "no answer within 0.3 s"),
-        ("sleep 60 &\nexit 0", "no answer within 0.3 s"),
-        ("kill -SEGV $$", "named no version"),
+        ("exit 3", "code 3 and printed no version"),
+        ("sleep 60", "timed out after 0.3 s"),
+        ("sleep 60 &\nexit 0", "timed out after 0.3 s"),
+        ("kill -SEGV $$", "printed no version"),
     ],
 )
 def test_program_without_a_version_is_rejected_in_time(program: Callable[[str], Path], text: str, problem: str) -> None:
@@ -131,9 +131,9 @@ def test_unkillable_program_is_rejected_without_waiting(tmp_path: Path, monkeypa
     def refuse(_group: int, _user: int | None) -> None:
         raise PermissionError("only with CAP_KILL")
 
-    monkeypatch.setattr(version_probe, "end_group", refuse)
+    monkeypatch.setattr(version_probe, "kill_group", refuse)
     try:
-        with pytest.raises(RejectedError, match=r"edgecore --version cannot be ended: only with CAP_KILL"):
+        with pytest.raises(RejectedError, match=r"edgecore --version cannot be killed: only with CAP_KILL"):
             version_probe._end(child, "edgecore --version", 65534)
         assert child.poll() is None
     finally:

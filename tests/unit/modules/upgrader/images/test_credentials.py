@@ -52,8 +52,8 @@ def test_credential_helper_entries_are_skipped() -> None:
     ("content", "reason"),
     [
         (None, "cannot be read: No such file"),
-        (b"bee:hunter2", "is not of the form of docker's config.json"),
-        (b'{"auths": {"r.example": {"auth": 5, "password": "hunter2"}}}', "is not of the form"),
+        (b"bee:hunter2", "is not in the format of Docker's config.json"),
+        (b'{"auths": {"r.example": {"auth": 5, "password": "hunter2"}}}', "is not in the format"),
         (b'{"auths": {"r.example": {"auth": "hunter2!"}}}', "'auth' in it is not a name and a password in base64"),
         (b'{"auths": {"r.example": {"auth": "/////w=="}}}', "'auth' in it is not a name"),
     ],

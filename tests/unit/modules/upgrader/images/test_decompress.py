@@ -59,7 +59,7 @@ def test_leading_skippable_zstd_frame_is_skipped() -> None:
 
 @pytest.mark.parametrize("length", [2, 5, 11, 40, -1, -8])
 def test_truncated_gzip_is_rejected(length: int) -> None:
-    with pytest.raises(RejectedError, match=r"is cut off|broken gzip"):
+    with pytest.raises(RejectedError, match=r"is truncated|corrupt gzip"):
         unpack(gzip.compress(TEXT)[:length])
 
 
@@ -73,13 +73,13 @@ def test_truncated_gzip_is_rejected(length: int) -> None:
     ],
 )
 def test_corrupt_gzip_is_rejected(data: bytes) -> None:
-    with pytest.raises(RejectedError, match="broken gzip"):
+    with pytest.raises(RejectedError, match="corrupt gzip"):
         unpack(data)
 
 
 @pytest.mark.parametrize("data", [zstandard.compress(TEXT) + b"trailing", b"\x28\xb5\x2f\xfd" + b"\xff" * 100])
 def test_corrupt_zstd_is_rejected(data: bytes) -> None:
-    with pytest.raises(RejectedError, match="broken zstd"):
+    with pytest.raises(RejectedError, match="corrupt zstd"):
         unpack(data)
 
 
@@ -88,7 +88,7 @@ def test_zstd_window_size_is_limited() -> None:
     parameters = zstandard.ZstdCompressionParameters(window_log=31, enable_ldm=True, compression_level=1)
     packer = zstandard.ZstdCompressor(compression_params=parameters).compressobj()
     data = packer.compress(b"x" * 100_000) + packer.flush()
-    with pytest.raises(RejectedError, match="broken zstd"):
+    with pytest.raises(RejectedError, match="corrupt zstd"):
         unpack(data)
 
 

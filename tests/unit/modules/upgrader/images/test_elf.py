@@ -62,7 +62,7 @@ def test_word_size_and_byte_order_must_match(bits: int, order: Literal["little",
 
 
 def test_unknown_architecture_is_rejected() -> None:
-    with pytest.raises(RejectedError, match="Programs for mips64 cannot be told"):
+    with pytest.raises(RejectedError, match="Programs for mips64 cannot be recognised"):
         check_elf(program(), "/keadm", "mips64")
 
 

@@ -62,25 +62,25 @@ def cut(layer: bytes) -> bytes:
 
 
 LAYERS: list[tuple[str, list[bytes], str]] = [
-    ("traversal", [tar(GOOD, file("../../../../etc/cron.d/x", b"x"))], "leads elsewhere"),
-    ("absolute traversal", [tar(GOOD, file("/../etc/x", b"x"))], "leads elsewhere"),
-    ("hard link to the host", [tar(link(NAME, "../../../etc/shadow"))], "leads elsewhere"),
-    ("hard link to nothing", [tar(link(NAME, "/etc/shadow"))], "hard link to '/etc/shadow', which is not there"),
+    ("traversal", [tar(GOOD, file("../../../../etc/cron.d/x", b"x"))], "leaves its root"),
+    ("absolute traversal", [tar(GOOD, file("/../etc/x", b"x"))], "leaves its root"),
+    ("hard link to the host", [tar(link(NAME, "../../../etc/shadow"))], "leaves its root"),
+    ("hard link to nothing", [tar(link(NAME, "/etc/shadow"))], "hard link to '/etc/shadow', which does not exist"),
     ("symlink to the host", [tar(symlink(NAME, "/etc/passwd"))], "has no /usr/local/bin/keadm"),
     ("symlink above the root", [tar(symlink(NAME, "../" * 30 + "etc/passwd"))], "has no /usr/local/bin/keadm"),
-    ("folder is a symlink to the host", [tar(symlink("usr", "/proc/self/root/bin"), GOOD)], "cannot be told"),
+    ("folder is a symlink to the host", [tar(symlink("usr", "/proc/self/root/bin"), GOOD)], "is ambiguous"),
     ("symlink loop", [tar(symlink("usr", "usr"))], "too many links"),
     ("device", [tar(special(NAME, tarfile.CHRTYPE))], "is a device"),
     ("pipe", [tar(special(NAME, tarfile.FIFOTYPE))], "is a device, pipe"),
     ("device by hard link", [tar(special("d", tarfile.BLKTYPE), link(NAME, "d"))], "is a device"),
     ("folder", [tar(folder(NAME))], "is a folder"),
-    ("twice", [tar(GOOD, file(NAME, program(text=b"evil")))], "is there twice in one layer"),
+    ("twice", [tar(GOOD, file(NAME, program(text=b"evil")))], "occurs twice in one layer"),
     ("sparse giant", [header(NAME, 0, b"S") + END], "is a sparse file"),
     ("giant", [header("big", 10 << 30) + END], "unpacks to more than"),
-    ("giant in place of the file", [header(NAME, 3 << 30) + END], "cut off"),
-    ("cut in the data", [cut(tar(file(NAME, program(text=bytes(9000)))))], "cut off"),
-    ("cut in the header", [tar(GOOD)[:300]], "cut off"),
-    ("no tar", [b"#!/bin/sh\nrm -rf /\n" * 100], "broken header|no number"),
+    ("giant in place of the file", [header(NAME, 3 << 30) + END], "truncated"),
+    ("cut in the data", [cut(tar(file(NAME, program(text=bytes(9000)))))], "truncated"),
+    ("cut in the header", [tar(GOOD)[:300]], "truncated"),
+    ("no tar", [b"#!/bin/sh\nrm -rf /\n" * 100], "corrupt header|no number"),
     ("removed", [tar(GOOD), tar(file("usr/local/bin/.wh.keadm"))], "has no /usr/local/bin/keadm"),
     ("removed folder", [tar(GOOD), tar(file("usr/.wh..wh..opq"))], "has no /usr/local/bin/keadm"),
     ("script", [tar(file(NAME, b"#!/bin/sh\nexec /bin/real-keadm\n"))], "is not an ELF executable"),
@@ -140,7 +140,7 @@ async def test_extraction_respects_the_disk_reserve(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(tar(GOOD))
     before = tree(tmp_path)
     sources = [LayoutSource(directory=tmp_path / "layout")]
-    with pytest.raises(UnavailableError, match=r" has room for 0 bytes of the image's files, and 25 are needed"):
+    with pytest.raises(UnavailableError, match=r" has 0 bytes free for the image's files, and 25 are needed"):
         await fetch(request(), [wanted(tmp_path / "host")], sources, tmp_path / "work", limits=Limits(reserve=1 << 60))
     assert tree(tmp_path) == before
 
@@ -325,7 +325,7 @@ DAMAGES: list[tuple[Damage, str]] = [
     (short_blob, "bytes where the manifest names"),
     (missing_blob, "There is no .*/blobs/sha256/000"),
     (path_for_digest, "is not a digest"),
-    (negative_size, "size below zero"),
+    (negative_size, "negative size"),
     (foreign_layer, "which cannot be read here"),
     (encrypted_layer, "which cannot be read here"),
     (pipe_for_blob, "bytes where the manifest names|not a regular file"),
@@ -334,7 +334,7 @@ DAMAGES: list[tuple[Damage, str]] = [
     (wrong_diff_id, "not sha256:1111"),
     (fewer_diff_ids, "disagree about the number of layers"),
     (not_a_digest, "is not a digest"),
-    (truncated_gzip_as_made, "cut off"),
+    (truncated_gzip_as_made, "truncated"),
     (wrong_architecture_in_config, "says that it is built for linux/arm64; this host is linux/amd64"),
     (wrong_system_in_config, "says that it is built for windows/amd64"),
     (wrong_architecture_in_index, "not built for amd64, only for arm/v7, arm64/v8"),
@@ -350,7 +350,7 @@ DAMAGES: list[tuple[Damage, str]] = [
     (bad_config, "configuration cannot be read"),
     (damaged_manifest, "bytes where the manifest names"),
     (changed_manifest_below_the_index, "is not the one its index names"),
-    (index_without_end, "from one index to the next without end"),
+    (index_without_end, "nested too deeply"),
     (huge_index, "at most 4,194,304 are allowed"),
     (two_of_one_name, "several images under the name"),
 ]
@@ -375,10 +375,10 @@ async def test_no_file_is_installed_if_one_is_invalid(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("files", "reason"),
     [
-        ([], "No file is wanted"),
+        ([], "No file is requested"),
         ([wanted(Path("relative/keadm"))], "not an absolute path"),
         ([wanted(Path("/x/../keadm"))], "not an absolute path"),
-        ([wanted(Path("/x/keadm")), wanted(Path("/x/keadm"), "/other")], "is named twice"),
+        ([wanted(Path("/x/keadm")), wanted(Path("/x/keadm"), "/other")], "destination of two files"),
     ],
 )
 async def test_invalid_file_list_is_rejected_before_reading(

@@ -120,7 +120,7 @@ NOT_A_FILE = [
     ([special("q", tarfile.FIFOTYPE), H("p", "q")], "is a device, pipe"),
     ([special("q", tarfile.CHRTYPE), S("p", "q")], "is a device"),
     ([special("p", tarfile.GNUTYPE_SPARSE)], "is a sparse file"),
-    ([H("p", "gone")], "is a hard link to 'gone', which is not there"),
+    ([H("p", "gone")], "is a hard link to 'gone', which does not exist"),
     ([D("q"), H("p", "q")], "is a hard link to 'q'"),
     ([H("p", "q"), F("q")], "is a hard link to 'q'"),
     ([S("p", "p")], "too many links"),
@@ -155,7 +155,7 @@ CONTESTED = [
 
 @pytest.mark.parametrize(("layers", "path"), [case[1:] for case in CONTESTED], ids=[case[0] for case in CONTESTED])
 def test_ambiguous_path_is_rejected(layers: list[list[Entry]], path: str) -> None:
-    with pytest.raises(RejectedError, match="cannot be told for certain"):
+    with pytest.raises(RejectedError, match="is ambiguous"):
         lay(*layers).find(path)
 
 
@@ -165,20 +165,20 @@ def test_ambiguity_in_another_path_is_ignored() -> None:
 
 
 HOSTILE = [
-    (F("../etc/cron.d/x"), "leads elsewhere"),
-    (F("a/../../x"), "leads elsewhere"),
-    (F("a/.."), "leads elsewhere"),
-    (F("/.."), "leads elsewhere"),
-    (S("../x", "y"), "leads elsewhere"),
-    (H("p", "../../etc/shadow"), "leads elsewhere"),
-    (F(".wh..."), "removes what has no name"),
-    (F("d/.wh.."), "removes what has no name"),
-    (F(".wh."), "removes what has no name"),
-    (F(".wh.d/x"), "below the removal mark"),
-    (F("d/.wh.e/x"), "below the removal mark"),
-    (F("a/" * 2049), "leads elsewhere"),
-    (F("."), "in the place of its root"),
-    (S("/", "etc"), "in the place of its root"),
+    (F("../etc/cron.d/x"), "leaves its root"),
+    (F("a/../../x"), "leaves its root"),
+    (F("a/.."), "leaves its root"),
+    (F("/.."), "leaves its root"),
+    (S("../x", "y"), "leaves its root"),
+    (H("p", "../../etc/shadow"), "leaves its root"),
+    (F(".wh..."), "whiteout without a name"),
+    (F("d/.wh.."), "whiteout without a name"),
+    (F(".wh."), "whiteout without a name"),
+    (F(".wh.d/x"), "below a whiteout"),
+    (F("d/.wh.e/x"), "below a whiteout"),
+    (F("a/" * 2049), "leaves its root"),
+    (F("."), "replaces its root"),
+    (S("/", "etc"), "replaces its root"),
 ]
 
 
@@ -194,7 +194,7 @@ def test_root_directory_entry_is_accepted() -> None:
 
 
 def test_name_with_a_nul_byte_is_rejected() -> None:
-    with pytest.raises(RejectedError, match="leads elsewhere"):
+    with pytest.raises(RejectedError, match="leaves its root"):
         Tree(LIMITS).apply([Member("a\0b", "file", "", 0)])
 
 
@@ -290,7 +290,7 @@ def test_overlay_matches_the_reference_model(layers: list[list[tuple[str, str]]]
         try:
             found = tree.find(path).place
         except RejectedError as refused:
-            assert path not in model or "cannot be told" in refused.reason  # noqa: PT017 - rejection is a valid outcome
+            assert path not in model or "is ambiguous" in refused.reason  # noqa: PT017 - rejection is a valid outcome
             continue
         assert found == model[path]
 

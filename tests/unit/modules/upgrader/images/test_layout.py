@@ -156,7 +156,7 @@ async def test_full_disk_leaves_no_changes(tmp_path: Path, monkeypatch: pytest.M
 
     target = {"write": (place_module.Staged, "write"), "fsync": (os, "fsync"), "rename": (Path, "rename")}
     monkeypatch.setattr(*target[failing], full)
-    with pytest.raises(UnavailableError, match=r"The disk is full \(/some/disk\); make room and try again"):
+    with pytest.raises(UnavailableError, match=r"The disk is full \(/some/disk\); free some space and try again"):
         await take(tmp_path)
     assert tree(tmp_path) == before
 
@@ -254,7 +254,7 @@ async def test_docker_archive_is_read_but_cannot_be_pinned(tmp_path: Path) -> No
     [
         ({"RepoTags": None}, "has no docker.io/kubeedge/installation-package:v1.23.0"),
         ({"RepoTags": ["other:v1.23.0"]}, "has no docker.io/kubeedge/installation-package:v1.23.0"),
-        ({"Layers": ["0/layer.tar"]}, "disagree about the number of layers|another number of layers"),
+        ({"Layers": ["0/layer.tar"]}, "disagree about the number of layers|different number of layers"),
         ({"Layers": ["0/layer.tar", "../../../etc/passwd"]}, "has no '../../../etc/passwd'"),
         ({"Layers": ["1/layer.tar", "0/layer.tar"]}, "has the digest"),
         ({"Config": "gone"}, "has no 'gone'"),
@@ -277,7 +277,7 @@ async def test_missing_or_invalid_archive_is_reported(tmp_path: Path) -> None:
     looping = io.BytesIO(tar(symlink("index.json", "index.json"), file("x", b"y")))
     for content in (b"", b"\x1f\x8b compressed", tar(file("x", b"y")), looping.getvalue()):
         place.write_bytes(content)
-        with pytest.raises(RejectedError, match=r"neither an OCI archive nor|is no tar archive|cut off"):
+        with pytest.raises(RejectedError, match=r"neither an OCI archive nor|is not a tar archive|truncated"):
             await take(tmp_path, source)
     place.unlink()
     os.mkfifo(place)

@@ -88,7 +88,7 @@ def test_kernel_names_map_to_oci_architectures(kernel: str, architecture: str) -
 
 
 def test_unknown_machine_is_rejected() -> None:
-    with pytest.raises(RejectedError, match="Machine 'vax' is none that images are built for"):
+    with pytest.raises(RejectedError, match="Machine 'vax' is not a supported architecture"):
         architecture_of("vax")
 
 

@@ -211,7 +211,7 @@ async def test_basic_authentication(layout: Layout, tmp_path: Path) -> None:
         assert f"; add a login for it to {tmp_path}/config.json." in await refusal(tmp_path, registry, elsewhere)
         assert not any("authorization" in asked.headers for asked in registry.asked)
         wrong = access(registry, auth_file=login(tmp_path, registry.address, "no"))
-        assert "does not let us pull (HTTP 401)" in await refusal(tmp_path, registry, wrong)
+        assert "denied the pull (HTTP 401)" in await refusal(tmp_path, registry, wrong)
         right = access(registry, auth_file=login(tmp_path, registry.address))
         await pull(tmp_path, registry, right)
     assert (tmp_path / "out" / "keadm").exists()
@@ -236,7 +236,7 @@ CHALLENGES = [
     ('Bearer realm="ftp://h/x"', "does not say where to get one"),
     ('Bearer realm="http://user@h/x"', "does not say where to get one"),
     ('Bearer realm="file:///etc/passwd"', "does not say where to get one"),
-    ('Bearer realm="http://token.example/x"', "wants to speak to token.example without TLS"),
+    ('Bearer realm="http://token.example/x"', "redirected to token.example without TLS"),
 ]
 
 
@@ -254,7 +254,7 @@ async def test_invalid_token_response_is_rejected(layout: Layout, tmp_path: Path
         registry.change = lambda asked, _: (
             Answer(200, {}, body) if "/token/" in asked.path else Answer(401, {"WWW-Authenticate": realm})
         )
-        assert "something that is no token" in await refusal(tmp_path, registry)
+        assert "invalid token" in await refusal(tmp_path, registry)
 
 
 async def test_authorization_is_not_forwarded_on_redirect(layout: Layout, tmp_path: Path) -> None:
@@ -303,13 +303,13 @@ async def test_redirect_target_cannot_name_a_token_server(layout: Layout, tmp_pa
 
 
 REDIRECTS = [
-    ("http://other.example/x", "wants to speak to other.example without TLS"),
-    ("http://127.0.0.1:1/x", "wants to speak to 127.0.0.1:1 without TLS"),
-    ("file:///etc/passwd", "address that cannot be used"),
-    ("https://user:secret@other.example/x", "address that cannot be used"),
-    ("", "without end"),
-    ("/v2/again", "without end"),
-    ("https://other.example:99999/x", "address that cannot be used"),
+    ("http://other.example/x", "redirected to other.example without TLS"),
+    ("http://127.0.0.1:1/x", "redirected to 127.0.0.1:1 without TLS"),
+    ("file:///etc/passwd", "invalid address"),
+    ("https://user:secret@other.example/x", "invalid address"),
+    ("", "too many times"),
+    ("/v2/again", "too many times"),
+    ("https://other.example:99999/x", "invalid address"),
 ]
 
 
@@ -486,7 +486,7 @@ async def test_wrong_content_range_is_an_error(layout: Layout, tmp_path: Path) -
 
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = blobs_only(change)
-        with pytest.raises(UnavailableError, match="another part of a layer"):
+        with pytest.raises(UnavailableError, match="different range of a layer"):
             await pull(tmp_path, registry)
 
 
@@ -575,7 +575,7 @@ async def test_document_must_match_the_digest_header(layout: Layout, tmp_path: P
 
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = change
-        assert "the digest it was announced with" in await refusal(tmp_path, registry)
+        assert "its announced digest" in await refusal(tmp_path, registry)
 
 
 async def test_oversized_manifest_is_rejected(layout: Layout, tmp_path: Path) -> None:
@@ -588,7 +588,7 @@ async def test_oversized_manifest_is_rejected(layout: Layout, tmp_path: Path) ->
 async def test_transient_status_is_retried(layout: Layout, tmp_path: Path, status: int) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = lambda *_: Answer(status, {"Retry-After": "0"})
-        with pytest.raises(UnavailableError, match=f"not able to answer now .HTTP {status}.") as caught:
+        with pytest.raises(UnavailableError, match=f"temporarily unavailable .HTTP {status}.") as caught:
             await pull(tmp_path, registry)
         assert caught.value.retry_after == 0
         assert len(registry.asked) == 3

@@ -89,7 +89,7 @@ def test_arbitrary_bytes_are_read_or_rejected(data: bytes) -> None:
 def test_truncated_entry_is_rejected(length: int) -> None:
     data = tar(file("a", b"x" * 700))
     assert data[BLOCK : BLOCK + 700] == b"x" * 700
-    with pytest.raises(RejectedError, match="is cut off"):
+    with pytest.raises(RejectedError, match="is truncated"):
         read(data[:length] if length % BLOCK else data[: length + 1])
 
 
@@ -120,18 +120,18 @@ LONG = header("././@LongLink", 4, b"L") + b"name" + bytes(508)
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (ONE[:-400] + b"x" + ONE[-399:] + END, "broken header"),
-        (b"PK\x03\x04" + bytes(508) + END, "broken header|no number"),
-        (ONE + bytes(BLOCK) + ONE + END, "goes on after its end"),
+        (ONE[:-400] + b"x" + ONE[-399:] + END, "corrupt header"),
+        (b"PK\x03\x04" + bytes(508) + END, "corrupt header|no number"),
+        (ONE + bytes(BLOCK) + ONE + END, "data after its end"),
         (pax(record("path", "b"), b"g") + ONE + END, "all its entries one name"),
         (pax(record("path", "b")) * 2 + ONE + END, "two headers for one entry"),
         (LONG * 2 + ONE + END, "two names for one entry"),
         (LONG + pax(record("path", "b")) + ONE + END, "two names for one entry"),
-        (pax(b"9 path=b\n9 pa") + ONE + END, "broken extended header"),
-        (pax(b"999 path=b\n") + ONE + END, "broken extended header"),
-        (pax(b"0 path=b\n") + ONE + END, "broken extended header"),
-        (pax(b"-9 path=b\n") + ONE + END, "broken extended header"),
-        (pax(b"9 =aaaaa\n") + ONE + END, "broken extended header"),
+        (pax(b"9 path=b\n9 pa") + ONE + END, "corrupt extended header"),
+        (pax(b"999 path=b\n") + ONE + END, "corrupt extended header"),
+        (pax(b"0 path=b\n") + ONE + END, "corrupt extended header"),
+        (pax(b"-9 path=b\n") + ONE + END, "corrupt extended header"),
+        (pax(b"9 =aaaaa\n") + ONE + END, "corrupt extended header"),
         (pax(record("size", "-1")) + ONE + END, "impossible size"),
         (pax(record("size", "9" * 30)) + ONE + END, "impossible size"),
         (pax(record("size", "١")) + ONE + END, "impossible size"),

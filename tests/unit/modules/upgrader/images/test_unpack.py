@@ -61,5 +61,5 @@ def test_truncated_extent_is_rejected(tmp_path: Path) -> None:
     one = layer(tmp_path, PLAIN, PLAIN)
     with one.extent.file.open("r+b") as handle:
         handle.truncate(700)
-    with pytest.raises(RejectedError, match="cut off"):
+    with pytest.raises(RejectedError, match="truncated"):
         extract([one], [wanted(tmp_path / "keadm")], "amd64", Limits(), lambda: None)

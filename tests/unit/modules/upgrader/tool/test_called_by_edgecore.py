@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from modules.upgrader.tool import main
-from modules.upgrader.tool.attempts import conclude
+from modules.upgrader.tool.attempts import finish
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Record, load_record
@@ -75,7 +75,7 @@ def test_failed_rollback_is_reported_at_the_end(edge: Make) -> None:
     assert upgrade(host) == 1
     report = host.report()
     assert (report["event"], report["success"]) == ("Rollback", False)
-    assert str(report["errorMessage"]).endswith("runs: nothing; on disk: v1.22.0; mend it: restart edgecore")
+    assert str(report["errorMessage"]).endswith("runs: nothing; on disk: v1.22.0; to fix: restart edgecore")
 
 
 def test_requested_rollback_is_reported_before_the_start(edge: Make) -> None:
@@ -96,7 +96,7 @@ def test_boot_recovery_writes_the_report_before_the_start(
     monkeypatch.setattr("os.fsync", lambda _: None)
     host = MemoryHost(tmp_path, f"{NEW} crash" if event == "Rollback" else f"{NEW} good")
     host.files.directory(host.layout.etc)
-    record = Record(order=msgspec.structs.replace(host.order(), job=""))
+    record = Record(plan=msgspec.structs.replace(host.plan(), job=""))
 
     class Cut(UpgradeExecutor):
         def save(self) -> None:
@@ -114,7 +114,7 @@ def test_boot_recovery_writes_the_report_before_the_start(
     host.memory.boot()
     saved = load_record(host.layout, KEY)
     assert saved
-    assert conclude(host, UpgradeExecutor(host, KEY, saved)).ok
+    assert finish(host, UpgradeExecutor(host, KEY, saved)).ok
 
 
 def test_unwritable_report_does_not_stop_a_rollback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -129,9 +129,9 @@ def test_unwritable_report_does_not_stop_a_rollback(tmp_path: Path, monkeypatch:
         write(path, data, mode)
 
     monkeypatch.setattr(host.files, "write", full)
-    record = Record(order=msgspec.structs.replace(host.order(), job=""))
-    verdict = UpgradeExecutor(host, KEY, record).run()
-    assert (verdict.code, verdict.ok) == ("RolledBack", True)
+    record = Record(plan=msgspec.structs.replace(host.plan(), job=""))
+    result = UpgradeExecutor(host, KEY, record).run()
+    assert (result.code, result.ok) == ("RolledBack", True)
     assert host.memory.running == OLD
 
 
@@ -147,7 +147,7 @@ def test_rollback_by_edgecore_is_a_no_op_if_nothing_changed(
     assert main(["backup", "edge", "--settings", settings(host)]) == 0
     monkeypatch.setattr("modules.upgrader.tool.reexec._control_group", lambda: "0::/system.slice/edgecore.service\n")
     assert main(["rollback", "edge", "--settings", settings(host)]) == 0
-    assert f"edgecore is at {OLD}, as it was saved last; nothing to roll back." in capsys.readouterr().out
+    assert f"edgecore is at {OLD}, the same as its latest backup; nothing to roll back." in capsys.readouterr().out
     assert (host.host.installed(), host.starts()) == (OLD, [OLD])
     assert host.report() == {"event": "Rollback", "success": True, "fromVersion": OLD, "toVersion": OLD}
     monkeypatch.setattr("modules.upgrader.tool.reexec._control_group", lambda: "0::/user.slice/session-1.scope\n")

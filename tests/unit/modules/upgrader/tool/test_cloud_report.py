@@ -26,8 +26,8 @@ from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.tool import main
-from modules.upgrader.tool.cloud_report import Identity, is_final, load_identity, post, tell, word_of
-from modules.upgrader.tool.record import Order, load_record
+from modules.upgrader.tool.cloud_report import Identity, body_of, is_final, load_identity, post, post_result
+from modules.upgrader.tool.record import Plan, load_record
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost
 from tests.support.fakes.jobs import a_job
 from tests.support.fakes.memory_host import MemoryHost
@@ -49,7 +49,7 @@ def host_of(root: Path, patience: float = 20.0, **cloud: Any) -> Host:
 
 
 @pytest.mark.parametrize(
-    ("order", "verdict", "vector", "versions"),
+    ("plan", "result", "vector", "versions"),
     [
         (ORDER, GOOD, "1_upgrade_success", (OLD, NEW)),
         (ORDER, TAKEN_BACK, "2_upgrade_failed_rollback_success", (OLD, NEW)),
@@ -58,25 +58,25 @@ def host_of(root: Path, patience: float = 20.0, **cloud: Any) -> Host:
     ],
 )
 def test_body_matches_kubeedges_format(
-    order: Order, verdict: AttemptResult, vector: str, versions: tuple[str, str]
+    plan: Plan, result: AttemptResult, vector: str, versions: tuple[str, str]
 ) -> None:
     recorded = json.loads((KUBEEDGE / f"http_post_nodeupgrade_{vector}.json").read_bytes())["request"]["body"]
-    body = json.loads(msgspec.json.encode(word_of("edge-a", order, verdict)))
+    body = json.loads(msgspec.json.encode(body_of("edge-a", plan, result)))
     assert body.keys() == recorded.keys()
     assert body["Status"] == recorded["Status"]
     assert (body["UpgradeID"], body["HistoryID"], body["NodeName"]) == ("north", f"{UID}.2", "edge-a")
-    assert (body["FromVersion"], body["ToVersion"], body["Reason"]) == (*versions, verdict.reason)
+    assert (body["FromVersion"], body["ToVersion"], body["Reason"]) == (*versions, result.reason)
 
 
-@pytest.mark.parametrize("verdict", [GOOD, TAKEN_BACK, LOST])
+@pytest.mark.parametrize("result", [GOOD, TAKEN_BACK, LOST])
 @pytest.mark.parametrize("tool_first", [True, False])
-def test_keadm_and_agent_reports_count_once(verdict: AttemptResult, tool_first: bool) -> None:
+def test_keadm_and_agent_reports_count_once(result: AttemptResult, tool_first: bool) -> None:
     """In any order and with any repeats, the entry ends as the agent's more detailed report leaves it."""
     entry = NodeEntry(node_name="edge-a", phase=IN_PROGRESS, attempt=2, revision=3)
-    said = wire.verdict(msgspec.json.encode(word_of("edge-a", ORDER, verdict)), 1_767_225_605.0).report
+    said = wire.verdict(msgspec.json.encode(body_of("edge-a", ORDER, result)), 1_767_225_605.0).report
     agent = TaskReport(
-        job="north", uid=UID, attempt=2, revision=7, action=verdict.step, final=True, code=verdict.code,
-        reason=verdict.reason, from_version=OLD, to_version=verdict.to_version,
+        job="north", uid=UID, attempt=2, revision=7, action=result.step, final=True, code=result.code,
+        reason=result.reason, from_version=OLD, to_version=result.to_version,
     )  # fmt: skip
     alone = merge(entry, agent, a_job(version=NEW))
     after_tool = merge(entry, said, a_job(version=NEW))
@@ -93,7 +93,7 @@ async def test_post_is_retried_until_accepted(tmp_path: Path) -> None:
         await cloud.lead()
         await joined(cloud, host)
         cloud.grant(0)  # A standby rejects all requests.
-        telling = asyncio.create_task(asyncio.to_thread(tell, host, ORDER, TAKEN_BACK))
+        telling = asyncio.create_task(asyncio.to_thread(post_result, host, ORDER, TAKEN_BACK))
         await cloud.lead()
         for outcome in ("not-yet", "seen"):
             heard = await cloud.peers.heard(NodeMessage, 15)
@@ -117,7 +117,7 @@ async def test_rejected_post_is_not_retried(tmp_path: Path, node: str, outcome: 
         if not outcome:
             about = host.layout.identity / "identity.json"
             about.write_text(about.read_text().replace("edge-a", node))
-        telling = asyncio.create_task(asyncio.to_thread(tell, host, ORDER, GOOD))
+        telling = asyncio.create_task(asyncio.to_thread(post_result, host, ORDER, GOOD))
         if outcome:
             heard = await cloud.peers.heard(NodeMessage, 15)
             await cloud.peers.send(PostResult(ticket=heard.ticket, outcome=outcome))
@@ -130,8 +130,8 @@ async def test_nothing_is_posted_to_an_untrusted_cloud(tmp_path: Path) -> None:
         await ours.lead()
         await other.lead()
         await joined(ours, host)
-        host.config = msgspec.structs.replace(host.config, cloud=Cloud(timeout=Duration(1), url=other.url))
-        assert await asyncio.to_thread(tell, host, ORDER, GOOD) is False
+        host.config = msgspec.structs.replace(host.config, cloud=Cloud(patience=Duration(1), url=other.url))
+        assert await asyncio.to_thread(post_result, host, ORDER, GOOD) is False
         with pytest.raises(AssertionError, match="no Heard within"):
             await other.peers.heard(NodeMessage, 0.2)
 
@@ -162,15 +162,15 @@ async def test_retries_stop_after_the_timeout(tmp_path: Path, caplog: pytest.Log
         await joined(cloud, host)
     absent(host)
     began = time.monotonic()
-    assert await asyncio.to_thread(tell, host, ORDER, GOOD) is False
+    assert await asyncio.to_thread(post_result, host, ORDER, GOOD) is False
     assert 0.4 < time.monotonic() - began < 4
     assert "does not answer" in caplog.text
-    assert "the agent's own report will" in caplog.text
+    assert "the agent will report it" in caplog.text
 
 
 def test_missing_identity_is_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO", logger="beehive.tool")
-    assert tell(host_of(tmp_path), ORDER, GOOD) is False
+    assert post_result(host_of(tmp_path), ORDER, GOOD) is False
     assert "this host has no identity in" in caplog.text
 
 
@@ -178,8 +178,8 @@ def test_missing_identity_is_logged(tmp_path: Path, caplog: pytest.LogCaptureFix
     ("text", "problem"),
     [
         ("{", "cannot be used"),
-        ('{"node": "a"}', "names no cloud"),
-        ('{"node":"a","cloud":"http://x"}', "names no cloud"),
+        ('{"node": "a"}', "contains no cloud URL"),
+        ('{"node":"a","cloud":"http://x"}', "contains no cloud URL"),
     ],
 )
 async def test_unusable_identity_is_logged(
@@ -191,7 +191,7 @@ async def test_unusable_identity_is_logged(
         await cloud.lead()
         await joined(cloud, host)
     (host.layout.identity / "identity.json").write_text(text)
-    assert tell(host, ORDER, GOOD) is False
+    assert post_result(host, ORDER, GOOD) is False
     assert problem in caplog.text
 
 
@@ -227,7 +227,7 @@ def answering(half: bytes, *, stalls: bool) -> Iterator[str]:
             done.result()
 
 
-@pytest.mark.parametrize("stalls", [True, False], ids=["stalls", "is cut off"])
+@pytest.mark.parametrize("stalls", [True, False], ids=["stalls", "is truncated"])
 @pytest.mark.parametrize("status", [503, 404])
 def test_status_is_kept_if_the_body_is_truncated(status: int, *, stalls: bool) -> None:
     """The status alone decides whether to retry, so a truncated body must neither hide it nor raise."""
@@ -238,7 +238,7 @@ def test_status_is_kept_if_the_body_is_truncated(status: int, *, stalls: bool) -
     assert "not vis" in answer.text or f"{url} answers {status}" in answer.text
 
 
-@pytest.mark.parametrize("stalls", [True, False], ids=["stalls", "is cut off"])
+@pytest.mark.parametrize("stalls", [True, False], ids=["stalls", "is truncated"])
 def test_truncated_status_line_counts_as_no_response(*, stalls: bool) -> None:
     with answering(b"HTTP/1.1 2", stalls=stalls) as url:
         answer = post(Identity("edge-a", url, ssl.create_default_context()), b"{}", 0.3)
@@ -257,7 +257,7 @@ async def test_result_is_stored_and_lock_released_before_posting(edge: Make, tmp
         heard = await cloud.peers.heard(NodeMessage, 30)
         record = load_record(host.layout, attempt_key(UID, 2))
         assert record
-        assert (record.verdict, record.told) == (GOOD, True)
+        assert (record.result, record.reported) == (GOOD, True)
         assert host.report()["success"]
         assert host.runs() == NEW
         assert not host.layout.lock.exists()

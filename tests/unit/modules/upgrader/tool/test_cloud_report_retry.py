@@ -14,9 +14,9 @@ from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, PostResult
 from modules.upgrader.host.names import attempt_key, unit_key
-from modules.upgrader.status import state_of
+from modules.upgrader.status import host_state
 from modules.upgrader.tool import main
-from modules.upgrader.tool.record import Record, load_record, save_record, unanswered
+from modules.upgrader.tool.record import Record, load_record, save_record, unacknowledged
 from modules.upgrader.tool.recovery import at_boot
 from modules.upgrader.tool.request import Request, write_request
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, until
@@ -28,7 +28,7 @@ from tests.support.upgrader.recovery import run as run_recovery
 
 Make = Callable[..., EdgeHost]
 KEY = attempt_key(UID, 2)
-TOLD = Record(order=ORDER, verdict=GOOD, told=True, number=1)
+TOLD = Record(plan=ORDER, result=GOOD, reported=True, number=1)
 
 
 def host_with(root: Path, record: Record, *, identity: bool = True) -> MemoryHost:
@@ -49,14 +49,14 @@ def test_boot_reposts_an_unacknowledged_result(tmp_path: Path) -> None:
 
 
 def test_boot_reposts_if_the_report_file_was_not_written(tmp_path: Path) -> None:
-    host = host_with(tmp_path, replace(TOLD, told=False))
+    host = host_with(tmp_path, replace(TOLD, reported=False))
     assert at_boot(host) == 0
     assert host.memory.launched == [f"beehive-tool@{UID[:8]}-2"]
 
 
 def test_boot_reposts_after_a_later_manual_attempt(tmp_path: Path) -> None:
     host = host_with(tmp_path, TOLD)
-    by_hand = replace(TOLD, order=replace(ORDER, job="", uid="7c20f0aa-0000"), number=2)
+    by_hand = replace(TOLD, plan=replace(ORDER, job="", uid="7c20f0aa-0000"), number=2)
     save_record(host.disk, host.layout, "7c20f0aa-0000-2", by_hand)
     assert at_boot(host) == 0
     assert host.memory.launched == [f"beehive-tool@{UID[:8]}-2"]
@@ -65,8 +65,8 @@ def test_boot_reposts_after_a_later_manual_attempt(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "record",
     [
-        replace(TOLD, answered=True),
-        replace(TOLD, order=replace(ORDER, job="")),
+        replace(TOLD, acknowledged=True),
+        replace(TOLD, plan=replace(ORDER, job="")),
     ],
     ids=["it has", "a person asked"],
 )
@@ -84,10 +84,10 @@ def test_boot_does_not_post_without_an_identity(tmp_path: Path) -> None:
 
 def test_only_the_latest_job_result_is_reposted(tmp_path: Path) -> None:
     host = host_with(tmp_path, TOLD)
-    later = replace(TOLD, order=replace(ORDER, uid="7c20f0aa-0000"), number=2, answered=True)
+    later = replace(TOLD, plan=replace(ORDER, uid="7c20f0aa-0000"), number=2, acknowledged=True)
     save_record(host.disk, host.layout, "7c20f0aa-0000-2", later)
-    assert unanswered(host.layout) is None
-    save_record(host.disk, host.layout, "7c20f0aa-0000-2", replace(later, answered=False))
+    assert unacknowledged(host.layout) is None
+    save_record(host.disk, host.layout, "7c20f0aa-0000-2", replace(later, acknowledged=False))
     assert at_boot(host) == 0
     assert host.memory.launched == ["beehive-tool@7c20f0aa-2"]
 
@@ -99,10 +99,10 @@ def test_recovery_rollback_is_posted_without_a_reboot(
     monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path))
     monkeypatch.setenv("MONITOR_UNIT", "beehive-tool@6b1f-0.service")
     host = edge(soak=0.1)
-    order = given_up(host, tmp_path)
+    plan = given_up(host, tmp_path)
     host.layout.identity.mkdir(parents=True)
     (host.layout.identity / "identity.json").write_text("{}")
-    unit, services = host.host.tool_unit(order.uid, order.attempt), host.host.services
+    unit, services = host.host.tool_unit(plan.uid, plan.attempt), host.host.services
     assert run_recovery(host) == 0
     until(lambda: "Rolled back; edgecore" in "\n".join(services.log_tail(unit, 9)), "the tool says it", 30)
     until(lambda: not services.status(unit).active, "the tool ends", 30)
@@ -123,19 +123,19 @@ async def test_restarted_keadm_only_posts_the_result(edge: Make, tmp_path: Path)
         request = asked(host, timeout=Duration(30))
         argv = (sys.executable, "-m", "modules.upgrader.tool", "upgrade", "edge", "--force", "--request", request)
         tool = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        await asyncio.to_thread(wait_for, lambda: (record_of(host) or TOLD).told and host.layout.report.exists())
+        await asyncio.to_thread(wait_for, lambda: (record_of(host) or TOLD).reported and host.layout.report.exists())
         tool.kill()
         tool.wait()
         before = record_of(host)
         assert before
-        assert (before.verdict, before.answered) == (GOOD, False)
+        assert (before.result, before.acknowledged) == (GOOD, False)
         starts = host.starts()
         await cloud.lead()
         again = asyncio.create_task(asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]))
         heard = await cloud.peers.heard(NodeMessage, 20)
         await cloud.peers.send(PostResult(ticket=heard.ticket, outcome="seen"))
         assert await asyncio.wait_for(again, 10) == 0
-        assert record_of(host) == replace(before, answered=True)
+        assert record_of(host) == replace(before, acknowledged=True)
         assert host.starts() == starts
         assert main(["upgrade", "edge", "--force", "--request", request]) == 0
         with pytest.raises(AssertionError, match="no Heard within"):
@@ -143,8 +143,8 @@ async def test_restarted_keadm_only_posts_the_result(edge: Make, tmp_path: Path)
 
 
 def test_later_post_does_not_change_the_end_time(tmp_path: Path) -> None:
-    host = host_with(tmp_path, replace(TOLD, began=1000.0, ended=1048.0, answered=True))
-    last = state_of(host, 5000.0).last
+    host = host_with(tmp_path, replace(TOLD, began=1000.0, ended=1048.0, acknowledged=True))
+    last = host_state(host, 5000.0).last
     assert last
     assert (last.at, last.seconds, last.to_version) == (1048.0, 48.0, NEW)
 
@@ -164,25 +164,25 @@ def of_cloudcore():
 
 
 def test_boot_does_not_post_to_a_cloudcore(tmp_path):
-    host, order = host_with(tmp_path, replace(TOLD, answered=True)), of_cloudcore()
-    save_record(host.disk, host.layout, attempt_key(order.uid, order.attempt), replace(TOLD, order=order, number=2))
+    host, plan = host_with(tmp_path, replace(TOLD, acknowledged=True)), of_cloudcore()
+    save_record(host.disk, host.layout, attempt_key(plan.uid, plan.attempt), replace(TOLD, plan=plan, number=2))
     assert at_boot(host) == 0
     assert host.memory.launched == []
 
 
 async def test_the_result_of_a_cloudcores_job_is_not_posted(edge, tmp_path):
     """The hub stands in for CloudCore's HTTPS port, and would receive the POST."""
-    host, order = edge(), of_cloudcore()
+    host, plan = edge(), of_cloudcore()
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await joined(cloud, host.host)
         usual = msgspec.json.decode(
             await asyncio.to_thread(Path(asked(host, timeout=Duration(1))).read_bytes), type=Request
         )
-        write_request(host.host.files, host.layout, replace(usual, uid=order.uid, attempt=order.attempt))
-        request = str(host.layout.request(unit_key(order.uid, order.attempt)))
+        write_request(host.host.files, host.layout, replace(usual, uid=plan.uid, attempt=plan.attempt))
+        request = str(host.layout.request(unit_key(plan.uid, plan.attempt)))
         assert await asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]) == 0
         assert host.runs() == NEW
         with pytest.raises(AssertionError, match="no Heard within"):
             await cloud.peers.heard(NodeMessage, 0.2)
-    assert unanswered(host.layout) is None
+    assert unacknowledged(host.layout) is None

@@ -7,6 +7,8 @@ from collections.abc import Callable
 
 import pytest
 
+from beehive.messages.host import Waiting
+from modules.upgrader.confirmation import wait_for
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.service import Service
 from modules.upgrader.tool import main
@@ -46,7 +48,7 @@ def test_crashing_version_exits_with_1_and_the_reason(edge: Make, capsys: pytest
             "sleep 0.1; echo 'token=hunter2 out of luck'; exit 4",
             r'exited with code 4 after 0\.[1-9] s: "token=\[removed\]',
         ),
-        ("kill -SEGV $$", "was ended by SIGSEGV"),
+        ("kill -SEGV $$", "was killed by SIGSEGV"),
     ],
 )
 def test_report_describes_the_failure(edge: Make, manner: str, reason: str) -> None:
@@ -64,7 +66,7 @@ def test_version_killed_during_the_soak_is_rolled_back(edge: Make) -> None:
     settings(host)
     soaked.write_text(soaked.read_text().replace("soak: 100ms", "soak: 2s"))
     assert main(["upgrade", "edge", "--toVersion", NEW, "--force", "--settings", str(soaked)]) == 1
-    assert "was ended by SIGKILL" in str(host.report()["errorMessage"])
+    assert "was killed by SIGKILL" in str(host.report()["errorMessage"])
     assert host.runs() == OLD
 
 
@@ -84,7 +86,10 @@ def test_busy_host_exits_with_3_and_keeps_the_report(edge: Make, capsys: pytest.
     for action in (("upgrade", "edge", "--toVersion", NEW, "--force"), ("rollback", "edge"), ("backup", "edge")):
         with held(host.layout.lock, Holder(job="north", attempt=1, pid=4021, step="Upgrade")):
             assert keadm(host, *action) == 3
-    assert "Another upgrade holds this host: job north, attempt 1, pid 4021, step Upgrade" in capsys.readouterr().err
+    assert (
+        "Another operation is running on this host: job north, attempt 1, pid 4021, step Upgrade"
+        in capsys.readouterr().err
+    )
     assert host.layout.report.read_text() == "the running one's"
     assert host.starts() == [OLD]
 
@@ -112,7 +117,7 @@ def test_backup_uses_kubeedges_layout_and_report(edge: Make) -> None:
 @pytest.mark.parametrize(
     ("arguments", "code", "said"),
     [
-        (("upgrade", "edge"), 2, "Say to which version"),
+        (("upgrade", "edge"), 2, "Specify the version"),
         (("upgrade", "edge", "--toVersion", "latest", "--force"), 1, "'latest' is not a version"),
         (("upgrade", "edge", "--toVersion", "../../v1.2.3", "--force"), 1, "is not a version"),
         (("upgrade", "edge", "--toVersion", "v1.24.0", "--force"), 1, "v1.24.0"),
@@ -175,5 +180,15 @@ def test_failed_rollback_report_explains_the_state(edge: Make) -> None:
     assert (report["event"], report["success"]) == ("Rollback", False)
     said = str(report["errorMessage"])
     assert "rollback failed: v1.22.0 exited with code 5" in said
-    assert said.endswith("on disk: v1.22.0; mend it: restart edgecore"), "all is back already"
+    assert said.endswith("on disk: v1.22.0; to fix: restart edgecore"), "all is back already"
     assert host.layout.executable.read_bytes() == broken, "the old program is back, whole"
+
+
+def test_confirm_after_a_rejection_fails(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
+    host = edge()
+    wait_for(host.host.files, host.layout, Waiting(job="north", uid="6b1f", attempt=0, version=NEW, since=0))
+    assert keadm(host, "ctl", "reject") == 0
+    assert keadm(host, "ctl", "confirm") == 1
+    output = capsys.readouterr()
+    assert "Confirmed" not in output.out
+    assert "job north was already rejected" in output.err

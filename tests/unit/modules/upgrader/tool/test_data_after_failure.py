@@ -9,9 +9,9 @@ import pytest
 from beehive.messages.host import AttemptResult
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.tool import plan
-from modules.upgrader.tool.attempts import carry_out, settle
-from modules.upgrader.tool.record import Order
+from modules.upgrader.tool import planning
+from modules.upgrader.tool.attempts import finish_interrupted, run_attempt
+from modules.upgrader.tool.record import Plan
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
 
 TODAY = "data of today"
@@ -34,19 +34,19 @@ def host(tmp_path: Path) -> MemoryHost:
     return host
 
 
-def run(host: MemoryHost, order: Order) -> AttemptResult:
+def run(host: MemoryHost, plan: Plan) -> AttemptResult:
     with held(host.layout.lock, Holder()):
-        settle(host)
-        return carry_out(host, order)
+        finish_interrupted(host)
+        return run_attempt(host, plan)
 
 
 def rolled_back(host: MemoryHost, uid: str = "by-hand") -> AttemptResult:
-    return run(host, plan.rollback(host, uid, host.installed(), OLD))
+    return run(host, planning.rollback(host, uid, host.installed(), OLD))
 
 
 def typed(host: MemoryHost, failed: AttemptResult) -> AttemptResult | None:
     """Run the suggested repair command. Return its result, or None if it was a plain service restart."""
-    words = shlex.split(failed.reason.partition("mend it: ")[2])
+    words = shlex.split(failed.reason.partition("to fix: ")[2])
     if words == ["systemctl", "restart", "edgecore"]:
         host.services.stop(host.service)
         host.services.start(host.service)
@@ -75,13 +75,13 @@ def left(host: MemoryHost, monkeypatch: pytest.MonkeyPatch) -> AttemptResult:
     """Run a failing upgrade whose database restore hits a full disk."""
     with monkeypatch.context() as patch:
         full(host, patch)
-        return run(host, host.order())
+        return run(host, host.plan())
 
 
 def again(host: MemoryHost, uid: str) -> AttemptResult:
     """Retry the upgrade to the same version manually."""
     digest = host.program.digest_of(host.layout.artefact(NEW))
-    return run(host, plan.upgrade_by_hand(host, uid, OLD, NEW, digest))
+    return run(host, planning.manual_upgrade(host, uid, OLD, NEW, digest))
 
 
 def data(host: MemoryHost) -> str:
@@ -95,7 +95,7 @@ def test_next_rollback_restores_the_unrestored_copy(
     """The copy taken when the service stopped is the only one with current data."""
     with monkeypatch.context() as patch:
         full(host, patch)
-        failed = run(host, host.order())
+        failed = run(host, host.plan())
         assert (failed.code, host.memory.running, data(host)) == ("RollbackFailed", OLD, f"data of {NEW}")
         for again in range(in_vain):
             assert rolled_back(host, f"in-vain-{again}").reason
@@ -134,8 +134,8 @@ def test_early_failure_keeps_the_unrestored_copy(host: MemoryHost, monkeypatch: 
         full(host, patch, at)
         if at == "the swap":
             patch.setattr(host.program, "swap", no_room)
-        verdict = again(host, "at-once")
-        assert (verdict.code, verdict.reason) == ("RolledBack", "No space left on device")
+        result = again(host, "at-once")
+        assert (result.code, result.reason) == ("RolledBack", "No space left on device")
     assert typed(host, failed)
     assert (host.memory.running, data(host)) == (OLD, TODAY)
 
@@ -143,9 +143,9 @@ def test_early_failure_keeps_the_unrestored_copy(host: MemoryHost, monkeypatch: 
 def test_failed_start_after_restore_suggests_a_restart(host: MemoryHost) -> None:
     """Another rollback would replace the current data with the backup's."""
     host.memory.in_vain = [OLD]
-    failed = run(host, host.order())
+    failed = run(host, host.plan())
     assert (failed.code, host.memory.running) == ("RollbackFailed", "")
-    assert failed.reason.endswith("mend it: systemctl restart edgecore")
+    assert failed.reason.endswith("to fix: systemctl restart edgecore")
     assert not list(host.layout.records.glob("*.database")), "it would be older than the next backup"
     assert typed(host, failed) is None
     assert (host.memory.running, data(host)) == (OLD, TODAY)
@@ -169,14 +169,14 @@ def test_rollback_to_the_same_version_saves_what_it_replaces(tmp_path: Path) -> 
     kept = load_backup(host.layout, OLD, host.layout.replaced).file("database")
     assert kept
     assert (host.layout.replaced / kept.name).read_text() == TODAY
-    assert plan.is_as_saved(host, OLD), "it is offered to nobody"
+    assert planning.matches_latest_backup(host, OLD), "it is offered to nobody"
 
 
 def test_failed_rollback_to_the_same_version_is_reverted(tmp_path: Path) -> None:
     host = healthy(tmp_path, f"{OLD} crash")
-    verdict = rolled_back(host)
+    result = rolled_back(host)
     assert (host.memory.running, data(host)) == (OLD, TODAY)
     assert host.layout.executable.read_text() == f"{OLD} good"
-    assert (verdict.ok, verdict.code) == (True, "RolledBack")
-    assert verdict.reason.startswith(f"{OLD} exited with code 1")
+    assert (result.ok, result.code) == (True, "RolledBack")
+    assert result.reason.startswith(f"{OLD} exited with code 1")
     assert not json.loads(host.layout.report.read_text())["success"]

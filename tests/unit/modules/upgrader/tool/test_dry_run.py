@@ -9,7 +9,7 @@ import pytest
 
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Order, Record, save_record
+from modules.upgrader.tool.record import Plan, Record, save_record
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.upgrader.keadm import keadm, settings
 
@@ -56,7 +56,7 @@ def test_upgrade_steps_are_listed(edge: Make, capsys: pytest.CaptureFixture[str]
         "stop edgecore\n",
         f"replace {host.layout.executable} by {NEW}",
         "start edgecore, which must stay up for 0.1 s without a restart",
-        f"if anything of that fails, put {OLD} back",
+        f"if any step fails, restore {OLD}",
     ):
         assert part in told
     assert host.starts() == [OLD]
@@ -75,7 +75,7 @@ def test_backup_and_rollback_steps_are_listed(edge: Make, capsys: pytest.Capture
     origins = "/usr/local/bin/edgecore, /etc/kubeedge/config/edgecore.yaml, /var/lib/kubeedge/edgecore.db"
     assert f"restore from {host.layout.backup(OLD)}: {origins}" in said
     assert f"save {NEW}: 0.0 MB to {host.layout.backup(NEW)}" in said
-    assert f"if anything of that fails, put {NEW} back" in said
+    assert f"if any step fails, restore {NEW}" in said
     assert host.runs() == NEW
 
 
@@ -98,7 +98,7 @@ def test_precondition_errors_are_reported(
 
 def test_installed_version_needs_no_steps(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     assert rehearse(edge(), "upgrade", "edge", "--toVersion", OLD) == 0
-    assert f"edgecore is at {OLD} already: nothing" in capsys.readouterr().out
+    assert f"edgecore is already at {OLD}: nothing to do" in capsys.readouterr().out
 
 
 def test_locked_host_exits_with_code_3(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
@@ -112,13 +112,13 @@ def test_locked_host_exits_with_code_3(edge: Make, capsys: pytest.CaptureFixture
 
 def test_interrupted_attempts_are_listed(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = edge()
-    order = Order(uid="a", from_version=OLD, to_version=NEW, old_digest="", new_digest="", backup=OLD)
-    for key, one in (("a-0", order), ("b-1", msgspec.structs.replace(order, job="north", uid="b", attempt=1))):
-        save_record(host.host.files, host.layout, key, Record(order=one, phase=Phase.SWAP))
+    plan = Plan(uid="a", from_version=OLD, to_version=NEW, old_digest="", new_digest="", backup=OLD)
+    for key, one in (("a-0", plan), ("b-1", msgspec.structs.replace(plan, job="north", uid="b", attempt=1))):
+        save_record(host.host.files, host.layout, key, Record(plan=one, phase=Phase.SWAP))
     assert rehearse(host, *UPGRADE) == 0
     said = capsys.readouterr().out
-    assert "first end what was interrupted in swap: job north, attempt 1" in said
-    assert "first end what was interrupted in swap: asked for by hand" in said
+    assert "first finish what was interrupted in swap: job north, attempt 1" in said
+    assert "first finish what was interrupted in swap: started manually" in said
 
 
 @pytest.mark.parametrize("rehearsed", [True, False])

@@ -39,7 +39,7 @@ def test_new_image_under_the_same_tag_is_installed(edge: Make) -> None:
 def test_same_image_is_not_fetched_again(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = left_by_an_earlier_image(edge)
     assert keadm(host, *UPGRADE, "--dry-run") == 0
-    assert f"use what was extracted from docker.io/{IMAGE}:{NEW} already" in capsys.readouterr().out
+    assert f"use the program already staged from docker.io/{IMAGE}:{NEW} already" in capsys.readouterr().out
     host.offer(program(NEW), NEW)
     assert keadm(host, *UPGRADE, "--dry-run") == 0
     assert f"fetch docker.io/{IMAGE}:{NEW} from Layout" in capsys.readouterr().out
@@ -48,13 +48,13 @@ def test_same_image_is_not_fetched_again(edge: Make, capsys: pytest.CaptureFixtu
 def test_staged_image_is_used_offline_only_for_the_same_name(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = left_by_an_earlier_image(edge)
     assert rehearsed_alone(host) == 0
-    assert "use what was extracted" in capsys.readouterr().out
+    assert "use the program already staged" in capsys.readouterr().out
     for other in (("--image", "example/other"), ("--image-digest", f"sha256:{'0' * 64}")):
         assert rehearsed_alone(host, *other) == 1
         assert "127.0.0.1:9 cannot be reached" in capsys.readouterr().err
     host.images.folder.rename(host.root / "unmounted")
     assert keadm(host, *UPGRADE, "--dry-run") == 0
-    assert "use what was extracted" in capsys.readouterr().out
+    assert "use the program already staged" in capsys.readouterr().out
 
 
 def test_staged_pinned_image_needs_no_source(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
@@ -63,7 +63,7 @@ def test_staged_pinned_image_needs_no_source(edge: Make, capsys: pytest.CaptureF
     assert keadm(host, *UPGRADE, "--force", "--image-digest", pin) == 1
     capsys.readouterr()
     assert rehearsed_alone(host, "--image-digest", pin) == 0
-    assert "use what was extracted" in capsys.readouterr().out
+    assert "use the program already staged" in capsys.readouterr().out
 
 
 def test_rejected_binaries_are_pruned(edge: Make) -> None:

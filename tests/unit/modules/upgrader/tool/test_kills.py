@@ -42,7 +42,7 @@ def steps_of(host: MemoryHost) -> int:
     return len(host.disk.steps)
 
 
-def assert_good(host: MemoryHost, verdict: AttemptResult, new: str) -> None:
+def assert_good(host: MemoryHost, result: AttemptResult, new: str) -> None:
     """Check that a complete old or new version is running, and that the result says which."""
     layout = host.layout
     assert layout.config
@@ -50,12 +50,12 @@ def assert_good(host: MemoryHost, verdict: AttemptResult, new: str) -> None:
     assert layout.config.read_text() == "kind: EdgeCore\n"
     assert layout.executable.stat().st_mode & 0o777 == 0o750, "the mode of the replaced program is kept"
     assert not list(layout.executable.parent.glob(".*.new")), "nothing half is left beside it"
-    if verdict.step == "Upgrade":
+    if result.step == "Upgrade":
         assert layout.executable.read_text() == new
         assert host.memory.running == NEW
-        assert verdict.to_version == NEW
+        assert result.to_version == NEW
     else:
-        assert (verdict.ok, verdict.code) == (True, "RolledBack"), verdict.reason
+        assert (result.ok, result.code) == (True, "RolledBack"), result.reason
         assert layout.executable.read_text() == f"{OLD} good"
         assert host.memory.running == OLD
         assert layout.database.read_text() == "data of the owner"
@@ -69,9 +69,9 @@ def test_kill_before_any_step_is_recovered(tmp_path: Path, new: str, ends: str, 
     assert count > 30
     for point in range(count):
         host = MemoryHost(tmp_path / f"host-{point}", new)
-        verdict = lives(host, host.record(), [point], reboots=reboots)
-        assert verdict.step == ends, f"killed before step {point} ({host.disk.steps[point:]}): {verdict}"
-        assert_good(host, verdict, new)
+        result = lives(host, host.record(), [point], reboots=reboots)
+        assert result.step == ends, f"killed before step {point} ({host.disk.steps[point:]}): {result}"
+        assert_good(host, result, new)
         swaps = host.disk.steps.count("rename edgecore")
         assert swaps == (1 if ends == "Upgrade" else 2), "swapped once, restored once, however it was interrupted"
         assert host.memory.starts.count(NEW) <= (2 if reboots else 1), "never started again but by the host's own boot"
@@ -89,10 +89,10 @@ def test_record_is_replaced_before_each_phase(tmp_path: Path) -> None:
 
 def test_third_kill_causes_a_rollback(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
-    verdict = lives(host, host.record(), [25, 6, 6], reboots=False)
-    assert verdict.code == "RolledBack"
-    assert "interrupted 3 times" in verdict.reason
-    assert_good(host, verdict, GOOD)
+    result = lives(host, host.record(), [25, 6, 6], reboots=False)
+    assert result.code == "RolledBack"
+    assert "interrupted 3 times" in result.reason
+    assert_good(host, result, GOOD)
 
 
 @pytest.mark.parametrize("first", [8, 25, 33])
@@ -124,10 +124,10 @@ def test_full_disk_during_the_upgrade_rolls_back(tmp_path: Path, monkeypatch: py
         saved()
 
     monkeypatch.setattr(tool, "save", full)
-    verdict = tool.run()
-    assert verdict.code == "RolledBack"
-    assert "No space left on device" in verdict.reason
-    assert_good(host, verdict, GOOD)
+    result = tool.run()
+    assert result.code == "RolledBack"
+    assert "No space left on device" in result.reason
+    assert_good(host, result, GOOD)
 
 
 def test_damaged_backup_is_recreated_first(tmp_path: Path) -> None:
@@ -137,25 +137,25 @@ def test_damaged_backup_is_recreated_first(tmp_path: Path) -> None:
     backup = host.layout.backup(OLD)
     backup.mkdir(parents=True)
     (backup / "manifest.json").write_text("{}")
-    verdict = lives(host, host.record(), [], reboots=False)
-    assert_good(host, verdict, CRASHING)
+    result = lives(host, host.record(), [], reboots=False)
+    assert_good(host, result, CRASHING)
 
 
 def test_binary_is_verified_again_before_the_swap(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     record = host.record()
     host.layout.artefact(NEW).write_text(f"{NEW} somebody else's bytes")
-    verdict = lives(host, record, [], reboots=False)
-    assert verdict.code == "RolledBack"
-    assert "is not the program that was checked" in verdict.reason
+    result = lives(host, record, [], reboots=False)
+    assert result.code == "RolledBack"
+    assert "is not the program that was checked" in result.reason
     assert host.memory.starts == [OLD], "the old version was not even stopped"
     assert host.layout.executable.read_text() == f"{OLD} good"
 
 
 def test_rollback_removes_a_database_that_did_not_exist(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path, CRASHING, database=None)
-    verdict = lives(host, host.record(), [], reboots=False)
-    assert verdict.code == "RolledBack"
+    result = lives(host, host.record(), [], reboots=False)
+    assert result.code == "RolledBack"
     assert host.layout.database
     assert not host.layout.database.exists()
     assert host.layout.database.with_name("edgecore.db.failed").exists(), (
@@ -171,9 +171,9 @@ def test_failed_rollback_reports_state_and_remedy(tmp_path: Path, monkeypatch: p
         raise OSError(5, "Input/output error")
 
     monkeypatch.setitem(tool._phases, Phase.UNDO_RESTORE, broken)
-    verdict = tool.run()
-    assert (verdict.step, verdict.ok, verdict.code) == ("RollBack", False, "RollbackFailed")
-    assert "Input/output error" in verdict.reason
-    assert f"on disk: {NEW}" in verdict.reason
-    assert f"keadm rollback edge --historical-version {OLD}" in verdict.reason
-    assert len(verdict.reason) <= 256
+    result = tool.run()
+    assert (result.step, result.ok, result.code) == ("RollBack", False, "RollbackFailed")
+    assert "Input/output error" in result.reason
+    assert f"on disk: {NEW}" in result.reason
+    assert f"keadm rollback edge --historical-version {OLD}" in result.reason
+    assert len(result.reason) <= 256

@@ -17,8 +17,9 @@ def test_log_has_phases_and_result_but_no_secrets(edge: Make) -> None:
     place = host.layout.logs / "keadm.log"
     text = place.read_text()
     for part in (
-        "begins: Upgrade v1.22.0 -> v1.23.0, by hand", "swap begins", "verify failed: v1.23.0 exited with code 7",
-        "undo-restore begins", "ends: rolled back: v1.23.0 exited with code 7",
+        "started: Upgrade v1.22.0 -> v1.23.0, manual", "phase swap started",
+        "verify failed: v1.23.0 exited with code 7",
+        "phase undo-restore started", "finished: rolled back: v1.23.0 exited with code 7",
     ):  # fmt: skip
         assert part in text
     assert "hunter2" not in text
@@ -26,7 +27,7 @@ def test_log_has_phases_and_result_but_no_secrets(edge: Make) -> None:
 
 
 def test_log_is_appended_to_and_rotated(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("modules.upgrader.tool.logfile.LARGEST", 2000)
+    monkeypatch.setattr("modules.upgrader.tool.logfile.MAX_SIZE", 2000)
     host = edge()
     for _ in range(3):
         assert keadm(host, *UPGRADE) == 0

@@ -10,10 +10,10 @@ from beehive.messages.host import AttemptResult
 from modules.upgrader.config import Target
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.tool import plan
-from modules.upgrader.tool.attempts import carry_out, settle
+from modules.upgrader.tool import planning
+from modules.upgrader.tool.attempts import finish_interrupted, run_attempt
 from modules.upgrader.tool.executor import UpgradeExecutor
-from modules.upgrader.tool.manual_rollback import turned_round
+from modules.upgrader.tool.manual_rollback import reverted
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Record
 from tests.support.fakes.edge_host import EdgeHost, program
@@ -42,8 +42,8 @@ def upgraded(root: Path, old: str = f"{OLD} good") -> MemoryHost:
 
 def rolled_back(host: MemoryHost) -> AttemptResult:
     with held(host.layout.lock, Holder()):
-        settle(host)
-        return carry_out(host, plan.rollback(host, "by-hand", NEW, OLD))
+        finish_interrupted(host)
+        return run_attempt(host, planning.rollback(host, "by-hand", NEW, OLD))
 
 
 def there(host: MemoryHost) -> tuple[str, str, str]:
@@ -53,10 +53,10 @@ def there(host: MemoryHost) -> tuple[str, str, str]:
 
 def test_rollback_to_a_crashing_version_is_reverted(tmp_path: Path) -> None:
     host = upgraded(tmp_path, f"{OLD} crash")
-    verdict = rolled_back(host)
+    result = rolled_back(host)
     assert there(host) == (NEW, NEW, MONTHS)
-    assert (verdict.ok, verdict.code, verdict.to_version) == (True, "RolledBack", NEW)
-    assert verdict.reason.startswith(f"{OLD} exited with code 1")
+    assert (result.ok, result.code, result.to_version) == (True, "RolledBack", NEW)
+    assert result.reason.startswith(f"{OLD} exited with code 1")
 
 
 def test_rollback_restores_the_data_from_the_manual_upgrade(tmp_path: Path) -> None:
@@ -67,7 +67,7 @@ def test_rollback_restores_the_data_from_the_manual_upgrade(tmp_path: Path) -> N
     host.memory.database.write_text(MONTHS)
     digest = host.program.digest_of(host.layout.artefact(NEW))
     with held(host.layout.lock, Holder()):
-        assert carry_out(host, plan.upgrade_by_hand(host, "up", OLD, NEW, digest)).step == "Upgrade"
+        assert run_attempt(host, planning.manual_upgrade(host, "up", OLD, NEW, digest)).step == "Upgrade"
     assert rolled_back(host).ok
     assert there(host) == (OLD, OLD, MONTHS)
 
@@ -84,7 +84,7 @@ def test_reverted_rollback_is_reported_to_the_user(
     host.layout.database.with_name("broken").touch()
     assert keadm(host, "rollback", "edge") == 1
     said = capsys.readouterr().err
-    assert f"edgecore {NEW} runs again. {OLD} exited with code 5" in said
+    assert f"edgecore {NEW} is running again. {OLD} exited with code 5" in said
     assert host.runs() == NEW
     assert host.layout.database.read_text() == "9\n"
     report = host.report()
@@ -99,7 +99,7 @@ def test_binary_is_saved_before_the_service_stops(tmp_path: Path, target: Target
     host.files.directory(host.layout.etc)
     host.back_up(OLD)
     host.disk.steps.clear()
-    assert carry_out(host, plan.rollback(host, "by-hand", OLD, OLD)).ok
+    assert run_attempt(host, planning.rollback(host, "by-hand", OLD, OLD)).ok
     steps = host.disk.steps
     down = steps[steps.index("stop edgecore") : steps.index("start edgecore")]
     assert "copy edgecore" in steps
@@ -123,7 +123,7 @@ def test_same_version_rollback_prints_where_the_data_was_saved(
     assert keadm(host, *back, "--dry-run") == 0
     assert f"save {OLD}: 0.0 MB to {host.layout.replaced}" in capsys.readouterr().out
     assert keadm(host, *back) == 0
-    there = f"What was there before, with its data, is in {host.layout.replaced}."
+    there = f"The replaced version and its data are saved in {host.layout.replaced}."
     assert f"edgecore is rolled back: {OLD} → {OLD}. {there}" in capsys.readouterr().out
     assert (host.layout.replaced / host.layout.database.name).read_text() == "8"
     assert host.layout.database.read_text() == "7"
@@ -141,9 +141,9 @@ def test_rollback_on_a_full_disk_changes_nothing(tmp_path: Path, monkeypatch: py
         copy(source, target, like)
 
     monkeypatch.setattr(host.disk, "copy", tight)
-    verdict = rolled_back(host)
+    result = rolled_back(host)
     assert there(host) == (NEW, NEW, MONTHS)
-    assert "No space left on device" in verdict.reason
+    assert "No space left on device" in result.reason
 
 
 @pytest.mark.parametrize("broken", ["", "v9.9.9 another's"])
@@ -152,8 +152,8 @@ def test_rollback_from_a_damaged_installation_succeeds(tmp_path: Path, broken: s
     host.layout.executable.write_text(broken or f"{NEW} good")
     if not broken:
         host.memory.database.write_bytes(b"SQLite format 3\0 and no more")
-    verdict = rolled_back(host)
-    assert (verdict.ok, verdict.reason) == (True, "")
+    result = rolled_back(host)
+    assert (result.ok, result.reason) == (True, "")
     assert there(host) == (OLD, OLD, "data of the owner")
 
 
@@ -165,7 +165,7 @@ def test_rollback_killed_during_prepare_is_resumed(
     host = upgraded(tmp_path)
     host.layout.executable.write_text(f"{there} good")
     host.memory.running = there
-    order = plan.rollback(host, "by-hand", there, OLD)
+    plan = planning.rollback(host, "by-hand", there, OLD)
 
     def killed(_: UpgradeExecutor) -> None:
         raise Killed
@@ -174,9 +174,9 @@ def test_rollback_killed_during_prepare_is_resumed(
         patch.setattr(UpgradeExecutor, "_prepare", killed)
         for _ in range(times):
             with pytest.raises(Killed):
-                carry_out(host, order, undo=True)
-    verdict = carry_out(host, order, undo=True)
-    assert (verdict.ok, verdict.reason, verdict.to_version) == (True, "", OLD)
+                run_attempt(host, plan, undo=True)
+    result = run_attempt(host, plan, undo=True)
+    assert (result.ok, result.reason, result.to_version) == (True, "", OLD)
     assert (host.memory.running, host.memory.database.read_text()) == (OLD, "data of the owner")
 
 
@@ -184,15 +184,15 @@ def test_revert_recorded_by_an_older_release_is_resumed(tmp_path: Path) -> None:
     """An older record has no `turned` field, so only its versions show the revert."""
     host = upgraded(tmp_path, f"{OLD} crash")
     host.back_up(NEW, replaced=True)
-    record = Record(order=plan.rollback(host, "by-hand", NEW, OLD), kept=True, phase=Phase.UNDO_STOP)
-    fields = msgspec.to_builtins(turned_round(record, f"{OLD} exited with code 1"))
+    record = Record(plan=planning.rollback(host, "by-hand", NEW, OLD), kept=True, phase=Phase.UNDO_STOP)
+    fields = msgspec.to_builtins(reverted(record, f"{OLD} exited with code 1"))
     del fields["order"]["turned"]
     host.layout.executable.write_text(f"{OLD} crash")
     host.memory.database.write_text("touched by it")
     host.files.directory(host.layout.records)
     host.layout.record("by-hand-0").write_bytes(msgspec.json.encode(fields))
     with held(host.layout.lock, Holder()):
-        settle(host)
+        finish_interrupted(host)
     assert there(host) == (NEW, NEW, MONTHS)
 
 
@@ -201,9 +201,9 @@ def test_replaced_version_is_saved_but_not_a_default_target(tmp_path: Path) -> N
     host = upgraded(tmp_path)
     assert rolled_back(host).ok
     assert there(host) == (OLD, OLD, "data of the owner")
-    assert plan.is_as_saved(host, OLD)
+    assert planning.matches_latest_backup(host, OLD)
     with pytest.raises(Exception, match="no backup of another version"):
-        plan.last_backup(host, OLD)
+        planning.last_backup(host, OLD)
     database = load_backup(host.layout, NEW).file("database")
     assert database
     assert (host.layout.backup(NEW) / database.name).read_text() == MONTHS

@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from modules.upgrader.tool.phases import ENDS, NEXT, UNDO, Found, Phase, Standing, after, resume
+from modules.upgrader.tool.phases import NEXT, TERMINAL, UNDO, Observed, Phase, Progress, after, resume
 
 
 def test_every_non_final_phase_has_both_transitions() -> None:
-    assert set(NEXT) == set(Phase) - ENDS
+    assert set(NEXT) == set(Phase) - TERMINAL
     for success, failure in NEXT.values():
         assert success in Phase
         assert failure in Phase
@@ -18,18 +18,18 @@ def test_every_non_final_phase_has_both_transitions() -> None:
 
 def test_swap_follows_stop_and_save() -> None:
     way, phase = [], Phase.PREPARE
-    while phase not in ENDS:
+    while phase not in TERMINAL:
         way.append(phase)
         phase = after(phase, ok=True)
     assert way == [Phase.PREPARE, Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.START, Phase.VERIFY]
     assert phase is Phase.DONE
 
 
-@pytest.mark.parametrize("phase", [phase for phase in Phase if phase not in ENDS | UNDO])
+@pytest.mark.parametrize("phase", [phase for phase in Phase if phase not in TERMINAL | UNDO])
 def test_any_failure_leads_to_the_old_version(phase: Phase) -> None:
     following = after(phase, ok=False)
     seen = []
-    while following not in ENDS:
+    while following not in TERMINAL:
         seen.append(following)
         following = after(following, ok=True)
     assert following is Phase.ROLLED_BACK
@@ -43,10 +43,10 @@ def test_failed_restore_ends_as_rollback_failed() -> None:
 
 
 OLD_ONLY, NEW_ONLY, NEITHER, SAME = (
-    Found(old=True, new=False),
-    Found(old=False, new=True),
-    Found(old=False, new=False),
-    Found(old=True, new=True),
+    Observed(old=True, new=False),
+    Observed(old=False, new=True),
+    Observed(old=False, new=False),
+    Observed(old=True, new=True),
 )
 
 
@@ -65,13 +65,13 @@ OLD_ONLY, NEW_ONLY, NEITHER, SAME = (
         (Phase.START, NEW_ONLY, Phase.START),
         (Phase.START, OLD_ONLY, Phase.UNDO_STOP),
         (Phase.VERIFY, NEW_ONLY, Phase.START),
-        (Phase.VERIFY, Found(old=False, new=True, ended=True), Phase.VERIFY),  # a crashed version is not restarted
-        (Phase.START, Found(old=False, new=True, ended=True), Phase.START),  # the old version may be what ended
-        (Phase.START, Found(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # the new version ended
-        (Phase.SWAP, Found(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # a boot started it
+        (Phase.VERIFY, Observed(old=False, new=True, ended=True), Phase.VERIFY),  # a crashed version is not restarted
+        (Phase.START, Observed(old=False, new=True, ended=True), Phase.START),  # the old version may be what ended
+        (Phase.START, Observed(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # the new version ended
+        (Phase.SWAP, Observed(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # a boot started it
         # it is running, so the start does nothing
-        (Phase.START, Found(old=False, new=True, started=True), Phase.START),
-        (Phase.START, Found(old=True, new=False, ended=True, started=True), Phase.UNDO_STOP),
+        (Phase.START, Observed(old=False, new=True, started=True), Phase.START),
+        (Phase.START, Observed(old=True, new=False, ended=True, started=True), Phase.UNDO_STOP),
         (Phase.VERIFY, NEITHER, Phase.UNDO_STOP),
         (Phase.UNDO_STOP, NEW_ONLY, Phase.UNDO_STOP),
         (Phase.UNDO_RESTORE, OLD_ONLY, Phase.UNDO_STOP),  # the data may be half restored
@@ -81,8 +81,8 @@ OLD_ONLY, NEW_ONLY, NEITHER, SAME = (
         (Phase.DONE, OLD_ONLY, Phase.DONE),
     ],
 )
-def test_resume_depends_on_the_disk_state(phase: Phase, disk: Found, expected: Phase) -> None:
-    assert resume(Standing(phase, starts=2), disk) is expected
+def test_resume_depends_on_the_disk_state(phase: Phase, disk: Observed, expected: Phase) -> None:
+    assert resume(Progress(phase, starts=2), disk) is expected
 
 
 @pytest.mark.parametrize(
@@ -94,9 +94,9 @@ def test_resume_depends_on_the_disk_state(phase: Phase, disk: Found, expected: P
         (Phase.VERIFY, NEW_ONLY, Phase.UNDO_STOP),
     ],
 )
-def test_fourth_start_rolls_back(phase: Phase, disk: Found, expected: Phase) -> None:
-    assert resume(Standing(phase, starts=3), disk) not in UNDO
-    assert resume(Standing(phase, starts=4), disk) is expected
+def test_fourth_start_rolls_back(phase: Phase, disk: Observed, expected: Phase) -> None:
+    assert resume(Progress(phase, starts=3), disk) not in UNDO
+    assert resume(Progress(phase, starts=4), disk) is expected
 
 
 # ---- properties -----------------------------------------------------------------------------------------------------
@@ -169,15 +169,15 @@ class Model:
         self.until_kill = self.kills.pop() if self.kills else 10**9
         self.starts += 1
         self.phase = resume(
-            Standing(self.phase, self.starts),
-            Found(
+            Progress(self.phase, self.starts),
+            Observed(
                 old=self.disk == "old",
                 new=self.disk == "new",
                 ended=not self.running,
                 started=len(self.runs) > self.noted,
             ),
         )
-        while self.phase not in ENDS:
+        while self.phase not in TERMINAL:
             self.step()
             self.phase = after(self.phase, ok=self.perform(self.phase))
 

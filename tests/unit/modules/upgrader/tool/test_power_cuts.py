@@ -15,7 +15,7 @@ from beehive.journal import Journal
 from modules.upgrader.config import Target
 from modules.upgrader.host.files import Files
 from modules.upgrader.tool import attempts, logfile, recovery
-from modules.upgrader.tool.record import Order
+from modules.upgrader.tool.record import Plan
 from tests.support.fakes.cut_disk import RecordingFiles, lay
 from tests.support.fakes.memory_host import K3S, NEW, OLD, TREE
 from tests.support.upgrader.power_cuts import ALL, AS_BEFORE, CRASHING, FEW, GOOD, HOT, LOGGED, MIGRATING, NONE, sweep
@@ -35,7 +35,7 @@ def quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> 
     monkeypatch.setattr("os.fsync", lambda _: None)
     for module in (recovery, attempts):
         monkeypatch.setattr(module, "host_of", lambda host, _record: host)
-    monkeypatch.setattr(logfile, "kept", lambda _: contextlib.nullcontext())  # recovery does not read the log
+    monkeypatch.setattr(logfile, "capturing", lambda _: contextlib.nullcontext())  # recovery does not read the log
     caplog.set_level("CRITICAL", logger="beehive.tool")
 
 
@@ -139,7 +139,7 @@ def test_journal_record_is_atomic_under_any_cut(place: Path) -> None:
     acknowledged = []
     for number in range(3):
         journal.save(
-            "attempt", Order(uid=str(number), from_version="", to_version="", old_digest="", new_digest="", backup="")
+            "attempt", Plan(uid=str(number), from_version="", to_version="", old_digest="", new_digest="", backup="")
         )
         acknowledged.append(len(files.changes))
     journal.forget("attempt")
@@ -147,7 +147,7 @@ def test_journal_record_is_atomic_under_any_cut(place: Path) -> None:
     tried = 0
     for cut in files.cuts():
         lay(cut.tree, place / "cut")
-        found = Journal(place / "cut" / "lib" / "journal" / "taskmanager").load("attempt", Order)
+        found = Journal(place / "cut" / "lib" / "journal" / "taskmanager").load("attempt", Plan)
         end = int(cut.after.partition(":")[0])
         stands = sum(end >= at for at in acknowledged)
         allowed = ({"none", "0"}, {"0", "1"}, {"1", "2"}, {"2", "none"}, {"none"})[stands]

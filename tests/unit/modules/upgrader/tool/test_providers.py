@@ -10,17 +10,17 @@ import pytest
 
 from beehive.config import Duration
 from modules.upgrader import staging
-from modules.upgrader.checks import judge_tool
+from modules.upgrader.checks import check_tool
 from modules.upgrader.config import Provider, from_json
 from modules.upgrader.host.files import digest_of
-from modules.upgrader.host.lock import Busy, Holder, held, lent, who_holds
+from modules.upgrader.host.lock import Busy, Holder, current_holder, held, lent
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.inspection import is_complete
 from modules.upgrader.tool import main
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.providers import argv_of
-from modules.upgrader.tool.record import Order, Record, load_record
+from modules.upgrader.tool.record import Plan, Record, load_record
 from modules.upgrader.tool.recovery import at_boot
 from modules.upgrader.tool.request import Request, settings_of, write_request
 from tests.support.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program, until
@@ -53,7 +53,7 @@ def offered(edge: Make, manner: str = ":", new: bytes = program(NEW), **settings
 
 
 def bring(host: EdgeHost) -> staging.Extracted:
-    return asyncio.run(staging.bring(host.host, staging.image_request(IMAGE, NEW, None)))
+    return asyncio.run(staging.stage(host.host, staging.image_request(IMAGE, NEW, None)))
 
 
 def upgrade(host: EdgeHost, tool: str, digest: str, image: str = IMAGE) -> Record:
@@ -66,8 +66,8 @@ def upgrade(host: EdgeHost, tool: str, digest: str, image: str = IMAGE) -> Recor
     code = main(["upgrade", "edge", "--force", "--request", str(host.layout.request(unit_key(UID, 0)))])
     record = load_record(host.layout, KEY)
     assert record
-    assert record.verdict
-    assert code == (0 if record.verdict.step == "Upgrade" else 1)
+    assert record.result
+    assert code == (0 if record.result.step == "Upgrade" else 1)
     assert not host.layout.lock.exists()
     assert not list(host.layout.etc.glob("idempotency_record*"))
     return record
@@ -75,18 +75,18 @@ def upgrade(host: EdgeHost, tool: str, digest: str, image: str = IMAGE) -> Recor
 
 def reason_of(record: Record, host: EdgeHost) -> str:
     """Assert that the upgrade was rolled back, and return the reason."""
-    assert record.verdict
-    assert (record.verdict.ok, record.verdict.code) == (True, "RolledBack"), record
+    assert record.result
+    assert (record.result.ok, record.result.code) == (True, "RolledBack"), record
     assert host.runs() == OLD
     assert host.layout.executable.read_bytes() == program(OLD)
-    return record.verdict.reason
+    return record.result.reason
 
 
 def test_image_keadm_gets_kubeedges_arguments(edge: Make) -> None:
     host = offered(edge)
     record = upgrade(host, "image-keadm", bring(host).program)
-    assert record.verdict
-    assert record.verdict.step == "Upgrade"
+    assert record.result
+    assert record.result.step == "Upgrade"
     called = (host.root / "called").read_text()
     assert called == f"upgrade edge --force --toVersion {NEW} --image {IMAGE}\n"
     assert host.runs() == NEW
@@ -98,9 +98,10 @@ def test_image_keadm_gets_kubeedges_arguments(edge: Make) -> None:
     ("manner", "new", "reason"),
     [
         ("echo token=hunter2 alas; exit 3", program(NEW), 'image-keadm exited with code 3: "token=[removed] alas"'),
-        ("kill -9 $$", program(NEW), "image-keadm was ended by SIGKILL"),
+        ("kill -9 $$", program(NEW), "image-keadm was killed by SIGKILL"),
+        ("kill -40 $$", program(NEW), "image-keadm was killed by signal 40"),
         (":", program(NEW, suits="9"), f'{NEW} exited with code 1'),
-        ("exit 0", program(NEW), "image-keadm ended well and replaced nothing"),
+        ("exit 0", program(NEW), "image-keadm exited successfully but did not replace the program"),
         ("echo else > {place}; exit 0", program(NEW), "is not the program of the image that was checked"),
     ],
 )  # fmt: skip
@@ -134,7 +135,7 @@ def test_host_stays_locked_while_the_provider_runs(edge: Make, capsys: pytest.Ca
     tool.start()
     try:
         until((host.root / "began").exists, "the image's keadm at work")
-        holder = who_holds(host.layout.lock)
+        holder = current_holder(host.layout.lock)
         assert holder
         assert (holder.job, holder.uid, holder.step) == ("north", UID, "Upgrade")
         with pytest.raises(Busy, match="job north, attempt 0"), held(host.layout.lock, Holder()):
@@ -152,16 +153,16 @@ def test_custom_provider_can_supply_the_binary(edge: Make, tmp_path: Path) -> No
     mine = Provider(run=("/bin/cp", str(new), "{executable}"), image=False)
     host = edge(providers={"copy": mine})
     record = upgrade(host, "copy", "")
-    assert record.verdict
-    assert record.verdict.step == "Upgrade"
-    assert record.order.new_digest == digest_of(new), "known as soon as it is there"
+    assert record.result
+    assert record.result.step == "Upgrade"
+    assert record.plan.new_digest == digest_of(new), "known as soon as it is there"
     assert host.runs() == NEW
 
 
 def test_hanging_provider_is_killed(edge: Make) -> None:
     mine = Provider(run=("/bin/sh", "-c", "echo waiting for godot; sleep 60"), image=False, timeout=Duration(0.3))
     host = edge(providers={"wait": mine})
-    assert reason_of(upgrade(host, "wait", ""), host) == 'wait had not ended after 0.3 s: "waiting for godot"'
+    assert reason_of(upgrade(host, "wait", ""), host) == 'wait timed out after 0.3 s: "waiting for godot"'
 
 
 @pytest.mark.parametrize("run", [("/nowhere/tool",), ("{keadm}", "x")])
@@ -172,7 +173,7 @@ def test_missing_provider_executable_is_reported(edge: Make, run: tuple[str, ...
 
 def test_unconfigured_provider_is_reported(edge: Make) -> None:
     host = edge()
-    assert "upgradeTool 'gone' is not known on this host any more" in reason_of(upgrade(host, "gone", ""), host)
+    assert "upgradeTool 'gone' is no longer configured on this host" in reason_of(upgrade(host, "gone", ""), host)
 
 
 async def test_agent_runs_a_custom_provider(edge: Make, tmp_path: Path) -> None:
@@ -200,10 +201,10 @@ async def test_agent_runs_the_image_keadm(edge: Make) -> None:
 
 
 def test_unknown_provider_error_lists_the_known_ones() -> None:
-    objection = judge_tool("bash", ("mine",))
-    assert objection
-    assert objection.reason == "upgradeTool 'bash' is not known on this host; it knows keadm, image-keadm, mine"
-    assert [judge_tool(known, ("mine",)) for known in ("keadm", "image-keadm", "mine")] == [None] * 3
+    failure = check_tool("bash", ("mine",))
+    assert failure
+    assert failure.reason == "upgradeTool 'bash' is not configured on this host; available: keadm, image-keadm, mine"
+    assert [check_tool(known, ("mine",)) for known in ("keadm", "image-keadm", "mine")] == [None] * 3
 
 
 @pytest.mark.parametrize(
@@ -226,9 +227,9 @@ def test_lent_lock_is_restored_and_leaves_no_files(tmp_path: Path) -> None:
         with lent(lock):
             assert not lock.exists()
             lock.write_text("a KubeEdge's keadm that was killed")
-            assert (who_holds(lock) or Holder()).job == "north"
-        assert (who_holds(lock) or Holder()).job == "north"
-    assert who_holds(lock) is None
+            assert (current_holder(lock) or Holder()).job == "north"
+        assert (current_holder(lock) or Holder()).job == "north"
+    assert current_holder(lock) is None
     assert list(tmp_path.iterdir()) == []
     (tmp_path / "idempotency_record.lent").write_text("of a tool that was killed")
     with held(lock, Holder()):
@@ -242,19 +243,19 @@ def test_provider_settings_survive_the_request_encoding(edge: Make) -> None:
     assert from_json(bytes(settings_of(config))).providers["k3s"].timeout == Duration(600)
 
 
-def owned(root: Path) -> tuple[MemoryHost, Order]:
+def owned(root: Path) -> tuple[MemoryHost, Plan]:
     """Return a host and plan with a custom provider that installs the binary and logs each run to `called`."""
     host = MemoryHost(root)
     command = f"echo >> {root}/called; echo '{NEW} good' > {host.layout.executable}"
     mine = Provider(run=("/bin/sh", "-c", command), image=False)
     host.config = msgspec.structs.replace(host.config, providers={"mine": mine})
     host.files.directory(host.layout.etc)
-    return host, msgspec.structs.replace(host.order(), tool="mine", new_digest="")
+    return host, msgspec.structs.replace(host.plan(), tool="mine", new_digest="")
 
 
 def interrupted(root: Path, lies: str) -> tuple[MemoryHost, Path]:
     """Simulate a power loss during the swap that leaves `lies` as the binary. Return the host and the run log."""
-    host, order = owned(root)
+    host, plan = owned(root)
 
     class Cut(UpgradeExecutor):
         def save(self) -> None:
@@ -263,7 +264,7 @@ def interrupted(root: Path, lies: str) -> tuple[MemoryHost, Path]:
                 raise Killed
 
     with pytest.raises(Killed):
-        Cut(host, KEY, Record(order=order)).run()
+        Cut(host, KEY, Record(plan=plan)).run()
     host.layout.executable.write_text(lies)
     host.memory.running = ""
     return host, root / "called"
@@ -283,8 +284,8 @@ def test_boot_recovers_from_a_partial_provider_write(
     record = load_record(host.layout, KEY)
     assert record
     with held(host.layout.lock, Holder()):
-        verdict = UpgradeExecutor(host, KEY, record).run()
-    assert (verdict.step, verdict.ok) == (step, True)
+        result = UpgradeExecutor(host, KEY, record).run()
+    assert (result.step, result.ok) == (step, True)
     assert told.exists() == (step == "Upgrade")
     assert host.memory.running == (NEW if step == "Upgrade" else OLD)
 
@@ -298,10 +299,10 @@ def assert_durable_before_it_counts(host: MemoryHost) -> None:
 
 def test_provider_writes_are_synced_before_the_record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.fsync", lambda _: None)
-    host, order = owned(tmp_path)
+    host, plan = owned(tmp_path)
     with held(host.layout.lock, Holder()):
-        verdict = UpgradeExecutor(host, KEY, Record(order=order)).run()
-    assert (verdict.step, verdict.ok) == ("Upgrade", True), verdict
+        result = UpgradeExecutor(host, KEY, Record(plan=plan)).run()
+    assert (result.step, result.ok) == ("Upgrade", True), result
     assert_durable_before_it_counts(host)
 
 
@@ -310,10 +311,10 @@ def test_provider_writes_are_synced_after_a_keadm_restart(tmp_path: Path, monkey
     host, _ = interrupted(tmp_path, f"{NEW} good")
     record = load_record(host.layout, KEY)
     assert record
-    order = msgspec.structs.replace(record.order, new_digest=host.program.digest())
+    plan = msgspec.structs.replace(record.plan, new_digest=host.program.digest())
     host.disk.steps.clear()
-    verdict = UpgradeExecutor(host, KEY, msgspec.structs.replace(record, order=order)).run()
-    assert (verdict.step, verdict.ok) == ("Upgrade", True), verdict
+    result = UpgradeExecutor(host, KEY, msgspec.structs.replace(record, plan=plan)).run()
+    assert (result.step, result.ok) == ("Upgrade", True), result
     assert_durable_before_it_counts(host)
 
 

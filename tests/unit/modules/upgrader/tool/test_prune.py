@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from modules.upgrader.host.backup import load_backup, make_backup
-from modules.upgrader.tool.attempts import conclude
+from modules.upgrader.tool.attempts import finish
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.prune import KEPT_VERSIONS, outdated
@@ -53,8 +53,8 @@ def test_finished_attempt_keeps_two_and_its_backup(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     history(host, 5)
     (host.layout.backups / "v1.9.9").mkdir()  # made by KubeEdge's keadm, without a manifest
-    verdict = conclude(host, UpgradeExecutor(host, "6b1f-0", host.record()))
-    assert verdict.step == "Upgrade"
+    result = finish(host, UpgradeExecutor(host, "6b1f-0", host.record()))
+    assert result.step == "Upgrade"
     assert folders(host.layout.backups) == [OLD, "v1.4.0", "v1.9.9"]
     assert folders(host.layout.upgrades) == [NEW, "v1.4.0"]
     assert load_backup(host.layout, OLD).version == OLD
@@ -63,9 +63,9 @@ def test_finished_attempt_keeps_two_and_its_backup(tmp_path: Path) -> None:
 def test_files_of_an_unfinished_attempt_are_kept(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     history(host, 5)
-    other = replace(host.order(), uid="other", from_version="v1.0.0", to_version="v1.1.0", backup="v1.0.0")
-    save_record(host.disk, host.layout, "other-0", Record(order=other, phase=Phase.VERIFY))
-    conclude(host, UpgradeExecutor(host, "6b1f-0", host.record()))
+    other = replace(host.plan(), uid="other", from_version="v1.0.0", to_version="v1.1.0", backup="v1.0.0")
+    save_record(host.disk, host.layout, "other-0", Record(plan=other, phase=Phase.VERIFY))
+    finish(host, UpgradeExecutor(host, "6b1f-0", host.record()))
     assert {OLD, "v1.0.0", "v1.1.0"} == set(folders(host.layout.backups))
     assert {NEW, "v1.0.0", "v1.1.0"} == set(folders(host.layout.upgrades))
 
@@ -80,5 +80,5 @@ def test_failed_pruning_does_not_affect_the_result(tmp_path: Path, monkeypatch: 
     tool = UpgradeExecutor(host, "6b1f-0", host.record())
     tool.run()
     monkeypatch.setattr(host.disk, "remove_tree", refuse)
-    assert conclude(host, tool).step == "Upgrade"
+    assert finish(host, tool).step == "Upgrade"
     assert len(folders(host.layout.backups)) == 6, "nothing half is left: they are all there"

@@ -10,12 +10,12 @@ import pytest
 from beehive.messages.host import AttemptResult
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.service import Service
-from modules.upgrader.tool import executor, main, plan
-from modules.upgrader.tool.attempts import conclude
+from modules.upgrader.tool import executor, main, planning
+from modules.upgrader.tool.attempts import finish
 from modules.upgrader.tool.executor import UpgradeExecutor
-from modules.upgrader.tool.phases import Found, Phase
+from modules.upgrader.tool.phases import Observed, Phase
 from modules.upgrader.tool.record import Record, load_record, open_records, save_record
-from modules.upgrader.tool.recovery import Occasion, at_boot, occasion
+from modules.upgrader.tool.recovery import Trigger, at_boot, trigger
 from modules.upgrader.tool.request import read_request
 from tests.support.fakes.edge_host import EdgeHost
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
@@ -37,7 +37,7 @@ def cut(host: MemoryHost, step: int) -> bool:
     host.files.directory(host.layout.etc)
     host.disk.kill_before = len(host.disk.steps) + step
     try:
-        conclude(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or host.record()))
+        finish(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or host.record()))
     except Killed:
         return True
     return False
@@ -56,26 +56,26 @@ def boot(host: MemoryHost, cut_at: int = -1) -> None:
     host.memory.boot()
 
 
-def finish(host: MemoryHost) -> AttemptResult | None:
+def run_to_end(host: MemoryHost) -> AttemptResult | None:
     """Run keadm if recovery queued it, and return the attempt's result, or None if there is no attempt."""
     record = load_record(host.layout, KEY)
     if record is None:
         return None
-    if record.verdict is None:
+    if record.result is None:
         assert host.memory.launched[-1:] == [UNIT], "somebody is left to act"
-        return conclude(host, UpgradeExecutor(host, KEY, record))
-    return record.verdict
+        return finish(host, UpgradeExecutor(host, KEY, record))
+    return record.result
 
 
-def assert_good(host: MemoryHost, verdict: AttemptResult | None, new: str) -> None:
+def assert_good(host: MemoryHost, result: AttemptResult | None, new: str) -> None:
     text = host.layout.executable.read_text()
-    assert text == (new if verdict and verdict.step == "Upgrade" else f"{OLD} good")
+    assert text == (new if result and result.step == "Upgrade" else f"{OLD} good")
     assert host.memory.running == text.split()[0]
     assert host.layout.database
-    if not (verdict and verdict.step == "Upgrade"):
+    if not (result and result.step == "Upgrade"):
         assert host.layout.database.read_text() == "data of the owner"
-    if verdict:
-        assert verdict.ok, verdict
+    if result:
+        assert result.ok, result
         assert json.loads(host.layout.report.read_text())["success"], "the report is there, whenever the power went"
     assert not open_records(host.layout)
     places = (host.layout.executable.parent, host.layout.records, host.layout.etc, host.layout.backups)
@@ -89,7 +89,7 @@ def test_power_loss_at_any_step_ends_on_a_working_version(tmp_path: Path, new: s
         host = MemoryHost(tmp_path / f"host-{step}", new)
         went_on = cut(host, step)
         boot(host)
-        assert_good(host, finish(host), new)
+        assert_good(host, run_to_end(host), new)
         step += 3
     assert step > 60
 
@@ -100,7 +100,7 @@ def test_power_loss_during_recovery_is_recovered(tmp_path: Path, phase_at: int) 
         host = MemoryHost(tmp_path / f"host-{again}", CRASHING)
         assert cut(host, phase_at)
         boot(host, cut_at=again)
-        assert_good(host, finish(host), CRASHING)
+        assert_good(host, run_to_end(host), CRASHING)
 
 
 class Stopping(UpgradeExecutor):
@@ -149,10 +149,10 @@ def test_third_boot_rolls_back_with_a_reason(tmp_path: Path) -> None:
     assert record.phase is Phase.START, "a second boot still trusts the new version"
     boot(host)
     assert host.memory.running == OLD, "the old version is there before the target starts"
-    verdict = finish(host)
-    assert verdict
-    assert verdict.reason == "this host came up 3 times without a verdict, last in start"
-    assert_good(host, verdict, GOOD)
+    result = run_to_end(host)
+    assert result
+    assert result.reason == "this host booted 3 times without a result, last in start"
+    assert_good(host, result, GOOD)
 
 
 def full(*_: object) -> None:
@@ -169,7 +169,7 @@ def test_boot_restores_the_data_on_a_full_disk(tmp_path: Path, monkeypatch: pyte
         patch.setattr(executor, "save_record", full)
         boot(host)
     assert (host.memory.running, host.memory.database.read_text()) == (OLD, "data of the owner")
-    assert_good(host, finish(host), CRASHING)
+    assert_good(host, run_to_end(host), CRASHING)
 
 
 def test_error_in_one_attempt_does_not_block_the_others(
@@ -180,14 +180,14 @@ def test_error_in_one_attempt_does_not_block_the_others(
     save_record(host.files, host.layout, "6a-0", msgspec.structs.replace(before, number=0))
     look = UpgradeExecutor._look
 
-    def broken(tool: UpgradeExecutor) -> Found:
+    def broken(tool: UpgradeExecutor) -> Observed:
         if tool.key == "6a-0":
             raise OSError(5, "Input/output error")
         return look(tool)
 
-    monkeypatch.setattr(UpgradeExecutor, "_look", broken)
+    monkeypatch.setattr(UpgradeExecutor, "_observe", broken)
     assert at_boot(host) == 1
-    assert "Input/output error: left to the tool" in capsys.readouterr().err
+    assert "Input/output error; keadm will retry" in capsys.readouterr().err
     assert host.layout.executable.read_text() == GOOD
 
 
@@ -214,16 +214,16 @@ def test_third_boot_reverts_a_rollback_that_crashes_the_host(
 
     monkeypatch.setattr(host.memory, "boot", panic)
     with pytest.raises(Panic):
-        conclude(host, UpgradeExecutor(host, KEY, Record(order=plan.rollback(host, "6b1f", there, OLD))))
+        finish(host, UpgradeExecutor(host, KEY, Record(plan=planning.rollback(host, "6b1f", there, OLD))))
     for _ in range(2):
         with pytest.raises(Panic):
             boot(host)
     boot(host)
     assert host.memory.running == there
-    verdict = finish(host)
-    assert verdict
-    assert (verdict.ok, verdict.to_version) == (True, there)
-    assert verdict.reason == "this host came up 3 times without a verdict, last in undo-start"
+    result = run_to_end(host)
+    assert result
+    assert (result.ok, result.to_version) == (True, there)
+    assert result.reason == "this host booted 3 times without a result, last in undo-start"
     assert host.memory.database.read_text() == "three months of data"
 
 
@@ -250,7 +250,7 @@ def test_boot_leaves_the_record_alone_while_the_host_is_locked(
     before = stopped_at(host, Phase.SWAP)
     with held(host.layout.lock, Holder(job="north", step="Upgrade")):
         assert at_boot(host) == 1
-    assert "Another upgrade holds this host: job north" in capsys.readouterr().err
+    assert "Another operation is running on this host: job north" in capsys.readouterr().err
     assert load_record(host.layout, KEY) == before
 
 
@@ -266,21 +266,21 @@ def test_boot_writes_a_missing_request(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("environment", "marked", "why"),
     [
-        ({}, False, Occasion.PERSON),
-        ({}, True, Occasion.PERSON),
-        ({"RUNTIME_DIRECTORY": "here"}, False, Occasion.BOOT),
-        ({"RUNTIME_DIRECTORY": "here"}, True, Occasion.TOOL_FAILED),
-        ({"RUNTIME_DIRECTORY": "here", "MONITOR_UNIT": "beehive-tool@x-0.service"}, False, Occasion.TOOL_FAILED),
+        ({}, False, Trigger.MANUAL),
+        ({}, True, Trigger.MANUAL),
+        ({"RUNTIME_DIRECTORY": "here"}, False, Trigger.BOOT),
+        ({"RUNTIME_DIRECTORY": "here"}, True, Trigger.TOOL_FAILED),
+        ({"RUNTIME_DIRECTORY": "here", "MONITOR_UNIT": "beehive-tool@x-0.service"}, False, Trigger.TOOL_FAILED),
     ],
 )
 def test_occasion_is_detected_from_the_environment(
-    tmp_path: Path, environment: dict[str, str], marked: bool, why: Occasion
+    tmp_path: Path, environment: dict[str, str], marked: bool, why: Trigger
 ) -> None:
     if "RUNTIME_DIRECTORY" in environment:
         environment = environment | {"RUNTIME_DIRECTORY": str(tmp_path)}
     if marked:
         (tmp_path / "recovered").touch()
-    assert occasion(environment) is why
+    assert trigger(environment) is why
 
 
 Make = Callable[..., EdgeHost]
@@ -305,8 +305,8 @@ def test_failed_keadm_unit_triggers_a_rollback(edge: Make, tmp_path: Path) -> No
     assert run(host) == 0
     record = load_record(host.layout, KEY)
     assert record
-    assert record.verdict
-    assert record.verdict.reason == "the tool ended again and again without a verdict"
+    assert record.result
+    assert record.result.reason == "keadm exited repeatedly without a result"
     assert host.runs() == OLD
     assert host.report()["success"]
 
@@ -321,7 +321,7 @@ def test_first_run_with_an_active_service_is_not_treated_as_boot(
     assert run(host) == 0
     record = load_record(host.layout, KEY)
     assert record
-    assert record.verdict
+    assert record.result
     assert host.runs() == OLD
 
 
@@ -329,13 +329,13 @@ def test_first_run_with_an_active_service_is_not_treated_as_boot(
 def test_no_rollback_while_systemd_restarts_keadm(edge: Make, tmp_path: Path) -> None:
     """From version 254 on, systemd triggers recovery after every failure. One kill must not cause a rollback."""
     host = edge(soak=0.1)
-    order = given_up(host, tmp_path)
-    unit = host.host.tool_unit(order.uid, order.attempt)
+    plan = given_up(host, tmp_path)
+    unit = host.host.tool_unit(plan.uid, plan.attempt)
     host.host.services.start(Service(unit.name, ("/bin/sleep", "60")))
     assert run(host) == 0
     record = load_record(host.layout, KEY)
     assert record
-    assert (record.verdict, record.phase) == (None, Phase.VERIFY)
+    assert (record.result, record.phase) == (None, Phase.VERIFY)
 
 
 def test_invalid_settings_do_not_stop_recovery(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
@@ -345,3 +345,14 @@ def test_invalid_settings_do_not_stop_recovery(edge: Make, capsys: pytest.Captur
     assert main(["recover", "edge", "--settings", str(place), "--root", str(host.root)]) == 0
     assert "edge.yaml" in capsys.readouterr().err
     assert main(["backup", "edge", "--settings", str(place), "--root", str(host.root)]) == 78
+
+
+def test_boot_recovery_leaves_the_temporary_files_of_a_running_keadm(tmp_path: Path) -> None:
+    host = MemoryHost(tmp_path)
+    partial = host.layout.executable.with_name(".edgecore.new")
+    partial.write_text("being written")
+    with held(host.layout.lock, Holder()):
+        at_boot(host)
+        assert partial.exists()
+    at_boot(host)
+    assert not partial.exists()

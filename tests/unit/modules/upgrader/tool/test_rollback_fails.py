@@ -21,13 +21,13 @@ def failed(host: EdgeHost) -> str:
     said = str(report["errorMessage"])
     assert len(said) <= 256
     assert "rollback failed: Backup" in said
-    assert f"runs: nothing; on disk: {NEW}; mend it: " in said
+    assert f"runs: nothing; on disk: {NEW}; to fix: " in said
     return said
 
 
 def typed(host: EdgeHost, said: str) -> int:
     """Run the repair command that the error suggests."""
-    command, name, *words = shlex.split(said.partition("mend it: ")[2])
+    command, name, *words = shlex.split(said.partition("to fix: ")[2])
     assert (command, name) == ("beehive", "keadm")
     return main([*words, *(("--force",) if words[0] == "upgrade" else ()), "--settings", settings(host)])
 
@@ -70,19 +70,23 @@ def test_intact_backup_is_suggested(
     said = str(host.report()["errorMessage"])
     assert "rollback failed: No space left on device" in said
     assert said.endswith(
-        f"runs: nothing; on disk: {NEW}; mend it: beehive keadm rollback edge --historical-version {OLD}"
+        f"runs: nothing; on disk: {NEW}; to fix: beehive keadm rollback edge --historical-version {OLD}"
     )
     assert host.layout.database
     assert host.layout.database.read_text() == "9\n"
     assert keadm(host, "rollback", "edge", "--historical-version", OLD, "--dry-run") == 0
-    assert "edgecore.db (not the backup's, but those of 2" in capsys.readouterr().out
+    assert "edgecore.db (not the backup's, but the copy of 2" in capsys.readouterr().out
     assert typed(host, said) == 0
     assert host.runs() == OLD
     assert host.layout.database.read_text() == "7"
     told = capsys.readouterr().out
-    assert "The data that came back are not the backup's, but those of 2" in told
+    assert "The restored data are not the backup's, but the copy of 2" in told
     host.layout.database.write_text("8")
-    (back,) = (line.partition("For the backup's: ")[2] for line in told.splitlines() if "For the backup's: " in line)
+    (back,) = (
+        line.partition("To restore the backup's data, run: ")[2]
+        for line in told.splitlines()
+        if "To restore the backup's data, run: " in line
+    )
     assert keadm(host, *shlex.split(back)[2:]) == 0
     assert "the backup's" not in capsys.readouterr().out
     assert host.layout.database.read_text() == "7"

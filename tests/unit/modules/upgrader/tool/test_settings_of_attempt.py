@@ -9,7 +9,7 @@ import pytest
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.names import unit_key
-from modules.upgrader.tool.attempts import settle
+from modules.upgrader.tool.attempts import finish_interrupted
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.record import Record, load_record, save_record
 from modules.upgrader.tool.recovery import at_boot
@@ -22,15 +22,15 @@ KEY = "6b1f-0"
 
 def settled(host: Host) -> None:
     with held(host.layout.lock, Holder()):
-        settle(host)
+        finish_interrupted(host)
 
 
 def untold(root: Path) -> MemoryHost:
     """Return a host whose directory upgrade has a result, but whose keadm was killed before reporting it."""
     host = MemoryHost(root, target=TREE)
     host.files.directory(host.layout.etc)
-    write_request(host.files, host.layout, request_of(host.order(), host.config))
-    tool = UpgradeExecutor(host, KEY, Record(order=host.order()))
+    write_request(host.files, host.layout, request_of(host.plan(), host.config))
+    tool = UpgradeExecutor(host, KEY, Record(plan=host.plan()))
     assert tool.run().ok
     assert host.layout.link
     assert host.layout.tool_link
@@ -48,7 +48,7 @@ def test_result_is_reported_with_the_original_settings(
     end(Host(today, files=host.files, services=host.memory))
     record = load_record(host.layout, KEY)
     assert record
-    assert record.told
+    assert record.reported
     assert host.layout.report.exists()
     assert host.layout.link
     assert host.layout.tool_link
@@ -60,8 +60,8 @@ def test_request_settings_for_another_root_are_ignored(tmp_path: Path, monkeypat
     monkeypatch.setattr("os.fsync", lambda _: None)
     host = MemoryHost(tmp_path)
     elsewhere = msgspec.structs.replace(host.config, root="/")
-    write_request(host.files, host.layout, request_of(host.order(), elsewhere))
-    record = Record(order=host.order())
+    write_request(host.files, host.layout, request_of(host.plan(), elsewhere))
+    record = Record(plan=host.plan())
     save_record(host.files, host.layout, KEY, record)
     host.files.directory(host.layout.etc)
     settled(host)

@@ -83,9 +83,9 @@ def test_crashing_version_is_rolled_back(edge: EdgeHost, capsys: pytest.CaptureF
 def test_restaging_leaves_no_files_of_the_previous_image(edge: EdgeHost) -> None:
     request = staging.image_request(IMAGE, NEW, None)
     offer(edge, program(NEW), {f"{FOLDER}/stale": b"of the first"})
-    first = asyncio.run(staging.bring(edge.host, request))
+    first = asyncio.run(staging.stage(edge.host, request))
     offer(edge, program(NEW))
-    second = asyncio.run(staging.bring(edge.host, request))
+    second = asyncio.run(staging.stage(edge.host, request))
     assert first.program != second.program
     assert not (edge.layout.artefact(NEW) / "stale").exists()
     assert staging.load_extracted(edge.layout, NEW) == second
@@ -95,7 +95,7 @@ def test_restaging_leaves_no_files_of_the_previous_image(edge: EdgeHost) -> None
 
 def test_staged_tree_is_accessible_to_the_probe_user(edge: EdgeHost) -> None:
     offer(edge, program(NEW))
-    asyncio.run(staging.bring(edge.host, staging.image_request(IMAGE, NEW, None)))
+    asyncio.run(staging.stage(edge.host, staging.image_request(IMAGE, NEW, None)))
     folder = edge.layout.artefact(NEW)
     assert {path.stat().st_mode & 0o777 for path in (folder, folder / "bin", folder / "lib")} == {0o755}
     assert {path.stat().st_mode & 0o777 for path in (folder.parent, folder.parent.parent)} == {0o711}
@@ -111,7 +111,7 @@ def test_staged_tree_is_accessible_to_the_probe_user(edge: EdgeHost) -> None:
 )
 def test_whiteouts_apply_to_directory_targets(edge: EdgeHost, layer: Files, problem: str) -> None:
     offer(edge, program(NEW), layer)
-    bring = staging.bring(edge.host, staging.image_request(IMAGE, NEW, None))
+    bring = staging.stage(edge.host, staging.image_request(IMAGE, NEW, None))
     if problem:
         with pytest.raises(RejectedError, match=problem):
             asyncio.run(bring)

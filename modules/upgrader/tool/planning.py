@@ -1,4 +1,4 @@
-"""Builds the plan (`Order`) of an attempt from the current state of the host."""
+"""Builds the plan (`Plan`) of an attempt from the current state of the host."""
 
 import contextlib
 
@@ -7,21 +7,21 @@ from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key
-from modules.upgrader.host.sequence import age_of
-from modules.upgrader.tool.record import Order, load_record
+from modules.upgrader.host.sequence import sort_key
+from modules.upgrader.tool.record import Plan, load_record
 from modules.upgrader.tool.request import Request
 from modules.upgrader.tool.result import rollback_to
 
 
-def by_request(host: Host, request: Request) -> Order:
+def by_request(host: Host, request: Request) -> Plan:
     """Return the plan for a request: the one in the attempt's record if it exists, otherwise a new one."""
     record = load_record(host.layout, attempt_key(request.uid, request.attempt))
     if record:
-        return record.order
+        return record.plan
     if request.undo:
         installed = host.installed_or_none() or request.to_version
         return rollback(host, request.uid, installed, request.from_version, job=request.job, attempt=request.attempt)
-    return Order(
+    return Plan(
         job=request.job,
         uid=request.uid,
         attempt=request.attempt,
@@ -35,10 +35,10 @@ def by_request(host: Host, request: Request) -> Order:
     )
 
 
-def upgrade_by_hand(host: Host, uid: str, from_version: str, to_version: str, digest: str) -> Order:
+def manual_upgrade(host: Host, uid: str, from_version: str, to_version: str, digest: str) -> Plan:
     """Return the plan for a manual upgrade."""
     old = host.program.digest()
-    return Order(
+    return Plan(
         uid=uid,
         from_version=from_version,
         to_version=to_version,
@@ -48,11 +48,11 @@ def upgrade_by_hand(host: Host, uid: str, from_version: str, to_version: str, di
     )
 
 
-def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str = "", attempt: int = 0) -> Order:
+def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str = "", attempt: int = 0) -> Plan:
     """Return the plan for restoring a backup, whose binary is `old_digest`. Raises RejectedError if it is damaged."""
     program = load_backup(host.layout, backup).file("executable")
     assert program is not None
-    return Order(
+    return Plan(
         job=job,
         uid=uid,
         attempt=attempt,
@@ -65,7 +65,7 @@ def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str =
     )
 
 
-def how_to_mend(host: Host, backup: str) -> str:
+def repair_command(host: Host, backup: str) -> str:
     """Return the command that repairs a failed rollback: restore this backup or the newest one, or reinstall."""
     whole = [version for _, version, _ in _backups(host)]
     if not backup or backup in whole:
@@ -73,12 +73,12 @@ def how_to_mend(host: Host, backup: str) -> str:
     return rollback_to(whole[-1]) if whole else f"{KEADM_COMMAND} upgrade edge --toVersion {backup}"
 
 
-def how_to_start(host: Host) -> str:
+def restart_command(host: Host) -> str:
     """Return the command for a restored service that is down or hung. A restart covers both cases."""
     return f"{'systemctl ' if host.config.service_manager == 'systemd' else ''}restart {host.service.name}"
 
 
-def is_as_saved(host: Host, installed: str) -> bool:
+def matches_latest_backup(host: Host, installed: str) -> bool:
     """Return whether the newest backup contains exactly the installed binary."""
     found = _backups(host, replaced=False)
     return bool(found) and found[-1][1] == installed and found[-1][2] == host.program.digest()
@@ -98,9 +98,9 @@ def _backups(host: Host, *, replaced: bool = True) -> list[tuple[tuple[int, int]
     With `replaced=False`, backups made by a rollback are left out.
     """
     found = []
-    for folder in host.layout.backups.glob("[!.]*"):
+    for directory in host.layout.backups.glob("[!.]*"):
         with contextlib.suppress(RejectedError, OSError):
-            saved = load_backup(host.layout, folder.name)
+            saved = load_backup(host.layout, directory.name)
             if replaced or not saved.replaced:
-                found.append((age_of(folder / MANIFEST), folder.name, saved.executable.sha256))
+                found.append((sort_key(directory / MANIFEST), directory.name, saved.executable.sha256))
     return sorted(found)

@@ -1,6 +1,6 @@
 """Supervises one service on a host without systemd: waits for the child process and records how it exited.
 
-Run it as a script (`python -I -S keeper.py SPEC`). It uses only the standard library, so it is small, starts quickly
+Run it as a script: `python -I -S process_supervisor.py SPEC`. It uses only the standard library, so it starts quickly
 and survives the replacement of the installation. SPEC is a JSON file with `argv`, `log`, `state` (a file that the
 supervisor keeps up to date), `restarts` (the maximum number of restarts) and `no_restart` (exit codes that prevent a
 restart). The command returns once the child is running, or prints the error to stderr.
@@ -14,7 +14,7 @@ import time
 from types import FrameType
 from typing import Any
 
-_PAUSE = 0.2
+_RETRY_DELAY = 0.2
 _stopping = False
 
 
@@ -45,7 +45,7 @@ def main() -> int:
     null = os.open(os.devnull, os.O_RDWR)
     for descriptor in (0, 1, 2):
         os.dup2(null, descriptor)
-    _keep(spec, writer)
+    _supervise(spec, writer)
     os._exit(0)
 
 
@@ -54,7 +54,7 @@ def _stop(_number: int, _frame: FrameType | None) -> None:
     _stopping = True
 
 
-def _keep(spec: dict[str, Any], writer: int) -> None:
+def _supervise(spec: dict[str, Any], writer: int) -> None:
     restarts = 0
     while True:
         state = {"keeper": os.getpid(), "keeper_ticks": start_ticks(os.getpid()), "restarts": restarts}
@@ -78,7 +78,7 @@ def _keep(spec: dict[str, Any], writer: int) -> None:
         _save(spec["state"], {**state, **ended, "boot": _boot()})
         if not again:
             return
-        time.sleep(_PAUSE)
+        time.sleep(_RETRY_DELAY)
         if _stopping:
             return
         restarts += 1
@@ -96,12 +96,12 @@ def _boot() -> str:
 
 
 def _save(path: str, state: dict[str, Any]) -> None:
-    beside = f"{path}.{os.getpid()}.new"
-    with open(os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:  # noqa: PTH123
+    temporary = f"{path}.{os.getpid()}.new"
+    with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:  # noqa: PTH123
         json.dump(state, file)
         file.flush()
         os.fsync(file.fileno())
-    os.replace(beside, path)  # noqa: PTH105
+    os.replace(temporary, path)  # noqa: PTH105
 
 
 if __name__ == "__main__":

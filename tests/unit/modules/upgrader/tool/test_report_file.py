@@ -7,17 +7,17 @@ from hypothesis import strategies as st
 
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
-from modules.upgrader.checks import Room, judge_load, judge_room, judge_tool, judge_version, unknown_items
+from modules.upgrader.checks import DiskSpace, check_disk_space, check_items, check_load, check_tool, check_version
 from modules.upgrader.config import Config, Limits, from_json, to_json
 from modules.upgrader.host.lock import Holder
 from modules.upgrader.host.names import attempt_key, checked_name, unit_key
 from modules.upgrader.host.service import Status, ended
 from modules.upgrader.host.systemd import read_status
-from modules.upgrader.redaction import LONGEST, reason, with_last_words, without_secrets
+from modules.upgrader.redaction import MAX_REASON, sanitised, with_last_log_line, without_secrets
 from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Order, Record
-from modules.upgrader.tool.report import encode, of_verdict, report
-from modules.upgrader.tool.result import verdict_of
+from modules.upgrader.tool.record import Plan, Record
+from modules.upgrader.tool.report_file import encode, report, report_of
+from modules.upgrader.tool.result import result_of
 from tests.vectors import KUBEEDGE
 
 # ---- the report file ------------------------------------------------------------------------------------------------
@@ -44,7 +44,7 @@ def test_report_file_matches_kubeedge_exactly(vector: str, ours: object) -> None
     assert msgspec.json.encode(ours) == theirs
 
 
-ORDER = Order(
+ORDER = Plan(
     uid="6b1f",
     from_version="v1.22.1",
     to_version="v1.23.1",
@@ -55,17 +55,17 @@ ORDER = Order(
 
 
 def test_successful_upgrade_is_reported_like_kubeedge() -> None:
-    verdict = verdict_of(Record(order=ORDER, phase=Phase.DONE), "v1.23.1")
-    assert verdict == AttemptResult("Upgrade", True, "", "", "v1.22.1", "v1.23.1")
-    assert encode(of_verdict(ORDER, verdict)) == (KUBEEDGE / "file_upgrade_report_upgrade_ok.json").read_bytes()
+    result = result_of(Record(plan=ORDER, phase=Phase.DONE), "v1.23.1")
+    assert result == AttemptResult("Upgrade", True, "", "", "v1.22.1", "v1.23.1")
+    assert encode(report_of(ORDER, result)) == (KUBEEDGE / "file_upgrade_report_upgrade_ok.json").read_bytes()
 
 
 def test_rolled_back_upgrade_is_reported_as_a_rollback() -> None:
     """A failed `Upgrade` would make an upstream EdgeCore start a second rollback."""
-    verdict = verdict_of(Record(order=ORDER, phase=Phase.ROLLED_BACK, reason="it crashed"), "v1.22.1")
-    assert (verdict.step, verdict.ok, verdict.code) == ("RollBack", True, "RolledBack")
-    assert (verdict.from_version, verdict.to_version) == ("v1.22.1", "v1.22.1"), "what was there, what is there"
-    assert msgspec.to_builtins(of_verdict(ORDER, verdict)) == {
+    result = result_of(Record(plan=ORDER, phase=Phase.ROLLED_BACK, reason="it crashed"), "v1.22.1")
+    assert (result.step, result.ok, result.code) == ("RollBack", True, "RolledBack")
+    assert (result.from_version, result.to_version) == ("v1.22.1", "v1.22.1"), "what was there, what is there"
+    assert msgspec.to_builtins(report_of(ORDER, result)) == {
         "event": "Rollback",
         "success": True,
         "fromVersion": "v1.23.1",
@@ -75,13 +75,13 @@ def test_rolled_back_upgrade_is_reported_as_a_rollback() -> None:
 
 
 def test_failed_rollback_reason_fits_256_characters() -> None:
-    record = Record(order=ORDER, phase=Phase.ROLLBACK_FAILED, reason="x" * 300, undo_problem="y" * 300)
-    verdict = verdict_of(record, "")
-    assert len(verdict.reason) <= LONGEST
-    assert verdict.reason.endswith(
-        "on disk: no program that answers; mend it: beehive keadm rollback edge --historical-version v1.22.1"
+    record = Record(plan=ORDER, phase=Phase.ROLLBACK_FAILED, reason="x" * 300, rollback_error="y" * 300)
+    result = result_of(record, "")
+    assert len(result.reason) <= MAX_REASON
+    assert result.reason.endswith(
+        "on disk: unknown version; to fix: beehive keadm rollback edge --historical-version v1.22.1"
     )
-    assert of_verdict(ORDER, verdict).success is False
+    assert report_of(ORDER, result).success is False
 
 
 # ---- reasons --------------------------------------------------------------------------------------------------------
@@ -90,9 +90,9 @@ def test_failed_rollback_reason_fits_256_characters() -> None:
 def test_crash_reason_includes_the_last_log_line() -> None:
     status = Status(exit_code=1, lasted=0.3)
     log = ["starting", "panic: x", "cannot open database: schema 9", ""]
-    said = with_last_words(f"v1.23.0 {ended(status)}", log)
+    said = with_last_log_line(f"v1.23.0 {ended(status)}", log)
     assert said == 'v1.23.0 exited with code 1 after 0.3 s: "cannot open database: schema 9"'
-    assert with_last_words("v1.23.0 stopped", []) == "v1.23.0 stopped"
+    assert with_last_log_line("v1.23.0 stopped", []) == "v1.23.0 stopped"
 
 
 @pytest.mark.parametrize(
@@ -120,13 +120,13 @@ def test_secrets_are_redacted(text: str, gone: str, stays: str) -> None:
     "text", ["cannot open database: schema 9", "disk: 91 % used", "token bucket is empty", "v1.23.0"]
 )
 def test_ordinary_text_is_not_redacted(text: str) -> None:
-    assert reason(text) == text
+    assert sanitised(text) == text
 
 
 @given(st.text(max_size=600), st.lists(st.text(max_size=300), max_size=4))
 def test_reason_is_one_short_printable_line(text: str, log: list[str]) -> None:
-    for said in (reason(text), with_last_words(text, log)):
-        assert len(said) <= LONGEST
+    for said in (sanitised(text), with_last_log_line(text, log)):
+        assert len(said) <= MAX_REASON
         assert "\n" not in said
         assert "\x1b" not in said
         said.encode()
@@ -147,34 +147,34 @@ def test_reason_is_one_short_printable_line(text: str, log: list[str]) -> None:
     ],
 )
 def test_version_check(installed: str, wanted: str, downgrade: bool, code: str | None) -> None:
-    objection = judge_version(installed, wanted, allow_downgrade=downgrade)
-    assert (objection.code if objection else None) == code
+    failure = check_version(installed, wanted, allow_downgrade=downgrade)
+    assert (failure.code if failure else None) == code
 
 
 def test_only_usage_above_the_limit_fails() -> None:
-    assert judge_load({"cpu": 80.0, "mem": 79.9}, Limits()) is None
-    objection = judge_load({"cpu": 91.04, "mem": 10.0, "disk /var": 99.0}, Limits())
-    assert objection
-    assert objection.reason == "cpu: 91.0 % used, 80 % allowed; disk /var: 99.0 % used, 80 % allowed"
+    assert check_load({"cpu": 80.0, "mem": 79.9}, Limits()) is None
+    failure = check_load({"cpu": 91.04, "mem": 10.0, "disk /var": 99.0}, Limits())
+    assert failure
+    assert failure.reason == "cpu: 91.0 % used, 80 % allowed; disk /var: 99.0 % used, 80 % allowed"
 
 
 def test_unknown_check_item_or_tool_fails() -> None:
-    assert unknown_items(("cpu", "gpu"))
-    assert unknown_items(("cpu", "mem", "disk")) is None
-    assert judge_tool("keadm") is None
-    assert judge_tool("") is not None
-    assert "'rm -rf'" in (judge_tool("rm -rf") or pytest.fail("taken")).reason
+    assert check_items(("cpu", "gpu"))
+    assert check_items(("cpu", "mem", "disk")) is None
+    assert check_tool("keadm") is None
+    assert check_tool("") is not None
+    assert "'rm -rf'" in (check_tool("rm -rf") or pytest.fail("taken")).reason
 
 
 def test_disk_space_error_lists_what_is_needed() -> None:
     gib = 1024**3
     needs = {"image": int(0.4 * gib), "backup": int(0.9 * gib), "program": int(0.1 * gib), "reserve": int(0.6 * gib)}
-    objection = judge_room([Room("/etc/kubeedge", int(1.2 * gib), needs)])
-    assert objection
-    assert objection.reason == (
+    failure = check_disk_space([DiskSpace("/etc/kubeedge", int(1.2 * gib), needs)])
+    assert failure
+    assert failure.reason == (
         "disk: 1.2 GiB free on /etc/kubeedge, 2.0 GiB needed: image 0.4, backup 0.9, program 0.1, reserve 0.6"
     )
-    assert judge_room([Room("/etc/kubeedge", 3 * gib, needs)]) is None
+    assert check_disk_space([DiskSpace("/etc/kubeedge", 3 * gib, needs)]) is None
 
 
 # ---- names, settings, systemd ---------------------------------------------------------------------------------------
@@ -182,7 +182,7 @@ def test_disk_space_error_lists_what_is_needed() -> None:
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a/b", "a\0b", "-rf", ".hidden", "a..b", "a b", "a\n", "ä", "a" * 101])
 def test_unsafe_file_names_are_rejected(name: str) -> None:
-    with pytest.raises(RejectedError, match="cannot be the name of a file"):
+    with pytest.raises(RejectedError, match="is not a valid file name"):
         checked_name(name)
 
 
@@ -201,8 +201,8 @@ def test_settings_round_trip_through_a_request() -> None:
 
 def test_lock_holder_description() -> None:
     assert (
-        Holder(step="Upgrade", pid=7, since=10.0).phrase(15.0)
-        == "somebody on this host, pid 7, step Upgrade, since 5 s"
+        Holder(step="Upgrade", pid=7, since=10.0).describe(15.0)
+        == "a manual command, pid 7, step Upgrade, running for 5 s"
     )
 
 

@@ -14,12 +14,12 @@ from msgspec.structs import replace
 from beehive.config import Duration
 from beehive.errors import RejectedError
 from modules.upgrader.config import Provider
-from modules.upgrader.host import leftovers
-from modules.upgrader.host.leftovers import end_leftovers, mark, unmarked
+from modules.upgrader.host import kill
+from modules.upgrader.host.kill import kill_leftovers, mark, unmarked
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.tool import main, providers
-from modules.upgrader.tool.providers import end_provider
-from modules.upgrader.tool.record import Order, load_record
+from modules.upgrader.tool.providers import kill_provider
+from modules.upgrader.tool.record import Plan, load_record
 from modules.upgrader.tool.request import Request, settings_of, write_request
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program, until
 from tests.support.upgrader.driver import UID
@@ -40,42 +40,42 @@ def sleeper(key: str, *argv: str) -> "subprocess.Popen[bytes]":
 
 def test_only_processes_of_the_attempt_are_killed() -> None:
     with sleeper(f"{RUN}-one-0") as ours, sleeper(f"{RUN}-one-01") as other:
-        assert end_leftovers(f"{RUN}-one-0") == 1
+        assert kill_leftovers(f"{RUN}-one-0") == 1
         assert ours.wait(5) == -signal.SIGKILL
         assert other.poll() is None
-        assert end_leftovers(f"{RUN}-one-0") == 0
+        assert kill_leftovers(f"{RUN}-one-0") == 0
         other.kill()
 
 
 def test_children_in_other_sessions_are_killed() -> None:
     nested = f"import subprocess; subprocess.run({list(SLEEPS)!r}, start_new_session=True)"
     with sleeper(f"{RUN}-two-0", sys.executable, "-c", nested) as parent:
-        assert end_leftovers(f"{RUN}-two-0") == 2
+        assert kill_leftovers(f"{RUN}-two-0") == 2
         assert parent.wait(5) == -signal.SIGKILL
 
 
 def test_shell_does_not_continue_after_its_child_is_killed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A shell whose `cp` was killed first would go on to install a partial binary."""
-    send, sent = leftovers._send, []
+    send, sent = kill._send, []
 
     def slowly(pid: int, key: str, what: signal.Signals) -> None:
         sent.append(what)
         send(pid, key, what)
         time.sleep(0.05)
 
-    monkeypatch.setattr(leftovers, "_send", slowly)
+    monkeypatch.setattr(kill, "_send", slowly)
     line = f"sleep 60 & echo $!; wait; touch {tmp_path}/went-on"
     with sleeper(f"{RUN}-four-0", "/bin/sh", "-c", line):
-        assert end_leftovers(f"{RUN}-four-0") == 2
+        assert kill_leftovers(f"{RUN}-four-0") == 2
     assert sent[:3] == [signal.SIGSTOP, signal.SIGSTOP, signal.SIGKILL]
     assert not (tmp_path / "went-on").exists()
 
 
 def test_error_names_the_surviving_pid(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(leftovers, "_send", lambda _pid, _key, _signal: None)
+    monkeypatch.setattr(kill, "_send", lambda _pid, _key, _signal: None)
     with sleeper(f"{RUN}-three-0") as stuck:
-        with pytest.raises(RejectedError, match=rf"still runs and does not end: pid {stuck.pid}; end it"):
-            end_leftovers(f"{RUN}-three-0", 0.1)
+        with pytest.raises(RejectedError, match=rf"cannot be killed: pid {stuck.pid}; stop them"):
+            kill_leftovers(f"{RUN}-three-0", 0.1)
         stuck.kill()
 
 
@@ -127,7 +127,7 @@ def test_orphaned_provider_is_killed_before_resuming(edge: Make) -> None:
     assert host.runs() == NEW
     record = load_record(host.layout, KEY)
     assert record
-    assert record.verdict
+    assert record.result
 
 
 def test_orphaned_provider_is_killed_before_rollback(edge: Make) -> None:
@@ -144,32 +144,32 @@ def test_orphaned_provider_is_killed_before_rollback(edge: Make) -> None:
 
 def test_timed_out_provider_leaves_no_processes(edge: Make) -> None:
     host = edge(program(NEW), soak=0.1)
-    told = host.root / "pid"
-    away = f"setsid sh -c 'echo $$ > {told}; sleep 60' & sleep 60"
+    causes = host.root / "pid"
+    away = f"setsid sh -c 'echo $$ > {causes}; sleep 60' & sleep 60"
     asked(host, away, 1)
     assert main(["upgrade", "edge", "--force", "--request", str(host.layout.request(unit_key(UID, 0)))]) == 1
-    assert not runs(int(told.read_text()))
+    assert not runs(int(causes.read_text()))
     assert host.runs() == OLD
 
 
 def test_failed_provider_leaves_no_processes(edge: Make) -> None:
     host = edge(program(NEW), soak=0.1)
-    told = host.root / "pid"
-    away = f"setsid sh -c 'echo $$ > {told}; sleep 60' & while [ ! -s {told} ]; do sleep 0.01; done; exit 3"
+    causes = host.root / "pid"
+    away = f"setsid sh -c 'echo $$ > {causes}; sleep 60' & while [ ! -s {causes} ]; do sleep 0.01; done; exit 3"
     asked(host, away, 20)
     assert main(["upgrade", "edge", "--force", "--request", str(host.layout.request(unit_key(UID, 0)))]) == 1
-    assert not runs(int(told.read_text()))
+    assert not runs(int(causes.read_text()))
     assert host.runs() == OLD
 
 
 def test_provider_of_another_simulated_host_is_not_killed(edge: Make) -> None:
     one = edge(program(NEW))
-    order = Order(
+    plan = Plan(
         job="north", uid=UID, attempt=0, from_version=OLD, to_version=NEW, old_digest="", new_digest="", backup=OLD,
         tool="mine",
     )  # fmt: skip
     with sleeper(f"{KEY}:/somewhere/else") as other, sleeper(f"{KEY}:{one.layout.root}") as own:
-        assert end_provider(one.host, order) == ""
+        assert kill_provider(one.host, plan) == ""
         assert own.wait(5) == -signal.SIGKILL
         assert other.poll() is None
         other.kill()
@@ -183,15 +183,15 @@ def test_unkillable_provider_causes_a_rollback(edge: Make, monkeypatch: pytest.M
     host, began, _, tool = interrupted(edge)
     tool.kill()
     tool.wait()
-    monkeypatch.setattr(providers, "end_leftovers", refuse)
+    monkeypatch.setattr(providers, "kill_leftovers", refuse)
     assert main(["upgrade", "edge", "--force", "--request", str(host.layout.request(unit_key(UID, 0)))]) == 1
     os.kill(int(began.read_text()), signal.SIGKILL)
     record = load_record(host.layout, KEY)
     assert record
-    assert record.verdict
-    assert (record.verdict.ok, record.verdict.reason) == (True, "it still runs: pid 7; end it")
+    assert record.result
+    assert (record.result.ok, record.result.reason) == (True, "it still runs: pid 7; stop them")
     assert host.runs() == OLD
 
 
 def refuse(_key: str) -> int:
-    raise RejectedError("it still runs: pid 7; end it")
+    raise RejectedError("it still runs: pid 7; stop them")
