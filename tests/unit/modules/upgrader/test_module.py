@@ -141,7 +141,7 @@ async def test_check_reports_exceeded_resource_limits(
 @pytest.mark.parametrize(
     ("new", "reason"),
     [
-        (program(NEW, says="v9.9.9"), "says that it is v9.9.9, not v1.23.0"),
+        (program(NEW, says="v9.9.9"), "reports version v9.9.9, not v1.23.0"),
         (b"#!/bin/sh\nexit 4\n", "exited with code 4 and printed no version"),
         (b"just words", "Exec format error"),
     ],

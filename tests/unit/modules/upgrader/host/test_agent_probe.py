@@ -77,7 +77,7 @@ def test_response_with_matching_nonce_is_accepted(speaking: Callable[..., Path])
     [
         (lambda _: b'{"version": "0.2.0", "nonce": "of yesterday"}\n', "sent an invalid response"),
         (lambda _: b"garbage\n", "sent an invalid response"),
-        (lambda question: json.dumps({"nonce": question["nonce"]}).encode() + b"\n", "names no version"),
+        (lambda question: json.dumps({"nonce": question["nonce"]}).encode() + b"\n", "reports no version"),
         (lambda _: b"", "sent an incomplete response"),
         (lambda _: b"x" * 300_000, "sent an incomplete response"),
     ],

@@ -104,7 +104,7 @@ def test_attempt_keeps_its_number_when_keadm_restarts(tmp_path: Path) -> None:
     save_record(host.disk, host.layout, "before-0", replace(host.record(), number=4))
     tool = UpgradeExecutor(host, "6b1f-0", host.record())
     for _ in range(2):
-        tool._take_up(False)
+        tool._resume(False)
         found = load_record(host.layout, "6b1f-0")
         assert found
         assert found.number == 5

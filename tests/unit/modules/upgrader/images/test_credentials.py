@@ -84,6 +84,6 @@ async def test_host_uses_the_configured_auth_file(edge: Callable[..., EdgeHost],
         images = replace(config.images, layout="", registry=True, insecure_hosts=(registry.address,))
         request = staging.image_request(image, NEW, None)
         with pytest.raises(RejectedError, match=r"name a file with a login for it in upgrader.images.authFile"):
-            await staging.look_up(Host(replace(config, images=images)), request)
+            await staging.resolve_image(Host(replace(config, images=images)), request)
         private = Host(replace(config, images=replace(images, auth_file=str(file))))
-        assert (await staging.look_up(private, request)).reference == f"{image}:{NEW}"
+        assert (await staging.resolve_image(private, request)).reference == f"{image}:{NEW}"

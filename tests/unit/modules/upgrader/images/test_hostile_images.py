@@ -80,7 +80,7 @@ LAYERS: list[tuple[str, list[bytes], str]] = [
     ("giant in place of the file", [header(NAME, 3 << 30) + END], "truncated"),
     ("cut in the data", [cut(tar(file(NAME, program(text=bytes(9000)))))], "truncated"),
     ("cut in the header", [tar(GOOD)[:300]], "truncated"),
-    ("no tar", [b"#!/bin/sh\nrm -rf /\n" * 100], "corrupt header|no number"),
+    ("no tar", [b"#!/bin/sh\nrm -rf /\n" * 100], "corrupt header|invalid number"),
     ("removed", [tar(GOOD), tar(file("usr/local/bin/.wh.keadm"))], "has no /usr/local/bin/keadm"),
     ("removed folder", [tar(GOOD), tar(file("usr/.wh..wh..opq"))], "has no /usr/local/bin/keadm"),
     ("script", [tar(file(NAME, b"#!/bin/sh\nexec /bin/real-keadm\n"))], "is not an ELF executable"),

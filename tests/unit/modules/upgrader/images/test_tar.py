@@ -121,7 +121,7 @@ LONG = header("././@LongLink", 4, b"L") + b"name" + bytes(508)
     ("data", "reason"),
     [
         (ONE[:-400] + b"x" + ONE[-399:] + END, "corrupt header"),
-        (b"PK\x03\x04" + bytes(508) + END, "corrupt header|no number"),
+        (b"PK\x03\x04" + bytes(508) + END, "corrupt header|invalid number"),
         (ONE + bytes(BLOCK) + ONE + END, "data after its end"),
         (pax(record("path", "b"), b"g") + ONE + END, "all its entries one name"),
         (pax(record("path", "b")) * 2 + ONE + END, "two headers for one entry"),

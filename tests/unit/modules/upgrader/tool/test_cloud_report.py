@@ -130,9 +130,9 @@ async def test_nothing_is_posted_to_an_untrusted_cloud(tmp_path: Path) -> None:
         await ours.lead()
         await other.lead()
         await joined(ours, host)
-        host.config = msgspec.structs.replace(host.config, cloud=Cloud(patience=Duration(1), url=other.url))
+        host.config = msgspec.structs.replace(host.config, cloud=Cloud(timeout=Duration(1), url=other.url))
         assert await asyncio.to_thread(post_result, host, ORDER, GOOD) is False
-        with pytest.raises(AssertionError, match="no Heard within"):
+        with pytest.raises(AssertionError, match="no NodeMessage within"):
             await other.peers.heard(NodeMessage, 0.2)
 
 
@@ -164,7 +164,7 @@ async def test_retries_stop_after_the_timeout(tmp_path: Path, caplog: pytest.Log
     began = time.monotonic()
     assert await asyncio.to_thread(post_result, host, ORDER, GOOD) is False
     assert 0.4 < time.monotonic() - began < 4
-    assert "does not answer" in caplog.text
+    assert "is unreachable" in caplog.text
     assert "the agent will report it" in caplog.text
 
 
@@ -235,7 +235,7 @@ def test_status_is_kept_if_the_body_is_truncated(status: int, *, stalls: bool) -
     with answering(half, stalls=stalls) as url:
         answer = post(Identity("edge-a", url, ssl.create_default_context()), b"{}", 0.3)
     assert (answer.status, answer.wait) == (status, 7.0)
-    assert "not vis" in answer.text or f"{url} answers {status}" in answer.text
+    assert "not vis" in answer.text or f"{url} returned HTTP {status}" in answer.text
 
 
 @pytest.mark.parametrize("stalls", [True, False], ids=["stalls", "is truncated"])
@@ -243,7 +243,7 @@ def test_truncated_status_line_counts_as_no_response(*, stalls: bool) -> None:
     with answering(b"HTTP/1.1 2", stalls=stalls) as url:
         answer = post(Identity("edge-a", url, ssl.create_default_context()), b"{}", 0.3)
     assert answer.status == 0
-    assert "does not answer" in answer.text
+    assert "is unreachable" in answer.text
 
 
 async def test_result_is_stored_and_lock_released_before_posting(edge: Make, tmp_path: Path) -> None:

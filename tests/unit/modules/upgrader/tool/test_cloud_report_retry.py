@@ -138,7 +138,7 @@ async def test_restarted_keadm_only_posts_the_result(edge: Make, tmp_path: Path)
         assert record_of(host) == replace(before, acknowledged=True)
         assert host.starts() == starts
         assert main(["upgrade", "edge", "--force", "--request", request]) == 0
-        with pytest.raises(AssertionError, match="no Heard within"):
+        with pytest.raises(AssertionError, match="no NodeMessage within"):
             await cloud.peers.heard(NodeMessage, 0.3)
 
 
@@ -183,6 +183,6 @@ async def test_the_result_of_a_cloudcores_job_is_not_posted(edge, tmp_path):
         request = str(host.layout.request(unit_key(plan.uid, plan.attempt)))
         assert await asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]) == 0
         assert host.runs() == NEW
-        with pytest.raises(AssertionError, match="no Heard within"):
+        with pytest.raises(AssertionError, match="no NodeMessage within"):
             await cloud.peers.heard(NodeMessage, 0.2)
     assert unacknowledged(host.layout) is None

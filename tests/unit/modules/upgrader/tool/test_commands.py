@@ -36,7 +36,7 @@ def test_crashing_version_exits_with_1_and_the_reason(edge: Make, capsys: pytest
     host = edge(CRASHING)
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
     said = capsys.readouterr().err
-    assert "Rolled back; edgecore v1.22.0 runs again. v1.23.0 exited with code 1 after" in said
+    assert "Rolled back; edgecore v1.22.0 is running again. v1.23.0 exited with code 1 after" in said
     assert '"cannot open database: schema 7"' in said
     assert "Traceback" not in said
 
@@ -73,7 +73,7 @@ def test_version_killed_during_the_soak_is_rolled_back(edge: Make) -> None:
 def test_binary_with_the_wrong_version_changes_nothing(edge: Make) -> None:
     host = edge(program(NEW, says="v9.9.9"))
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
-    assert "says that it is v9.9.9, not v1.23.0" in str(host.report()["errorMessage"])
+    assert "reports version v9.9.9, not v1.23.0" in str(host.report()["errorMessage"])
     assert host.starts() == [OLD]
     assert not host.layout.backups.exists()
 
@@ -127,7 +127,7 @@ def test_backup_uses_kubeedges_layout_and_report(edge: Make) -> None:
         (("rollback", "edge", "--historical-version", "v1.0.0"), 1, "There is no backup of v1.0.0"),
         (("upgrade", "edge", "--toVersion", NEW, "--force", "--image", "evil/image"), 1, "does not allow images"),
         (("upgrade", "edge", "--toVersion", NEW, "--force", "--image-digest", "abc"), 1, "is not a digest"),
-        (("upgrade", "edge", "--toVersion", NEW, "--force", "--pre-run", "/bin/false"), 1, "ended with code 1"),
+        (("upgrade", "edge", "--toVersion", NEW, "--force", "--pre-run", "/bin/false"), 1, "exited with code 1"),
         (("upgrade", "edge", "--request", "/nowhere"), 78, "cannot be read"),
         (("ctl", "confirm"), 1, "there are no valid upgrade tasks to execute"),
         (("--help",), 0, ""),

@@ -54,7 +54,7 @@ def test_upgrade_steps_are_listed(edge: Make, capsys: pytest.CaptureFixture[str]
         f"fetch docker.io/kubeedge/installation-package:{NEW} from Layout ",
         f"save {OLD}: 0.0 MB to {host.layout.backup(OLD)}",
         "stop edgecore\n",
-        f"replace {host.layout.executable} by {NEW}",
+        f"replace {host.layout.executable} with {NEW}",
         "start edgecore, which must stay up for 0.1 s without a restart",
         f"if any step fails, restore {OLD}",
     ):

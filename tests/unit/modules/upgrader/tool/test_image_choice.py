@@ -39,7 +39,7 @@ def test_new_image_under_the_same_tag_is_installed(edge: Make) -> None:
 def test_same_image_is_not_fetched_again(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = left_by_an_earlier_image(edge)
     assert keadm(host, *UPGRADE, "--dry-run") == 0
-    assert f"use the program already staged from docker.io/{IMAGE}:{NEW} already" in capsys.readouterr().out
+    assert f"use the program already staged from docker.io/{IMAGE}:{NEW}" in capsys.readouterr().out
     host.offer(program(NEW), NEW)
     assert keadm(host, *UPGRADE, "--dry-run") == 0
     assert f"fetch docker.io/{IMAGE}:{NEW} from Layout" in capsys.readouterr().out

@@ -35,7 +35,7 @@ def test_log_is_appended_to_and_rotated(edge: Make, monkeypatch: pytest.MonkeyPa
     files = sorted(path.name for path in host.layout.logs.glob("keadm.log*"))
     assert files == ["keadm.log", "keadm.log.1"]
     assert all((host.layout.logs / name).stat().st_size <= 2000 for name in files)
-    assert "ends: rolled back" in (host.layout.logs / "keadm.log").read_text()
+    assert "finished: rolled back" in (host.layout.logs / "keadm.log").read_text()
 
 
 def test_unwritable_log_does_not_stop_the_upgrade(edge: Make) -> None:

@@ -178,7 +178,7 @@ def test_error_in_one_attempt_does_not_block_the_others(
     host = MemoryHost(tmp_path, GOOD)
     before = stopped_at(host, Phase.SWAP)
     save_record(host.files, host.layout, "6a-0", msgspec.structs.replace(before, number=0))
-    look = UpgradeExecutor._look
+    look = UpgradeExecutor._observe
 
     def broken(tool: UpgradeExecutor) -> Observed:
         if tool.key == "6a-0":
