@@ -89,7 +89,7 @@ REASONS: dict[str, Reason] = {
     ),
     "RollbackFailed": Reason(
         FAILURE, "Neither the new version nor the old one came up: the host needs a hand now.",
-        "On the host: beehive edge logs, then type what the node's sentence says after `mend it:`; another command may "
+        "On the host: beehive edge logs, then type what the node's sentence says after `to fix:`; another command may "
         "bring back older data. The backups are in /etc/kubeedge/backup.",
     ),
     "Unexplained": Reason(

@@ -20,7 +20,10 @@ PLACES = {
     "agent": (redaction.sanitised, 256),
     "failed rollback": (lambda text: with_repair_advice(text, "v1", "v1", "keadm rollback edge"), 256),
     "last log line": (lambda text: redaction.with_last_log_line("exited", [text]), 256),
-    "log line after a long error": (lambda text: redaction.with_last_log_line(f"pull failed {'x ' * 200}", [text]), 256),
+    "log line after a long error": (
+        lambda text: redaction.with_last_log_line(f"pull failed {'x ' * 200}", [text]),
+        256,
+    ),
     "cloud": (codes.one_line, 256),
     "large job": (
         lambda text: fitted(NodeEntry(node_name="a", phase="Failure", reason=text), a_job("a"), 10, 200).reason,
