@@ -49,6 +49,11 @@ REASONS: dict[str, Reason] = {
         SKIPPED, "The Node object was not Ready when its turn came (Failure where onOffline is Fail).",
         f"kubectl describe node {{node}}; then: {_RETRY}",
     ),
+    "DuplicateIdentity": Reason(
+        FAILURE, "Two hosts are connected with this node's certificate, usually because one was cloned from the other.",
+        "On the copy, stop beehive-edge, delete /etc/beehive/pki and join under a name of its own. Two minutes later: "
+        f"{_RETRY}",
+    ),
     "NotFound": Reason(
         FAILURE, "There is no Node object of this name.",
         "Correct the name in a new job, or wait until the node has registered: kubectl get node {node}",

@@ -148,6 +148,13 @@ groups:
       summary: "{{ $labels.instance }} turns connections away: {{ $labels.reason }}."
       action: "The log names the peers. A host whose certificate has expired joins again; an unknown one does not belong here."
       runbook: docs/operations.md#beehivehandshakesrefused
+  - alert: BeehiveDuplicateIdentity
+    expr: max(beehive_duplicate_identities) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: "Two hosts are connected with the identity of one node. Neither can be upgraded."
+      action: "Find the node with kubectl get events -A --field-selector reason=DuplicateIdentity, and join the copy under its own name."
+      runbook: docs/operations.md#beehiveduplicateidentity
   - alert: BeehiveReportsPending
     expr: max(min_over_time(beehive_reports_pending[10m])) > 0
     labels: {severity: warning}

@@ -141,6 +141,14 @@ tests:
     - {labels: '{alertname="BeehiveNodesGone"}', value: 1}
   - {expr: 'sum by (alertname) (ALERTS{alertname="BeehiveReportsPending",alertstate="firing"})', eval_time: 40m, exp_samples: [{labels: '{alertname="BeehiveReportsPending"}', value: 1}]}
 - interval: 1m
+  name: duplicate identity
+  input_series:
+  - {series: 'up{job="beehive",instance="a"}', values: '1x20'}
+  - {series: 'beehive_duplicate_identities{instance="a"}', values: '0x4 1x5'}
+  promql_expr_test:
+  - {expr: 'count(ALERTS{alertname="BeehiveDuplicateIdentity"}) or vector(0)', eval_time: 3m, exp_samples: [{labels: '{}', value: 0}]}
+  - {expr: 'sum by (alertname) (ALERTS{alertname="BeehiveDuplicateIdentity",alertstate="firing"})', eval_time: 7m, exp_samples: [{labels: '{alertname="BeehiveDuplicateIdentity"}', value: 1}]}
+- interval: 1m
   name: etcd
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}

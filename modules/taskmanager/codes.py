@@ -14,6 +14,7 @@ NOT_FOUND, NOT_AN_EDGE_NODE = "NotFound", "NotAnEdgeNode"
 NOT_CONNECTED, NOT_READY = "NotConnected", "NotReady"
 BUDGET_EXCEEDED, CORDON_FAILED, TIMED_OUT = "BudgetExceeded", "CordonFailed", "TimedOut"
 WAITING, QUORUM_AT_RISK = "WaitingConfirmation", "QuorumAtRisk"
+DUPLICATE_IDENTITY = "DuplicateIdentity"
 BUSY = "Busy"
 """The code of a Pending entry whose node is busy with another attempt. The entry's `reason` names that attempt."""
 CANCELLING = "Cancelling"
@@ -33,7 +34,16 @@ _FAILURES = frozenset(
     }
 )  # fmt: skip
 _CONTROLLERS = frozenset(
-    {NOT_FOUND, NOT_AN_EDGE_NODE, NOT_CONNECTED, NOT_READY, BUDGET_EXCEEDED, CORDON_FAILED, TIMED_OUT}
+    {
+        NOT_FOUND,
+        NOT_AN_EDGE_NODE,
+        NOT_CONNECTED,
+        NOT_READY,
+        BUDGET_EXCEEDED,
+        CORDON_FAILED,
+        TIMED_OUT,
+        DUPLICATE_IDENTITY,
+    }
 )
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]+")
 """Characters that move a terminal's cursor, break a line, change the text direction or cannot be encoded."""

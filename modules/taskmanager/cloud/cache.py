@@ -29,6 +29,7 @@ class ClusterCache:
         """Whether each connected node is an upstream KubeEdge peer, kept in the planner's format to avoid converting
         thousands of sessions in every reconcile.
         """
+        self._duplicates: frozenset[str] = frozenset()
         self.critical: frozenset[str] | None = None
         """The nodes that etcd needs for its quorum, or None until etcdmanager has reported them in this term."""
         self.open_since = 0.0
@@ -92,6 +93,8 @@ class ClusterCache:
             self.sessions[event.node] = Session(event.node, event.epoch, now, event.legacy)
             self._online[event.node] = event.legacy
         self._lost.pop(event.node, None)
+        if event.duplicate != (event.node in self._duplicates):
+            self._duplicates ^= {event.node}
 
     def went_offline(self, event: NodeOffline, now: float) -> None:
         """Record the end of a session, unless a newer session has already replaced it."""
@@ -107,6 +110,7 @@ class ClusterCache:
             if node not in found:
                 self._lost[node] = now
         self.sessions = found
+        self._duplicates = frozenset(one.node for one in online.sessions if one.duplicate)
         self._online = {one.node: one.legacy for one in online.sessions}
         if online.open_since and not self.open_since:
             self._watching_since = now
@@ -115,7 +119,7 @@ class ClusterCache:
     def fleet(self) -> Fleet:
         """Return the sessions for the planner. No node counts as offline until this leader has watched for a while."""
         since = max(self.open_since, self._watching_since) if self.open_since else 0.0
-        return Fleet(self._online, self._lost, since, self._config.offline_after)
+        return Fleet(self._online, self._lost, since, self._config.offline_after, self._duplicates)
 
     def set_critical(self, critical: Iterable[str]) -> bool:
         """Record the nodes that etcd needs for its quorum. Return whether the set changed."""

@@ -1,53 +1,143 @@
-"""docs/quickstart.md, typed word for word in a whole cluster: a real kubelet is upgraded and rolled back."""
+"""docs/quickstart.md, typed word for word in a whole cluster with real kubelets, and faulty releases in that cluster.
 
+The tests share one installation. Each leaves every kubelet at the old version, and the last one uninstalls Beehive.
+"""
+
+import contextlib
 import shutil
 
 import pytest
 
+from tests.support.cluster.cluster import SLEEP
 from tests.support.cluster.quickstart import PAGE, build_and_load, install_agent, install_cloud
 from tests.support.docs import blocks
 from tests.support.servers.build import build, kubernetes
+from tests.support.servers.processes import wait_until
+from tests.support.servers.standins import idle_kubelet
 
-OLD, NEW = "1.33.4", "1.34.3"
+OLD, NEW, FAULTY = "1.33.4", "1.34.3", "v1.34.9"
+EDGES = ("edge-7", "edge-8", "edge-9")
+IMAGE = "registry.example/kubelet"
+
+pytestmark = pytest.mark.timeout(1800)  # on a fresh machine, the first test also builds the tarball and the hosts' disk
 
 
-@pytest.mark.timeout(1800)  # on a fresh machine it also builds the tarball and the hosts' disk
-def test_quickstart_upgrades_a_real_kubelet(cluster, workstation, record_property):
-    cloud, edge = cluster.add_node("cloud-1", NEW), cluster.add_node("edge-7", OLD)
+@pytest.fixture(scope="module")
+def containers(cluster, workstation):
+    """Follow steps 1 to 5 for three edge nodes. Return the containers of a Pod that was running on edge-7 before."""
+    cloud, edges = cluster.add_node("cloud-1", NEW), [cluster.add_node(name, OLD) for name in EDGES]
     cluster.wait_for_node("cloud-1", NEW)
-    cluster.wait_for_node("edge-7", OLD)
+    for name in EDGES:
+        cluster.wait_for_node(name, OLD)
     cluster.run_pod("workload", "edge-7")
-    containers = edge.containers()
-    assert len(containers) == 2, "the Pod's sandbox and its container"
-    assert not edge.machine.path("/etc/kubeedge").exists()
+    before = edges[0].containers()
+    assert len(before) == 2, "the Pod's sandbox and its container"
+    assert not edges[0].machine.path("/etc/kubeedge").exists()
 
     build_and_load(workstation, cloud)
-    notes = install_cloud(workstation)
-    assert "--cloud https://HUB:30102 --hub HUB:30100" in notes
+    cluster.api.kubectl("label", "node", *EDGES[1:], "node-role.kubernetes.io/edge=")
+    assert "--cloud https://HUB:30102 --hub HUB:30100" in install_cloud(workstation)
     assert {pod["spec"]["nodeName"] for pod in cluster.api.get("pods", "-n", "kubeedge")["items"]} == {"cloud-1"}
-    assert "edge-7 has joined" in install_agent(workstation, edge)
-
     settings, publish = blocks(PAGE, "5. Choose what to upgrade")
-    edge.type(settings)
+    for edge in edges:
+        assert f"{edge.name} has joined" in install_agent(workstation, edge)
+        edge.type(settings)
     (workstation.clone / "release").mkdir()
     shutil.copy(build(kubernetes("kubelet", NEW)), workstation.clone / "release")
     workstation.type(publish)
+    cluster.registry.push(f"kubelet:{FAULTY}", [{"/kubelet": idle_kubelet(FAULTY)}], SLEEP)
+    return before
 
+
+def assert_back_at_old_version(cluster, containers):
+    edge = cluster.nodes["edge-7"]
+    assert OLD in edge.type("kubelet --version")
+    cluster.wait_for_node("edge-7", OLD)
+    wait_until(lambda: not cluster.api.get("node", "edge-7")["spec"].get("unschedulable"), 60, "it is uncordoned")
+    assert edge.containers() == containers
+
+
+def test_quickstart_upgrades_a_real_kubelet(cluster, workstation, containers, record_property):
     (upgrade,) = blocks(PAGE, "6. Upgrade")
     record_property("transcript", workstation.type(upgrade))
-    (entry,) = cluster.api.get("nodeupgradejob", "first")["status"]["nodeStatus"]
+    entry = cluster.entries("first")["edge-7"]
     assert (entry["phase"], entry["historicVersion"], entry["currentVersion"]) == ("Successful", f"v{OLD}", f"v{NEW}")
-    cluster.wait_for_node("edge-7", NEW)
-    assert edge.containers() == containers
+    assert cluster.api.get("node", "edge-7")["status"]["nodeInfo"]["kubeletVersion"] == f"v{NEW}"
+    assert cluster.nodes["edge-7"].containers() == containers
 
-    (roll_back,) = blocks(PAGE, "7. Roll back")
-    record_property("transcript", edge.type(roll_back))
-    cluster.wait_for_node("edge-7", OLD)
-    assert edge.containers() == containers
-    assert not cluster.api.get("node", "edge-7")["spec"].get("unschedulable")
+    by_job, _on_the_host = blocks(PAGE, "7. Roll back")
+    record_property("transcript", workstation.type(by_job))
+    assert_back_at_old_version(cluster, containers)
 
+
+@pytest.mark.exhaustive
+def test_quickstart_rolls_back_on_the_host(cluster, containers, record_property):
+    cluster.create_job("second", version=f"v{NEW}", image=IMAGE, nodeNames=["edge-7"])
+    cluster.wait_for_job("second", "Completed")
+    _by_job, on_the_host = blocks(PAGE, "7. Roll back")
+    record_property("transcript", cluster.nodes["edge-7"].type(on_the_host))
+    assert_back_at_old_version(cluster, containers)
+
+
+@contextlib.contextmanager
+def faulty_rollout(cluster, workstation, containers, record_property, name, **spec):
+    """Start a job with the faulty release and no tolerance, and afterwards check that it stopped at the first node."""
+    others = {node: cluster.nodes[node].main_pid("kubelet") for node in EDGES[1:]}
+    cluster.create_job(name, version=FAULTY, image=IMAGE, nodeNames=EDGES, failureTolerate="0", **spec)
+    yield
+    cluster.wait_for_job(name, "Failure")
+    record_property("transcript", workstation.type(f"beehive job describe {name}"))
+    outcomes = [(entry["phase"], entry["reasonCode"]) for entry in cluster.entries(name).values()]
+    assert outcomes == [("Failure", "RolledBack"), ("Skipped", "BudgetExceeded"), ("Skipped", "BudgetExceeded")]
+    assert_back_at_old_version(cluster, containers)
+    assert {node: cluster.nodes[node].main_pid("kubelet") for node in EDGES[1:]} == others
+
+
+def test_host_rolls_back_a_kubelet_that_never_serves(cluster, workstation, containers, record_property):
+    with faulty_rollout(cluster, workstation, containers, record_property, "idle"):
+        pass
+    assert "10248/healthz" in cluster.entries("idle")["edge-7"]["reason"]
+
+
+@contextlib.contextmanager
+def without_probes(edge):
+    settings = edge.machine.path("/etc/beehive/edge.yaml")
+    before = settings.read_text()
+    settings.write_text(before.replace("  target:\n", "  soak: 3s\n  target:\n    probes: []\n"))
+    edge.type("systemctl restart beehive-edge")
+    yield
+    settings.write_text(before)
+    edge.type("systemctl restart beehive-edge")
+
+
+def test_cloud_rolls_it_back_if_the_host_has_no_probes(cluster, workstation, containers, record_property):
+    verify = {"timeoutSeconds": 15}
+    with (
+        without_probes(cluster.nodes["edge-7"]),
+        faulty_rollout(cluster, workstation, containers, record_property, "unprobed", verify=verify),
+    ):
+        pass
+    reason = cluster.entries("unprobed")["edge-7"]["reason"]
+    assert "Node" in reason
+    assert "healthz" not in reason
+
+
+@pytest.mark.exhaustive
+def test_host_rolls_it_back_while_the_cloud_is_down(cluster, workstation, containers, record_property):
+    edge, scale = cluster.nodes["edge-7"], ("-n", "kubeedge", "scale", "deploy/beehive")
+    with faulty_rollout(cluster, workstation, containers, record_property, "alone"):
+        wait_until(lambda: FAULTY in edge.type("kubelet --version"), 120, "the faulty kubelet is installed")
+        cluster.api.kubectl(*scale, "--replicas=0")
+        wait_until(lambda: not cluster.api.get("pods", "-n", "kubeedge")["items"], 120, "the cloud is down", pause=1)
+        assert cluster.entries("alone")["edge-7"]["phase"] == "InProgress"
+        wait_until(lambda: OLD in edge.type("kubelet --version"), 300, "the host rolls back", pause=1)
+        cluster.wait_for_node("edge-7", OLD)
+        cluster.api.kubectl(*scale, "--replicas=2")
+
+
+def test_quickstart_uninstalls(cluster, workstation, containers):
+    edge = cluster.nodes["edge-7"]
     from_cluster, from_host = blocks(PAGE, "8. Uninstall")
-    assert not cluster.api.get("nodeupgradejob", "first")["metadata"].get("finalizers")
     workstation.type(from_cluster)
     edge.type(from_host)
     assert not cluster.api.succeeds("get", "crd", "nodeupgradejobs.operations.kubeedge.io")

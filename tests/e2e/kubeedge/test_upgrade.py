@@ -10,11 +10,14 @@ import pytest
 
 from tests.support.cluster import kubeedge
 from tests.support.cluster.kubeedge import NEW, OLD, CloudCore
+from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.quickstart import build_and_load, install_agent, install_cloud
 from tests.support.docs import blocks
 from tests.support.servers.build import ETCDCTL, build
 
 HISTORY = "nodeupgradejob.operations.kubeedge.io/history"
+
+pytestmark = pytest.mark.timeout(2400)
 
 
 def assert_runs(cluster, edge, version):
@@ -38,8 +41,9 @@ def store_v1alpha1_job(cluster):
     assert json.loads(stored)["apiVersion"] == kind["apiVersion"]
 
 
-@pytest.mark.timeout(2400)
-def test_real_edgecore_is_upgraded_and_taken_back(cluster, workstation, record_property):
+@pytest.fixture(scope="module")
+def installed(cluster, workstation):
+    """Join edge-7 with KubeEdge's keadm and install Beehive. Return CloudCore, the host and its Pod's containers."""
     cloud, edge = cluster.add_node("cloud-1", "1.34.3"), cluster.add_node("edge-7")
     cloudcore = CloudCore(cluster)
     for version in (OLD, NEW):
@@ -57,6 +61,11 @@ def test_real_edgecore_is_upgraded_and_taken_back(cluster, workstation, record_p
     assert {pod["spec"]["nodeName"] for pod in cluster.api.get("pods", "-n", "kubeedge")["items"]} == {"cloud-1"}
     assert cluster.api.get("nodeupgradejob", "left")["spec"]["version"] == "v1.20.0"
     install_agent(workstation, edge)
+    return cloudcore, edge, containers
+
+
+def test_real_edgecore_is_upgraded_and_taken_back(cluster, workstation, installed, record_property):
+    cloudcore, edge, containers = installed
     displaced = cloudcore.displaced_sessions("edge-7")
 
     for job, version, flags in (("up", NEW, ""), ("down", OLD, "--allow-downgrade")):
@@ -79,3 +88,29 @@ def test_real_edgecore_is_upgraded_and_taken_back(cluster, workstation, record_p
     assert_runs(cluster, edge, OLD)
     assert cloudcore.displaced_sessions("edge-7") == displaced
     assert edge.containers() == containers
+
+
+IS_NEW = f"grep -qa gitVersion={NEW} /usr/local/bin/edgecore"
+TO_CLOUDCORE = f"OUTPUT -p tcp -d {GATEWAY} --dport 10000 -j REJECT"
+FAULTS = {
+    "cut-off": f"ExecStartPre=/bin/sh -c 'iptables -D {TO_CLOUDCORE}; ! {IS_NEW} || iptables -A {TO_CLOUDCORE}'",
+    "frozen": f"ExecStartPost=/bin/sh -c '! {IS_NEW} || systemd-run --on-active=8 --timer-property=AccuracySec=1s "
+    "kill -STOP $MAINPID'",
+}
+"""Lines for EdgeCore's unit that make the new version, and only that one, useless while its process keeps running."""
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_edgecore_that_runs_but_does_not_work_is_rolled_back(cluster, workstation, installed, fault, record_property):
+    _, edge, containers = installed
+    drop_in = edge.write("/etc/systemd/system/edgecore.service.d/fault.conf", f"[Service]\n{FAULTS[fault]}\n")
+    edge.type("systemctl daemon-reload")
+    cluster.create_job(fault, version=NEW, nodeNames=["edge-7"], failureTolerate="0")
+    cluster.wait_for_job(fault, "Failure")
+    record_property("transcript", workstation.type(f"beehive job describe {fault}"))
+    entry = cluster.entries(fault)["edge-7"]
+    assert (entry["phase"], entry["reasonCode"]) == ("Failure", "RolledBack"), entry
+    assert_runs(cluster, edge, OLD)
+    assert edge.containers() == containers
+    drop_in.unlink()
+    edge.type("systemctl daemon-reload")

@@ -3,6 +3,7 @@
 import contextlib
 import shutil
 from pathlib import Path
+from typing import Any
 
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.network import Network
@@ -61,6 +62,25 @@ class Cluster:
             wait_until(ready, 240, f"Node {name} is Ready at {version}", pause=1)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.nodes[name].machine.journal('-n', '30')}") from None
+
+    def entries(self, job: str) -> dict[str, dict[str, Any]]:
+        """Return a job's status entries by node name."""
+        status = self.api.get("nodeupgradejob", job).get("status", {})
+        return {entry["nodeName"]: entry for entry in status.get("nodeStatus", [])}
+
+    def create_job(self, name: str, **spec: Any) -> None:
+        """Create a NodeUpgradeJob with `kubectl apply`."""
+        kind = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
+        self.api.apply({**kind, "metadata": {"name": name}, "spec": spec})
+
+    def wait_for_job(self, name: str, phase: str) -> None:
+        """Wait until the job has ended, and check its phase."""
+
+        def status() -> dict[str, Any]:
+            return self.api.get("nodeupgradejob", name).get("status", {})
+
+        wait_until(lambda: status().get("phase") in ("Completed", "Failure"), 600, f"job {name} ends", pause=1)
+        assert status()["phase"] == phase, status()
 
     def run_pod(self, name: str, node: str) -> None:
         """Run a Pod on this node and wait until it is Ready."""

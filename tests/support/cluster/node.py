@@ -53,6 +53,7 @@ class Node:
 
     def __init__(self, name: str, machine: Machine, number: int, namespace: Namespace, registry_ca: Path) -> None:
         self.name, self.machine, self.address = name, machine, f"192.0.2.{number}"
+        self.namespace = namespace
         machine.options += [
             f"--hostname={name}", f"--network-namespace-path={namespace.path}", "--resolv-conf=off",
             "--capability=CAP_NET_ADMIN,CAP_IPC_LOCK", "--system-call-filter=@keyring bpf",
@@ -129,6 +130,10 @@ class Node:
         done = self.machine.say("bash", "-euo", "pipefail", "-c", f"exec 2>&1; cd /root\n{script}", timeout=400)
         assert done.returncode == 0, f"on {self.name}:\n{script}\n{done.stdout}\n{self.machine.journal('-n', '40')}"
         return done.stdout
+
+    def main_pid(self, unit: str) -> str:
+        """Return the process ID of a service."""
+        return self.machine.show(unit, "MainPID")["MainPID"]
 
     def containers(self) -> set[str]:
         """Return the ID and process ID of every running container."""

@@ -27,4 +27,4 @@ def install_agent(workstation: Workstation, node: Node) -> str:
     token, installer = blocks(PAGE, "4. Install the agent")
     workstation.type(token)
     node.receive(workstation.tarball, workstation.clone / "join.token")
-    return node.type(installer)
+    return node.type(installer.replace("--node edge-7", f"--node {node.name}"))

@@ -38,6 +38,11 @@ def standin(version: str, variant: Variant = Variant.GOOD, *, schema: int = 0, l
     return build(Program("edgecore", version, "standin", ".", values))
 
 
+def idle_kubelet(version: str) -> Path:
+    """Return a kubelet release that starts but never serves."""
+    return build(Program("kubelet", version, "idle-kubelet", ".", {"main.version": version}))
+
+
 def edgecore(version: str, *, trimpath: bool = False) -> Path:
     """Return a stand-in that behaves like KubeEdge's EdgeCore, as ``tests/support/contracts/edgecore.py`` verifies."""
     return _kubeedge("edgecore", "./edge/cmd/edgecore", version, trimpath)

@@ -75,6 +75,13 @@ def reachable(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> De
     return Wait(reason, until) if reason else ALLOW
 
 
+def one_host(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Fail a node whose identity two hosts use, because it is not known which of them would be upgraded."""
+    if entry.node_name in context.fleet.duplicates:
+        return End(FAILURE, codes.DUPLICATE_IDENTITY, "two hosts are connected as this node; neither was started")
+    return ALLOW
+
+
 def not_wanted_by_older_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Wait while an older job is waiting to start the node."""
     older = context.wanted_by_older(entry.node_name, job)
@@ -110,6 +117,7 @@ GATES: tuple[Gate, ...] = (
     not_backing_off,
     eligible,
     reachable,
+    one_host,
     not_wanted_by_older_job,
     one_etcd_node_at_a_time,
     keeps_etcd_quorum,

@@ -20,6 +20,8 @@ class Fleet(Struct, frozen=True):
     open_since: float = 0.0
     """The time from which this leader could see sessions, or 0.0 if it cannot yet."""
     offline_after: float = 90.0
+    duplicates: frozenset[str] = frozenset()
+    """The nodes whose identity two hosts use."""
 
     def gone_since(self, node: str) -> float | None:
         """Return since when this leader has seen the node without a session, or None if the node is connected."""

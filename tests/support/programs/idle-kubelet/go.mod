@@ -1,0 +1,3 @@
+module beehive.example/tests/support/programs/idle-kubelet
+
+go 1.24
