@@ -18,9 +18,9 @@ from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from benchmarks.measure import Case, interleaved, spread, table, write
-from modules.admission.conversion import one_converted
-from modules.admission.review import judge
-from modules.admission.review_types import opened
+from modules.admission.conversion import convert_object
+from modules.admission.review import evaluate
+from modules.admission.review_types import decode_review
 from modules.informer.kinds import NODES, page_of
 
 ROUNDS = 5
@@ -111,7 +111,7 @@ def job_cases() -> list[Case]:
     """Return the cases that decode, convert and review the largest job."""
     item = job()
     text, decoder = json.dumps(item).encode(), msgspec.json.Decoder(NodeUpgradeJob)
-    told = one_converted(Raw(text), V1ALPHA1)
+    told = convert_object(Raw(text), V1ALPHA1)
     edited = copy.deepcopy(converted(item, V1ALPHA1))
     edited["status"]["status"][7] |= {"state": "completed", "history": {"result": "upgrade_success"}}
     changed = Raw(json.dumps(edited).encode())
@@ -121,10 +121,10 @@ def job_cases() -> list[Case]:
     return [
         case("the largest job", lambda: decoder.decode(text)),
         case("json.loads of it", lambda: json.loads(text)),
-        case("convert to v1alpha1", lambda: one_converted(Raw(text), V1ALPHA1)),
-        case("convert to v1alpha2", lambda: one_converted(told, V1ALPHA2)),
-        case("convert to v1alpha2, one entry changed", lambda: one_converted(changed, V1ALPHA2)),
-        case("review of 5,000 nodes", lambda: judge(opened("application/json", body))),  # type: ignore[arg-type]
+        case("convert to v1alpha1", lambda: convert_object(Raw(text), V1ALPHA1)),
+        case("convert to v1alpha2", lambda: convert_object(told, V1ALPHA2)),
+        case("convert to v1alpha2, one entry changed", lambda: convert_object(changed, V1ALPHA2)),
+        case("review of 5,000 nodes", lambda: evaluate(decode_review("application/json", body))),  # type: ignore[arg-type]
     ]
 
 

@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from beehive.errors import UnavailableError
 from benchmarks.measure import table, write
-from modules.control.client import asked
+from modules.control.client import call
 from modules.control.requests import Hello, Status
 from tests.support.fakes.edge_host import NEW, EdgeHost, program
 from tests.support.fakes.peers import alone
@@ -73,7 +73,7 @@ async def until_it_answers(place: Path) -> None:
     deadline = time.monotonic() + 30
     while True:
         try:
-            await asyncio.to_thread(asked, place, Hello(nonce=""))
+            await asyncio.to_thread(call, place, Hello(nonce=""))
         except UnavailableError:
             if time.monotonic() > deadline:
                 raise
@@ -105,7 +105,7 @@ async def at_rest(command: Sequence[str], folder: Path, server: str) -> tuple[fl
     async with agent(command, folder, server) as (pid, place):
         await until_it_answers(place)
         # polls another process
-        while not ((link := (await asyncio.to_thread(asked, place, Status())).link) and link.connected):  # noqa: ASYNC110
+        while not ((link := (await asyncio.to_thread(call, place, Status())).link) and link.connected):  # noqa: ASYNC110
             await asyncio.sleep(0.1)
         await asyncio.sleep(SETTLE)
         before = switches(pid)

@@ -17,8 +17,7 @@ from benchmarks.measure import write
 from modules.admission.cert_source import context
 from modules.admission.certificates import make_ca, make_server
 from modules.admission.cluster_poller import ClusterPoller
-from modules.admission.connections import bound
-from modules.admission.server import Webhook
+from modules.admission.server import Webhook, bind_port
 
 AT_ONCE, TURNS = 200, 5
 
@@ -65,9 +64,9 @@ async def serve() -> None:
     ca = make_ca(time.time())
     server = context(make_server(ca, ("127.0.0.1",), time.time(), 3600))
     answer: Callable[[object, float], Awaitable[object]] = nobody
-    listening, webhook = bound("127.0.0.1", 0), Webhook(Environment(), server, ClusterPoller(answer))
+    listening, webhook = bind_port("127.0.0.1", 0), Webhook(Environment(), server, ClusterPoller(answer))
     serving = asyncio.create_task(webhook.serve(listening))
-    await webhook.until_started(serving)
+    await webhook.until_started()
     stalls = asyncio.create_task(_stalls())
     asker = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "benchmarks.webhook", str(listening.getsockname()[1]), ca.certificate.decode(),

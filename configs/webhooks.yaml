@@ -1,6 +1,6 @@
-# The webhook: what a schema cannot say, warnings, defaults where the CRD has none. Made from the code, as the CRD is.
-# Apply it beside configs/crd/ and configs/rbac.yaml: kubectl apply -f configs/webhooks.yaml
-# The process fills in caBundle, here and in the CRD, when its configuration has admission.register.service.
+# The webhook adds warnings, checks that a schema cannot express, and missing defaults. This file is generated.
+# Apply it together with configs/crd/ and configs/rbac.yaml: kubectl apply -f configs/webhooks.yaml
+# If admission.register.service is set, the process fills in caBundle here and in the CRD.
 apiVersion: v1
 kind: Service
 metadata:

@@ -18,8 +18,8 @@ from beehive_cli.serve import read
 from modules import control, edgehub, taskmanager, upgrader
 from modules.console.screen import columns
 from modules.console.table import folded
-from modules.control.client import asked
-from modules.control.requests import Answer, Decide, Logs, Question, Status
+from modules.control.client import call
+from modules.control.requests import ControlRequest, ControlResponse, Decide, Logs, Status
 from modules.registry import MODULES
 
 _SETTINGS = Path("/etc/beehive/edge.yaml")
@@ -47,11 +47,11 @@ class AgentAddress(NamedTuple):
             return cls(socket, None)
         found = file or (str(_SETTINGS) if _SETTINGS.exists() else None)
         settings = load(sections(MODULES), read(found, {}))
-        return cls(control.place_of(settings["control"], Path(settings["runtime"].data)), settings)
+        return cls(control.socket_path(settings["control"], Path(settings["runtime"].data)), settings)
 
-    def ask(self, question: Question) -> Answer:
+    def ask(self, question: ControlRequest) -> ControlResponse:
         """Send a request to the agent. Raise UnavailableError if no agent is running."""
-        return asked(self.place, question)
+        return call(self.place, question)
 
     def journal(self, module: str) -> Journal:
         """Return the journal of one of the agent's modules."""
@@ -106,7 +106,7 @@ def logs(file: str | None, socket: Path | None, count: int) -> None:
     except UnavailableError:
         if desk.settings is None:
             raise
-        answer = Answer(lines=upgrader.logs_on(desk.settings["upgrader"], count).lines)
+        answer = ControlResponse(lines=upgrader.logs_on(desk.settings["upgrader"], count).lines)
     if answer.problem:
         raise RejectedError(answer.problem)
     for line in answer.lines:
@@ -115,10 +115,10 @@ def logs(file: str | None, socket: Path | None, count: int) -> None:
         click.echo("No upgrade was tried on this host, and its program wrote nothing.", err=True)
 
 
-def _from_disk(desk: AgentAddress, why: UnavailableError, now: float) -> Answer:
+def _from_disk(desk: AgentAddress, why: UnavailableError, now: float) -> ControlResponse:
     if desk.settings is None:
         raise why
-    return Answer(
+    return ControlResponse(
         problem=why.reason,
         node=upgrader.state_on(desk.settings["upgrader"], now),
         attempts=taskmanager.remembered_in(desk.journal("taskmanager"), Environment()),

@@ -11,12 +11,12 @@ from msgspec import Struct
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Request
 from beehive.messages.kubernetes import GetSecret, NotFound, Patched, PutSecret, Rejected, Unreachable
-from modules.admission.certificates import Pair, is_ca, is_good, make_ca, make_server
+from modules.admission.certificates import Pair, is_ca, is_valid, make_ca, make_server
 from modules.admission.config import Config, Files
 from modules.admission.registration import service_names
 
 Ask = Callable[[Request[Any]], Awaitable[Any]]
-_MOST_RACES = 20
+_MAX_CONFLICTS = 20
 
 
 class Keys(Struct, frozen=True):
@@ -48,30 +48,30 @@ def _from_files(files: Files) -> Keys:
 async def _from_secret(config: Config, ask: Ask, now: float) -> Keys:
     """Read the Secret and renew it if needed. Compare-and-swap ensures that concurrent replicas create one CA."""
     names = (*config.names, *service_names(config.register))
-    for _ in range(_MOST_RACES):
-        found = await asked(ask, GetSecret(name=config.secret))
+    for _ in range(_MAX_CONFLICTS):
+        found = await ask_informer(ask, GetSecret(name=config.secret))
         if isinstance(found, Unreachable):
             raise UnavailableError(found.reason)
         ca = Pair(found.data.get("ca.crt", b""), found.data.get("ca.key", b""))
         server = Pair(found.data.get("tls.crt", b""), found.data.get("tls.key", b""))
-        if is_good(ca, server, names, now):
+        if is_valid(ca, server, names, now):
             return Keys(server, ca.certificate)
         ca = ca if is_ca(ca) else make_ca(now)
         server = make_server(ca, names, now, config.lifetime)
         data = {"ca.crt": ca.certificate, "ca.key": ca.key, "tls.crt": server.certificate, "tls.key": server.key}
         put = PutSecret(name=config.secret, data={**found.data, **data}, resource_version=found.resource_version)
-        answer = await asked(ask, put)
-        if isinstance(answer, Patched):
+        result = await ask_informer(ask, put)
+        if isinstance(result, Patched):
             return Keys(server, ca.certificate)
-        if isinstance(answer, Unreachable):
-            raise UnavailableError(answer.reason)
-        if isinstance(answer, Rejected | NotFound):
-            reason = answer.reason if isinstance(answer, Rejected) else "its namespace is missing"
+        if isinstance(result, Unreachable):
+            raise UnavailableError(result.reason)
+        if isinstance(result, Rejected | NotFound):
+            reason = result.reason if isinstance(result, Rejected) else "its namespace is missing"
             raise RejectedError(f"the Secret {config.secret} cannot be written: {reason}")
     raise UnavailableError(f"the Secret {config.secret} changes too often")
 
 
-async def asked(ask: Ask, request: Request[Any]) -> Any:
+async def ask_informer(ask: Ask, request: Request[Any]) -> Any:
     """Send a request to the informer. Raise UnavailableError if the informer fails or does not respond."""
     try:
         return await ask(request)
@@ -81,15 +81,15 @@ async def asked(ask: Ask, request: Request[Any]) -> Any:
 
 def context(pair: Pair) -> ssl.SSLContext:
     """Create a server context for TLS 1.2 or later. Raise RejectedError if the certificate or key is invalid."""
-    made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    made.minimum_version = ssl.TLSVersion.TLSv1_2
-    made.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
+    built = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    built.minimum_version = ssl.TLSVersion.TLSv1_2
+    built.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
     with tempfile.TemporaryDirectory(prefix="beehive-admission-") as directory:  # OpenSSL loads chains only from files
         path = Path(directory, "server.pem")
         path.touch(0o600)
         path.write_bytes(pair.certificate + b"\n" + pair.key)
         try:
-            made.load_cert_chain(path)
+            built.load_cert_chain(path)
         except ssl.SSLError as error:
             raise RejectedError(f"the webhook's certificate or its key cannot be used: {error.reason}") from None
-    return made
+    return built

@@ -12,7 +12,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from msgspec import Struct
 
 CA_LIFETIME = 100 * 364 * 86400.0
-_EARLIER = timedelta(hours=1)
+_BACKDATE = timedelta(hours=1)
 """Certificates are backdated by an hour to allow for clock skew."""
 
 
@@ -37,7 +37,7 @@ def make_ca(now: float) -> Pair:
 def make_server(ca: Pair, names: Sequence[str], now: float, lifetime: float) -> Pair:
     """Issue a serving certificate for these IP addresses and DNS names, valid for `lifetime` seconds."""
     key = ec.generate_private_key(ec.SECP256R1())
-    issuer, issuer_key = _opened(ca)
+    issuer, issuer_key = _load(ca)
     builder = (
         _builder(_name("Beehive admission"), issuer.subject, key.public_key(), now, lifetime)
         .add_extension(x509.SubjectAlternativeName([_general(name) for name in names]), critical=False)
@@ -50,31 +50,33 @@ def make_server(ca: Pair, names: Sequence[str], now: float, lifetime: float) -> 
 def is_ca(pair: Pair) -> bool:
     """Return whether the pair is a readable certificate with its matching private key."""
     try:
-        certificate, key = _opened(pair)
+        certificate, key = _load(pair)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         return False
     return certificate.public_key() == key.public_key()
 
 
-def is_good(ca: Pair, server: Pair, names: Sequence[str], now: float) -> bool:
+def is_valid(ca: Pair, server: Pair, names: Sequence[str], now: float) -> bool:
     """Return whether `server` was issued by `ca`, covers `names` and has over a third of its lifetime left."""
     try:
-        certificate, key = _opened(server)
-        certificate.verify_directly_issued_by(_opened(ca)[0])
+        certificate, key = _load(server)
+        certificate.verify_directly_issued_by(_load(ca)[0])
         covered = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (ValueError, TypeError, UnsupportedAlgorithm, InvalidSignature, x509.ExtensionNotFound):
         return False
     begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
-    lasts = begin <= now < end - (end - begin) / 3
-    return lasts and certificate.public_key() == key.public_key() and {_general(one) for one in names} <= set(covered)
+    is_current = begin <= now < end - (end - begin) / 3
+    return (
+        is_current and certificate.public_key() == key.public_key() and {_general(one) for one in names} <= set(covered)
+    )
 
 
-def ends(certificates: bytes) -> float:
+def expiry(certificates: bytes) -> float:
     """Return when the first PEM certificate expires, in seconds since the epoch. Raise ValueError if it is invalid."""
     return x509.load_pem_x509_certificate(certificates).not_valid_after_utc.timestamp()
 
 
-def _opened(pair: Pair) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
+def _load(pair: Pair) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
     certificate = x509.load_pem_x509_certificate(pair.certificate)
     key = serialization.load_pem_private_key(pair.key, None)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
@@ -100,7 +102,7 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(begin - _EARLIER)
+        .not_valid_before(begin - _BACKDATE)
         .not_valid_after(begin + timedelta(seconds=lifetime))
     )
 

@@ -9,7 +9,7 @@ from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING,
 from beehive.api.selection import selected
 
 
-class Known(Struct, frozen=True):
+class ClusterView(Struct, frozen=True):
     """A view of the cluster's Nodes and unfinished jobs."""
 
     nodes: Mapping[str, Node] | None = None
@@ -18,10 +18,10 @@ class Known(Struct, frozen=True):
     """The name of the unfinished job that is going to upgrade each Node, by Node name."""
 
 
-NOTHING = Known()
+EMPTY_VIEW = ClusterView()
 
 
-def look(nodes: tuple[Node, ...], jobs: tuple[NodeUpgradeJob, ...]) -> Known:
+def build_view(nodes: tuple[Node, ...], jobs: tuple[NodeUpgradeJob, ...]) -> ClusterView:
     """Build the view from these Nodes and jobs."""
     by_name = {node.metadata.name: node for node in nodes}
     held: dict[str, str] = {}
@@ -30,7 +30,7 @@ def look(nodes: tuple[Node, ...], jobs: tuple[NodeUpgradeJob, ...]) -> Known:
             continue
         for name in _open_nodes(job, by_name):
             held.setdefault(name, job.metadata.name)
-    return Known(by_name, held)
+    return ClusterView(by_name, held)
 
 
 def _open_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> tuple[str, ...]:

@@ -14,7 +14,7 @@ from beehive.api.convert import converted
 from beehive.errors import RejectedError
 from modules.admission.review_types import Reply, read
 
-MOST_BYTES = 64 * 1024 * 1024
+MAX_BYTES = 64 * 1024 * 1024
 """The size limit of a review, enough for about 60 of the largest jobs. `kubectl get` paginates its lists."""
 API_VERSION = "apiextensions.k8s.io/v1"
 KIND = "ConversionReview"
@@ -47,7 +47,7 @@ class Response(Struct, frozen=True, rename="camel"):
     result: Result
 
 
-class Answered(Struct, frozen=True, rename="camel"):
+class ReviewResponse(Struct, frozen=True, rename="camel"):
     response: Response
     kind: str = KIND
     api_version: str = API_VERSION
@@ -56,13 +56,13 @@ class Answered(Struct, frozen=True, rename="camel"):
 _REVIEW = msgspec.json.Decoder(Review)
 
 
-def opened(content_type: str, body: bytes) -> Request | Reply:
+def decode_review(content_type: str, body: bytes) -> Request | Reply:
     """Return the request of a ConversionReview, or the HTTP error reply if the body is invalid."""
-    review = read(content_type, body, _REVIEW, KIND, API_VERSION, MOST_BYTES)
+    review = read(content_type, body, _REVIEW, KIND, API_VERSION, MAX_BYTES)
     return review if isinstance(review, Reply) else review.request or Request()
 
 
-def one_converted(item: Raw, wanted: str) -> Raw:
+def convert_object(item: Raw, wanted: str) -> Raw:
     """Convert one object to the API version `wanted` and return it as JSON. Raise RejectedError on failure."""
     try:
         plain = msgspec.json.decode(item)
@@ -78,15 +78,15 @@ def one_converted(item: Raw, wanted: str) -> Raw:
         raise RejectedError(f"{str(name or 'an object without a name')[:253]}: {problem.reason}") from None
 
 
-def closed(request: Request, objects: Sequence[Raw]) -> Reply:
+def encode_response(request: Request, objects: Sequence[Raw]) -> Reply:
     """Return a successful response with the converted objects, which must be in the request's order."""
     return _reply(Response(request.uid, tuple(objects), Result("Success")))
 
 
-def failed(request: Request, sentence: str) -> Reply:
+def failed(request: Request, message: str) -> Reply:
     """Return a failed response with this message and no objects."""
-    return _reply(Response(request.uid, (), Result("Failed", sentence)))
+    return _reply(Response(request.uid, (), Result("Failed", message)))
 
 
 def _reply(response: Response) -> Reply:
-    return Reply(200, msgspec.json.encode(Answered(response)))
+    return Reply(200, msgspec.json.encode(ReviewResponse(response)))

@@ -4,11 +4,13 @@ Every replica serves, whether or not it is the leader. The module is ready immed
 controller validate jobs even without it. `/readyz?verbose` shows what it is waiting for.
 """
 
-import asyncio
 import contextlib
 import logging
 import os
 import socket
+
+import anyio
+from anyio.abc import TaskGroup
 
 from beehive.backoff import doubling
 from beehive.environment import Environment
@@ -26,14 +28,13 @@ from beehive.messages.kubernetes import (
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, Labels, ModuleMetrics
-from modules.admission import metrics as shown
-from modules.admission.cert_source import Keys, asked, context, keys
-from modules.admission.certificates import ends
+from modules.admission import metrics as declared
+from modules.admission.cert_source import Keys, ask_informer, context, keys
+from modules.admission.certificates import expiry
 from modules.admission.cluster_poller import ClusterPoller
 from modules.admission.config import Config
-from modules.admission.connections import bound
 from modules.admission.registration import patches, unreachable
-from modules.admission.server import Webhook
+from modules.admission.server import Webhook, bind_port
 
 log = logging.getLogger(__name__)
 
@@ -45,36 +46,36 @@ class Admission:
     sends = ()
     asks = (GetSecret, PutSecret, PatchObject, ListNodes, ListJobs)
 
-    def __init__(self, config: Config, world: Environment) -> None:
+    def __init__(self, config: Config, environment: Environment) -> None:
         self._config = config
-        self._world = world
+        self._environment = environment
         self.port = 0
         """The bound port, or 0 before it is bound."""
         self.ca = b""
         """The PEM of the CA that the API server must trust. Empty until a certificate is loaded."""
         self.webhook: Webhook | None = None
         """The server, or None until a certificate is loaded."""
-        self.figures = ModuleMetrics(*shown.ALL)
-        self.figures.derived(CERTIFICATE_EXPIRY, self._certificate_ends)
+        self.metrics = ModuleMetrics(*declared.ALL)
+        self.metrics.derived(CERTIFICATE_EXPIRY, self._seconds_until_expiry)
         self._unreachable = unreachable(config.register, in_pod="KUBERNETES_SERVICE_HOST" in os.environ)
         self.warning = self._unreachable
         """A problem that does not prevent serving. It is shown by `/readyz?verbose`."""
-        self._said = ""
-        self._ends: dict[str, float] = {}
+        self._last_certificate_warning = ""
+        self._expiry: dict[str, float] = {}
         """Expiry times in seconds since the epoch, by certificate name. Empty until a certificate is loaded."""
         self._listening: socket.socket | None = None
-        self._told: dict[str, str] = {}
+        self._last_registration_warnings: dict[str, str] = {}
         """The last warning about each registration, by API path."""
 
     @property
     def counters(self) -> dict[int, int]:
         """The number of responses by HTTP status."""
-        return dict(self.webhook.answered) if self.webhook else {}
+        return dict(self.webhook.responses) if self.webhook else {}
 
     def claim(self) -> None:
         """Bind the port. Raise RuntimeFailedError if it is in use."""
         if self._listening is None:
-            self._listening = bound(self._config.address, self._config.port)
+            self._listening = bind_port(self._config.address, self._config.port)
             self.port = self._listening.getsockname()[1]
             log.info("webhook on port %d", self.port)
             if self._unreachable:
@@ -90,30 +91,31 @@ class Admission:
         """Serve until the inbox closes. Raise RuntimeFailedError if the port is in use."""
         self.claim()
         assert self._listening is not None
-        lent = self._listening.dup()
+        server_socket = self._listening.dup()
         try:
             endpoint.ready()
-            async with asyncio.TaskGroup() as group:
-                working = group.create_task(self._work(endpoint, lent, group))
-                async for _ in endpoint.messages():
-                    pass
-                working.cancel()
+            async with anyio.create_task_group() as serving:
+                async with anyio.create_task_group() as maintenance:
+                    maintenance.start_soon(self._start, endpoint, server_socket, serving)
+                    async for _ in endpoint.messages():
+                        pass
+                    maintenance.cancel_scope.cancel()
                 if self.webhook:
                     self.webhook.stop()  # cancelling uvicorn would leave its sockets open
         finally:
             self.release()
-            lent.close()
+            server_socket.close()
 
-    async def _work(self, endpoint: Endpoint, lent: socket.socket, group: asyncio.TaskGroup) -> None:
+    async def _start(self, endpoint: Endpoint, server_socket: socket.socket, serving: TaskGroup) -> None:
         found = await self._keys(endpoint)
-        self._shows(found)
-        self.webhook = Webhook(self._world, context(found.server), ClusterPoller(endpoint.ask))
-        serving = group.create_task(self.webhook.serve(lent))
-        await self.webhook.until_started(serving)
+        self._record_keys(found)
+        self.webhook = Webhook(self._environment, context(found.server), ClusterPoller(endpoint.ask))
+        serving.start_soon(self.webhook.serve, server_socket)
+        await self.webhook.until_started()
         endpoint.ready()
-        await self._keep(endpoint, self.webhook, found)
+        await self._maintain(endpoint, self.webhook, found)
 
-    async def _keep(self, endpoint: Endpoint, webhook: Webhook, before: Keys) -> None:
+    async def _maintain(self, endpoint: Endpoint, webhook: Webhook, before: Keys) -> None:
         """Maintain the registration and certificate until cancelled.
 
         A new CA is added to the caBundle, next to the old one, before a certificate that it issued is served.
@@ -121,7 +123,7 @@ class Admission:
         trusted: tuple[bytes, ...] = (before.ca,)
         while True:
             await self._register(endpoint, trusted)
-            await asyncio.sleep(self._config.resync_interval)
+            await anyio.sleep(self._config.resync_interval)
             found = await self._keys(endpoint)
             self.warning = self._unreachable
             trusted = (found.ca,)
@@ -132,66 +134,68 @@ class Admission:
                 await self._register(endpoint, trusted)
             log.info("the webhook's certificate was renewed")
             webhook.context, before = context(found.server), found
-            self._shows(found)
+            self._record_keys(found)
 
-    def _shows(self, keys: Keys) -> None:
+    def _record_keys(self, keys: Keys) -> None:
         self.ca = keys.ca
         found: dict[str, float] = {}
         for name, certificate in (("webhook", keys.server.certificate), ("webhook_ca", keys.ca)):
             with contextlib.suppress(ValueError):  # OpenSSL may accept an external file that cannot be parsed here
-                found[name] = ends(certificate)
-        self._ends = found
+                found[name] = expiry(certificate)
+        self._expiry = found
 
-    def _certificate_ends(self) -> dict[Labels, float]:
-        return {(name,): end - self._world.now() for name, end in self._ends.items()}
+    def _seconds_until_expiry(self) -> dict[Labels, float]:
+        return {(name,): end - self._environment.now() for name, end in self._expiry.items()}
 
     async def _keys(self, endpoint: Endpoint) -> Keys:
-        for pause in doubling(self._config.initial_backoff, self._config.max_backoff):
+        for delay in doubling(self._config.initial_backoff, self._config.max_backoff):
             try:
-                found = await keys(self._config, endpoint.ask, self._world.now())
+                found = await keys(self._config, endpoint.ask, self._environment.now())
                 context(found.server)
             except (UnavailableError, RejectedError) as problem:
-                self._cannot(endpoint, problem)
-                await asyncio.sleep(pause)
+                self._report_certificate_error(endpoint, problem)
+                await anyio.sleep(delay)
             else:
                 return found
-        raise AssertionError("the pauses never end")
+        raise AssertionError("the backoff sequence is infinite")
 
-    def _cannot(self, endpoint: Endpoint, problem: UnavailableError | RejectedError) -> None:
+    def _report_certificate_error(self, endpoint: Endpoint, problem: UnavailableError | RejectedError) -> None:
         """Report a certificate error. A running server keeps its certificate and stays ready, as does CloudHub."""
         if self.webhook is None:
             endpoint.waiting_for(f"its certificate: {problem}")
             text = f"the webhook cannot serve yet: {problem}"
         else:
-            self.warning = f"serves with the certificate of before: {problem}"
+            self.warning = f"keeps serving its previous certificate: {problem}"
             text = f"the webhook {self.warning}"
-        if text != self._said:
-            self._said = text
+        if text != self._last_certificate_warning:
+            self._last_certificate_warning = text
             log.warning("%s", text)
 
     async def _register(self, endpoint: Endpoint, trusted: tuple[bytes, ...]) -> None:
         """Update the webhook address and caBundle in each registration. Missing objects are not created."""
         for request in patches(self._config.register, trusted):
-            await self._registered(endpoint, request)
+            await self._patch_registration(endpoint, request)
 
-    async def _registered(self, endpoint: Endpoint, request: PatchObject) -> None:
-        for pause in doubling(self._config.initial_backoff, self._config.max_backoff):
+    async def _patch_registration(self, endpoint: Endpoint, request: PatchObject) -> None:
+        for delay in doubling(self._config.initial_backoff, self._config.max_backoff):
             try:
-                answer = await asked(endpoint.ask, request)
+                result = await ask_informer(endpoint.ask, request)
             except UnavailableError as problem:
-                answer = Unreachable(problem.reason)
-            if not isinstance(answer, Unreachable):
-                self._tell(request.path, answer)
+                result = Unreachable(problem.reason)
+            if not isinstance(result, Unreachable):
+                self._log_registration_result(request.path, result)
                 return
-            await asyncio.sleep(pause)
+            await anyio.sleep(delay)
 
-    def _tell(self, path: str, answer: object) -> None:
+    def _log_registration_result(self, path: str, result: object) -> None:
         """Log a warning if a registration is missing or its patch was rejected. Do not repeat the same warning."""
-        said = ""
-        if isinstance(answer, NotFound):
-            said = f"there is no {path}: the API server does not ask this webhook there; apply configs/webhooks.yaml"
-        elif isinstance(answer, Rejected):
-            said = f"the registration {path} cannot be kept right: {answer.reason}"
-        if said and self._told.get(path) != said:
-            log.warning("%s", said)
-        self._told[path] = said
+        warning = ""
+        if isinstance(result, NotFound):
+            warning = (
+                f"{path} does not exist, so the API server does not call this webhook; apply configs/webhooks.yaml"
+            )
+        elif isinstance(result, Rejected):
+            warning = f"the registration {path} cannot be updated: {result.reason}"
+        if warning and self._last_registration_warnings.get(path) != warning:
+            log.warning("%s", warning)
+        self._last_registration_warnings[path] = warning

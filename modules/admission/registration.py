@@ -21,7 +21,7 @@ VALIDATE_PATH, MUTATE_PATH = "/validate", "/mutate"
 VALIDATING, MUTATING = "ValidatingWebhookConfiguration", "MutatingWebhookConfiguration"
 _REGISTRATIONS = "/apis/admissionregistration.k8s.io/v1"
 _DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-_SECONDS = 5
+_TIMEOUT_SECONDS = 5
 NAME = "beehive"
 
 Client = Mapping[str, Any]
@@ -32,8 +32,8 @@ def client_of(register: Register, path: str) -> dict[str, Any] | None:
     if register.url:
         return {"url": register.url.rstrip("/") + path}
     if register.service:
-        place = {"name": register.service, "namespace": register.namespace, "port": register.service_port}
-        return {"service": {**place, "path": path}}
+        service = {"name": register.service, "namespace": register.namespace, "port": register.service_port}
+        return {"service": {**service, "path": path}}
     return None
 
 
@@ -87,7 +87,7 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
             "failurePolicy": "Ignore",
             "matchPolicy": "Equivalent",
             "sideEffects": "None",
-            "timeoutSeconds": _SECONDS,
+            "timeoutSeconds": _TIMEOUT_SECONDS,
             "admissionReviewVersions": ["v1"],
             **more,
         }
@@ -106,26 +106,26 @@ def configuration(kind: str, name: str, client: Client) -> dict[str, Any]:
 
 def patches(register: Register, cas: Sequence[bytes]) -> tuple[PatchObject, ...]:
     """Return the patches for both webhook configurations and the CRD, or none if registration is disabled."""
-    made = []
+    built = []
     for kind, path in ((VALIDATING, VALIDATE_PATH), (MUTATING, MUTATE_PATH)):
         client = client_of(register, path)
         if client is not None:
             address = f"{_REGISTRATIONS}/{kind.lower()}s/{register.name}"
-            made.append(PatchObject(path=address, patch={"webhooks": webhooks(kind, trusting(client, cas))}))
+            built.append(PatchObject(path=address, patch={"webhooks": webhooks(kind, trusting(client, cas))}))
     client = client_of(register, CONVERT_PATH)
     if client is not None:
         whole = {"service": None, "url": None, **trusting(client, cas)}
         stanza = {"spec": {"conversion": {"webhook": {"clientConfig": whole}}}}
-        made.append(PatchObject(path=f"{_DEFINITIONS}/{CRD}", patch=stanza))
-    return tuple(made)
+        built.append(PatchObject(path=f"{_DEFINITIONS}/{CRD}", patch=stanza))
+    return tuple(built)
 
 
 # ---- shipped manifests ----------------------------------------------------------------------------------------------
 
 _HEAD = """\
-# The webhook: what a schema cannot say, warnings, defaults where the CRD has none. Made from the code, as the CRD is.
-# Apply it beside configs/crd/ and configs/rbac.yaml: kubectl apply -f configs/webhooks.yaml
-# The process fills in caBundle, here and in the CRD, when its configuration has admission.register.service.
+# The webhook adds warnings, checks that a schema cannot express, and missing defaults. This file is generated.
+# Apply it together with configs/crd/ and configs/rbac.yaml: kubectl apply -f configs/webhooks.yaml
+# If admission.register.service is set, the process fills in caBundle here and in the CRD.
 """
 
 

@@ -17,9 +17,9 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL, NodeUpgradeJobSpec
 from beehive.api.validate import size_problems
 from beehive.errors import RejectedError
-from modules.admission.cluster_view import NOTHING, Known
+from modules.admission.cluster_view import EMPTY_VIEW, ClusterView
 from modules.admission.review_types import Request, Response, Status
-from modules.admission.warnings import advice
+from modules.admission.warnings import warnings_for
 
 
 class _Object(Struct, frozen=True):
@@ -31,17 +31,17 @@ _OBJECT = msgspec.json.Decoder(_Object | None)
 _SPEC = msgspec.json.Decoder(NodeUpgradeJobSpec)
 
 
-def judge(request: Request, known: Known = NOTHING) -> Response:
-    """Allow or deny the request. `known` is the cluster view from which warnings about a new job are derived."""
+def evaluate(request: Request, view: ClusterView = EMPTY_VIEW) -> Response:
+    """Allow or deny the request. `view` is the cluster view from which warnings about a new job are derived."""
     if (request.resource.group, request.resource.resource) != (GROUP, PLURAL):
-        warning = f"this webhook judges {PLURAL}.{GROUP} only; take {request.resource.resource} out of its rules"
+        warning = f"this webhook validates only {PLURAL}.{GROUP}; remove {request.resource.resource} from its rules"
         return Response(request.uid, True, warnings=(warning,))
     if request.sub_resource or request.operation == "DELETE":
         return Response(request.uid, True)
     if request.operation not in ("CREATE", "UPDATE"):
         return _denied(request, [f"unsupported webhook operation {request.operation}"])
     try:
-        return _created(request, known) if request.operation == "CREATE" else _updated(request)
+        return _created(request, view) if request.operation == "CREATE" else _updated(request)
     except RejectedError as error:
         problem = error.reason
     except msgspec.MsgspecError as error:
@@ -51,7 +51,7 @@ def judge(request: Request, known: Known = NOTHING) -> Response:
     return _denied(request, [problem])
 
 
-def _created(request: Request, known: Known) -> Response:
+def _created(request: Request, view: ClusterView) -> Response:
     new = _OBJECT.decode(_in_v1alpha2(request, request.object))
     if new is None:
         return _denied(request, ["validation failed with error: the request has no object"])
@@ -60,7 +60,7 @@ def _created(request: Request, known: Known) -> Response:
     problems = problems or size_problems(spec, new.metadata or ObjectMeta())
     if problems:
         return _denied(request, problems)
-    return Response(request.uid, True, warnings=advice(spec, known, _spoken_in(request)))
+    return Response(request.uid, True, warnings=warnings_for(spec, view, _client_version(request)))
 
 
 def _name_problems(request: Request, new: _Object) -> list[str]:
@@ -69,8 +69,8 @@ def _name_problems(request: Request, new: _Object) -> list[str]:
     if len(name) <= limits.LONGEST_JOB_NAME:
         return []
     return [
-        f"metadata.name: {len(name)} characters; a job's has at most {limits.LONGEST_JOB_NAME}, "
-        "for its Events are named after it"
+        f"metadata.name: {len(name)} characters; a job's name may have at most {limits.LONGEST_JOB_NAME}, "
+        "because its Events are named after it"
     ]
 
 
@@ -115,7 +115,7 @@ def _in_v1alpha2(request: Request, raw: Raw) -> Raw | bytes:
     return msgspec.json.encode(converted(plain, V1ALPHA2))
 
 
-def _spoken_in(request: Request) -> str:
+def _client_version(request: Request) -> str:
     """Return the API version that the client used."""
     return request.request_kind.version if request.request_kind else request.resource.version
 

@@ -9,7 +9,7 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 from msgspec import Raw, Struct
 
-MOST_BYTES = 3 * 1024 * 1024
+MAX_BYTES = 3 * 1024 * 1024
 """The size limit of a review. The review of an update contains both the old and the new object."""
 API_VERSION = "admission.k8s.io/v1"
 KIND = "AdmissionReview"
@@ -68,7 +68,7 @@ class Response(Struct, frozen=True, rename="camel", omit_defaults=True):
     """A JSON Patch (RFC 6902) in base64."""
 
 
-class Answered(Struct, frozen=True, rename="camel"):
+class ReviewResponse(Struct, frozen=True, rename="camel"):
     """An AdmissionReview that contains a response."""
 
     response: Response
@@ -99,44 +99,46 @@ R = TypeVar("R", bound=Reviewed)
 _REVIEW = msgspec.json.Decoder(Review)
 
 
-def opened(content_type: str, body: bytes) -> Request | Reply:
+def decode_review(content_type: str, body: bytes) -> Request | Reply:
     """Return the request of an AdmissionReview, or the HTTP error reply if the body is invalid."""
-    review = read(content_type, body, _REVIEW, KIND, API_VERSION, MOST_BYTES)
+    review = read(content_type, body, _REVIEW, KIND, API_VERSION, MAX_BYTES)
     return review if isinstance(review, Reply) else review.request or Request()
 
 
 def read(
-    content_type: str, body: bytes, decoder: msgspec.json.Decoder[R], kind: str, api_version: str, most: int
+    content_type: str, body: bytes, decoder: msgspec.json.Decoder[R], kind: str, api_version: str, max_bytes: int
 ) -> R | Reply:
     """Decode either kind of review. Return an HTTP error reply unless it is valid and has a request with a UID."""
-    if wrong := unreadable(content_type, body, most):
-        return wrong
+    if error_response := unreadable(content_type, body, max_bytes):
+        return error_response
     try:
         review = decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        return refused(400, f"the body is no {kind}: {error}")
+        return error_reply(400, f"the body is not a valid {kind}: {error}")
     except RecursionError:
-        return refused(400, "the body is nested too deeply")
+        return error_reply(400, "the body is nested too deeply")
     if (review.api_version, review.kind) != (api_version, kind):
-        return refused(400, f"send {kind} of {api_version} instead of {review.kind[:80]} of {review.api_version[:80]}")
+        return error_reply(
+            400, f"send {kind} of {api_version} instead of {review.kind[:80]} of {review.api_version[:80]}"
+        )
     if review.request is None or not review.request.uid:
-        return refused(400, f"the review has no {'uid' if review.request else 'request'}")
+        return error_reply(400, f"the review has no {'uid' if review.request else 'request'}")
     return review
 
 
-def closed(response: Response) -> Reply:
+def encode_response(response: Response) -> Reply:
     """Wrap the response in an AdmissionReview."""
-    return Reply(200, msgspec.json.encode(Answered(response)))
+    return Reply(200, msgspec.json.encode(ReviewResponse(response)))
 
 
-def unreadable(content_type: str, body: bytes, most: int) -> Reply | None:
+def unreadable(content_type: str, body: bytes, max_bytes: int) -> Reply | None:
     """Return an HTTP error reply if the content type or the size is unacceptable, otherwise None."""
     if content_type.partition(";")[0].strip().lower() != "application/json":
-        return refused(415, f"send application/json instead of {content_type[:80] or 'nothing'}")
-    if len(body) > most:
-        return refused(413, f"a review may have {most // 2**20} MiB")
+        return error_reply(415, f"send application/json instead of {content_type[:80] or 'nothing'}")
+    if len(body) > max_bytes:
+        return error_reply(413, f"a review may have at most {max_bytes // 2**20} MiB")
     return None
 
 
-def refused(status: int, sentence: str) -> Reply:
-    return Reply(status, sentence.encode(errors="replace") + b"\n")
+def error_reply(status: int, message: str) -> Reply:
+    return Reply(status, message.encode(errors="replace") + b"\n")

@@ -4,28 +4,28 @@ All work runs on the event loop. A typical review takes about 1 ms. For one of t
 ms and a conversion about 30 ms.
 """
 
-import asyncio
 import contextlib
 import logging
 import socket
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
+import anyio
 import uvicorn
 from starlette.applications import Starlette
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
+from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from beehive.api.crd import CONVERT_PATH
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
-from beehive.errors import RejectedError
+from beehive.errors import RejectedError, RuntimeFailedError
 from modules.admission import conversion, mutation, review, review_types
 from modules.admission.cluster_poller import ClusterPoller
-from modules.admission.cluster_view import NOTHING
-from modules.admission.connections import Protocol, Server
+from modules.admission.cluster_view import EMPTY_VIEW
 from modules.admission.registration import MUTATE_PATH, VALIDATE_PATH
 from modules.admission.review_types import Reply
 
@@ -33,32 +33,73 @@ log = logging.getLogger(__name__)
 
 KUBEEDGE_VALIDATE, KUBEEDGE_MUTATE = "/nodeupgradejobs", "/mutating/nodeupgradejobs"
 """The paths that KubeEdge's webhook registration uses."""
-Answer = Callable[[str, bytes], Awaitable[Reply]]
-_MOST_CONNECTIONS = 500
-_AT_ONCE = 8
-"""The size of the `_lane` semaphore, which is meant to keep a burst of reviews from blocking the event loop."""
+Handler = Callable[[str, bytes], Awaitable[Reply]]
+_MAX_CONNECTIONS = 500
+_MAX_CONCURRENT_REVIEWS = 8
+"""The number of reviews that each route handles concurrently, so that a burst does not block the event loop."""
 _BODY_TIMEOUT = 20.0
 """The timeout in seconds for reading a request body. The API server itself gives up after 30 seconds."""
 _BACKLOG = 256
+_CONNECTION_LIFETIME = 60.0
+
+
+class _Protocol(H11Protocol):
+    """A connection that closes after a minute, unless a review is being processed, so slow clients cannot keep it."""
+
+    def connection_made(self, transport: Any) -> None:
+        super().connection_made(transport)
+        self.loop.call_later(_CONNECTION_LIFETIME, self._end)
+
+    def _end(self) -> None:
+        cycle: Any = self.cycle  # None before the first request, despite uvicorn's annotation
+        if cycle is not None and not cycle.response_complete and not cycle.more_body:
+            self.loop.call_later(1.0, self._end)
+        else:
+            self.transport.close()
+
+
+class _Server(uvicorn.Server):
+    """A uvicorn server that leaves signal handling to the process."""
+
+    @contextlib.contextmanager
+    def capture_signals(self) -> Iterator[None]:
+        yield
+
+
+def bind_port(address: str, port: int) -> socket.socket:
+    """Bind the port without listening, so that connections are refused at once until there is a certificate.
+
+    Raise RuntimeFailedError if the port cannot be bound.
+    """
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    # IPPROTO_TCP is explicit because asyncio sets TCP_NODELAY only on sockets that have it.
+    sock = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    try:
+        sock.bind((address, port))
+    except OSError as error:
+        sock.close()
+        text = error.strerror or error
+        raise RuntimeFailedError(f"Port {port} on {address} cannot be used: {text}. Set admission.port.") from None
+    return sock
 
 
 class Webhook:
     """The HTTPS server, which runs from `serve` until `stop`. Its certificate can be replaced at any time."""
 
-    def __init__(self, world: Environment, context: ssl.SSLContext, looker: ClusterPoller) -> None:
+    def __init__(self, environment: Environment, context: ssl.SSLContext, poller: ClusterPoller) -> None:
         self.context = context
         """The TLS context for new connections."""
-        self.answered: dict[int, int] = {}
+        self.responses: dict[int, int] = {}
         """The number of responses by HTTP status."""
-        self._seam = ErrorBoundary("a review", world, log)
-        self._looker = looker
-        self._lane = asyncio.Semaphore(_AT_ONCE)
+        self._error_boundary = ErrorBoundary("a review", environment, log)
+        self._poller = poller
         outer = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         outer.minimum_version = ssl.TLSVersion.TLSv1_2
         outer.sni_callback = self._choose  # also called when the client sends no server name
         config = uvicorn.Config(
             self.app(),
-            http=Protocol,
+            http=_Protocol,
             ws="none",
             lifespan="off",
             log_config=None,
@@ -67,12 +108,12 @@ class Webhook:
             server_header=False,
             date_header=False,
             proxy_headers=False,
-            limit_concurrency=_MOST_CONNECTIONS,
+            limit_concurrency=_MAX_CONNECTIONS,
             timeout_graceful_shutdown=2,
             backlog=_BACKLOG,
             ssl_context_factory=lambda _config, _default: outer,
         )
-        self._server = Server(config)
+        self._server = _Server(config)
 
     def _choose(self, connection: Any, _name: str | None, _outer: ssl.SSLContext) -> None:
         connection.context = self.context
@@ -81,12 +122,10 @@ class Webhook:
         """Serve until `stop` is called, then close the socket."""
         await self._server.serve(sockets=[listening])
 
-    async def until_started(self, serving: "asyncio.Task[None]") -> None:
-        """Wait until the server listens. If `serving`, the task that runs `serve`, fails first, raise its error."""
-        while not self._server.started:
-            if serving.done():
-                await serving
-            await asyncio.sleep(0.01)
+    async def until_started(self) -> None:
+        """Wait until `serve`, which runs in another task, has begun to listen."""
+        while not self._server.started:  # noqa: ASYNC110 - uvicorn offers no event for this
+            await anyio.sleep(0.01)
 
     def stop(self) -> None:
         """Stop accepting connections, which makes `serve` return shortly."""
@@ -94,75 +133,87 @@ class Webhook:
 
     def app(self) -> Starlette:
         """Build the application with its routes."""
-        reviews, conversions = review_types.MOST_BYTES, conversion.MOST_BYTES
+        reviews, conversions = review_types.MAX_BYTES, conversion.MAX_BYTES
         routes = (
-            (VALIDATE_PATH, reviews, self._judged),
-            (KUBEEDGE_VALIDATE, reviews, self._judged),
+            (VALIDATE_PATH, reviews, self._validate),
+            (KUBEEDGE_VALIDATE, reviews, self._validate),
             (MUTATE_PATH, reviews, _mutated),
             (KUBEEDGE_MUTATE, reviews, _mutated),
             (CONVERT_PATH, conversions, _converted),
         )
-        return Starlette(routes=[Route(path, self._route(most, how), methods=["POST"]) for path, most, how in routes])
+        return Starlette(
+            routes=[
+                Route(path, self._route(max_bytes, handler), methods=["POST"]) for path, max_bytes, handler in routes
+            ]
+        )
 
-    def _route(self, most: int, how: Answer) -> Callable[[Request], Awaitable[Response]]:
+    def _route(self, max_bytes: int, handler: Handler) -> Callable[[Request], Awaitable[Response]]:
+        slots = anyio.Semaphore(
+            _MAX_CONCURRENT_REVIEWS
+        )  # One per route, so that long conversions do not delay validation.
+
+        async def handle(content_type: str, body: bytes) -> Reply:
+            async with slots:  # Acquiring yields to the event loop, even if a slot is free.
+                return await handler(content_type, body)
+
         async def serve(request: Request) -> Response:
-            return self._counted(await self._answered(request, most, how))
+            return self._counted(await self._respond(request, max_bytes, handle))
 
         return serve
 
-    async def _answered(self, request: Request, most: int, how: Answer) -> Response:
+    async def _respond(self, request: Request, max_bytes: int, handler: Handler) -> Response:
         try:
-            async with asyncio.timeout(_BODY_TIMEOUT):
-                body = await _body(request, most)
+            with anyio.fail_after(_BODY_TIMEOUT):
+                body = await _body(request, max_bytes)
         except TimeoutError:
-            return PlainTextResponse("the body did not come in time\n", 408)
-        with self._seam.guarding(path=request.url.path) as guard:
-            reply = await how(request.headers.get("content-type", ""), body)
+            return PlainTextResponse("timed out reading the request body\n", 408)
+        with self._error_boundary.guarding(path=request.url.path) as guard:
+            reply = await handler(request.headers.get("content-type", ""), body)
         if guard.incident:
-            text = f"internal error {guard.incident}; the log of this process tells more\n"
+            text = f"internal error {guard.incident}; see the log of this process\n"
             return PlainTextResponse(text, 500)
         kind = "application/json" if reply.status == 200 else "text/plain"
         return Response(reply.body, reply.status, media_type=kind)
 
-    async def _judged(self, content_type: str, body: bytes) -> Reply:
-        request = review_types.opened(content_type, body)
+    async def _validate(self, content_type: str, body: bytes) -> Reply:
+        request = review_types.decode_review(content_type, body)
         if isinstance(request, Reply):
             return request
-        known = await self._looker.known() if request.operation == "CREATE" else NOTHING
-        return review_types.closed(review.judge(request, known))
+        view = await self._poller.view() if request.operation == "CREATE" else EMPTY_VIEW
+        return review_types.encode_response(review.evaluate(request, view))
 
     def _counted(self, response: Response) -> Response:
-        self.answered[response.status_code] = self.answered.get(response.status_code, 0) + 1
+        self.responses[response.status_code] = self.responses.get(response.status_code, 0) + 1
         return response
 
 
 async def _mutated(content_type: str, body: bytes) -> Reply:
-    request = review_types.opened(content_type, body)
-    return request if isinstance(request, Reply) else review_types.closed(mutation.mutated(request))
+    request = review_types.decode_review(content_type, body)
+    return request if isinstance(request, Reply) else review_types.encode_response(mutation.mutated(request))
 
 
 async def _converted(content_type: str, body: bytes) -> Reply:
     """Convert the objects one at a time and yield in between, as a list may hold many jobs of 5,000 nodes."""
-    request = conversion.opened(content_type, body)
+    request = conversion.decode_review(content_type, body)
     if isinstance(request, Reply):
         return request
     done = []
     try:
         for item in request.objects or ():
-            done.append(conversion.one_converted(item, request.desired_api_version))
-            await asyncio.sleep(0)
+            done.append(conversion.convert_object(item, request.desired_api_version))
+            await anyio.lowlevel.checkpoint()
     except RejectedError as problem:
         log.warning("a NodeUpgradeJob was not converted: %s", problem.reason)
         return conversion.failed(request, problem.reason)
-    return conversion.closed(request, done)
+    return conversion.encode_response(request, done)
 
 
-async def _body(request: Request, most: int) -> bytes:
-    """Read the request body, stopping as soon as it exceeds `most` bytes."""
+async def _body(request: Request, max_bytes: int) -> bytes:
+    """Read the request body, stopping as soon as it exceeds `max_bytes` bytes."""
     data = bytearray()
     with contextlib.suppress(ClientDisconnect):
         async for part in request.stream():
             data += part
-            if len(data) > most:
+            if len(data) > max_bytes:
                 break
     return bytes(data)

@@ -9,9 +9,9 @@ from pathlib import Path
 from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.module import Module
-from modules.control.config import Config, place_of
+from modules.control.config import Config, place_of, socket_path
 
-__all__ = ["Config", "make", "place_of"]
+__all__ = ["Config", "make", "place_of", "socket_path"]
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
@@ -19,7 +19,7 @@ def make(config: Config, world: Environment, journal: Journal) -> Module:
     from modules.control.module import Control  # noqa: PLC0415 - not needed in the cloud process
 
     del world
-    return Control(config, place_of(config, _data(journal)))
+    return Control(config, socket_path(config, _data(journal)))
 
 
 def _data(journal: Journal) -> Path:

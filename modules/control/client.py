@@ -6,15 +6,15 @@ import msgspec
 
 from beehive.errors import UnavailableError
 from beehive.unix_socket import ask
-from modules.control.requests import Answer, Question, decode
+from modules.control.requests import ControlRequest, ControlResponse, decode
 
 _TIMEOUT = 30.0
 
 
-def asked(place: Path, question: Question) -> Answer:
+def call(path: Path, request: ControlRequest) -> ControlResponse:
     """Send one request and return the response. Raises UnavailableError if there is no valid response."""
-    line, _ = ask(place, msgspec.json.encode(question), _TIMEOUT)
+    line, _ = ask(path, msgspec.json.encode(request), _TIMEOUT)
     try:
         return decode(line)
     except ValueError as error:
-        raise UnavailableError(f"{place}: {error}") from None
+        raise UnavailableError(f"{path}: {error}") from None

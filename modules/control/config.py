@@ -25,6 +25,10 @@ class Config(Settings, frozen=True, kw_only=True):
     """Time allowed for a client to send its request, and for a module to respond to it."""
 
 
-def place_of(config: Config, data: Path) -> Path:
+def socket_path(config: Config, data: Path) -> Path:
     """Return the socket's path for a process whose data directory is `data`."""
     return Path(config.socket) if config.socket else data / "control.sock"
+
+
+place_of = socket_path
+"""The released name."""

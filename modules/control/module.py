@@ -10,6 +10,8 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import TypeVar
 
+import anyio
+
 from beehive.errors import BeehiveError, RuntimeFailedError
 from beehive.message import Request
 from beehive.messages.attempts import ListAttempts
@@ -17,24 +19,24 @@ from beehive.messages.host import ConfirmationResult, GetHostState, GiveConfirma
 from beehive.messages.uplink import LinkState
 from beehive.module import Endpoint
 from beehive.unix_socket import listen, peer_of
-from modules.control.access import may_ask, number_of
+from modules.control.access import group_id, is_authorized
 from modules.control.config import Config
 from modules.control.requests import (
-    LONGEST,
-    Answer,
+    MAX_REQUEST_BYTES,
+    ControlRequest,
+    ControlResponse,
     Decide,
     Hello,
     Logs,
-    Question,
     Status,
+    decode_request,
     encode,
-    question,
 )
-from modules.control.web import Web
+from modules.control.web import ConfirmationServer
 
 _log = logging.getLogger(__name__)
-_AGAIN = 30.0
-_MOST_AT_ONCE = 8
+_LISTEN_RETRY_DELAY = 30.0
+_MAX_CONNECTIONS = 8
 R = TypeVar("R")
 
 
@@ -45,53 +47,52 @@ class Control:
     sends = ()
     asks = (ListAttempts, GetHostState, GiveConfirmation, ReadLogs, LinkState)
 
-    def __init__(self, config: Config, place: Path) -> None:
-        self._config, self._place = config, place
-        self._group = number_of(config.group)
+    def __init__(self, config: Config, path: Path) -> None:
+        self._config, self._path = config, path
+        self._group = group_id(config.group)
         self._busy = 0
 
     async def run(self, endpoint: Endpoint) -> None:
         """Serve until the inbox is closed. A failure to listen is reported and retried, and does not block upgrades."""
         endpoint.ready()
-        async with asyncio.TaskGroup() as group:
-            serving = [group.create_task(self._serve_socket(endpoint))]
+        async with anyio.create_task_group() as servers:
+            servers.start_soon(self._serve_socket, endpoint)
             if self._config.http:
-                serving.append(group.create_task(Web(self._config.http, self._confirm_by(endpoint)).serve(endpoint)))
+                servers.start_soon(ConfirmationServer(self._config.http, self._confirm_by(endpoint)).serve, endpoint)
             async for _ in endpoint.messages():
                 """This module accepts no messages; the loop only waits for shutdown."""
-            for task in serving:
-                task.cancel()
+            servers.cancel_scope.cancel()
 
     async def _serve_socket(self, endpoint: Endpoint) -> None:
         async with self._listening(endpoint) as listening:
             server = await asyncio.start_unix_server(
-                lambda reader, writer: self._serve(endpoint, reader, writer), sock=listening, limit=LONGEST
+                lambda reader, writer: self._serve(endpoint, reader, writer), sock=listening, limit=MAX_REQUEST_BYTES
             )
             async with server:
                 await server.serve_forever()
 
     @contextlib.asynccontextmanager
     async def _listening(self, endpoint: Endpoint) -> AsyncIterator[socket.socket]:
-        made = self._try_to_listen(endpoint)
-        while made is None:
-            await asyncio.sleep(_AGAIN)
-            made = self._try_to_listen(endpoint)
+        listener = self._try_to_listen(endpoint)
+        while listener is None:
+            await anyio.sleep(_LISTEN_RETRY_DELAY)
+            listener = self._try_to_listen(endpoint)
         endpoint.ready()
-        ours = self._place.lstat().st_ino
+        ours = self._path.lstat().st_ino
         try:
-            yield made
+            yield listener
         finally:
             with contextlib.suppress(OSError):
-                if self._place.lstat().st_ino == ours:
-                    self._place.unlink()
+                if self._path.lstat().st_ino == ours:
+                    self._path.unlink()
 
     def _try_to_listen(self, endpoint: Endpoint) -> socket.socket | None:
         try:
-            return listen(self._place, group=self._group)
+            return listen(self._path, group=self._group)
         except (OSError, RuntimeFailedError) as error:
-            trouble = f"its socket {self._place}: {getattr(error, 'strerror', None) or error}"
-            _log.warning("nobody can ask this agent on its host: %s", trouble)
-            endpoint.waiting_for(trouble)
+            problem = f"its socket {self._path}: {getattr(error, 'strerror', None) or error}"
+            _log.warning("the control socket is unavailable: %s", problem)
+            endpoint.waiting_for(problem)
             return None
 
     # ---- Connection handling ----------------------------------------------------------------------------------------
@@ -99,61 +100,63 @@ class Control:
     async def _serve(self, endpoint: Endpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._busy += 1
         try:
-            async with asyncio.timeout(3 * self._config.timeout):
-                answer = await self._answered(endpoint, reader, writer)
-                if answer:
-                    writer.write(encode(answer))
+            with anyio.fail_after(3 * self._config.timeout):
+                response = await self._read_and_handle(endpoint, reader, writer)
+                if response:
+                    writer.write(encode(response))
                     await writer.drain()
         except (OSError, TimeoutError):
-            _log.debug("somebody on this host went away in the middle of a question")
+            _log.debug("a local client disconnected during its request")
             writer.transport.abort()
         finally:
             self._busy -= 1
             writer.close()
 
-    async def _answered(
+    async def _read_and_handle(
         self, endpoint: Endpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> Answer | None:
+    ) -> ControlResponse | None:
         """Authorise the peer, read its request and return the response, or None if the peer disconnected."""
         peer = peer_of(writer.get_extra_info("socket"))
-        if not may_ask(peer, os.geteuid(), self._group):
+        if not is_authorized(peer, os.geteuid(), self._group):
             who = f"root and the group {self._config.group}" if self._config.group else "root"
-            return Answer(problem=f"only {who} may ask this agent; you are user {peer.uid}")
-        if self._busy > _MOST_AT_ONCE:
-            return Answer(problem=f"{_MOST_AT_ONCE} others are asking this agent just now; ask again in a moment")
+            return ControlResponse(problem=f"only {who} may use the control socket; you are user {peer.uid}")
+        if self._busy > _MAX_CONNECTIONS:
+            return ControlResponse(
+                problem=f"the agent is already serving {_MAX_CONNECTIONS} requests; try again in a moment"
+            )
         try:
-            async with asyncio.timeout(self._config.timeout):
+            with anyio.fail_after(self._config.timeout):
                 line = await reader.readuntil(b"\n")
-            asked = question(line)
+            request = decode_request(line)
         except asyncio.IncompleteReadError:
             return None
         except asyncio.LimitOverrunError:
-            return Answer(problem=f"a question has at most {LONGEST} bytes")
+            return ControlResponse(problem=f"a request may have at most {MAX_REQUEST_BYTES} bytes")
         except TimeoutError:
-            return Answer(problem=f"no question came within {self._config.timeout:g} s")
+            return ControlResponse(problem=f"no request arrived within {self._config.timeout:g} s")
         except ValueError as error:
-            return Answer(problem=str(error))
-        return await self._answer(endpoint, asked)
+            return ControlResponse(problem=str(error))
+        return await self._handle(endpoint, request)
 
-    async def _answer(self, endpoint: Endpoint, asked: Question) -> Answer:
-        match asked:
+    async def _handle(self, endpoint: Endpoint, request: ControlRequest) -> ControlResponse:
+        match request:
             case Hello():
-                return Answer(version=_version(), nonce=asked.nonce)
+                return ControlResponse(version=_version(), nonce=request.nonce)
             case Status():
                 return await self._status(endpoint)
             case Logs():
-                found = await self._ask(endpoint, ReadLogs(lines=asked.lines), "the logs")
-                return Answer(problem=found) if isinstance(found, str) else Answer(lines=found.lines)
+                found = await self._ask(endpoint, ReadLogs(lines=request.lines), "the logs")
+                return ControlResponse(problem=found) if isinstance(found, str) else ControlResponse(lines=found.lines)
             case Decide():
-                decided = await self._decide(endpoint, asked)
-                return Answer(decided=decided, problem=decided.problem)
+                decided = await self._decide(endpoint, request)
+                return ControlResponse(decided=decided, problem=decided.problem)
 
-    async def _status(self, endpoint: Endpoint) -> Answer:
-        looks = self._ask(endpoint, GetHostState(), "this host")
-        lists = self._ask(endpoint, ListAttempts(), "its attempts")
-        links = self._ask(endpoint, LinkState(), "the link to the cloud")
-        node, attempts, link = await asyncio.gather(looks, lists, links)
-        return Answer(
+    async def _status(self, endpoint: Endpoint) -> ControlResponse:
+        get_host = self._ask(endpoint, GetHostState(), "this host")
+        get_attempts = self._ask(endpoint, ListAttempts(), "its attempts")
+        get_link = self._ask(endpoint, LinkState(), "the connection to the cloud")
+        node, attempts, link = await anyio.gather(get_host, get_attempts, get_link)
+        return ControlResponse(
             version=_version(),
             node=None if isinstance(node, str) else node,
             attempts=None if isinstance(attempts, str) else attempts,
@@ -161,20 +164,20 @@ class Control:
             problem="; ".join(one for one in (node, attempts, link) if isinstance(one, str)),
         )
 
-    async def _decide(self, endpoint: Endpoint, asked: Decide) -> ConfirmationResult:
-        word = GiveConfirmation(confirmed=asked.confirmed, job=asked.job, reason=asked.reason)
-        decided = await self._ask(endpoint, word, "the upgrade")
+    async def _decide(self, endpoint: Endpoint, request: Decide) -> ConfirmationResult:
+        confirmation = GiveConfirmation(confirmed=request.confirmed, job=request.job, reason=request.reason)
+        decided = await self._ask(endpoint, confirmation, "the upgrade")
         return ConfirmationResult(problem=decided) if isinstance(decided, str) else decided
 
     def _confirm_by(self, endpoint: Endpoint) -> Callable[[], Awaitable[ConfirmationResult]]:
         return lambda: self._decide(endpoint, Decide(confirmed=True))
 
-    async def _ask(self, endpoint: Endpoint, request: Request[R], whom: str) -> R | str:
+    async def _ask(self, endpoint: Endpoint, request: Request[R], subject: str) -> R | str:
         """Send a request to another module, and return its response or an error message."""
         try:
             return await endpoint.ask(request, timeout=self._config.timeout)
         except BeehiveError as error:
-            return f"the agent cannot say anything about {whom}: {error}"
+            return f"the agent cannot report on {subject}: {error}"
 
 
 def _version() -> str:

@@ -9,9 +9,9 @@ from beehive.messages.attempts import Attempts
 from beehive.messages.host import ConfirmationResult, HostState
 from beehive.messages.uplink import Link
 
-LONGEST = 8 * 1024
+MAX_REQUEST_BYTES = 8 * 1024
 """The maximum size of a request in bytes."""
-MOST_LINES = 1000
+MAX_LINES = 1000
 
 
 class Status(Struct, frozen=True, kw_only=True, tag="status", tag_field="ask", forbid_unknown_fields=True):
@@ -38,11 +38,11 @@ class Hello(Struct, frozen=True, kw_only=True, tag="hello", tag_field="ask", for
     nonce: str
 
 
-Question: TypeAlias = Status | Decide | Logs | Hello
-_decoder: msgspec.json.Decoder[Question] = msgspec.json.Decoder(Question)
+ControlRequest: TypeAlias = Status | Decide | Logs | Hello
+_decoder: msgspec.json.Decoder[ControlRequest] = msgspec.json.Decoder(ControlRequest)
 
 
-class Answer(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ControlResponse(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The response to any request. Fields that do not apply are omitted."""
 
     problem: str = ""
@@ -57,27 +57,27 @@ class Answer(Struct, frozen=True, kw_only=True, omit_defaults=True):
     lines: tuple[str, ...] = ()
 
 
-def question(line: bytes) -> Question:
+def decode_request(line: bytes) -> ControlRequest:
     """Decode and validate a request. Raises ValueError with a message for the client."""
     try:
-        asked = _decoder.decode(line)
+        request = _decoder.decode(line)
     except msgspec.MsgspecError as error:
-        raise ValueError(f"this is no question to an agent: {error}") from None
-    if isinstance(asked, Logs) and not 0 < asked.lines <= MOST_LINES:
-        raise ValueError(f"logs: ask for 1 to {MOST_LINES} lines")
-    if isinstance(asked, Hello) and len(asked.nonce) > 64:
+        raise ValueError(f"invalid request: {error}") from None
+    if isinstance(request, Logs) and not 0 < request.lines <= MAX_LINES:
+        raise ValueError(f"logs: request 1 to {MAX_LINES} lines")
+    if isinstance(request, Hello) and len(request.nonce) > 64:
         raise ValueError("hello: a nonce has at most 64 characters")
-    return asked
+    return request
 
 
-def encode(answer: Answer) -> bytes:
+def encode(response: ControlResponse) -> bytes:
     """Encode a response as one newline-terminated line."""
-    return msgspec.json.encode(answer) + b"\n"
+    return msgspec.json.encode(response) + b"\n"
 
 
-def decode(line: bytes) -> Answer:
+def decode(line: bytes) -> ControlResponse:
     """Decode a response. Raises ValueError if it is malformed."""
     try:
-        return msgspec.json.decode(line, type=Answer)
+        return msgspec.json.decode(line, type=ControlResponse)
     except msgspec.MsgspecError as error:
-        raise ValueError(f"its answer cannot be read: {error}") from None
+        raise ValueError(f"the response cannot be decoded: {error}") from None

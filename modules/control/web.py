@@ -10,18 +10,20 @@ import logging
 import re
 from collections.abc import Awaitable, Callable
 
+import anyio
+
 from beehive.errors import ConfigError, Problem
 from beehive.messages.host import ConfirmationResult
 from beehive.module import Endpoint
 
-NOTHING_WAITS = "there are no valid upgrade tasks to execute"
+NOTHING_TO_CONFIRM = "there are no valid upgrade tasks to execute"
 _PATH = re.compile(r"/api/v1/[A-Za-z0-9-]{1,64}/confirm-upgrade")
-_LONGEST = 8 * 1024
-_PATIENCE = 5.0
+_MAX_HEADER_BYTES = 8 * 1024
+_REQUEST_TIMEOUT = 10.0
 _log = logging.getLogger(__name__)
 
 
-class Web:
+class ConfirmationServer:
     """The HTTP server for the confirmation endpoint. `serve` runs until it is cancelled."""
 
     def __init__(self, address: str, confirm: Callable[[], Awaitable[ConfirmationResult]]) -> None:
@@ -30,9 +32,9 @@ class Web:
 
     async def serve(self, endpoint: Endpoint) -> None:
         try:
-            server = await asyncio.start_server(self._serve, self._host, self._port, limit=_LONGEST)
+            server = await asyncio.start_server(self._serve, self._host, self._port, limit=_MAX_HEADER_BYTES)
         except OSError as error:
-            _log.warning("control.http: port %d on %s cannot be had: %s", self._port, self._host, error.strerror)
+            _log.warning("control.http: cannot listen on port %d of %s: %s", self._port, self._host, error.strerror)
             endpoint.waiting_for(f"port {self._port} on {self._host} (control.http): {error.strerror}")
             return
         async with server:
@@ -40,31 +42,31 @@ class Web:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            async with asyncio.timeout(_PATIENCE * 2):
+            with anyio.fail_after(_REQUEST_TIMEOUT):
                 head = await reader.readuntil(b"\r\n\r\n")
-                status, text = await self._answer(head.decode("latin-1"))
+                status, text = await self._handle(head.decode("latin-1"))
                 body = text.encode()
                 writer.write(f"HTTP/1.1 {status}\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n".encode())
                 writer.write(body)
                 await writer.drain()
         except (OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
-            _log.debug("a request on control.http was none")
+            _log.debug("control.http received an incomplete request")
         finally:
             writer.close()
 
-    async def _answer(self, head: str) -> tuple[str, str]:
+    async def _handle(self, head: str) -> tuple[str, str]:
         line, *rest = head.split("\r\n")
         method, _, target = line.partition(" ")
         headers = {name.strip().lower(): value.strip() for name, _, value in (one.partition(":") for one in rest)}
         if "origin" in headers or not is_loopback_name(headers.get("host", "")):
-            return "403 Forbidden", "only from this host itself"
+            return "403 Forbidden", "only local requests are allowed"
         if not _PATH.fullmatch(target.partition(" ")[0].partition("?")[0]):
             return "404 Not Found", "there is only POST /api/v1/taskupgrade/confirm-upgrade"
         if method != "POST":
-            return "405 Method Not Allowed", "POST it"
+            return "405 Method Not Allowed", "use POST"
         decided = await self._confirm()
         if decided.problem or not decided.confirmed:
-            return "400 Bad Request", decided.problem or "it was rejected before, and a rejection is final"
+            return "400 Bad Request", decided.problem or "the upgrade was already rejected, which is final"
         return "200 OK", ""
 
 

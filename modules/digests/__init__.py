@@ -1,7 +1,7 @@
 """Looks up image digests in registries for jobs that set `registryAPI` instead of listing digests.
 
-`config.py` holds the registry allowlist, `request.py` builds the request, `registry.py` makes the HTTPS call, and
-`response.py` validates the response. The results are stored in the job's status, and edge hosts pull the images
+`config.py` holds the registry allowlist, `manifest.py` builds the request and validates the response, and
+`registry.py` makes the HTTPS call. The results are stored in the job's status, and edge hosts pull the images
 themselves. A job's registry host and token are used for nothing else.
 """
 

@@ -8,7 +8,7 @@ from msgspec import Struct
 from beehive.api.limits import REGISTRY_HOST
 from beehive.config import Duration
 from beehive.config import checked as validated
-from modules.digests.request import address
+from modules.digests.manifest import address
 
 _HOST = re.compile(REGISTRY_HOST)
 

@@ -1,6 +1,6 @@
 """The digests module's message loop, which serves a limited number of lookups concurrently."""
 
-import asyncio
+import anyio
 
 from beehive.errors import RejectedError, UnavailableError
 from beehive.inbox import fail
@@ -9,11 +9,10 @@ from beehive.messages.images import DigestsResult, LookUpDigests, NoDigests
 from beehive.module import Endpoint
 from beehive.router import Kinds
 from modules.digests.config import Config, checked
-from modules.digests.registry import ask
-from modules.digests.request import address, path
-from modules.digests.response import judged
+from modules.digests.manifest import address, parse_response, path
+from modules.digests.registry import fetch_manifest
 
-_AT_ONCE = 8
+_MAX_CONCURRENT_LOOKUPS = 8
 
 
 class DigestsModule:
@@ -25,35 +24,31 @@ class DigestsModule:
 
     def __init__(self, config: Config) -> None:
         self._config = checked(config)
-        self._lane = asyncio.Semaphore(_AT_ONCE)
+        self._slots = anyio.Semaphore(_MAX_CONCURRENT_LOOKUPS)
 
     async def run(self, endpoint: Endpoint) -> None:
         """Serve until the inbox is closed, then fail the requests that are still pending."""
         endpoint.ready()
-        async with asyncio.TaskGroup() as group:
-            under_way = set[asyncio.Task[None]]()
+        async with anyio.create_task_group() as lookups:
             async for envelope in endpoint.messages():
-                task = group.create_task(self._answer(endpoint, envelope))
-                under_way.add(task)
-                task.add_done_callback(under_way.discard)
-            for task in under_way:
-                task.cancel()
+                lookups.start_soon(self._serve, endpoint, envelope)
+            lookups.cancel_scope.cancel()
 
-    async def _answer(self, endpoint: Endpoint, envelope: Envelope) -> None:
+    async def _serve(self, endpoint: Endpoint, envelope: Envelope) -> None:
         try:
-            async with self._lane:
-                endpoint.reply(envelope, await self._looked_up(envelope.body))
+            async with self._slots:
+                endpoint.reply(envelope, await self._look_up(envelope.body))
         finally:
-            fail(envelope, f"{endpoint.name} stopped before it had an answer")
+            fail(envelope, f"{endpoint.name} stopped before it completed the request")
 
-    async def _looked_up(self, asked: LookUpDigests) -> DigestsResult:
-        host, config = address(asked.host), self._config
+    async def _look_up(self, request: LookUpDigests) -> DigestsResult:
+        host, config = address(request.host), self._config
         if not config.allows(host):
-            return NoDigests(f"registry {host} may not be asked; who runs the cloud lists it under digests.hosts")
-        where = path(asked.image, asked.version)
+            return NoDigests(f"registry {host} is not on the allowlist; an administrator must add it to digests.hosts")
+        manifest_path = path(request.image, request.version)
         try:
-            answer = await ask(host, where, asked.token, config.ca_file, config.timeout)
+            response = await fetch_manifest(host, manifest_path, request.token, config.ca_file, config.timeout)
         except (RejectedError, UnavailableError) as error:
             return NoDigests(str(error), may_pass=isinstance(error, UnavailableError))
-        image = where.removeprefix("/v2/").replace("/manifests/", ":")
-        return judged(answer, host, image)
+        image = manifest_path.removeprefix("/v2/").replace("/manifests/", ":")
+        return parse_response(response, host, image)

@@ -8,7 +8,7 @@ from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.module import Module
 from modules.etcdmanager.config import Config, checked
-from modules.etcdmanager.disabled import Resting
+from modules.etcdmanager.disabled import DisabledEtcdManager
 
 __all__ = ["Config", "make"]
 
@@ -16,7 +16,7 @@ __all__ = ["Config", "make"]
 def make(config: Config, world: Environment, journal: Journal) -> Module:
     """Create the module, or an idle one if no endpoints are set. The journal is unused, as state is on the Nodes."""
     if not checked(config).endpoints:
-        return Resting()
+        return DisabledEtcdManager()
     from modules.etcdmanager.module import EtcdManager  # noqa: PLC0415 - grpc is imported only when it is needed
 
     return EtcdManager(config, world)

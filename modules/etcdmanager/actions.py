@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from modules.etcdmanager.learners import Clock, Patience, why_not_evicted, why_not_promoted
+from modules.etcdmanager.learners import LearnerClock, LearnerLimits, why_not_evicted, why_not_promoted
 from modules.etcdmanager.quorum import nodes_of, why_not_remove
 from modules.etcdmanager.snapshot import ANSWERED, ClusterSnapshot, Facts, Member, label, state_of
 
@@ -43,72 +43,72 @@ class MoveLeader(Struct, frozen=True, tag=True):
     name: str
 
 
-Order: TypeAlias = Promote | Evict | Remove | MoveLeader
+Action: TypeAlias = Promote | Evict | Remove | MoveLeader
 
 
-class Requested(Struct, frozen=True):
+class RemovalPlan(Struct, frozen=True):
     """The evaluation of the removals that Node annotations request."""
 
-    order: Order | None
+    action: Action | None
     refused: dict[str, str]
     """Why the member is not removed now, by Node name."""
     fulfilled: dict[str, str]
     """The name of the member that has left the member list, by Node name."""
 
 
-def order(
-    seen: ClusterSnapshot,
+def choose_action(
+    observed: ClusterSnapshot,
     known: Facts,
-    clocks: dict[int, Clock],
+    clocks: dict[int, LearnerClock],
     leaving: frozenset[int],
     now: float,
-    patience: Patience,
-) -> tuple[Order | None, Requested]:
+    limits: LearnerLimits,
+) -> tuple[Action | None, RemovalPlan]:
     """Choose this cycle's change and evaluate removal requests. Promotions come first, as they add a voter."""
-    wished = wishes(seen, known)
+    plan = evaluate_removals(observed, known)
     if leaving or not known.has_quorum:
-        return None, wished
-    learners = [one for one in seen.members if one.is_learner]
-    unwanted = {seen.nodes[node] for node in seen.wishes & seen.nodes.keys()}
+        return None, plan
+    learners = [one for one in observed.members if one.is_learner]
+    unwanted = {observed.nodes[node] for node in observed.removals & observed.nodes.keys()}
     for one in learners:
-        if one.name not in unwanted and not why_not_promoted(one, seen, known, patience):
-            return Promote(one.id, label(one)), wished
+        if one.name not in unwanted and not why_not_promoted(one, observed, known, limits):
+            return Promote(one.id, label(one)), plan
     for one in learners:
-        if not why_not_evicted(one, seen, known, clocks[one.id], now, patience):
-            return Evict(one.id, label(one)), wished
-    return wished.order, wished
+        if not why_not_evicted(one, observed, known, clocks[one.id], now, limits):
+            return Evict(one.id, label(one)), plan
+    return plan.action, plan
 
 
-def wishes(seen: ClusterSnapshot, known: Facts) -> Requested:
+def evaluate_removals(observed: ClusterSnapshot, known: Facts) -> RemovalPlan:
     """Evaluate every requested removal, and choose an action for at most one of them."""
     refused: dict[str, str] = {}
     fulfilled: dict[str, str] = {}
-    first: Order | None = None
-    claims = nodes_of(seen)
-    for node in sorted(seen.wishes & seen.nodes.keys()):
-        name = seen.nodes[node]
-        named = [one for one in seen.members if one.name == name]
+    first: Action | None = None
+    claims = nodes_of(observed)
+    for node in sorted(observed.removals & observed.nodes.keys()):
+        name = observed.nodes[node]
+        named = [one for one in observed.members if one.name == name]
         if not name:
-            refused[node] = "no annotation of the Node says which member it is"
+            refused[node] = "the Node has no annotation that names its member"
         elif len(claims[name]) > 1 or len(named) > 1:
-            refused[node] = f"{name} is not one Node and one member: {', '.join(claims[name])} claim it"
+            refused[node] = f"the member name {name} is ambiguous: {', '.join(claims[name])} claim it"
         elif not named:
             # A list that no majority confirmed may be stale, so it does not prove that the member is gone.
-            if known.has_quorum and seen.fenced:
+            if known.has_quorum and observed.fenced:
                 fulfilled[node] = name
-        elif why := why_not_remove(named[0], seen, known):
+        elif why := why_not_remove(named[0], observed, known):
             refused[node] = why
         elif first is None:
-            first, why = _removal(named[0], node, seen, known)
+            first, why = _removal(named[0], node, observed, known)
             refused |= {node: why} if why else {}
-    return Requested(first, refused, fulfilled)
+    return RemovalPlan(first, refused, fulfilled)
 
 
-def _removal(member: Member, node: str, seen: ClusterSnapshot, known: Facts) -> tuple[Order | None, str]:
+def _removal(member: Member, node: str, observed: ClusterSnapshot, known: Facts) -> tuple[Action | None, str]:
     if member.id != known.leader:
         return Remove(member.id, member.name, node), ""
-    able = [one for one in known.voters if one.id != member.id and state_of(one, seen) == ANSWERED]
+    able = [one for one in known.voters if one.id != member.id and state_of(one, observed) == ANSWERED]
     if not able:
-        return None, "it leads, and no other voter answers that could lead"
-    best = max(able, key=lambda one: (seen.probes[one.id].applied, one.id))
+        return None, "it is the leader, and no other voter that could take over responds"
+    best = max(able, key=lambda one: (observed.probes[one.id].applied, one.id))
     return MoveLeader(best.id, label(best)), ""

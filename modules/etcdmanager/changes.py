@@ -11,12 +11,12 @@ from typing import Any
 from aetcd import rpc
 from msgspec import Struct
 
-from modules.etcdmanager.actions import Evict, MoveLeader, Order, Promote, Remove
+from modules.etcdmanager.actions import Action, Evict, MoveLeader, Promote, Remove
 from modules.etcdmanager.channels import Channels, EtcdError
 from modules.etcdmanager.client import Listing
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.errors import AGAIN, GONE, NEXT, UNKNOWN, WAIT
-from modules.etcdmanager.learners import Clock
+from modules.etcdmanager.errors import GONE, NEXT, RETRY, UNKNOWN, WAIT
+from modules.etcdmanager.learners import LearnerClock
 from modules.etcdmanager.progress import key, write_k3s, write_own
 from modules.etcdmanager.snapshot import Member
 
@@ -41,54 +41,60 @@ class Changes:
         self._config = config
         self._channels = channels
 
-    async def carry_out(self, order: Order, leader: Member) -> Outcome:
+    async def apply_change(self, action: Action, leader: Member) -> Outcome:
         """Send the change to the leader once. Try another of its URLs only if the previous one did not accept it."""
-        stub, method, request = _request(order)
+        stub, method, request = _request(action)
         last = Outcome("refused", "the leader has no address")
         for url in leader.client_urls:
             try:
                 await self._channels.call(url, stub, method, request, DEADLINE)
             except EtcdError as error:
-                last = _outcome(order, error)
-                if error.means == NEXT:
+                last = _outcome(action, error)
+                if error.kind == NEXT:
                     continue
                 return last
             return Outcome(DONE)
         return last
 
-    async def keep(self, clocks: Mapping[int, Clock], listing: Listing, leader: Member) -> str:
+    async def keep(self, clocks: Mapping[int, LearnerClock], listing: Listing, leader: Member) -> str:
         """Write the progress records. Return the error, or an empty string on success.
 
         Do not skip this write while there is a learner. In etcd 3.6, an idle learner that joined from a snapshot hangs
         until a new entry is committed.
         """
         oldest = min(clocks, key=lambda one: (clocks[one].since, one), default=0)
-        puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key(one).encode(), value=write_own(clock)))
-                for one, clock in clocks.items()]  # fmt: skip
+        puts = [
+            rpc.RequestOp(request_put=rpc.PutRequest(key=key(one).encode(), value=write_own(clock)))
+            for one, clock in clocks.items()
+        ]
         if oldest:
             put = rpc.PutRequest(key=self._config.progress_key.encode(), value=write_k3s(oldest, clocks[oldest]))
             puts.append(rpc.RequestOp(request_put=put))
         known = {key(one) for one in clocks}
-        gone = [rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=name.encode()))
-                for name in sorted(listing.own.keys() - known)]  # fmt: skip
+        gone = [
+            rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=name.encode()))
+            for name in sorted(listing.own.keys() - known)
+        ]
         if not puts and not gone:
             return ""
         guard = rpc.Compare(
-            result=rpc.Compare.EQUAL, target=rpc.Compare.MOD, key=self._config.progress_key.encode(),
+            result=rpc.Compare.EQUAL,
+            target=rpc.Compare.MOD,
+            key=self._config.progress_key.encode(),
             mod_revision=listing.k3s_revision,
-        )  # fmt: skip
+        )
         request = rpc.TxnRequest(compare=[guard], success=[*puts, *gone])
         try:
-            answer = await self._channels.call(
+            response = await self._channels.call(
                 leader.client_urls[0], rpc.KVStub, "Txn", request, float(self._config.probe_timeout)
-            )  # fmt: skip
+            )
         except EtcdError as error:
             return str(error)
-        return "" if answer.succeeded else "another observer wrote the progress record just now"
+        return "" if response.succeeded else "another observer wrote the progress record just now"
 
 
-def _request(order: Order) -> tuple[Callable[[Any], Any], str, Any]:
-    match order:
+def _request(action: Action) -> tuple[Callable[[Any], Any], str, Any]:
+    match action:
         case Promote(id=member):
             return rpc.ClusterStub, "MemberPromote", rpc.MemberPromoteRequest(ID=member)
         case Evict(id=member) | Remove(id=member):
@@ -97,11 +103,11 @@ def _request(order: Order) -> tuple[Callable[[Any], Any], str, Any]:
             return rpc.MaintenanceStub, "MoveLeader", rpc.MoveLeaderRequest(targetID=member)
 
 
-def _outcome(order: Order, error: EtcdError) -> Outcome:
-    if error.means == GONE:
-        return Outcome(DONE) if isinstance(order, Evict | Remove) else Outcome("refused", error.words)
-    if error.means == WAIT:
-        return Outcome("wait", error.words)
-    if error.means in (UNKNOWN, AGAIN):
-        return Outcome("unknown", error.words)
-    return Outcome("refused", error.words)
+def _outcome(action: Action, error: EtcdError) -> Outcome:
+    if error.kind == GONE:
+        return Outcome(DONE) if isinstance(action, Evict | Remove) else Outcome("refused", error.message)
+    if error.kind == WAIT:
+        return Outcome("wait", error.message)
+    if error.kind in (UNKNOWN, RETRY):
+        return Outcome("unknown", error.message)
+    return Outcome("refused", error.message)

@@ -7,9 +7,9 @@ EtcdError includes the error text.
 
 import os
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
@@ -18,10 +18,8 @@ import grpc.aio
 
 from beehive.errors import RejectedError
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.errors import NEXT, UNKNOWN, in_words, meaning
+from modules.etcdmanager.errors import NEXT, UNKNOWN, describe_error, meaning
 from modules.etcdmanager.tls_diagnosis import address, context, stamp
-
-T = TypeVar("T")
 
 _OPTIONS = (
     ("grpc.initial_reconnect_backoff_ms", 100),
@@ -34,12 +32,12 @@ _OPTIONS = (
 class EtcdError(Exception):
     """A call that etcd rejected or that failed in transit."""
 
-    def __init__(self, url: str, means: str, words: str, *, timed_out: bool = False, ours: bool = False) -> None:
-        super().__init__(f"{url}: {words}")
+    def __init__(self, url: str, kind: str, message: str, *, timed_out: bool = False, ours: bool = False) -> None:
+        super().__init__(f"{url}: {message}")
         self.url = url
-        self.means = means
+        self.kind = kind
         """The error class, which is one of the constants in `errors.py`."""
-        self.words = words
+        self.message = message
         self.timed_out = timed_out
         self.ours = ours
         """True if nothing was sent because the address or the certificate files are invalid."""
@@ -75,17 +73,19 @@ class Channels:
 
     async def call(
         self, url: str, stub: Callable[[grpc.aio.Channel], Any], method: str, request: Any, seconds: float
-    ) -> Any:  # fmt: skip
+    ) -> Any:
         """Call a stub method at `url` with a timeout. Raise EtcdError if the call fails."""
         try:
-            return await _within(getattr(stub(self._channel(url)), method)(request, timeout=seconds))
+            return await getattr(stub(self._channel(url)), method)(request, timeout=seconds)
         except RejectedError as error:
             raise EtcdError(url, NEXT, error.reason, ours=True) from None
         except grpc.aio.AioRpcError as error:
             code, details = error.code().name, error.details() or ""
             timed_out = code == "DEADLINE_EXCEEDED"
-            words = f"did not answer in {seconds:g} s" if timed_out else in_words(code, details)
-            raise EtcdError(url, UNKNOWN if timed_out else meaning(code, details), words, timed_out=timed_out) from None
+            message = f"did not respond in {seconds:g} s" if timed_out else describe_error(code, details)
+            raise EtcdError(
+                url, UNKNOWN if timed_out else meaning(code, details), message, timed_out=timed_out
+            ) from None
 
     def _channel(self, url: str) -> grpc.aio.Channel:
         if url not in self._open:
@@ -111,10 +111,10 @@ def _usable(config: Config) -> None:
         context(config)
     except ssl.SSLError as error:
         files = ", ".join(name for name in (config.ca_file, config.cert_file, config.key_file) if name)
-        raise RejectedError(f"{files} are not certificates and key that belong together: {error.reason}") from None
+        raise RejectedError(f"{files} are not a valid CA, certificate and matching key: {error.reason}") from None
     except OSError as error:
         name = next((one for one in (config.ca_file, config.cert_file, config.key_file) if _missing(one)), "")
-        raise RejectedError(f"{name}: {error.strerror}; etcdmanager cannot talk TLS without it") from None
+        raise RejectedError(f"{name}: {error.strerror}; etcdmanager needs it for TLS") from None
 
 
 def _missing(name: str) -> bool:
@@ -123,7 +123,3 @@ def _missing(name: str) -> bool:
 
 def _read(name: str) -> bytes | None:
     return Path(name).read_bytes() if name else None
-
-
-async def _within(call: Awaitable[T]) -> T:
-    return await call

@@ -5,20 +5,21 @@ concurrently at their own client URLs. A `Status` call makes a member panic if i
 members in the current list are queried, and none whose removal is pending.
 """
 
-import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any
 
+import anyio
 from aetcd import rpc
+from anyio.abc import TaskGroup
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.etcdmanager import debugvars
 from modules.etcdmanager.channels import Channels, EtcdError
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.errors import AGAIN
+from modules.etcdmanager.errors import RETRY
 from modules.etcdmanager.progress import PREFIX
-from modules.etcdmanager.snapshot import BUSY, SILENT, STARTING, ClusterSnapshot, Member, Probe, facts, trouble_of
+from modules.etcdmanager.snapshot import BUSY, SILENT, STARTING, ClusterSnapshot, Member, Probe, facts, probe_problem
 from modules.etcdmanager.tls_diagnosis import OPEN_AND_SILENT, explain
 
 
@@ -35,14 +36,14 @@ class Listing(Struct, frozen=True):
     own: Mapping[str, bytes] = {}
 
 
-class Look(Struct, frozen=True):
+class ProbeResult(Struct, frozen=True):
     """The result of probing the cluster."""
 
-    seen: ClusterSnapshot
+    observed: ClusterSnapshot
     listing: Listing
 
 
-class Etcd:
+class EtcdClient:
     """A read-only client for one etcd cluster."""
 
     def __init__(self, config: Config) -> None:
@@ -55,90 +56,92 @@ class Etcd:
         """Close all channels."""
         await self.channels.close()
 
-    async def look(self, nodes: Mapping[str, str], wishes: frozenset[str], leaving: frozenset[int]) -> Look:
+    async def probe_cluster(
+        self, nodes: Mapping[str, str], removals: frozenset[str], leaving: frozenset[int]
+    ) -> ProbeResult:
         """Probe the cluster. Raise UnavailableError with each endpoint's error if none returns a member list."""
         await self.channels.refresh()
-        troubles: dict[str, str] = {}
-        asked = self._ask_all(troubles)
-        try:
-            listing = await self._first(asked) or await self._unconfirmed(troubles)
-            # A confirmed list contains no removed member, so every member in it is safe to probe.
-            members = [one for one in listing.members if one.client_urls and (listing.fenced or one.id not in leaving)]
-            probes = dict(
-                zip((one.id for one in members), await asyncio.gather(*map(self.probe, members)), strict=True)
+        problems: dict[str, str] = {}
+        urls = tuple(dict.fromkeys((*self._config.endpoints, *self._known)))
+        members: list[Member] = []
+        probes: dict[int, Probe] = {}
+        async with anyio.create_task_group() as requests:  # Slower endpoints finish too, so that their errors show.
+            listing = await _first(requests, urls, lambda url: self._listing(url, problems))
+            if listing := listing or await self._unconfirmed(urls):
+                # A confirmed list contains no removed member, so every member in it is safe to probe.
+                members = [
+                    one for one in listing.members if one.client_urls and (listing.fenced or one.id not in leaving)
+                ]
+                results = await anyio.gather(*map(self.probe, members))
+                probes = {member.id: result for member, result in zip(members, results, strict=True)}
+        if listing is None:
+            raise UnavailableError(
+                "; ".join(f"{url}: {why}" for url, why in problems.items()) or "no endpoint is configured"
             )
-            await asyncio.wait(asked)
-            if not listing.fenced:
-                # Without a quorum no endpoint can confirm a list, so do not report those that respond.
-                answer = {url for one in members if not probes[one.id].trouble for url in one.client_urls}
-                troubles = {url: why for url, why in troubles.items() if url not in answer}
-        finally:
-            for task in asked:
-                task.cancel()
+        if not listing.fenced:
+            # Without a quorum no endpoint can confirm a list, so do not report those that respond.
+            responding = {url for one in members if not probes[one.id].problem for url in one.client_urls}
+            problems = {url: why for url, why in problems.items() if url not in responding}
         self._known = tuple(url for one in members if not one.is_learner for url in one.client_urls)
         await self.channels.keep_only(frozenset((*self._config.endpoints, *self._known, *_urls(members))))
-        seen = ClusterSnapshot(
-            listing.members, probes, nodes, None, wishes, listing.cluster_id, troubles, listing.fenced
-        )  # fmt: skip
-        return Look(await self._with_progress(seen), listing)
+        observed = ClusterSnapshot(
+            listing.members, probes, nodes, None, removals, listing.cluster_id, problems, listing.fenced
+        )
+        return ProbeResult(await self._with_progress(observed), listing)
 
     # ---- the member list ---------------------------------------------------------------------------------------
 
-    def _ask_all(self, troubles: dict[str, str]) -> "list[asyncio.Task[Listing | None]]":
-        urls = dict.fromkeys((*self._config.endpoints, *self._known))
-        return [asyncio.create_task(self._listing(url, troubles)) for url in urls]
-
-    async def _first(self, asked: "list[asyncio.Task[Listing | None]]") -> Listing | None:
-        for done in asyncio.as_completed(asked):
-            if listing := await done:
-                return listing
-        return None
-
-    async def _listing(self, url: str, troubles: dict[str, str]) -> Listing | None:
+    async def _listing(self, url: str, problems: dict[str, str]) -> Listing | None:
         """Return a confirmed member list from this endpoint, or record the error and return None."""
         try:
             return await self._confirmed(url)
         except EtcdError as error:
             if url in self._config.endpoints:
-                troubles[url] = await self._why(url, error)
+                problems[url] = await self._describe_problem(url, error)
             return None
 
     async def _confirmed(self, url: str, again: bool = True) -> Listing:
         key = self._config.progress_key.encode()
         try:
             record = await self._call(url, rpc.KVStub, "Range", rpc.RangeRequest(key=key))
-            own = await self._call(url, rpc.KVStub, "Range", rpc.RangeRequest(
-                key=PREFIX.encode(), range_end=PREFIX[:-1].encode() + b"0", limit=64,
-            ))  # fmt: skip
-            answer = await self._call(
-                url, rpc.ClusterStub, "MemberList", rpc.MemberListRequest(linearizable=True)
-            )  # fmt: skip
+            own = await self._call(
+                url,
+                rpc.KVStub,
+                "Range",
+                rpc.RangeRequest(
+                    key=PREFIX.encode(),
+                    range_end=PREFIX[:-1].encode() + b"0",
+                    limit=64,
+                ),
+            )
+            response = await self._call(url, rpc.ClusterStub, "MemberList", rpc.MemberListRequest(linearizable=True))
         except EtcdError as error:
-            if error.means == AGAIN and again:
+            if error.kind == RETRY and again:
                 return await self._confirmed(url, again=False)
             raise
         first = record.kvs[0] if record.kvs else None
         return Listing(
-            _members(answer), answer.header.cluster_id, True, first.value if first else None,
-            first.mod_revision if first else 0, {one.key.decode("utf-8", "replace"): one.value for one in own.kvs},
-        )  # fmt: skip
-
-    async def _unconfirmed(self, troubles: dict[str, str]) -> Listing:
-        """Return a voter's last known member list, which is available even without a quorum."""
-        urls = dict.fromkeys((*self._config.endpoints, *self._known))
-        for done in asyncio.as_completed([self._last_known(url) for url in urls]):
-            if listing := await done:
-                return listing
-        raise UnavailableError(
-            "; ".join(f"{url}: {why}" for url, why in troubles.items()) or "no endpoint is configured"
+            _members(response),
+            response.header.cluster_id,
+            True,
+            first.value if first else None,
+            first.mod_revision if first else 0,
+            {one.key.decode("utf-8", "replace"): one.value for one in own.kvs},
         )
+
+    async def _unconfirmed(self, urls: Sequence[str]) -> Listing | None:
+        """Return a voter's last known member list, which is available even without a quorum."""
+        async with anyio.create_task_group() as requests:
+            listing = await _first(requests, urls, self._last_known)
+            requests.cancel_scope.cancel()
+        return listing
 
     async def _last_known(self, url: str) -> Listing | None:
         try:
-            answer = await self._call(url, rpc.ClusterStub, "MemberList", rpc.MemberListRequest(linearizable=False))
+            response = await self._call(url, rpc.ClusterStub, "MemberList", rpc.MemberListRequest(linearizable=False))
         except EtcdError:
             return None
-        return Listing(_members(answer), answer.header.cluster_id, fenced=False)
+        return Listing(_members(response), response.header.cluster_id, fenced=False)
 
     async def local_member(self) -> int:
         """Return the ID of the member at `localEndpoint`, or 0 if the call fails.
@@ -147,84 +150,129 @@ class Etcd:
         """
         try:
             request = rpc.MemberListRequest(linearizable=False)
-            answer = await self._call(self._config.local_endpoint, rpc.ClusterStub, "MemberList", request)
+            response = await self._call(self._config.local_endpoint, rpc.ClusterStub, "MemberList", request)
         except EtcdError:
             return 0
-        return int(answer.header.member_id)
+        return int(response.header.member_id)
 
     # ---- probes ------------------------------------------------------------------------------------------------
 
     async def probe(self, member: Member) -> Probe:
         """Request the member's status at all its client URLs concurrently. Errors are returned in the Probe."""
-        answers = await asyncio.gather(*(self._probe(member, url) for url in member.client_urls))
-        good = [one for one in answers if not one.trouble]
+        responses = await anyio.gather(*(self._probe(member, url) for url in member.client_urls))
+        good = [one for one in responses if not one.problem]
         own = [one for one in good if one.member_id == member.id]
-        return (own or good or sorted(answers, key=lambda one: one.state == SILENT))[0]
+        return (own or good or sorted(responses, key=lambda one: one.state == SILENT))[0]
 
     async def _probe(self, member: Member, url: str) -> Probe:
-        status = asyncio.create_task(self._status(url))
-        done, _ = await asyncio.wait((status,), timeout=self._seconds / 2)
-        # Run the fallback checks during the second half of the timeout, so that a hung member adds no extra delay.
-        beside = None if done else asyncio.create_task(self._lesser(url))
-        try:
-            return await status
-        except EtcdError as error:
-            state, why = await beside if beside else (SILENT, "")
-            words = why or await self._why(url, error)
-            return Probe(f"failed to check etcd member status: {url} {words}", state or SILENT)
-        finally:
-            if beside:
-                beside.cancel()
+        diagnosis: tuple[str, str] | None = None
+        diagnosing = False
+
+        async def diagnose() -> None:
+            """Run the fallback checks in the second half of the timeout, so that a hung member adds no delay."""
+            nonlocal diagnosis, diagnosing
+            await anyio.sleep(self._seconds / 2)
+            diagnosing = True
+            diagnosis = await self._diagnose_unresponsive(url)
+
+        async with anyio.create_task_group() as fallback:
+            fallback.start_soon(diagnose)
+            result: Probe | EtcdError
+            try:
+                result = await self._status(url)
+            except EtcdError as error:
+                result = error
+            if isinstance(result, Probe) or not diagnosing:
+                fallback.cancel_scope.cancel()
+        if isinstance(result, Probe):
+            return result
+        state, why = diagnosis or (SILENT, "")
+        return Probe(
+            f"failed to check etcd member status: {url} {why or await self._describe_problem(url, result)}", state
+        )
 
     async def _status(self, url: str) -> Probe:
-        answer = await self._call(url, rpc.MaintenanceStub, "Status", rpc.StatusRequest())
+        response = await self._call(url, rpc.MaintenanceStub, "Status", rpc.StatusRequest())
         return Probe(
-            member_id=answer.header.member_id, cluster_id=answer.header.cluster_id, leader=answer.leader,
-            term=answer.raftTerm, is_learner=answer.isLearner, errors=tuple(answer.errors), index=answer.raftIndex,
-            applied=answer.raftAppliedIndex, db_size=answer.dbSize, db_in_use=answer.dbSizeInUse,
-            version=answer.version,
-        )  # fmt: skip
+            member_id=response.header.member_id,
+            cluster_id=response.header.cluster_id,
+            leader=response.leader,
+            term=response.raftTerm,
+            is_learner=response.isLearner,
+            errors=tuple(response.errors),
+            index=response.raftIndex,
+            applied=response.raftAppliedIndex,
+            db_size=response.dbSize,
+            db_in_use=response.dbSizeInUse,
+            version=response.version,
+        )
 
-    async def _lesser(self, url: str) -> tuple[str, str]:
+    async def _diagnose_unresponsive(self, url: str) -> tuple[str, str]:
         """Return the state and an explanation for a member that does not respond to `Status`."""
         rest = self._seconds / 2
-        late = f"did not answer in {self._seconds:g} s"
+        late = f"did not respond in {self._seconds:g} s"
         try:
             await self.channels.call(url, rpc.ClusterStub, "MemberList", rpc.MemberListRequest(), rest * 0.5)
         except EtcdError as error:
-            if "not supported for learner" not in error.words:
+            if "not supported for learner" not in error.message:
                 silent = await explain(url, self._config, rest * 0.35) == OPEN_AND_SILENT
                 return (STARTING, f"{late}; {OPEN_AND_SILENT}") if silent else (SILENT, late)
-        return BUSY, f"{late}, but answers other questions: it is busy"
+        return BUSY, f"{late}, but it responds to other requests, so it is busy"
 
-    async def _why(self, url: str, error: EtcdError) -> str:
+    async def _describe_problem(self, url: str, error: EtcdError) -> str:
         """Describe the error. Use a TLS handshake to distinguish three causes that gRPC reports with the same text."""
-        if error.ours or error.timed_out or error.words == "connection refused":
-            return error.words
+        if error.ours or error.timed_out or error.message == "connection refused":
+            return error.message
         try:
-            return await explain(url, self._config, self._seconds / 2) or error.words
+            return await explain(url, self._config, self._seconds / 2) or error.message
         except RejectedError as refused:
             return refused.reason
 
-    async def _with_progress(self, seen: ClusterSnapshot) -> ClusterSnapshot:
-        leads = facts(seen).leader
-        found = next((one for one in seen.members if one.id == leads), None)
-        if found is None or not any(one.is_learner or trouble_of(one, seen) for one in seen.members):
-            return seen
-        told, why = await debugvars.progress(found, self._config)
-        troubles = seen.endpoint_troubles
+    async def _with_progress(self, observed: ClusterSnapshot) -> ClusterSnapshot:
+        leads = facts(observed).leader
+        found = next((one for one in observed.members if one.id == leads), None)
+        if found is None or not any(one.is_learner or probe_problem(one, observed) for one in observed.members):
+            return observed
+        progress, why = await debugvars.progress(found, self._config)
+        problems = observed.endpoint_problems
         if why and self._config.http_url:  # without httpUrl, /debug/vars is optional
-            troubles = {**troubles, "etcdmanager.httpUrl": why}
+            problems = {**problems, "etcdmanager.httpUrl": why}
         return ClusterSnapshot(
-            seen.members, seen.probes, seen.nodes, told, seen.wishes, seen.cluster_id, troubles, seen.fenced
-        )  # fmt: skip
+            observed.members,
+            observed.probes,
+            observed.nodes,
+            progress,
+            observed.removals,
+            observed.cluster_id,
+            problems,
+            observed.fenced,
+        )
 
     async def _call(self, url: str, stub: Callable[[Any], Any], method: str, request: Any) -> Any:
         return await self.channels.call(url, stub, method, request, self._seconds)
 
 
-def _members(answer: Any) -> tuple[Member, ...]:
-    return tuple(Member(one.ID, one.name, tuple(one.clientURLs), one.isLearner) for one in answer.members)
+async def _first(
+    group: TaskGroup, urls: Sequence[str], fetch: Callable[[str], Awaitable[Listing | None]]
+) -> Listing | None:
+    """Query all URLs concurrently and return the first member list. The other requests keep running in `group`."""
+    results: list[Listing | None] = []
+    decided = anyio.Event()
+
+    async def query(url: str) -> None:
+        results.append(await fetch(url))
+        if results[-1] or len(results) == len(urls):
+            decided.set()
+
+    for url in urls:
+        group.start_soon(query, url)
+    if urls:
+        await decided.wait()
+    return next(filter(None, results), None)
+
+
+def _members(response: Any) -> tuple[Member, ...]:
+    return tuple(Member(one.ID, one.name, tuple(one.clientURLs), one.isLearner) for one in response.members)
 
 
 def _urls(members: Iterable[Member]) -> list[str]:

@@ -15,7 +15,7 @@ from beehive.environment import from_rfc3339, rfc3339
 from modules.etcdmanager.members import MemberState
 
 CONDITION = "EtcdIsVoter"
-MARK = "beehive/etcd-observer"
+OBSERVER_ANNOTATION = "beehive/etcd-observer"
 """The annotation on Nodes whose condition Beehive writes."""
 FOREIGN = 600.0
 """Seconds for which another controller's write keeps Beehive in observe-only mode."""
@@ -24,7 +24,7 @@ SKEW = 5.0
 """The tolerance in seconds for another host's clock being ahead."""
 
 
-class Found(Struct, frozen=True):
+class ObservedCondition(Struct, frozen=True):
     """A Node's current condition, and whether the Node has Beehive's annotation."""
 
     condition: NodeCondition | None
@@ -39,31 +39,35 @@ class Found(Struct, frozen=True):
             return 0.0
 
 
-def found(node: Node) -> Found:
+def condition_of(node: Node) -> ObservedCondition:
     """Read the condition and Beehive's annotation from a Node."""
     conditions = node.status.conditions or ()
     mine = next((one for one in conditions if one.type == CONDITION), None)
-    return Found(mine, bool((node.metadata.annotations or {}).get(MARK)))
+    return ObservedCondition(mine, bool((node.metadata.annotations or {}).get(OBSERVER_ANNOTATION)))
 
 
-def due(standing: MemberState, old: NodeCondition | None, now: float, heartbeat: float) -> NodeCondition | None:
+def due(state: MemberState, old: NodeCondition | None, now: float, heartbeat: float) -> NodeCondition | None:
     """Return the condition to write, or None if it is unchanged and less than `heartbeat` seconds old.
 
     The transition time changes only when the status does.
     """
     moment = rfc3339(now)
-    same = old is not None and _standing(old) == standing
-    age = now - Found(old, marked=False).heartbeat
+    same = old is not None and _member_state(old) == state
+    age = now - ObservedCondition(old, marked=False).heartbeat
     if same and -SKEW <= age < heartbeat:
         return None
-    kept = old.last_transition_time if old is not None and old.status == standing.status else None
+    kept = old.last_transition_time if old is not None and old.status == state.status else None
     return NodeCondition(
-        type=CONDITION, status=standing.status, reason=standing.reason, message=standing.message,
-        last_heartbeat_time=moment, last_transition_time=kept or moment,
-    )  # fmt: skip
+        type=CONDITION,
+        status=state.status,
+        reason=state.reason,
+        message=state.message,
+        last_heartbeat_time=moment,
+        last_transition_time=kept or moment,
+    )
 
 
-def foreigner(nodes: Mapping[str, Found], written: Mapping[str, NodeCondition], now: float) -> str:
+def foreign_writer(nodes: Mapping[str, ObservedCondition], written: Mapping[str, NodeCondition], now: float) -> str:
     """Return a Node whose condition another controller wrote within `FOREIGN` seconds, or an empty string."""
     for name, one in sorted(nodes.items()):
         # K3s never writes Unknown, so that status comes from another Beehive process.
@@ -73,21 +77,21 @@ def foreigner(nodes: Mapping[str, Found], written: Mapping[str, NodeCondition], 
         if ours is None:
             if not one.marked:
                 return name
-        elif one.condition != ours and one.heartbeat > Found(ours, marked=True).heartbeat:
+        elif one.condition != ours and one.heartbeat > ObservedCondition(ours, marked=True).heartbeat:
             return name
     return ""
 
 
-def is_stale(conditions: Iterable[Found], now: float, heartbeat: float, period: float) -> bool:
+def is_stale(conditions: Iterable[ObservedCondition], now: float, heartbeat: float, period: float) -> bool:
     """Return whether even the newest condition is more than three periods overdue for its heartbeat."""
     latest = max((one.heartbeat for one in conditions if one.condition), default=0.0)
     return 0.0 < latest < now - heartbeat - PERIODS_UNTIL_STALE * period
 
 
-def standings(nodes: Mapping[str, Found]) -> dict[str, MemberState]:
+def states(nodes: Mapping[str, ObservedCondition]) -> dict[str, MemberState]:
     """Return the member state that each Node's condition currently shows."""
-    return {name: _standing(one.condition) for name, one in nodes.items() if one.condition}
+    return {name: _member_state(one.condition) for name, one in nodes.items() if one.condition}
 
 
-def _standing(condition: NodeCondition) -> MemberState:
+def _member_state(condition: NodeCondition) -> MemberState:
     return MemberState(condition.status, condition.reason, condition.message)

@@ -6,6 +6,7 @@ This is the only way to get a learner's progress from etcd without attempting to
 import asyncio
 from urllib.parse import urlsplit
 
+import anyio
 import msgspec
 from msgspec import Struct
 
@@ -14,7 +15,7 @@ from modules.etcdmanager.config import Config
 from modules.etcdmanager.snapshot import Member, Progress
 from modules.etcdmanager.tls_diagnosis import address, context
 
-_MOST = 4 * 1024 * 1024
+_MAX_BYTES = 4 * 1024 * 1024
 
 
 class _Follower(Struct, frozen=True):
@@ -59,18 +60,18 @@ async def progress(leader: Member, config: Config) -> tuple[Progress | None, str
     why = "the leader has no client URL"
     for url in urls(leader, config):
         try:
-            async with asyncio.timeout(float(config.probe_timeout)):
+            with anyio.fail_after(float(config.probe_timeout)):
                 found = read(await _get(url, config))
         except RejectedError as refused:
             why = refused.reason
         except TimeoutError:
-            why = f"{url} did not answer in {float(config.probe_timeout):g} s"
+            why = f"{url} did not respond in {float(config.probe_timeout):g} s"
         except (OSError, ValueError, asyncio.IncompleteReadError) as error:
             why = f"{url}: {getattr(error, 'strerror', None) or repr(error)}"
         else:
             if found:
                 return found, ""
-            why = f"{url}/debug/vars does not tell how far the followers are"
+            why = f"{url}/debug/vars does not show the followers' progress"
     return None, why
 
 
@@ -80,10 +81,10 @@ async def _get(url: str, config: Config) -> bytes:
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port, ssl=own)
     try:
         writer.write(f"GET /debug/vars HTTP/1.0\r\nHost: {parts.netloc}\r\n\r\n".encode())
-        answer = await _all(reader)
+        response = await _all(reader)
     finally:
         writer.close()
-    head, _, body = answer.partition(b"\r\n\r\n")
+    head, _, body = response.partition(b"\r\n\r\n")
     return body if b" 200 " in head.split(b"\r\n", 1)[0] + b" " else b""
 
 
@@ -92,6 +93,6 @@ async def _all(reader: asyncio.StreamReader) -> bytes:
     parts = bytearray()
     while chunk := await reader.read(65536):
         parts += chunk
-        if len(parts) > _MOST:
+        if len(parts) > _MAX_BYTES:
             return b""
     return bytes(parts)

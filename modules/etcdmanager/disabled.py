@@ -17,7 +17,7 @@ SENDS = (QuorumEvaluated, RecordEvent)
 ASKS = (ListNodes, PatchNodeCondition, PatchNode, PatchObject)
 
 
-class Resting:
+class DisabledEtcdManager:
     """An idle module. It publishes that no node is critical, because a new leader waits for that evaluation."""
 
     accepts = ACCEPTS

@@ -2,7 +2,7 @@
 
 from beehive.text import shortened
 
-NEXT, UNKNOWN, REFUSED, GONE, WAIT, AGAIN = "next", "unknown", "refused", "gone", "wait", "again"
+NEXT, UNKNOWN, REFUSED, GONE, WAIT, RETRY = "next", "unknown", "refused", "gone", "wait", "again"
 """The error classes.
 
 NEXT: the member did not accept the request, so try another.
@@ -17,7 +17,7 @@ _TEXTS = (
     ("rpc not supported for learner", NEXT),
     ("in sync with leader", WAIT),
     ("member not found", GONE),
-    ("leader changed", AGAIN),
+    ("leader changed", RETRY),
     ("unhealthy cluster", REFUSED),
     ("not enough started members", REFUSED),
     ("too many learner members", REFUSED),
@@ -46,19 +46,19 @@ _CODES = {
 
 def meaning(code: str, details: str) -> str:
     """Return the error class for a gRPC code name and text. An unrecognized error is UNKNOWN: it may have applied."""
-    for text, means in _TEXTS:
+    for text, kind in _TEXTS:
         if text in details:
-            return means
+            return kind
     return _CODES.get(code, UNKNOWN)
 
 
-def in_words(code: str, details: str) -> str:
+def describe_error(code: str, details: str) -> str:
     """Return a short one-line description, omitting the details that vary between calls where possible."""
     plain = " ".join(details.split())
     if "Connection refused" in plain:
         return "connection refused"
     if code == "UNAVAILABLE" and "Socket closed" in plain:
-        return "the connection is closed at once: does it speak TLS? Write https:// then"
+        return "the connection was closed immediately; write https:// if the member uses TLS"
     if "http1.x" in plain or "Received http2 header with status" in plain:
-        return "something answers that is not etcd"
+        return "the server at this address is not etcd"
     return f"{code.lower()}: {shortened(plain, 200)}"

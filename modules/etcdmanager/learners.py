@@ -25,11 +25,11 @@ from modules.etcdmanager.snapshot import (
     state_of,
 )
 
-LONGEST_SNAPSHOT = 3600.0
+MAX_SNAPSHOT_SECONDS = 3600.0
 """Seconds for which a snapshot transfer counts as progress. A hung receiver can keep one open indefinitely."""
 
 
-class Patience(Struct, frozen=True):
+class LearnerLimits(Struct, frozen=True):
     """The limits on a learner's stall time and lag."""
 
     stall: float = 300.0
@@ -38,7 +38,7 @@ class Patience(Struct, frozen=True):
     """The number of log entries by which a learner may lag and still be promoted."""
 
 
-class Clock(Struct, frozen=True):
+class LearnerClock(Struct, frozen=True):
     """A learner's replication progress and when it last advanced."""
 
     name: str
@@ -50,63 +50,63 @@ class Clock(Struct, frozen=True):
     """When the current snapshot transfer was first seen, or 0.0 if there is none."""
 
 
-def clocks(seen: ClusterSnapshot, before: Mapping[int, Clock], now: float) -> dict[int, Clock]:
+def clocks(observed: ClusterSnapshot, before: Mapping[int, LearnerClock], now: float) -> dict[int, LearnerClock]:
     """Return the updated progress of each learner. Members that were promoted or removed are dropped."""
-    return {one.id: _clock(one, seen, before.get(one.id), now) for one in seen.members if one.is_learner}
+    return {one.id: _clock(one, observed, before.get(one.id), now) for one in observed.members if one.is_learner}
 
 
-def _clock(member: Member, seen: ClusterSnapshot, old: Clock | None, now: float) -> Clock:
-    probe, progress = seen.probes.get(member.id), seen.progress
-    applied = probe.applied if probe and state_of(member, seen) == ANSWERED else 0
+def _clock(member: Member, observed: ClusterSnapshot, old: LearnerClock | None, now: float) -> LearnerClock:
+    probe, progress = observed.probes.get(member.id), observed.progress
+    applied = probe.applied if probe and state_of(member, observed) == ANSWERED else 0
     match = progress.match.get(member.id, 0) if progress else 0
     in_flight = progress is not None and member.id in progress.snapshot
     if old is None or old.name != member.name:
-        return Clock(member.name, match, applied, now, now if in_flight else 0.0)
+        return LearnerClock(member.name, match, applied, now, now if in_flight else 0.0)
     snapshot = (old.snapshot or now) if in_flight else 0.0
-    moved = match > old.match or applied > old.applied or (in_flight and now - snapshot < LONGEST_SNAPSHOT)
+    moved = match > old.match or applied > old.applied or (in_flight and now - snapshot < MAX_SNAPSHOT_SECONDS)
     since = now if moved else min(old.since, now)
-    return Clock(member.name, max(match, old.match), max(applied, old.applied), since, snapshot)
+    return LearnerClock(member.name, max(match, old.match), max(applied, old.applied), since, snapshot)
 
 
-def lag(member: Member, seen: ClusterSnapshot, known: Facts) -> int | None:
+def lag(member: Member, observed: ClusterSnapshot, known: Facts) -> int | None:
     """Return the number of log entries by which the member lags, or None if that is unknown."""
-    if seen.progress and member.id in seen.progress.match and known.leader in seen.progress.match:
-        return max(0, seen.progress.match[known.leader] - seen.progress.match[member.id])
-    if state_of(member, seen) == ANSWERED:
-        return max(0, known.index - seen.probes[member.id].applied)
+    if observed.progress and member.id in observed.progress.match and known.leader in observed.progress.match:
+        return max(0, observed.progress.match[known.leader] - observed.progress.match[member.id])
+    if state_of(member, observed) == ANSWERED:
+        return max(0, known.index - observed.probes[member.id].applied)
     return None
 
 
-def why_not_promoted(member: Member, seen: ClusterSnapshot, known: Facts, patience: Patience) -> str:
+def why_not_promoted(member: Member, observed: ClusterSnapshot, known: Facts, limits: LearnerLimits) -> str:
     """Return why the learner cannot be promoted now, or an empty string if it can."""
     if not known.has_quorum:
         return "the cluster has no live majority"
-    if state_of(member, seen) != ANSWERED:
-        return "it did not answer"
-    if not seen.probes[member.id].is_learner:
-        return "it says that it is no learner"
-    if blocked := [one for one in alarms(seen) if one.kind == "CORRUPT" or one.member_id == member.id]:
+    if state_of(member, observed) != ANSWERED:
+        return "it did not respond"
+    if not observed.probes[member.id].is_learner:
+        return "it reports that it is not a learner"
+    if blocked := [one for one in alarms(observed) if one.kind == "CORRUPT" or one.member_id == member.id]:
         return f"alarm {blocked[0].kind}"
-    behind = lag(member, seen, known)
-    if behind is None or behind > patience.lag:
+    behind = lag(member, observed, known)
+    if behind is None or behind > limits.lag:
         return f"catching up, {behind:,} entries behind"
     if known.living_voters + 1 < majority(len(known.voters) + 1):
-        return "with it as a voter no majority would live"
+        return "promoting it would leave no live majority"
     return ""
 
 
 def why_not_evicted(
-    member: Member, seen: ClusterSnapshot, known: Facts, clock: Clock, now: float, patience: Patience
-) -> str:  # fmt: skip
+    member: Member, observed: ClusterSnapshot, known: Facts, clock: LearnerClock, now: float, limits: LearnerLimits
+) -> str:
     """Return why the learner cannot be removed now, or an empty string if it has stalled and can be."""
     idle = now - clock.since
-    if idle <= patience.stall:
-        return f"last moved {idle:.0f} s ago"
+    if idle <= limits.stall:
+        return f"last made progress {idle:.0f} s ago"
     if not known.has_quorum:
         return "the cluster has no live majority"
-    state = state_of(member, seen)
+    state = state_of(member, observed)
     if state == BUSY:
         return "it is busy"
-    if state == STARTING and seen.progress is None:
-        return "its port is open and silent, and the leader's /debug/vars does not tell whether it receives a snapshot"
+    if state == STARTING and observed.progress is None:
+        return "it does not respond, and the leader's /debug/vars does not show whether it is receiving a snapshot"
     return ""

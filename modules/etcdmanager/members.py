@@ -10,8 +10,8 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from modules.etcdmanager.actions import Order, Requested, order
-from modules.etcdmanager.learners import Clock, Patience, clocks
+from modules.etcdmanager.actions import Action, RemovalPlan, choose_action
+from modules.etcdmanager.learners import LearnerClock, LearnerLimits, clocks
 from modules.etcdmanager.quorum import Quorum, nodes_of, quorum
 from modules.etcdmanager.snapshot import (
     ANSWERED,
@@ -22,8 +22,8 @@ from modules.etcdmanager.snapshot import (
     Member,
     facts,
     own_errors,
+    probe_problem,
     state_of,
-    trouble_of,
 )
 
 
@@ -35,7 +35,7 @@ class MemberState(Struct, frozen=True):
     message: str
 
 
-class Silence(Struct, frozen=True):
+class Unresponsive(Struct, frozen=True):
     """The history of a member that does not respond."""
 
     passes: int
@@ -47,10 +47,10 @@ class Silence(Struct, frozen=True):
 class Memory(Struct, frozen=True):
     """The state that carries over from one cycle to the next."""
 
-    silent: Mapping[int, Silence] = {}
+    silent: Mapping[int, Unresponsive] = {}
     last_seen: Mapping[int, float] = {}
-    clocks: Mapping[int, Clock] = {}
-    standings: Mapping[str, MemberState] = {}
+    clocks: Mapping[int, LearnerClock] = {}
+    states: Mapping[str, MemberState] = {}
     leaving: frozenset[int] = frozenset()
     """Members whose removal was requested but is not yet confirmed. They are not probed, because a `Status` call could
     make them panic, and no other change is made.
@@ -62,14 +62,14 @@ class Memory(Struct, frozen=True):
 class Evaluation(Struct, frozen=True):
     """The result of evaluating one snapshot."""
 
-    standings: Mapping[str, MemberState]
+    states: Mapping[str, MemberState]
     """The state of each etcd Node, by Node name."""
-    order: Order | None
+    action: Action | None
     """The change that the acting process may apply now, if any."""
     memory: Memory
     quorum: Quorum
     facts: Facts
-    wishes: Requested
+    removals: RemovalPlan
     rebuilt: bool = False
     """True if the term decreased, which means that a new cluster is running under the old names."""
 
@@ -78,46 +78,48 @@ VOTER = MemberState("True", "MemberNotLearner", "Node is a voting member of the 
 LEARNER = MemberState("False", "MemberIsLearner", "Node has not been promoted to voting member of the etcd cluster")
 NOT_A_MEMBER = MemberState("False", "NotAMember", "Node is not a member of the etcd cluster")
 UNSTARTED = MemberState("False", "Unhealthy", "etcd member ClientURLs list is empty")
-LEADER_MISSING = MemberState("Unknown", "LeaderMissing", "no majority of the etcd voters names one leader")
-OBSERVER_STALE = MemberState("Unknown", "ObserverStale", "nobody has seen the etcd cluster for three periods")
+LEADER_MISSING = MemberState("Unknown", "LeaderMissing", "no majority of the etcd voters agrees on a leader")
+OBSERVER_STALE = MemberState("Unknown", "ObserverStale", "the etcd cluster has not been probed for three periods")
 
 
-def judge(seen: ClusterSnapshot, memory: Memory, now: float, patience: Patience) -> Evaluation:
+def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: LearnerLimits) -> Evaluation:
     """Evaluate a snapshot. `now` is wall-clock time."""
-    known = facts(seen)
+    known = facts(observed)
     rebuilt = 0 < known.term < memory.term and bool(known.leader)
     before = Memory() if rebuilt else memory
-    times = clocks(seen, before.clocks, now)
-    leaving = frozenset() if seen.fenced else before.leaving & {one.id for one in seen.members}
-    ordered, wished = order(seen, known, times, leaving, now, patience)
+    times = clocks(observed, before.clocks, now)
+    leaving = frozenset() if observed.fenced else before.leaving & {one.id for one in observed.members}
+    chosen, plan = choose_action(observed, known, times, leaving, now, limits)
     after = Memory(
-        silent={one.id: _silence(one, before) for one in seen.members if state_of(one, seen) != ANSWERED},
-        last_seen=_last_seen(seen, before, now),
-        clocks=times, leaving=leaving, standings=_standings(seen, known, before),
+        silent={one.id: _silence(one, before) for one in observed.members if state_of(one, observed) != ANSWERED},
+        last_seen=_last_seen(observed, before, now),
+        clocks=times,
+        leaving=leaving,
+        states=_member_states(observed, known, before),
         term=known.term if known.leader else before.term,
-    )  # fmt: skip
-    verdict = quorum(seen, known, frozenset(before.silent))
-    return Evaluation(after.standings, ordered, after, verdict, known, wished, rebuilt)
+    )
+    quorum_state = quorum(observed, known, frozenset(before.silent))
+    return Evaluation(after.states, chosen, after, quorum_state, known, plan, rebuilt)
 
 
-def _silence(member: Member, before: Memory) -> Silence:
-    old = before.silent.get(member.id, Silence(0))
-    return Silence(old.passes + 1, before.last_seen.get(member.id, 0.0))
+def _silence(member: Member, before: Memory) -> Unresponsive:
+    old = before.silent.get(member.id, Unresponsive(0))
+    return Unresponsive(old.passes + 1, before.last_seen.get(member.id, 0.0))
 
 
-def _last_seen(seen: ClusterSnapshot, before: Memory, now: float) -> dict[int, float]:
+def _last_seen(observed: ClusterSnapshot, before: Memory, now: float) -> dict[int, float]:
     return {
-        one.id: now if state_of(one, seen) == ANSWERED else before.last_seen[one.id]
-        for one in seen.members
-        if state_of(one, seen) == ANSWERED or one.id in before.last_seen
+        one.id: now if state_of(one, observed) == ANSWERED else before.last_seen[one.id]
+        for one in observed.members
+        if state_of(one, observed) == ANSWERED or one.id in before.last_seen
     }
 
 
-def _standings(seen: ClusterSnapshot, known: Facts, before: Memory) -> dict[str, MemberState]:
-    claims = nodes_of(seen)
+def _member_states(observed: ClusterSnapshot, known: Facts, before: Memory) -> dict[str, MemberState]:
+    claims = nodes_of(observed)
     found = {}
-    for node, name in seen.nodes.items():
-        members = [one for one in seen.members if name and one.name == name]
+    for node, name in observed.nodes.items():
+        members = [one for one in observed.members if name and one.name == name]
         if not known.leader:
             found[node] = LEADER_MISSING
         elif not members:
@@ -127,24 +129,24 @@ def _standings(seen: ClusterSnapshot, known: Facts, before: Memory) -> dict[str,
         elif len(claims[name]) > 1:
             found[node] = _mismatch(f"{' and '.join(claims[name])} both claim the member {name}")
         else:
-            found[node] = _standing(members[0], seen, before, before.standings.get(node))
+            found[node] = _member_state(members[0], observed, before, before.states.get(node))
     return found
 
 
-def _standing(member: Member, seen: ClusterSnapshot, before: Memory, last: MemberState | None) -> MemberState:
+def _member_state(member: Member, observed: ClusterSnapshot, before: Memory, last: MemberState | None) -> MemberState:
     if not member.client_urls:
         return UNSTARTED
-    state, trouble = state_of(member, seen), trouble_of(member, seen)
+    state, problem = state_of(member, observed), probe_problem(member, observed)
     role = LEARNER if member.is_learner else VOTER
     if state == BUSY or (state == STARTING and member.is_learner):
-        return MemberState(role.status, role.reason, f"{role.message}; {trouble}")
-    if trouble:
+        return MemberState(role.status, role.reason, f"{role.message}; {problem}")
+    if problem:
         kept = last if last and last.status != "Unknown" else None
-        return kept if kept and member.id not in before.silent else MemberState("False", "Unhealthy", trouble)
-    probe = seen.probes[member.id]
+        return kept if kept and member.id not in before.silent else MemberState("False", "Unhealthy", problem)
+    probe = observed.probes[member.id]
     if probe.is_learner != member.is_learner:
-        is_, says = ("learner", "voter") if member.is_learner else ("voter", "learner")
-        return _mismatch(f"the list says {is_}, the member itself says {says}")
+        listed, reported = ("learner", "voter") if member.is_learner else ("voter", "learner")
+        return _mismatch(f"the member list shows a {listed}, but the member reports that it is a {reported}")
     errors = own_errors(member.id, probe.errors)
     return MemberState("False", "Unhealthy", f"etcd member has status errors: {','.join(errors)}") if errors else role
 
@@ -153,8 +155,8 @@ def _mismatch(message: str) -> MemberState:
     return MemberState("Unknown", "MembershipMismatch", message)
 
 
-def recall(memory: Memory, standings: Mapping[str, MemberState]) -> Memory:
+def recall(memory: Memory, states: Mapping[str, MemberState]) -> Memory:
     """Add the states that an earlier process wrote to the Nodes. States already in `memory` take precedence."""
     return Memory(
-        memory.silent, memory.last_seen, memory.clocks, {**standings, **memory.standings}, memory.leaving, memory.term
+        memory.silent, memory.last_seen, memory.clocks, {**states, **memory.states}, memory.leaving, memory.term
     )

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
 from beehive.environment import from_rfc3339, rfc3339
-from modules.etcdmanager.learners import Clock
+from modules.etcdmanager.learners import LearnerClock
 
 PREFIX = "beehive/etcd/learners/"
 
@@ -44,19 +44,19 @@ def key(member_id: int) -> str:
     return f"{PREFIX}{member_id:016x}"
 
 
-def write_k3s(member_id: int, clock: Clock) -> bytes:
+def write_k3s(member_id: int, clock: LearnerClock) -> bytes:
     """Encode K3s's record, with the trailing newline that Go's encoder writes."""
     record = K3sRecord(member_id, clock.name, clock.applied or clock.match, rfc3339(clock.since))
     return msgspec.json.encode(record) + b"\n"
 
 
-def write_own(clock: Clock) -> bytes:
+def write_own(clock: LearnerClock) -> bytes:
     """Encode Beehive's record."""
     snapshot = rfc3339(clock.snapshot) if clock.snapshot else None
     return msgspec.json.encode(OwnRecord(clock.name, clock.match, clock.applied, rfc3339(clock.since), snapshot))
 
 
-def read_k3s(text: bytes, now: float) -> tuple[dict[int, Clock], str]:
+def read_k3s(text: bytes, now: float) -> tuple[dict[int, LearnerClock], str]:
     """Decode K3s's record into at most one Clock and an error message. A future time is clamped to `now`."""
     try:
         record = _k3s.decode(text)
@@ -65,28 +65,30 @@ def read_k3s(text: bytes, now: float) -> tuple[dict[int, Clock], str]:
         since = from_rfc3339(record.last_progress) if isinstance(record.last_progress, str) else now
     except (msgspec.MsgspecError, ValueError, RecursionError, OverflowError) as error:
         return {}, f"the progress record of K3s cannot be read and counts as absent: {error}"
-    return {record.id: Clock(record.name, 0, max(0, record.raft_applied_index), min(since, now))}, ""
+    return {record.id: LearnerClock(record.name, 0, max(0, record.raft_applied_index), min(since, now))}, ""
 
 
-def read_own(entries: Mapping[str, bytes], now: float) -> tuple[dict[int, Clock], str]:
+def read_own(entries: Mapping[str, bytes], now: float) -> tuple[dict[int, LearnerClock], str]:
     """Decode Beehive's records. Return a Clock for each valid one, and the error of the last invalid one."""
-    found, trouble = {}, ""
+    found, problem = {}, ""
     for name, text in entries.items():
         try:
             record = _own.decode(text)
             snapshot = min(from_rfc3339(record.snapshot_since), now) if record.snapshot_since else 0.0
             since = min(from_rfc3339(record.last_progress), now)
-            found[int(name.removeprefix(PREFIX), 16)] = Clock(
+            found[int(name.removeprefix(PREFIX), 16)] = LearnerClock(
                 record.name, record.match, record.applied, since, snapshot
-            )  # fmt: skip
+            )
         except (msgspec.MsgspecError, ValueError, RecursionError, OverflowError) as error:
-            trouble = f"the progress record {name} cannot be read and counts as absent: {error}"
-    return found, trouble
+            problem = f"the progress record {name} cannot be read and counts as absent: {error}"
+    return found, problem
 
 
-def merged(remembered: Mapping[int, Clock], k3s: Mapping[int, Clock], own: Mapping[int, Clock]) -> dict[int, Clock]:
+def merged(
+    remembered: Mapping[int, LearnerClock], k3s: Mapping[int, LearnerClock], own: Mapping[int, LearnerClock]
+) -> dict[int, LearnerClock]:
     """Merge the in-memory and stored progress. Prefer the in-memory indexes, but use the latest progress time."""
-    best: dict[int, Clock] = dict(remembered)
+    best: dict[int, LearnerClock] = dict(remembered)
     for clocks in (own, k3s):
         for member_id, clock in clocks.items():
             known = best.get(member_id)

@@ -10,7 +10,9 @@ from msgspec import Struct
 
 from modules.etcdmanager.snapshot import ClusterSnapshot, Facts, Member, alarms, label, majority
 
-_TWO = "neither can be removed safely, for the order would hang and come true later; bring it back first"
+_TWO_VOTERS = (
+    "neither can be removed safely, because the request would hang and take effect later; restore the dead one first"
+)
 
 
 class Quorum(Struct, frozen=True):
@@ -27,77 +29,81 @@ class Quorum(Struct, frozen=True):
     """Why a member cannot be added now. Empty if one can."""
 
 
-def quorum(seen: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> Quorum:
+def quorum(observed: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> Quorum:
     """Evaluate the quorum. `silent_before` holds the members that did not respond in the previous cycle."""
-    nodes = nodes_of(seen)
+    nodes = nodes_of(observed)
     spare = known.has_quorum and known.living_voters - 1 >= known.needed
     losable = [one for one in known.voters if one.id in known.alive or not known.has_quorum]
     critical = () if spare else sorted(node for one in losable for node in nodes.get(one.name, ()))
     return Quorum(
-        len(known.voters), known.living_voters, known.needed, tuple(critical), _sentence(known, spare),
-        why_not_add(seen, known, silent_before),
-    )  # fmt: skip
+        len(known.voters),
+        known.living_voters,
+        known.needed,
+        tuple(critical),
+        _describe(known, spare),
+        why_not_add(observed, known, silent_before),
+    )
 
 
-def _sentence(known: Facts, spare: bool) -> str:
-    state = f"{known.living_voters} of {len(known.voters)} voters answer, {known.needed} are needed"
+def _describe(known: Facts, spare: bool) -> str:
+    state = f"{known.living_voters} of {len(known.voters)} voters respond, {known.needed} are needed"
     silent = ", ".join(sorted(label(one) for one in known.voters if one.id not in known.alive))
-    with_silent = f" (silent: {silent})" if silent else ""
+    with_silent = f" (unresponsive: {silent})" if silent else ""
     if not known.leader:
-        return f"{state}{with_silent}; no majority of them names one leader"
+        return f"{state}{with_silent}; no majority of them agrees on a leader"
     if known.leader not in known.alive:
-        return f"{state}{with_silent}; their leader is silent, and they have not elected another"
+        return f"{state}{with_silent}; their leader does not respond, and they have not elected another"
     return f"{state}{with_silent}" + ("" if spare else ": losing another one would lose the quorum")
 
 
-def why_not_add(seen: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> str:
+def why_not_add(observed: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> str:
     """Return why a member cannot be added now, or an empty string if one can.
 
     This is stricter than etcd 3.6, which accepts a learner while one of five voters is dead.
     """
     if not known.has_quorum:
         return "the cluster has no live majority"
-    learners = [label(one) for one in seen.members if one.is_learner]
+    learners = [label(one) for one in observed.members if one.is_learner]
     if learners:
         return f"{learners[0]} is still a learner; members join one at a time"
     silent = sorted(label(one) for one in known.voters if one.id not in known.alive or one.id in silent_before)
     if silent:
-        return f"{', '.join(silent)} did not answer in the last two passes; mend or remove it first"
-    if raised := [one.kind for one in alarms(seen)]:
+        return f"{', '.join(silent)} failed one of the last two probes; repair or remove it first"
+    if raised := [one.kind for one in alarms(observed)]:
         return f"alarm {raised[0]} is raised"
     return ""
 
 
-def why_not_remove(member: Member, seen: ClusterSnapshot, known: Facts) -> str:
+def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> str:
     """Return why the member cannot be removed now, or an empty string if it can.
 
     A remaining voter without a Node counts as unhealthy even if it responds, because nothing manages it.
     """
     if not known.has_quorum:
         two = len(known.voters) == 2 and known.living_voters == 1
-        return f"of two voters one is dead: {_TWO}" if two else "the cluster has no live majority"
+        return f"one of two voters is dead: {_TWO_VOTERS}" if two else "the cluster has no live majority"
     if member.is_learner:
         return ""
     rest = [one for one in known.voters if one.id != member.id]
     if not rest:
         return "it is the only voter"
-    named = nodes_of(seen)
+    named = nodes_of(observed)
     healthy = sum(one.id in known.alive and one.name in named for one in rest)
     if healthy < majority(len(rest)):
-        return f"of the {len(rest)} voters that would stay {healthy} are healthy, {majority(len(rest))} are needed"
+        return f"{healthy} of the {len(rest)} remaining voters would be healthy, and {majority(len(rest))} are needed"
     return ""
 
 
-def nodes_of(seen: ClusterSnapshot) -> Mapping[str, tuple[str, ...]]:
+def nodes_of(observed: ClusterSnapshot) -> Mapping[str, tuple[str, ...]]:
     """Return the Nodes that claim each member name."""
     found: dict[str, tuple[str, ...]] = {}
-    for node, name in sorted(seen.nodes.items()):
+    for node, name in sorted(observed.nodes.items()):
         if name:
             found[name] = (*found.get(name, ()), node)
     return found
 
 
-def ghosts(seen: ClusterSnapshot) -> tuple[Member, ...]:
+def orphans(observed: ClusterSnapshot) -> tuple[Member, ...]:
     """Return the orphan members, which have a name that no Node claims."""
-    named = nodes_of(seen)
-    return tuple(one for one in seen.members if one.name and one.name not in named)
+    named = nodes_of(observed)
+    return tuple(one for one in observed.members if one.name and one.name not in named)

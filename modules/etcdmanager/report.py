@@ -6,10 +6,10 @@ import msgspec
 from msgspec import Struct
 
 from beehive.environment import rfc3339
-from modules.etcdmanager.learners import Patience, lag, why_not_evicted, why_not_promoted
+from modules.etcdmanager.learners import LearnerLimits, lag, why_not_evicted, why_not_promoted
 from modules.etcdmanager.members import Evaluation
-from modules.etcdmanager.quorum import ghosts, nodes_of, why_not_remove
-from modules.etcdmanager.snapshot import ANSWERED, ClusterSnapshot, Member, alarms, label, state_of, trouble_of
+from modules.etcdmanager.quorum import nodes_of, orphans, why_not_remove
+from modules.etcdmanager.snapshot import ANSWERED, ClusterSnapshot, Member, alarms, label, probe_problem, state_of
 
 KEY = "report.json"
 """The report's key in the ConfigMap's data."""
@@ -67,109 +67,138 @@ class Report(Struct, frozen=True, rename="camel"):
     """Seconds between cycles."""
 
 
-class Remarks(Struct, frozen=True):
+class ReportContext(Struct, frozen=True):
     """The report's inputs that come from the module instead of the evaluation."""
 
     now: float
     observer: str
-    troubles: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
     heartbeat: float = 300.0
     period: float = 15.0
-    patience: Patience = Patience()
+    limits: LearnerLimits = LearnerLimits()
 
 
-def report(seen: ClusterSnapshot, verdict: Evaluation, remarks: Remarks) -> Report:
+def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportContext) -> Report:
     """Build the report for a cycle whose probe succeeded."""
-    lines = [_line(one, seen, verdict, remarks) for one in seen.members]
-    known = {one.name for one in seen.members}
+    lines = [_line(one, observed, evaluation, context) for one in observed.members]
+    known = {one.name for one in observed.members}
     lines += [
-        MemberLine(node, name or "-", "", "-", *_standing(verdict, node))
-        for node, name in seen.nodes.items() if not name or name not in known
-    ]  # fmt: skip
-    raised = tuple(_alarm(one.kind, one.member_id, seen) for one in alarms(seen))
+        MemberLine(node, name or "-", "", "-", *_member_state(evaluation, node))
+        for node, name in observed.nodes.items()
+        if not name or name not in known
+    ]
+    raised = tuple(_describe_alarm(one.kind, one.member_id, observed) for one in alarms(observed))
     lines.sort(key=lambda one: (one.node == "-", one.node, one.id))
-    troubles = (*remarks.troubles, *(f"{url}: {why}" for url, why in sorted(seen.endpoint_troubles.items())))
-    leads = next((label(one) for one in seen.members if one.id == verdict.facts.leader), "")
+    problems = (*context.problems, *(f"{url}: {why}" for url, why in sorted(observed.endpoint_problems.items())))
+    leads = next((label(one) for one in observed.members if one.id == evaluation.facts.leader), "")
     return Report(
-        rfc3339(remarks.now), remarks.observer, _healthy(verdict, raised, seen), verdict.quorum.voters,
-        len(seen.members) - verdict.quorum.voters, verdict.quorum.living, verdict.quorum.needed, leads,
-        verdict.facts.term, tuple(lines), may_go_down(verdict), verdict.quorum.why_not_add or "yes", raised,
-        troubles, remarks.heartbeat, remarks.period,
-    )  # fmt: skip
+        rfc3339(context.now),
+        context.observer,
+        _healthy(evaluation, raised, observed),
+        evaluation.quorum.voters,
+        len(observed.members) - evaluation.quorum.voters,
+        evaluation.quorum.living,
+        evaluation.quorum.needed,
+        leads,
+        evaluation.facts.term,
+        tuple(lines),
+        may_go_down(evaluation),
+        evaluation.quorum.why_not_add or "yes",
+        raised,
+        problems,
+        context.heartbeat,
+        context.period,
+    )
 
 
-def may_go_down(verdict: Evaluation) -> str:
+def may_go_down(evaluation: Evaluation) -> str:
     """Return a sentence that says whether a node may go down now."""
-    if not verdict.facts.has_quorum or verdict.quorum.living - 1 < verdict.quorum.needed:
-        return f"No: {verdict.quorum.reason}."
-    return f"Yes, one of them: {verdict.quorum.reason}."
+    if not evaluation.facts.has_quorum or evaluation.quorum.living - 1 < evaluation.quorum.needed:
+        return f"No: {evaluation.quorum.reason}."
+    return f"Yes, one of them: {evaluation.quorum.reason}."
 
 
-def _healthy(verdict: Evaluation, raised: tuple[str, ...], seen: ClusterSnapshot) -> bool:
-    sound = all(one.status == "True" or one.reason == "MemberIsLearner" for one in verdict.standings.values())
-    return verdict.facts.has_quorum and sound and not raised and not ghosts(seen) and all(
-        state_of(one, seen) == ANSWERED or (one.is_learner and not one.client_urls) for one in seen.members
-    )  # fmt: skip
+def _healthy(evaluation: Evaluation, raised: tuple[str, ...], observed: ClusterSnapshot) -> bool:
+    sound = all(one.status == "True" or one.reason == "MemberIsLearner" for one in evaluation.states.values())
+    return (
+        evaluation.facts.has_quorum
+        and sound
+        and not raised
+        and not orphans(observed)
+        and all(
+            state_of(one, observed) == ANSWERED or (one.is_learner and not one.client_urls) for one in observed.members
+        )
+    )
 
 
-def _standing(verdict: Evaluation, node: str) -> tuple[str, str, str]:
-    one = verdict.standings[node]
-    return one.status, one.reason, verdict.wishes.refused.get(node, one.message)
+def _member_state(evaluation: Evaluation, node: str) -> tuple[str, str, str]:
+    one = evaluation.states[node]
+    return one.status, one.reason, evaluation.removals.refused.get(node, one.message)
 
 
-def _line(member: Member, seen: ClusterSnapshot, verdict: Evaluation, remarks: Remarks) -> MemberLine:
-    node = next(iter(nodes_of(seen).get(member.name, ())), "-") if member.name else "-"
-    role = "leader" if member.id == verdict.facts.leader else "learner" if member.is_learner else "voter"
-    status, reason = ("-", "") if node == "-" else _standing(verdict, node)[:2]
-    probe = seen.probes.get(member.id)
-    answered = state_of(member, seen) == ANSWERED and probe is not None
-    silent = verdict.memory.silent.get(member.id)
-    removable = why_not_remove(member, seen, verdict.facts)
+def _line(member: Member, observed: ClusterSnapshot, evaluation: Evaluation, context: ReportContext) -> MemberLine:
+    node = next(iter(nodes_of(observed).get(member.name, ())), "-") if member.name else "-"
+    role = "leader" if member.id == evaluation.facts.leader else "learner" if member.is_learner else "voter"
+    status, reason = ("-", "") if node == "-" else _member_state(evaluation, node)[:2]
+    probe = observed.probes.get(member.id)
+    answered = state_of(member, observed) == ANSWERED and probe is not None
+    silent = evaluation.memory.silent.get(member.id)
+    removable = why_not_remove(member, observed, evaluation.facts)
     return MemberLine(
-        node, label(member), f"{member.id:x}", role, status, reason, _why(member, node, seen, verdict, remarks),
-        lag(member, seen, verdict.facts), probe.db_size if answered and probe else None,
+        node,
+        label(member),
+        f"{member.id:x}",
+        role,
+        status,
+        reason,
+        _describe_problem(member, node, observed, evaluation, context),
+        lag(member, observed, evaluation.facts),
+        probe.db_size if answered and probe else None,
         probe.version if answered and probe else "",
-        rfc3339(silent.last_seen) if silent and silent.last_seen else None, removable or "yes",
-        "no" if node in verdict.quorum.critical else "yes",
-    )  # fmt: skip
+        rfc3339(silent.last_seen) if silent and silent.last_seen else None,
+        removable or "yes",
+        "no" if node in evaluation.quorum.critical else "yes",
+    )
 
 
-def _why(member: Member, node: str, seen: ClusterSnapshot, verdict: Evaluation, remarks: Remarks) -> str:
-    if refused := verdict.wishes.refused.get(node):
+def _describe_problem(
+    member: Member, node: str, observed: ClusterSnapshot, evaluation: Evaluation, context: ReportContext
+) -> str:
+    if refused := evaluation.removals.refused.get(node):
         return f"not removed: {refused}"
-    silent = verdict.memory.silent.get(member.id)
+    silent = evaluation.memory.silent.get(member.id)
     if silent and member.client_urls:
-        passes = f" ({silent.passes} passes)" if silent.passes > 1 else ""
-        return f"{trouble_of(member, seen)}{passes}"
+        passes = f" ({silent.passes} probes)" if silent.passes > 1 else ""
+        return f"{probe_problem(member, observed)}{passes}"
     if member.is_learner:
-        waits = why_not_promoted(member, seen, verdict.facts, remarks.patience) or "about to be promoted"
-        clock = verdict.memory.clocks[member.id]
-        stuck = why_not_evicted(member, seen, verdict.facts, clock, remarks.now, remarks.patience)
-        return f"{waits}; {stuck or 'removed next'}" if clock.since < remarks.now else waits
+        waits = why_not_promoted(member, observed, evaluation.facts, context.limits) or "about to be promoted"
+        clock = evaluation.memory.clocks[member.id]
+        stuck = why_not_evicted(member, observed, evaluation.facts, clock, context.now, context.limits)
+        return f"{waits}; {stuck or 'removed next'}" if clock.since < context.now else waits
     if node == "-":
-        return "a ghost: no Node claims this member"
-    one = verdict.standings[node]
+        return "orphan: no Node claims this member"
+    one = evaluation.states[node]
     return "" if one.status == "True" and one.reason == "MemberNotLearner" else one.message
 
 
-def _alarm(kind: str, member_id: int, seen: ClusterSnapshot) -> str:
+def _describe_alarm(kind: str, member_id: int, observed: ClusterSnapshot) -> str:
     if not member_id:
-        return f"{kind}: etcd does not say of which member"
-    owner = next((label(one) for one in seen.members if one.id == member_id), None)
-    return f"{kind} of {owner}" if owner else f"{kind} of {member_id:x}, a member that is gone; it stays until disarmed"
+        return f"{kind}: etcd does not name the member"
+    owner = next((label(one) for one in observed.members if one.id == member_id), None)
+    return f"{kind} of {owner}" if owner else f"{kind} of {member_id:x}, a removed member; it remains until disarmed"
 
 
 def volatile(one: Report) -> object:
     """Return the report without its volatile fields, for deciding whether to write it before the next heartbeat."""
     plain: dict[str, object] = msgspec.to_builtins(one)
     plain.pop("asOf")
-    for line in one_lines(plain):
+    for line in _member_rows(plain):
         for name in ("dbSize", "lag", "lastSeen", "why"):
             line.pop(name)
     return plain
 
 
-def one_lines(plain: Mapping[str, object]) -> list[dict[str, object]]:
+def _member_rows(plain: Mapping[str, object]) -> list[dict[str, object]]:
     """Return the member rows of a report that has been converted to built-in types."""
     lines = plain["members"]
     assert isinstance(lines, list | tuple)

@@ -35,7 +35,7 @@ class Member(Struct, frozen=True):
 class Probe(Struct, frozen=True):
     """A member's response to `Status`, or the reason why there is none."""
 
-    trouble: str = ""
+    problem: str = ""
     """Why the member did not respond. Empty if it did."""
     state: str = ""
     """BUSY or STARTING if that is known. Otherwise the state follows from `trouble`."""
@@ -73,11 +73,11 @@ class ClusterSnapshot(Struct, frozen=True):
     """The member name from the annotation of each Node with the etcd role, by Node name. A name may be empty."""
     progress: Progress | None = None
     """None if it was not needed (all voters respond and there is no learner) or the leader did not provide it."""
-    wishes: frozenset[str] = frozenset()
+    removals: frozenset[str] = frozenset()
     """The Nodes whose annotation requests the removal of their member."""
     cluster_id: int = 0
     """The cluster ID from the member list, or 0 if it is unknown."""
-    endpoint_troubles: Mapping[str, str] = {}
+    endpoint_problems: Mapping[str, str] = {}
     """Why no member list was returned, by configured endpoint."""
     fenced: bool = False
     """True if a majority confirmed the member list when it was read."""
@@ -115,56 +115,56 @@ def majority(voters: int) -> int:
     return voters // 2 + 1
 
 
-def facts(seen: ClusterSnapshot) -> Facts:
+def facts(observed: ClusterSnapshot) -> Facts:
     """Derive the facts from a snapshot."""
-    voters = tuple(one for one in seen.members if not one.is_learner)
-    answers = [seen.probes[one.id] for one in voters if not trouble_of(one, seen)]
-    alive = frozenset(one.id for one in seen.members if state_of(one, seen) in (ANSWERED, BUSY))
-    term = max((answer.term for answer in answers), default=0)
-    index = max((answer.index for answer in answers), default=0)
-    return Facts(voters, alive, _leader(voters, answers, term), term, index)
+    voters = tuple(one for one in observed.members if not one.is_learner)
+    responses = [observed.probes[one.id] for one in voters if not probe_problem(one, observed)]
+    alive = frozenset(one.id for one in observed.members if state_of(one, observed) in (ANSWERED, BUSY))
+    term = max((response.term for response in responses), default=0)
+    index = max((response.index for response in responses), default=0)
+    return Facts(voters, alive, _leader(voters, responses, term), term, index)
 
 
-def leader(seen: ClusterSnapshot) -> int:
+def leader(observed: ClusterSnapshot) -> int:
     """Return the leader's ID, or 0 if it is unknown."""
-    return facts(seen).leader
+    return facts(observed).leader
 
 
-def _leader(voters: tuple[Member, ...], answers: list[Probe], term: int) -> int:
-    named = Counter(answer.leader for answer in answers if answer.term == term and answer.leader)
+def _leader(voters: tuple[Member, ...], responses: list[Probe], term: int) -> int:
+    named = Counter(response.leader for response in responses if response.term == term and response.leader)
     for candidate, votes in named.items():
         if votes >= majority(len(voters)) and any(one.id == candidate for one in voters):
             return candidate
     return 0
 
 
-def trouble_of(member: Member, seen: ClusterSnapshot) -> str:
+def probe_problem(member: Member, observed: ClusterSnapshot) -> str:
     """Return why the probe failed (no response, or one from another member), or an empty string if it succeeded."""
-    probe = seen.probes.get(member.id)
+    probe = observed.probes.get(member.id)
     if probe is None:
         return "etcd member ClientURLs list is empty" if not member.client_urls else "it is being removed"
-    if probe.trouble:
-        return f"{probe.trouble}; a snapshot is on its way to it" if _receives(member, seen) else probe.trouble
+    if probe.problem:
+        return f"{probe.problem}; it is being sent a snapshot" if _receives(member, observed) else probe.problem
     if probe.member_id != member.id:
-        return f"another member ({probe.member_id:x}) answers at {member.client_urls[0]}"
-    if seen.cluster_id and probe.cluster_id and probe.cluster_id != seen.cluster_id:
-        return f"a member of another cluster ({probe.cluster_id:x}) answers at {member.client_urls[0]}"
+        return f"another member ({probe.member_id:x}) responds at {member.client_urls[0]}"
+    if observed.cluster_id and probe.cluster_id and probe.cluster_id != observed.cluster_id:
+        return f"a member of another cluster ({probe.cluster_id:x}) responds at {member.client_urls[0]}"
     return ""
 
 
-def state_of(member: Member, seen: ClusterSnapshot) -> str:
+def state_of(member: Member, observed: ClusterSnapshot) -> str:
     """Return the member's probe result: ANSWERED, BUSY, STARTING or SILENT."""
-    if not trouble_of(member, seen):
+    if not probe_problem(member, observed):
         return ANSWERED
-    probe = seen.probes.get(member.id)
-    if not probe or not probe.trouble:
+    probe = observed.probes.get(member.id)
+    if not probe or not probe.problem:
         return SILENT
     # Some etcd builds refuse connections while they receive a snapshot, so the leader's information takes precedence.
-    return probe.state if probe.state == BUSY else STARTING if _receives(member, seen) else probe.state or SILENT
+    return probe.state if probe.state == BUSY else STARTING if _receives(member, observed) else probe.state or SILENT
 
 
-def _receives(member: Member, seen: ClusterSnapshot) -> bool:
-    return seen.progress is not None and member.id in seen.progress.snapshot
+def _receives(member: Member, observed: ClusterSnapshot) -> bool:
+    return observed.progress is not None and member.id in observed.progress.snapshot
 
 
 class Alarm(Struct, frozen=True, order=True):
@@ -175,12 +175,12 @@ class Alarm(Struct, frozen=True, order=True):
     """0 if unknown. etcd 3.4 does not say which member a CORRUPT alarm belongs to."""
 
 
-def alarms(seen: ClusterSnapshot) -> tuple[Alarm, ...]:
+def alarms(observed: ClusterSnapshot) -> tuple[Alarm, ...]:
     """Return the distinct alarms that the members report."""
     found = set()
-    for one in seen.members:
-        if not trouble_of(one, seen):
-            found |= {alarm for text in seen.probes[one.id].errors if (alarm := _alarm(text))}
+    for one in observed.members:
+        if not probe_problem(one, observed):
+            found |= {alarm for text in observed.probes[one.id].errors if (alarm := _parse_alarm(text))}
     return tuple(sorted(found))
 
 
@@ -188,7 +188,7 @@ def own_errors(member_id: int, errors: tuple[str, ...]) -> list[str]:
     """Return the member's own alarms and the other errors that it reports, except for "no leader"."""
     own = []
     for text in errors:
-        alarm = _alarm(text)
+        alarm = _parse_alarm(text)
         if alarm and alarm.member_id == member_id:
             own.append(f"alarm {alarm.kind}")
         elif not alarm and "no leader" not in text:
@@ -196,7 +196,7 @@ def own_errors(member_id: int, errors: tuple[str, ...]) -> list[str]:
     return own
 
 
-def _alarm(text: str) -> Alarm | None:
+def _parse_alarm(text: str) -> Alarm | None:
     found = _ALARM.fullmatch(text)
     return Alarm(found[2], int(found[1] or 0)) if found else None
 

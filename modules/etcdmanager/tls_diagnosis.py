@@ -10,25 +10,27 @@ import ssl
 from pathlib import Path
 from urllib.parse import SplitResult, urlsplit
 
+import anyio
+
 from beehive.errors import RejectedError
 from modules.etcdmanager.config import Config
 
-OPEN_AND_SILENT = "it accepts connections but stays silent: it is starting, receives a snapshot, or hangs"
+OPEN_AND_SILENT = "it accepts connections but does not respond: it is starting, receiving a snapshot or hung"
 
 _ALERTS = (
-    ("CERTIFICATE_REQUIRED", "it wants a client certificate; set etcdmanager.certFile and keyFile"),
+    ("CERTIFICATE_REQUIRED", "it requires a client certificate; set etcdmanager.certFile and keyFile"),
     ("ALERT_UNKNOWN_CA", "it does not know the CA of our client certificate"),
     ("ALERT_CERTIFICATE_EXPIRED", "our client certificate has expired"),
     ("ALERT_BAD_CERTIFICATE", "it does not accept our client certificate"),
     ("certificate has expired", "its certificate has expired"),
-    ("unable to get local issuer", "its certificate is of a CA that is not in etcdmanager.caFile"),
-    ("self-signed certificate", "its certificate is of a CA that is not in etcdmanager.caFile"),
-    ("self signed certificate", "its certificate is of a CA that is not in etcdmanager.caFile"),
+    ("unable to get local issuer", "its certificate is from a CA that is not in etcdmanager.caFile"),
+    ("self-signed certificate", "its certificate is from a CA that is not in etcdmanager.caFile"),
+    ("self signed certificate", "its certificate is from a CA that is not in etcdmanager.caFile"),
     ("mismatch", "its certificate is not for this address"),
     ("not valid for", "its certificate is not for this address"),
-    ("WRONG_VERSION_NUMBER", "it does not speak TLS; write http:// if that is meant"),
-    ("RECORD_LAYER_FAILURE", "it does not speak TLS; write http:// if that is meant"),
-    ("HTTP_REQUEST", "it does not speak TLS; write http:// if that is meant"),
+    ("WRONG_VERSION_NUMBER", "it does not use TLS; write http:// if that is intended"),
+    ("RECORD_LAYER_FAILURE", "it does not use TLS; write http:// if that is intended"),
+    ("HTTP_REQUEST", "it does not use TLS; write http:// if that is intended"),
 )
 
 
@@ -57,12 +59,12 @@ async def explain(url: str, config: Config, seconds: float) -> str:
     """Return why a connection to `url` fails, or an empty string if the connection itself works."""
     parts = address(url)
     try:
-        async with asyncio.timeout(seconds):
+        with anyio.fail_after(seconds):
             return await _handshake(parts, config)
     except TimeoutError:
         return await _open_or_dead(parts, seconds)
     except ssl.SSLError as error:
-        return next((words for text, words in _ALERTS if text in str(error)), f"TLS: {error.reason or error}")
+        return next((message for text, message in _ALERTS if text in str(error)), f"TLS: {error.reason or error}")
     except ConnectionRefusedError:
         return "connection refused"
     except OSError as error:
@@ -80,17 +82,16 @@ async def _handshake(parts: SplitResult, config: Config) -> str:
         return ""
     finally:
         writer.close()
-        with contextlib.suppress(OSError, TimeoutError):
-            async with asyncio.timeout(0.1):
-                await writer.wait_closed()
+        with contextlib.suppress(OSError), anyio.move_on_after(0.1, shield=True):
+            await writer.wait_closed()
 
 
 async def _open_or_dead(parts: SplitResult, seconds: float) -> str:
     try:
-        async with asyncio.timeout(seconds):
+        with anyio.fail_after(seconds):
             _, writer = await asyncio.open_connection(parts.hostname, parts.port)
     except (OSError, TimeoutError):
-        return "no route, or no answer to the connection"
+        return "no route to the host, or the connection timed out"
     writer.close()
     return OPEN_AND_SILENT
 
@@ -102,7 +103,7 @@ def stamp(config: Config) -> tuple[tuple[int, int, int] | None, ...]:
 
 def _stamp(file: Path) -> tuple[int, int, int] | None:
     try:
-        seen = file.stat()
+        status = file.stat()
     except OSError:
         return None
-    return (seen.st_mtime_ns, seen.st_size, seen.st_ino)
+    return (status.st_mtime_ns, status.st_size, status.st_ino)

@@ -80,10 +80,10 @@ async def test_kubectl_prints_warnings_including_for_v1alpha1(apiserver: ApiServ
         done = await kubectl(apiserver, "apply", "-f", "-", stdin=json.dumps(odd))
         assert done.returncode == 0, done.stderr
         assert done.stderr.splitlines() == [
-            "Warning: operations.kubeedge.io/v1alpha1 is kept for old clients and knows less; write "
+            "Warning: operations.kubeedge.io/v1alpha1 is for older clients and has fewer fields; use "
             "operations.kubeedge.io/v1alpha2",
-            "Warning: spec.version: 1.23.1 is read as v1.23.1; write it so",
-            "Warning: spec.image: its tag or digest is ignored, for the tag is made from spec.version; leave it out",
+            "Warning: spec.version: 1.23.1 is read as v1.23.1; use that form",
+            "Warning: spec.image: its tag or digest is ignored, because the tag comes from spec.version; omit it",
             "Warning: spec.nodeNames: there is no Node edge-a; the job will count them as failed",
         ]
         stored = (await call(apiserver, "GET", f"{JOBS}/odd")).json()["spec"]

@@ -196,7 +196,8 @@ def test_name_length_leaves_room_for_event_names(jobs: ApiServer) -> None:
     refusal = jobs.request("POST", f"{JOBS}?dryRun=All", job() | {"metadata": {"name": "x" * 201}})
     assert refusal.status == 422
     assert (
-        "the name of a job has at most 200 characters, for its Events are named after it" in refusal.json()["message"]
+        "the name of a job has at most 200 characters, because its Events are named after it"
+        in refusal.json()["message"]
     )
 
 

@@ -12,7 +12,7 @@ import trustme
 
 from beehive.config import Duration
 from beehive.errors import UnavailableError
-from modules.etcdmanager.client import Etcd
+from modules.etcdmanager.client import EtcdClient
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.snapshot import ClusterSnapshot
 from tests.support.etcd.cycles import config, follower
@@ -28,28 +28,28 @@ def cluster(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterat
     made.remove()
 
 
-async def look(made: Config) -> ClusterSnapshot:
-    etcd = Etcd(made)
+async def probe(made: Config) -> ClusterSnapshot:
+    etcd = EtcdClient(made)
     try:
-        return (await etcd.look({}, frozenset(), frozenset())).seen
+        return (await etcd.probe_cluster({}, frozenset(), frozenset())).observed
     finally:
         await etcd.close()
 
 
-async def trouble(made: Config) -> str:
+async def problem(made: Config) -> str:
     with pytest.raises(UnavailableError) as refused:
-        await look(made)
+        await probe(made)
     return refused.value.reason
 
 
 async def test_every_member_is_probed_at_its_own_address(cluster: EtcdCluster) -> None:
-    seen = await look(config(cluster))
-    assert sorted(member.name for member in seen.members) == ["server-1", "server-2", "server-3"]
-    assert {number: probe.member_id for number, probe in seen.probes.items()} == {n: n for n in seen.probes}
-    assert len({probe.leader for probe in seen.probes.values()}) == 1
-    assert seen.fenced
-    assert seen.endpoint_troubles == {}
-    assert seen.cluster_id
+    observed = await probe(config(cluster))
+    assert sorted(member.name for member in observed.members) == ["server-1", "server-2", "server-3"]
+    assert {number: probe.member_id for number, probe in observed.probes.items()} == {n: n for n in observed.probes}
+    assert len({probe.leader for probe in observed.probes.values()}) == 1
+    assert observed.fenced
+    assert observed.endpoint_problems == {}
+    assert observed.cluster_id
 
 
 @pytest.mark.exhaustive
@@ -67,36 +67,38 @@ async def test_one_working_endpoint_suffices_and_failing_ones_are_reported(
             "https://127.0.0.1/x": "https://127.0.0.1/x is not a client URL of etcd; write one like "
             "https://10.0.0.1:2379",
             dead: "connection refused",
-            silent: "did not answer in 1 s",
-            good.replace("https", "http"): "the connection is closed at once: does it speak TLS? Write https:// then",
+            silent: "did not respond in 1 s",
+            good.replace(
+                "https", "http"
+            ): "the connection was closed immediately; write https:// if the member uses TLS",
         }
-        seen = await look(config(cluster, endpoints=(*bad, good)))
-    assert dict(seen.endpoint_troubles) == bad
-    assert len(seen.members) == 3
+        observed = await probe(config(cluster, endpoints=(*bad, good)))
+    assert dict(observed.endpoint_problems) == bad
+    assert len(observed.members) == 3
 
 
 @pytest.mark.exhaustive
 async def test_endpoint_that_is_not_a_client_url_gets_short_error(cluster: EtcdCluster) -> None:
     """The endpoint is a peer port, which speaks TLS and HTTP but not the client API."""
     peer = cluster.members[0].peer_url
-    seen = await look(config(cluster, endpoints=(peer, cluster.members[1].client_url)))
-    assert list(seen.endpoint_troubles) == [peer]
-    assert len(seen.endpoint_troubles[peer]) < 300
+    observed = await probe(config(cluster, endpoints=(peer, cluster.members[1].client_url)))
+    assert list(observed.endpoint_problems) == [peer]
+    assert len(observed.endpoint_problems[peer]) < 300
 
 
 @pytest.mark.exhaustive
 async def test_known_members_are_used_when_all_endpoints_fail(etcd_cluster: EtcdCluster) -> None:
     only = follower(etcd_cluster)
-    etcd = Etcd(config(etcd_cluster, endpoints=(only.client_url,)))
+    etcd = EtcdClient(config(etcd_cluster, endpoints=(only.client_url,)))
     try:
-        await etcd.look({}, frozenset(), frozenset())
+        await etcd.probe_cluster({}, frozenset(), frozenset())
         only.process.kill()
-        seen = (await etcd.look({}, frozenset(), frozenset())).seen
-        assert seen.fenced
-        assert dict(seen.endpoint_troubles) == {only.client_url: "connection refused"}
+        observed = (await etcd.probe_cluster({}, frozenset(), frozenset())).observed
+        assert observed.fenced
+        assert dict(observed.endpoint_problems) == {only.client_url: "connection refused"}
         etcd_cluster.start(only)
         async with asyncio.timeout(5):
-            while (await etcd.look({}, frozenset(), frozenset())).seen.endpoint_troubles:  # noqa: ASYNC110
+            while (await etcd.probe_cluster({}, frozenset(), frozenset())).observed.endpoint_problems:  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
     finally:
         await etcd.close()
@@ -109,8 +111,8 @@ async def test_over_ipv6(cluster: EtcdCluster) -> None:
     relay = Throttle(1e9, "::1")
     try:
         url = f"https://[::1]:{relay.through(port)}"
-        seen = await look(config(cluster, endpoints=(url,)))
-        assert (len(seen.members), dict(seen.endpoint_troubles)) == (3, {})
+        observed = await probe(config(cluster, endpoints=(url,)))
+        assert (len(observed.members), dict(observed.endpoint_problems)) == (3, {})
     finally:
         relay.close()
 
@@ -136,26 +138,26 @@ async def test_certificate_faults_have_distinct_messages(cluster: EtcdCluster, t
     cases = {
         "it does not know the CA of our client certificate": config(cluster, cluster.stranger, **only),
         "our client certificate has expired": config(cluster, expired(cluster, tmp_path), **only),
-        "its certificate is of a CA that is not in etcdmanager.caFile": config(
+        "its certificate is from a CA that is not in etcdmanager.caFile": config(
             cluster, other_ca(cluster, tmp_path), **only
         ),
-        "it wants a client certificate; set etcdmanager.certFile and keyFile": Config(
+        "it requires a client certificate; set etcdmanager.certFile and keyFile": Config(
             endpoints=only["endpoints"], ca_file=str(cluster.client.ca), probe_timeout=Duration(1)
         ),
     }
     for sentence, made in cases.items():
-        assert await trouble(made) == f"{only['endpoints'][0]}: {sentence}"
+        assert await problem(made) == f"{only['endpoints'][0]}: {sentence}"
 
 
 @pytest.mark.exhaustive
 async def test_missing_or_invalid_certificate_file_is_reported(cluster: EtcdCluster, tmp_path: Path) -> None:
     only = {"endpoints": (cluster.members[0].client_url,)}
-    missing = await trouble(config(cluster, replace(cluster.client, key=tmp_path / "none.pem"), **only))
-    assert f"{tmp_path}/none.pem: No such file or directory; etcdmanager cannot talk TLS without it" in missing
+    missing = await problem(config(cluster, replace(cluster.client, key=tmp_path / "none.pem"), **only))
+    assert f"{tmp_path}/none.pem: No such file or directory; etcdmanager needs it for TLS" in missing
     (tmp_path / "garbage.pem").write_text("garbage")
-    garbage = await trouble(config(cluster, replace(cluster.client, certificate=tmp_path / "garbage.pem"), **only))
+    garbage = await problem(config(cluster, replace(cluster.client, certificate=tmp_path / "garbage.pem"), **only))
     assert "garbage.pem" in garbage
-    assert "are not certificates and key that belong together" in garbage
+    assert "are not a valid CA, certificate and matching key" in garbage
 
 
 @pytest.mark.exhaustive
@@ -169,17 +171,17 @@ async def test_replaced_certificates_are_used_in_next_cycle(cluster: EtcdCluster
             fresh.replace(file)
 
     put(cluster.stranger)
-    etcd = Etcd(config(cluster, Identity(*files)))
+    etcd = EtcdClient(config(cluster, Identity(*files)))
     try:
         with pytest.raises(UnavailableError):
-            await etcd.look({}, frozenset(), frozenset())
+            await etcd.probe_cluster({}, frozenset(), frozenset())
         put(cluster.client)
-        assert len((await etcd.look({}, frozenset(), frozenset())).seen.probes) == 3
+        assert len((await etcd.probe_cluster({}, frozenset(), frozenset())).observed.probes) == 3
         put(cluster.issue("client-2"))
-        assert len((await etcd.look({}, frozenset(), frozenset())).seen.probes) == 3
+        assert len((await etcd.probe_cluster({}, frozenset(), frozenset())).observed.probes) == 3
         assert etcd.channels.reloads == 2
         put(cluster.stranger)
         with pytest.raises(UnavailableError):
-            await etcd.look({}, frozenset(), frozenset())
+            await etcd.probe_cluster({}, frozenset(), frozenset())
     finally:
         await etcd.close()

@@ -26,20 +26,20 @@ class Walk:
         self.table: list[tuple[str, int, int]] = []
 
     def row(
-        self, what: str, act: Callable[[], object], wanted: dict[str, str], writes: range, orders: int = 0
+        self, what: str, act: Callable[[], object], wanted: dict[str, str], writes: range, actions: int = 0
     ) -> None:  # fmt: skip
         """Run `act`. Check that `wanted` is reached and remains, with a write count in `writes` and `orders`
         changes.
         """
-        before, ordered = self.place.writes(), self.place.orders()
+        before, ordered = self.place.writes(), self.place.actions()
         act()
         self.place.wait({f"node-of-{name}": reason for name, reason in wanted.items()}, 60)
         self.place.settle()
         self.place.wait({f"node-of-{name}": reason for name, reason in wanted.items()}, 1)
-        cost = (what, self.place.writes() - before, self.place.orders() - ordered)
+        cost = (what, self.place.writes() - before, self.place.actions() - ordered)
         self.table.append(cost)
         assert cost[1] in writes, cost
-        assert cost[2] == orders, cost
+        assert cost[2] == actions, cost
 
 
 def exactly(number: int) -> range:
@@ -72,7 +72,7 @@ def test_conditions_and_write_counts_for_membership_events(etcd_place: EtcdPlace
     learner: list[Member] = []
     walk.row(
         "a learner joins and is promoted", lambda: learner.append(cluster.add_learner("server-4")),
-        all_vote("server-4"), range(1, 4), orders=1,
+        all_vote("server-4"), range(1, 4), actions=1,
     )  # fmt: skip
     leader = cluster.leader()
     assert leader is not None
@@ -82,7 +82,7 @@ def test_conditions_and_write_counts_for_membership_events(etcd_place: EtcdPlace
     walk.row("it starts again", lambda: cluster.start(leader), all_vote("server-4"), range(1, 4))
     walk.row(
         "a member is removed by annotation", lambda: _ask_removal(etcd_place, "server-4"),
-        late, exactly(1), orders=1 + (cluster.leader() is learner[0]),
+        late, exactly(1), actions=1 + (cluster.leader() is learner[0]),
     )  # fmt: skip
     number = id_of(cluster, "server-2")
     walk.row("an alarm is raised", lambda: _alarm(cluster, "ACTIVATE", number), {**late, "server-2": SICK}, exactly(1))
@@ -165,7 +165,7 @@ def test_only_process_next_to_etcd_leader_acts(etcd_place: EtcdPlace) -> None:
     voters["node-of-server-4"] = VOTES
     etcd_place.wait(voters)
     etcd_place.settle()
-    assert etcd_place.orders() == 1, "three processes look, one promotes"
+    assert etcd_place.actions() == 1, "three processes look, one promotes"
     cluster.wait_healthy(learner)
     _begin_beside(etcd_place, learner)
     leader.process.kill()
@@ -174,7 +174,7 @@ def test_only_process_next_to_etcd_leader_acts(etcd_place: EtcdPlace) -> None:
     cluster.start(leader)
     etcd_place.wait(voters, 60)
     etcd_place.settle()
-    assert etcd_place.orders() == 1
+    assert etcd_place.actions() == 1
 
 
 def _begin_beside(place: EtcdPlace, member: Member) -> None:

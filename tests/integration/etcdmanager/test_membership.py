@@ -6,7 +6,7 @@ from aetcd import rpc
 from modules.etcdmanager.actions import Evict, Promote
 from modules.etcdmanager.channels import Channels
 from modules.etcdmanager.members import NOT_A_MEMBER
-from modules.etcdmanager.quorum import ghosts
+from modules.etcdmanager.quorum import orphans
 from tests.support.etcd.cycles import config, follower, id_of, reasons, standing, watching
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import free_ports
@@ -31,13 +31,13 @@ async def test_caught_up_learner_becomes_voter_in_same_cycle(etcd_cluster: EtcdC
         assert reasons(first, *THREE) == [VOTES] * 3
         assert standing(first, "server-4") == NOT_A_MEMBER
         learner = etcd_cluster.add_learner("server-4")
-        done = await watch.until(lambda result: result.order)
-        assert isinstance(done.order, Promote)
+        done = await watch.until(lambda result: result.action)
+        assert isinstance(done.action, Promote)
         assert reasons(done, "server-4") == [VOTES]
         etcd_cluster.wait_healthy(learner)
         later = await watch.one_pass()
         assert reasons(later, *THREE, "server-4") == [VOTES] * 4
-        assert [kind for _, kind in watch.orders] == ["done"]
+        assert [kind for _, kind in watch.actions] == ["done"]
         assert etcd_cluster.ctl("get", "--prefix", "beehive/") == ""
         assert '"name":"server-4"' in etcd_cluster.ctl("get", "k3s/etcd/learnerProgress")
 
@@ -51,25 +51,25 @@ async def test_hung_learner_is_evicted_after_five_minutes_only_with_quorum(
     learner.process.pause()
     async with watching(etcd_cluster) as watch:
         first = await watch.one_pass()
-        assert first.order is None
+        assert first.action is None
         assert reasons(first, "server-4") == [LEARNS]
-        assert "stays silent" in standing(first, "server-4").message
+        assert "accepts connections but does not respond" in standing(first, "server-4").message
         voters = etcd_cluster.members[:3]
         for one in voters[1:]:
             one.process.pause()
         without = await watch.one_pass(400)
-        assert without.order is None
+        assert without.action is None
         for one in voters[1:]:
             one.process.resume()
-        evicted = await watch.until(lambda result: result.order, 30)
-        assert isinstance(evicted.order, Evict)
+        evicted = await watch.until(lambda result: result.action, 30)
+        assert isinstance(evicted.action, Evict)
         assert evicted.outcome is not None
         assert evicted.outcome.kind == "done"
         assert standing(evicted, "server-4") == NOT_A_MEMBER
         learner.process.resume()
         after = await watch.one_pass()
         assert reasons(after, *THREE) == [VOTES] * 3
-        assert len(watch.orders) == 1
+        assert len(watch.actions) == 1
         assert "panic" not in learner.process.tail(20_000)
 
 
@@ -82,15 +82,15 @@ async def test_new_leader_is_found_after_leader_dies(etcd_cluster: EtcdCluster) 
         leader.process.kill()
         now = await watch.one_pass()
         # Until the election, the others still name the dead leader. That does not count as a quorum.
-        assert not now.verdict.facts.has_quorum or now.verdict.facts.leader != first.verdict.facts.leader
-        later = await watch.until(lambda result: result.verdict.facts.has_quorum)
-        assert later.verdict.facts.term > first.verdict.facts.term
+        assert not now.evaluation.facts.has_quorum or now.evaluation.facts.leader != first.evaluation.facts.leader
+        later = await watch.until(lambda result: result.evaluation.facts.has_quorum)
+        assert later.evaluation.facts.term > first.evaluation.facts.term
         dead = await watch.one_pass()
         assert standing(dead, leader.name).reason == "Unhealthy"
         assert standing(dead, leader.name).message.endswith(f"{leader.client_url} connection refused")
-        assert len(dead.verdict.quorum.critical) == 2
+        assert len(dead.evaluation.quorum.critical) == 2
         etcd_cluster.start(leader)
-        assert reasons(await watch.until(lambda result: not result.verdict.memory.silent), *THREE) == [VOTES] * 3
+        assert reasons(await watch.until(lambda result: not result.evaluation.memory.silent), *THREE) == [VOTES] * 3
 
 
 @pytest.mark.exhaustive
@@ -104,9 +104,9 @@ async def test_hung_member_affects_only_itself(etcd_cluster: EtcdCluster) -> Non
         assert standing(second, hung.name).reason == "Unhealthy"
         others = [name for name in THREE if name != hung.name]
         assert reasons(second, *others) == [VOTES] * 2
-        assert second.seen.endpoint_troubles == {hung.client_url: "did not answer in 1 s"}
+        assert second.observed.endpoint_problems == {hung.client_url: "did not respond in 1 s"}
         hung.process.resume()
-        assert reasons(await watch.until(lambda result: not result.verdict.memory.silent), *THREE) == [VOTES] * 3
+        assert reasons(await watch.until(lambda result: not result.evaluation.memory.silent), *THREE) == [VOTES] * 3
 
 
 async def test_the_quorum_is_lost_and_regained(etcd_cluster: EtcdCluster) -> None:
@@ -114,16 +114,16 @@ async def test_the_quorum_is_lost_and_regained(etcd_cluster: EtcdCluster) -> Non
         await watch.one_pass()
         for member in etcd_cluster.members[1:]:
             member.process.kill()
-        lost = await watch.until(lambda result: not result.verdict.facts.leader)
+        lost = await watch.until(lambda result: not result.evaluation.facts.leader)
         assert reasons(lost, *THREE) == ["LeaderMissing"] * 3
-        assert not lost.seen.fenced
-        assert set(lost.seen.endpoint_troubles) == {one.client_url for one in etcd_cluster.members[1:]}
-        assert lost.verdict.quorum.critical == tuple(f"node-of-{name}" for name in THREE)
+        assert not lost.observed.fenced
+        assert set(lost.observed.endpoint_problems) == {one.client_url for one in etcd_cluster.members[1:]}
+        assert lost.evaluation.quorum.critical == tuple(f"node-of-{name}" for name in THREE)
         for member in etcd_cluster.members[1:]:
             member.process.start()
-        found = await watch.until(lambda result: len(result.verdict.facts.alive) == 3 and result.seen.fenced)
+        found = await watch.until(lambda result: len(result.evaluation.facts.alive) == 3 and result.observed.fenced)
         assert reasons(found, *THREE) == [VOTES] * 3
-        assert watch.orders == []
+        assert watch.actions == []
 
 
 @pytest.mark.exhaustive
@@ -136,9 +136,9 @@ async def test_alarm_is_attributed_to_the_member_it_names(etcd_cluster: EtcdClus
         assert standing(result, "server-1").reason == VOTES
         assert standing(result, "server-2").message == "etcd member has status errors: alarm NOSPACE"
         assert standing(result, "server-3").message == "etcd member has status errors: alarm CORRUPT"
-        assert result.verdict.quorum.why_not_add.startswith("alarm ")
-        index = result.verdict.facts.index
-        assert (await watch.one_pass()).verdict.facts.index == index  # an Alarm GET would be a Raft write
+        assert result.evaluation.quorum.why_not_add.startswith("alarm ")
+        index = result.evaluation.facts.index
+        assert (await watch.one_pass()).evaluation.facts.index == index  # an Alarm GET would be a Raft write
 
 
 @pytest.mark.exhaustive
@@ -146,9 +146,9 @@ async def test_wrong_http_url_is_reported_only_when_needed(etcd_cluster: EtcdClu
     hung = follower(etcd_cluster)
     closed = f"https://127.0.0.1:{free_ports(1)[0]}"
     async with watching(etcd_cluster, http_url=closed) as watch:
-        assert (await watch.one_pass()).seen.endpoint_troubles == {}
+        assert (await watch.one_pass()).observed.endpoint_problems == {}
         hung.process.pause()
-        told = (await watch.one_pass()).seen.endpoint_troubles["etcdmanager.httpUrl"]
+        told = (await watch.one_pass()).observed.endpoint_problems["etcdmanager.httpUrl"]
         assert closed in told or "127.0.0.1" in told
         assert "onnect" in told
         hung.process.resume()
@@ -160,10 +160,10 @@ async def test_orphans_non_members_and_duplicate_names(etcd_cluster: EtcdCluster
         watch.named = ["server-1", "nobody"]
         result = await watch.one_pass()
         assert reasons(result, "server-1", "nobody") == [VOTES, "NotAMember"]
-        assert sorted(one.name for one in ghosts(result.seen)) == ["server-2", "server-3"]
+        assert sorted(one.name for one in orphans(result.observed)) == ["server-2", "server-3"]
         renamed = etcd_cluster.rename(etcd_cluster.members[2], "server-1")
         etcd_cluster.wait_healthy(renamed)
-        twice = await watch.until(lambda result: len(result.verdict.facts.alive) == 3)
+        twice = await watch.until(lambda result: len(result.evaluation.facts.alive) == 3)
         assert standing(twice, "server-1").reason == "MembershipMismatch"
         assert standing(twice, "server-1").message == "2 members are named server-1"
         watch.named = ["server-3"]
@@ -176,9 +176,9 @@ async def test_five_healthy_members_need_no_change(tmp_path_factory: pytest.Temp
     cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "five", 5)
     try:
         async with watching(cluster) as watch:
-            await watch.until(lambda result: len(result.verdict.facts.alive) == 5)
+            await watch.until(lambda result: len(result.evaluation.facts.alive) == 5)
             for _ in range(10):
                 await watch.one_pass()
-            assert watch.orders == []
+            assert watch.actions == []
     finally:
         cluster.remove()

@@ -54,8 +54,8 @@ async def test_each_state_is_distinguished_and_written_once(etcd_cluster: EtcdCl
             "node-of-nobody": "NotAMember",
         }  # fmt: skip
         await peers.heard(QuorumEvaluated)
-        verdict = await peers.heard(QuorumEvaluated)
-        assert verdict.critical_nodes == ()
+        evaluation = await peers.heard(QuorumEvaluated)
+        assert evaluation.critical_nodes == ()
         assert module.counters["conditions_written"] == 5
         learner.process.resume()
         await judged(peers, "server-4", "MemberNotLearner")
@@ -73,7 +73,7 @@ async def test_hung_member_affects_only_its_own_condition_and_recovers(
         hung = etcd_cluster.members[2]
         hung.process.pause()
         message = await judged(peers, "server-3", "Unhealthy")
-        assert message.startswith(f"failed to check etcd member status: {hung.client_url} did not answer in 1 s")
+        assert message.startswith(f"failed to check etcd member status: {hung.client_url} did not respond in 1 s")
         await peers.heard(QuorumEvaluated)
         assert side.reasons()["node-of-server-1"] == side.reasons()["node-of-server-2"] == "MemberNotLearner"
         while (await peers.heard(QuorumEvaluated)).critical_nodes != ("node-of-server-1", "node-of-server-2"):
@@ -90,8 +90,8 @@ async def test_conditions_become_unknown_without_quorum_or_reachable_member(
         await judged(peers, "server-1", "MemberNotLearner")
         for member in etcd_cluster.members[1:]:
             member.process.kill()
-        assert await judged(peers, "server-1", "LeaderMissing") == "no majority of the etcd voters names one leader"
+        assert await judged(peers, "server-1", "LeaderMissing") == "no majority of the etcd voters agrees on a leader"
         etcd_cluster.members[0].process.kill()
         while set(side.reasons().values()) != {"ObserverStale"}:
-            assert "nobody has seen the etcd cluster" in await stale(peers)
+            assert "the etcd cluster has" in await stale(peers)
         assert "connection refused" in peers.module.waits_for

@@ -7,11 +7,11 @@ import pytest
 from aetcd import rpc
 
 from modules.etcdmanager import changes as changes_under_test
-from modules.etcdmanager.actions import Evict, MoveLeader, Order, Promote, Remove
+from modules.etcdmanager.actions import Action, Evict, MoveLeader, Promote, Remove
 from modules.etcdmanager.changes import Changes, Outcome
 from modules.etcdmanager.channels import Channels
 from modules.etcdmanager.executor import Result
-from modules.etcdmanager.learners import LONGEST_SNAPSHOT
+from modules.etcdmanager.learners import MAX_SNAPSHOT_SECONDS
 from modules.etcdmanager.members import NOT_A_MEMBER
 from modules.etcdmanager.snapshot import Member
 from tests.support.etcd.cycles import Watch, config, follower, id_of, reasons, standing, watching
@@ -43,7 +43,7 @@ async def put(cluster: EtcdCluster, times: int, size: int) -> None:
 
 def removed(result: Result) -> bool:
     """Return whether a removal succeeded. etcd says `unhealthy cluster` until its peers have been connected for 5 s."""
-    return isinstance(result.order, Remove) and result.outcome == Outcome("done")
+    return isinstance(result.action, Remove) and result.outcome == Outcome("done")
 
 
 @pytest.mark.exhaustive
@@ -52,16 +52,16 @@ async def test_removed_follower_or_leader_is_not_probed(etcd_cluster: EtcdCluste
     assert leader is not None
     async with watching(etcd_cluster) as watch:
         await watch.one_pass()
-        watch.wishes = frozenset({f"node-of-{leader.name}"})
+        watch.removals = frozenset({f"node-of-{leader.name}"})
         first = await watch.one_pass()
-        assert isinstance(first.order, MoveLeader)
+        assert isinstance(first.action, MoveLeader)
         done = await watch.until(removed)
         assert reasons(done, leader.name) == ["NotAMember"]
         for _ in range(3):
             await watch.one_pass()
         later = await watch.one_pass()
-        assert later.verdict.wishes.fulfilled == {f"node-of-{leader.name}": leader.name}
-        done_orders = [(type(order), kind) for order, kind in watch.orders if kind != "refused"]
+        assert later.evaluation.removals.fulfilled == {f"node-of-{leader.name}": leader.name}
+        done_orders = [(type(action), kind) for action, kind in watch.actions if kind != "refused"]
         assert done_orders == [(MoveLeader, "done"), (Remove, "done")]
         wait_until(lambda: not leader.process.running, 10, "the removed member ended")
         assert "panic" not in leader.process.tail(50_000)
@@ -74,13 +74,13 @@ async def test_healthy_voter_is_not_removed_while_another_hangs(etcd_cluster: Et
     healthy = next(one for one in etcd_cluster.members if one not in (hung, etcd_cluster.leader()))
     hung.process.pause()
     async with watching(etcd_cluster) as watch:
-        watch.wishes = frozenset({f"node-of-{healthy.name}"})
+        watch.removals = frozenset({f"node-of-{healthy.name}"})
         await watch.one_pass()
         result = await watch.one_pass()
-        why = "of the 2 voters that would stay 1 are healthy, 2 are needed"
-        assert result.verdict.wishes.refused == {f"node-of-{healthy.name}": why}
-        assert watch.orders == []
-        assert result.verdict.facts.has_quorum
+        why = "1 of the 2 remaining voters would be healthy, and 2 are needed"
+        assert result.evaluation.removals.refused == {f"node-of-{healthy.name}": why}
+        assert watch.actions == []
+        assert result.evaluation.facts.has_quorum
 
 
 @pytest.mark.usefixtures("_programs")
@@ -92,14 +92,14 @@ async def test_no_removal_with_one_of_two_voters_dead(tmp_path_factory: pytest.T
         async with watching(cluster) as watch:
             await watch.one_pass()
             dead.process.kill()
-            watch.wishes = frozenset({"node-of-server-1", "node-of-server-2"})
-            result = await watch.until(lambda result: not result.verdict.facts.leader)
-            assert set(result.verdict.wishes.refused) == watch.wishes
+            watch.removals = frozenset({"node-of-server-1", "node-of-server-2"})
+            result = await watch.until(lambda result: not result.evaluation.facts.leader)
+            assert set(result.evaluation.removals.refused) == watch.removals
             cluster.start(dead)
-            watch.wishes = frozenset()
-            back = await watch.until(lambda result: len(result.verdict.facts.alive) == 2)
+            watch.removals = frozenset()
+            back = await watch.until(lambda result: len(result.evaluation.facts.alive) == 2)
             assert reasons(back, "server-1", "server-2") == [VOTES] * 2
-            assert watch.orders == []
+            assert watch.actions == []
     finally:
         cluster.remove()
 
@@ -112,29 +112,29 @@ async def test_unanswered_change_is_checked_instead_of_resent(
     victim = follower(etcd_cluster)
     leader = etcd_cluster.leader()
     assert leader is not None
-    send = Changes.carry_out
+    send = Changes.apply_change
 
-    async def hangs(self: Changes, order: Order, to: Member) -> Outcome:
+    async def hangs(self: Changes, action: Action, to: Member) -> Outcome:
         leader.process.pause()
-        return await send(self, order, to)
+        return await send(self, action, to)
 
     async with watching(etcd_cluster) as watch:
         await watch.one_pass()
-        watch.wishes = frozenset({f"node-of-{victim.name}"})
+        watch.removals = frozenset({f"node-of-{victim.name}"})
         monkeypatch.setattr(Changes, "carry_out", hangs)
         result = await watch.one_pass()
         monkeypatch.setattr(Changes, "carry_out", send)
-        assert isinstance(result.order, Remove)
+        assert isinstance(result.action, Remove)
         assert result.outcome is not None
         assert result.outcome.kind == "unknown"
         # While the leader hangs, both responding voters are needed, so no member may be removed.
-        later = await watch.until(lambda result: result.seen.fenced and result.verdict.facts.has_quorum)
-        assert later.verdict.memory.leaving == frozenset()
-        assert list(later.verdict.wishes.refused) == [f"node-of-{victim.name}"]
-        assert [kind for _, kind in watch.orders] == ["unknown"]
+        later = await watch.until(lambda result: result.observed.fenced and result.evaluation.facts.has_quorum)
+        assert later.evaluation.memory.leaving == frozenset()
+        assert list(later.evaluation.removals.refused) == [f"node-of-{victim.name}"]
+        assert [kind for _, kind in watch.actions] == ["unknown"]
         leader.process.resume()
-        watch.wishes = frozenset()
-        back = await watch.until(lambda result: len(result.verdict.facts.alive) == len(result.seen.members))
+        watch.removals = frozenset()
+        back = await watch.until(lambda result: len(result.evaluation.facts.alive) == len(result.observed.members))
         assert reasons(back, leader.name) == [VOTES]
         assert "panic" not in victim.process.tail(50_000)
 
@@ -143,22 +143,22 @@ async def test_unanswered_change_is_checked_instead_of_resent(
 async def test_learner_removed_during_promotion_is_treated_as_gone(
     one_voter: EtcdCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    send = Changes.carry_out
+    send = Changes.apply_change
     learner = one_voter.add_learner("server-2")
     one_voter.wait_healthy(learner)
 
-    async def too_late(self: Changes, order: Order, to: Member) -> Outcome:
-        one_voter.ctl("member", "remove", f"{order.id:x}")
-        return await send(self, order, to)
+    async def too_late(self: Changes, action: Action, to: Member) -> Outcome:
+        one_voter.ctl("member", "remove", f"{action.id:x}")
+        return await send(self, action, to)
 
     monkeypatch.setattr(Changes, "carry_out", too_late)
     async with watching(one_voter) as watch:
-        result = await watch.until(lambda result: result.order)
+        result = await watch.until(lambda result: result.action)
         assert result.outcome == Outcome("refused", "not_found: etcdserver: member not found")
         assert reasons(result, "server-1", "server-2") == [VOTES, "NotAMember"]
         later = await watch.one_pass()
-        assert later.order is None
-        assert len(watch.orders) == 1
+        assert later.action is None
+        assert len(watch.actions) == 1
 
 
 @pytest.mark.exhaustive
@@ -167,8 +167,8 @@ async def test_learner_joining_idle_cluster_by_snapshot_is_unblocked(one_voter: 
     await put(one_voter, 100, 10)
     learner = one_voter.add_learner("server-2")
     async with watching(one_voter) as watch:
-        done = await watch.until(lambda result: result.order)
-        assert isinstance(done.order, Promote)
+        done = await watch.until(lambda result: result.action)
+        assert isinstance(done.action, Promote)
         assert reasons(done, "server-1", "server-2") == [VOTES] * 2
         one_voter.wait_healthy(learner)
 
@@ -181,17 +181,17 @@ async def test_learner_receiving_long_snapshot_is_not_evicted(one_voter: EtcdClu
         one_voter.add_learner("server-2", throttle.through)
         async with watching(one_voter) as watch:
             in_flight = await watch.until(lambda result: reasons(result, "server-2") == ["MemberIsLearner"])
-            assert in_flight.seen.progress is not None
-            assert in_flight.seen.progress.snapshot
-            assert "a snapshot is on its way to it" in standing(in_flight, "server-2").message
+            assert in_flight.observed.progress is not None
+            assert in_flight.observed.progress.snapshot
+            assert "it is being sent a snapshot" in standing(in_flight, "server-2").message
             for _ in range(3):
                 again = await watch.one_pass(400)
-                if again.seen.progress and again.seen.progress.snapshot:
-                    assert again.order is None
-            assert watch.now - 1_800_000_000 < LONGEST_SNAPSHOT
+                if again.observed.progress and again.observed.progress.snapshot:
+                    assert again.action is None
+            assert watch.now - 1_800_000_000 < MAX_SNAPSHOT_SECONDS
             throttle.rate = 1e9
-            done = await watch.until(lambda result: result.order)
-            assert isinstance(done.order, Promote)
+            done = await watch.until(lambda result: result.action)
+            assert isinstance(done.action, Promote)
             assert throttle.passed > 10_000_000
     finally:
         throttle.close()
@@ -204,15 +204,15 @@ async def test_concurrent_observers_promote_once(one_voter: EtcdCluster) -> None
     async with watching(one_voter) as first, watching(one_voter) as second:
         for watch in (first, second, first, second):
             await watch.one_pass()
-        assert len(first.orders) + len(second.orders) == 1
+        assert len(first.actions) + len(second.actions) == 1
 
 
 async def _evicted(watch: Watch) -> Evict:
     await watch.one_pass()
     await watch.one_pass(300)
     result = await watch.one_pass(1)
-    assert isinstance(result.order, Evict)
-    return result.order
+    assert isinstance(result.action, Evict)
+    return result.action
 
 
 @pytest.mark.exhaustive
@@ -225,18 +225,18 @@ async def test_etcd_3_4_is_supported(tmp_path_factory: pytest.TempPathFactory) -
     try:
         learner = cluster.add_learner("server-2")
         async with watching(cluster) as watch:
-            done = await watch.until(lambda result: result.order)
-            assert isinstance(done.order, Promote)
+            done = await watch.until(lambda result: result.action)
+            assert isinstance(done.action, Promote)
             assert reasons(done, "server-1", "server-2") == [VOTES] * 2
-            assert done.seen.probes[id_of(cluster, "server-2")].version == "3.4.23"
+            assert done.observed.probes[id_of(cluster, "server-2")].version == "3.4.23"
             learner.process.pause()
             await watch.one_pass()
             hung = await watch.one_pass()
             assert standing(hung, "server-2").reason in ("Unhealthy", "LeaderMissing")
-            assert hung.verdict.quorum.critical != ()
+            assert hung.evaluation.quorum.critical != ()
             learner.process.resume()
-            await watch.until(lambda result: len(result.verdict.facts.alive) == 2 and result.seen.fenced)
-            watch.wishes = frozenset({"node-of-server-2"})
+            await watch.until(lambda result: len(result.evaluation.facts.alive) == 2 and result.observed.fenced)
+            watch.removals = frozenset({"node-of-server-2"})
             done = await watch.until(removed)
             assert reasons(done, "server-1", "server-2") == [VOTES, "NotAMember"]
             wait_until(lambda: not learner.process.running, 10, "the removed member ended")
@@ -252,10 +252,10 @@ async def test_dead_learner_of_single_voter_is_evicted_and_never_promoted(one_vo
     one_voter.wait_healthy(learner)
     learner.process.kill()
     async with watching(one_voter) as watch:
-        order = await _evicted(watch)
-        assert order.name == "server-2"
-        assert [type(one) for one, _ in watch.orders] == [Evict]
-        assert (await watch.one_pass()).verdict.quorum.why_not_add == ""
+        action = await _evicted(watch)
+        assert action.name == "server-2"
+        assert [type(one) for one, _ in watch.actions] == [Evict]
+        assert (await watch.one_pass()).evaluation.quorum.why_not_add == ""
 
 
 @pytest.mark.exhaustive
@@ -264,11 +264,11 @@ async def test_unstarted_learner_has_no_name_and_is_evicted(one_voter: EtcdClust
     learner.process.kill()
     async with watching(one_voter) as watch:
         first = await watch.one_pass()
-        unstarted = [one for one in first.seen.members if one.is_learner]
+        unstarted = [one for one in first.observed.members if one.is_learner]
         if unstarted[0].name == "":
             assert standing(first, "server-2") == NOT_A_MEMBER
-        assert first.verdict.quorum.why_not_add.endswith("members join one at a time")
-        assert (await watch.one_pass(300)).order is None
+        assert first.evaluation.quorum.why_not_add.endswith("members join one at a time")
+        assert (await watch.one_pass(300)).action is None
         evicted = await watch.one_pass(1)
-        assert evicted.order == Evict(unstarted[0].id, unstarted[0].name or f"{unstarted[0].id:x} (never started)")
-        assert evicted.verdict.quorum.why_not_add == ""
+        assert evicted.action == Evict(unstarted[0].id, unstarted[0].name or f"{unstarted[0].id:x} (never started)")
+        assert evicted.evaluation.quorum.why_not_add == ""

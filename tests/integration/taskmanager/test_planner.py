@@ -273,10 +273,10 @@ def test_digests_are_resolved_from_real_registry_without_leaking_token(field: Fi
         return {"imageDigestGatter": {"registryAPI": {"host": where, "token": token}}, **image}
 
     bad = {
-        "wrong-token": (pins("not.a.token"), "does not take the token of spec.imageDigestGatter (HTTP 401)"),
-        "other-repository": (pins(tokens.token("kubeedge/other")), "does not take the token"),
+        "wrong-token": (pins("not.a.token"), "rejected the token in spec.imageDigestGatter (HTTP 401)"),
+        "other-repository": (pins(tokens.token("kubeedge/other")), "rejected the token"),
         "no-such-tag": ({**pins(tokens.token()), "version": "v9.9.9"}, "has no kubeedge/pack:v9.9.9"),
-        "not-listed": (pins(tokens.token(), "registry.example.org"), "lists it under digests.hosts"),
+        "not-listed": (pins(tokens.token(), "registry.example.org"), "add it to digests.hosts"),
     }
     with field.edges(work=0.2) as edges:
         field.apply_job("north", NODES[:2], concurrency=2, **pins(tokens.token()))

@@ -5,8 +5,8 @@ from typing import Any
 
 import msgspec
 
-from modules.admission.review import judge
-from modules.admission.review_types import Answered, Reply, Response, closed, opened
+from modules.admission.review import evaluate
+from modules.admission.review_types import Reply, Response, ReviewResponse, decode_review, encode_response
 
 JSON = "application/json"
 UID = "705ab4f5-6393-11e8-b7cc-42010a800002"
@@ -31,8 +31,8 @@ def request(operation: str = "CREATE", new: Any = None, old: Any = None, **more:
 
 def reply(content_type: str, body: bytes) -> Reply:
     """Return the webhook's HTTP response to a request body."""
-    asked = opened(content_type, body)
-    return asked if isinstance(asked, Reply) else closed(judge(asked))
+    asked = decode_review(content_type, body)
+    return asked if isinstance(asked, Reply) else encode_response(evaluate(asked))
 
 
 def review(asked: dict[str, Any]) -> bytes:
@@ -43,7 +43,7 @@ def verdict(asked: dict[str, Any]) -> Response:
     """Submit an admission request, check the reply's envelope, and return its response."""
     answer = reply(JSON, review(asked))
     assert answer.status == 200, answer.body
-    whole = msgspec.json.decode(answer.body, type=Answered)
+    whole = msgspec.json.decode(answer.body, type=ReviewResponse)
     assert (whole.kind, whole.api_version, whole.response.uid) == (
         "AdmissionReview",
         "admission.k8s.io/v1",

@@ -99,7 +99,7 @@ class EtcdPlace:
         """Return kube-apiserver's count of PATCH requests for Node status."""
         return sum(int(found) for found in WRITES.findall(self.server.kubectl("get", "--raw", "/metrics")))
 
-    def orders(self) -> int:
+    def actions(self) -> int:
         """Return the number of membership changes, summed over all clouds, that succeeded or got no response."""
         return sum(_orders(one) for one in self.running())
 

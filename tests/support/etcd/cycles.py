@@ -7,8 +7,8 @@ from typing import Any
 
 from beehive.config import Duration
 from beehive.environment import Environment
-from modules.etcdmanager.actions import Order
-from modules.etcdmanager.client import Etcd
+from modules.etcdmanager.actions import Action
+from modules.etcdmanager.client import EtcdClient
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.executor import Executor, Result
 from modules.etcdmanager.members import MemberState
@@ -32,20 +32,22 @@ class Watch:
     def __init__(self, cluster: EtcdCluster, made: Config) -> None:
         self.cluster = cluster
         self.now = 1_800_000_000.0
-        self.etcd = Etcd(made)
+        self.etcd = EtcdClient(made)
         self.actor = Executor(made, Environment(now=lambda: self.now), self.etcd)
         self.named = [f"server-{number}" for number in range(1, 6)]
-        self.wishes: frozenset[str] = frozenset()
-        self.orders: list[tuple[Order, str]] = []
+        self.removals: frozenset[str] = frozenset()
+        self.actions: list[tuple[Action, str]] = []
         """The membership changes so far, each with its outcome."""
 
     async def one_pass(self, seconds: float = 15) -> Result:
         """Advance the clock by `seconds` and run one cycle."""
         self.now += seconds
-        look, verdict, troubles = await self.actor.look({f"node-of-{name}": name for name in self.named}, self.wishes)
-        result = await self.actor.act(look, verdict, troubles, lambda: True)
-        if result.order and result.outcome:
-            self.orders.append((result.order, result.outcome.kind))
+        look, evaluation, problems = await self.actor.probe_cluster(
+            {f"node-of-{name}": name for name in self.named}, self.removals
+        )
+        result = await self.actor.act(look, evaluation, problems, lambda: True)
+        if result.action and result.outcome:
+            self.actions.append((result.action, result.outcome.kind))
         return result
 
     async def until(self, holds: Callable[[Result], object], seconds: float = 20) -> Result:
@@ -58,13 +60,13 @@ class Watch:
                     result = await self.one_pass(0)
                 return result
         except TimeoutError:
-            told = result and (result.verdict.standings, result.seen.endpoint_troubles, self.orders)
+            told = result and (result.evaluation.states, result.observed.endpoint_problems, self.actions)
             raise AssertionError(f"it did not hold within {seconds:g} s; last: {told}") from None
 
 
 def standing(result: Result, member: str) -> MemberState:
     """Return the state of this member's Node."""
-    return result.verdict.standings[f"node-of-{member}"]
+    return result.evaluation.states[f"node-of-{member}"]
 
 
 def reasons(result: Result, *members: str) -> list[str]:

@@ -1,11 +1,11 @@
 """Members, probes and cluster snapshots for the tests of etcdmanager's pure logic."""
 
-from modules.etcdmanager.learners import Clock, Patience
-from modules.etcdmanager.members import Evaluation, Memory, judge
+from modules.etcdmanager.learners import LearnerClock, LearnerLimits
+from modules.etcdmanager.members import Evaluation, Memory, evaluate
 from modules.etcdmanager.snapshot import SILENT, STARTING, ClusterSnapshot, Member, Probe
 
 NOW = 1_000_000.0
-PATIENCE = Patience()
+PATIENCE = LearnerLimits()
 NODES = {"server-1": "m-1", "server-2": "m-2", "server-3": "m-3"}
 URL = ("https://x:2379",)
 
@@ -23,13 +23,13 @@ def answer(
     )  # fmt: skip
 
 
-DEAD = Probe(trouble="failed to check etcd member status: https://x:2379 did not answer in 2 s", state=SILENT)
-HUNG = Probe(trouble="failed to check etcd member status: https://x:2379 stays silent", state=STARTING)
+DEAD = Probe(problem="failed to check etcd member status: https://x:2379 did not respond in 2 s", state=SILENT)
+HUNG = Probe(problem="failed to check etcd member status: https://x:2379 stays silent", state=STARTING)
 THREE = tuple(member(number) for number in (1, 2, 3))
 WELL = {number: answer(number) for number in (1, 2, 3)}
 
 
-def seen(
+def observed(
     members: tuple[Member, ...] = THREE, probes: dict[int, Probe] | None = None, nodes: dict[str, str] | None = None,
     **more: object,
 ) -> ClusterSnapshot:  # fmt: skip
@@ -39,9 +39,9 @@ def seen(
 
 
 def judged(look: ClusterSnapshot, memory: Memory | None = None, now: float = NOW) -> Evaluation:
-    return judge(look, memory or Memory(), now, PATIENCE)
+    return evaluate(look, memory or Memory(), now, PATIENCE)
 
 
 def idle(number: int, seconds: float, *, match: int = 0, applied: int = 0) -> Memory:
     """Build the state of a learner that last made progress `seconds` ago."""
-    return Memory(clocks={number: Clock(f"m-{number}", match, applied, NOW - seconds)})
+    return Memory(clocks={number: LearnerClock(f"m-{number}", match, applied, NOW - seconds)})

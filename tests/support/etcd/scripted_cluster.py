@@ -13,11 +13,11 @@ import pytest
 from beehive.errors import UnavailableError
 from modules.etcdmanager import executor
 from modules.etcdmanager import module as shell
-from modules.etcdmanager.actions import Evict, Order, Promote, Remove
+from modules.etcdmanager.actions import Action, Evict, Promote, Remove
 from modules.etcdmanager.changes import DONE, Outcome
-from modules.etcdmanager.client import Listing, Look
+from modules.etcdmanager.client import Listing, ProbeResult
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.learners import Clock
+from modules.etcdmanager.learners import LearnerClock
 from modules.etcdmanager.progress import key, write_k3s, write_own
 from modules.etcdmanager.snapshot import ClusterSnapshot, Member, Probe, Progress
 
@@ -33,19 +33,19 @@ class ScriptedCluster:
         self.term = 2
         self.index = 100
         self.progress: Progress | None = None
-        self.trouble = ""
+        self.problem = ""
         """If set, no endpoint responds, and this is the error."""
         self.fenced = True
         self.local = 1
         """The member at `localEndpoint`."""
         self.outcomes: list[Outcome] = []
         """The outcomes of the next membership changes. When it is empty, changes succeed."""
-        self.orders: list[Order] = []
+        self.actions: list[Action] = []
         self.probed: list[frozenset[int]] = []
         self.looks = 0
         self.k3s: bytes | None = None
         self.own: dict[str, bytes] = {}
-        self.endpoint_troubles: dict[str, str] = {}
+        self.endpoint_problems: dict[str, str] = {}
         self.kept = 0
         self.channels = SimpleNamespace(reloads=0)
         for number in range(1, size + 1):
@@ -56,17 +56,21 @@ class ScriptedCluster:
 
     # ---- the Etcd interface -----------------------------------------------------------------------------------------
 
-    async def look(self, nodes: Mapping[str, str], wishes: frozenset[str], leaving: frozenset[int]) -> Look:
+    async def probe_cluster(
+        self, nodes: Mapping[str, str], removals: frozenset[str], leaving: frozenset[int]
+    ) -> ProbeResult:
         self.looks += 1
-        if self.trouble:
-            raise UnavailableError(self.trouble)
+        if self.problem:
+            raise UnavailableError(self.problem)
         asked = [one for one in self.members.values() if one.client_urls and (self.fenced or one.id not in leaving)]
         self.probed.append(frozenset(one.id for one in asked))
         members = tuple(self.members.values())
         probes = {one.id: self.probes.get(one.id) or self._good(one) for one in asked}
         progress = self.progress if any(one.is_learner for one in members) else None
-        seen = ClusterSnapshot(members, probes, nodes, progress, wishes, 0, dict(self.endpoint_troubles), self.fenced)
-        return Look(seen, Listing(members, 0, self.fenced, self.k3s, 1, dict(self.own)))
+        observed = ClusterSnapshot(
+            members, probes, nodes, progress, removals, 0, dict(self.endpoint_problems), self.fenced
+        )
+        return ProbeResult(observed, Listing(members, 0, self.fenced, self.k3s, 1, dict(self.own)))
 
     def _good(self, member: Member) -> Probe:
         return Probe(
@@ -82,23 +86,23 @@ class ScriptedCluster:
 
     # ---- the Changes interface --------------------------------------------------------------------------------------
 
-    async def carry_out(self, order: Order, leader: Member) -> Outcome:
+    async def apply_change(self, action: Action, leader: Member) -> Outcome:
         assert leader.id == self.leader
-        self.orders.append(order)
+        self.actions.append(action)
         outcome = self.outcomes.pop(0) if self.outcomes else Outcome(DONE)
         if outcome.kind == DONE:
-            self.apply(order)
+            self.apply(action)
         return outcome
 
-    def apply(self, order: Order) -> None:
-        if isinstance(order, Promote):
-            self.members[order.id] = msgspec.structs.replace(self.members[order.id], is_learner=False)
-        elif isinstance(order, Evict | Remove):
-            del self.members[order.id]
+    def apply(self, action: Action) -> None:
+        if isinstance(action, Promote):
+            self.members[action.id] = msgspec.structs.replace(self.members[action.id], is_learner=False)
+        elif isinstance(action, Evict | Remove):
+            del self.members[action.id]
         else:
-            self.leader, self.term = order.id, self.term + 1
+            self.leader, self.term = action.id, self.term + 1
 
-    async def keep(self, clocks: Mapping[int, Clock], listing: Listing, leader: Member) -> str:
+    async def keep(self, clocks: Mapping[int, LearnerClock], listing: Listing, leader: Member) -> str:
         self.own = {key(one): write_own(clock) for one, clock in clocks.items()}
         for one, clock in clocks.items():
             self.k3s = write_k3s(one, clock)
@@ -117,6 +121,6 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> ScriptedCluster:
     def changes(_: Config, __: object) -> ScriptedCluster:
         return made
 
-    monkeypatch.setattr(shell, "Etcd", etcd)
+    monkeypatch.setattr(shell, "EtcdClient", etcd)
     monkeypatch.setattr(executor, "Changes", changes)
     return made

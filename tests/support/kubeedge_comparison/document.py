@@ -18,7 +18,7 @@ from beehive.api.validate import problems
 from beehive.api.version import agent_version, is_newer, same
 from modules.admission import review
 from modules.admission.mutation import mutated
-from modules.admission.review_types import Answered, Reply, closed, opened
+from modules.admission.review_types import Reply, ReviewResponse, decode_review, encode_response
 from modules.admission.server import KUBEEDGE_MUTATE, KUBEEDGE_VALIDATE
 from modules.taskmanager.cloud.plan import PendingUpdates, plan
 from modules.upgrader.images.reference import parse_repository
@@ -168,11 +168,11 @@ def reviews() -> list[Row]:
 def _answer(name: str, case: dict[str, Any]) -> str:
     kind = "text/plain" if name == "wrong_content_type_empty_200" else "application/json"
     request = case["request"]
-    asked = opened(kind, request.encode() if isinstance(request, str) else json.dumps(request).encode())
+    asked = decode_review(kind, request.encode() if isinstance(request, str) else json.dumps(request).encode())
     if isinstance(asked, Reply):
         return f"{asked.status}: {_short(asked.body.decode().strip())}"
-    answer = mutated(asked) if name.startswith("mutate") else review.judge(asked)
-    whole = msgspec.json.decode(closed(answer).body, type=Answered).response
+    answer = mutated(asked) if name.startswith("mutate") else review.evaluate(asked)
+    whole = msgspec.json.decode(encode_response(answer).body, type=ReviewResponse).response
     return _verdict(msgspec.to_builtins(whole))
 
 

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.text import shortened, utf8_size
-from modules.etcdmanager.errors import in_words
+from modules.etcdmanager.errors import describe_error
 from modules.informer import events, responses
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.size import fitted
@@ -31,7 +31,7 @@ PLACES = {
     ),
     "event": (events.fitted_note, 1024),
     "proxy's answer": (lambda text: responses.error_message(responses.Reply(502, text.encode())), 200),
-    "etcd": (lambda text: in_words("UNKNOWN", text), 209),
+    "etcd": (lambda text: describe_error("UNKNOWN", text), 209),
 }
 
 

@@ -18,7 +18,7 @@ async def test_api_outage_keeps_webhook_ready() -> None:
         await until(lambda: module.webhook is not None and peers.module.waits_for == "")
         secrets.away = 3
         await until(lambda: secrets.away == 0)
-        assert module.warning.startswith("serves with the certificate of before: ")
+        assert module.warning.startswith("keeps serving its previous certificate: ")
         await until(lambda: module.warning.startswith("v1alpha1 jobs fail"))  # its only other warning
         assert peers.module.waits_for == ""
         async with client(module) as http:

@@ -10,7 +10,7 @@ from msgspec import Raw
 
 from beehive.api.convert import V1ALPHA1, V1ALPHA2
 from beehive.errors import RejectedError
-from modules.admission.conversion import MOST_BYTES, Request, closed, failed, one_converted, opened
+from modules.admission.conversion import MAX_BYTES, Request, convert_object, decode_review, encode_response, failed
 from modules.admission.review_types import Reply
 from tests.support.job_specs import job1, job2
 
@@ -24,35 +24,35 @@ def review(**asked: Any) -> bytes:
 @pytest.mark.parametrize(
     ("body", "sentence"),
     [
-        (b"", "the body is no ConversionReview: "),
-        (b"[]", "the body is no ConversionReview: "),
-        (b"\xff", "the body is no ConversionReview: "),
+        (b"", "the body is not a valid ConversionReview: "),
+        (b"[]", "the body is not a valid ConversionReview: "),
+        (b"\xff", "the body is not a valid ConversionReview: "),
         (b"{}", "send ConversionReview of apiextensions.k8s.io/v1 instead of  of "),
         (review().replace(b"io/v1", b"io/v1beta1"), "send ConversionReview of apiextensions.k8s.io/v1 instead of "),
         (b'{"kind":"ConversionReview","apiVersion":"apiextensions.k8s.io/v1"}', "the review has no request"),
         (review(), "the review has no uid"),
-        (review(uid="u", objects={}), "the body is no ConversionReview: "),
+        (review(uid="u", objects={}), "the body is not a valid ConversionReview: "),
         (b'{"request":' + b"[" * 100_000, "the body is n"),
     ],
     ids=lambda one: str(one)[:40],
 )
 def test_invalid_review_gets_400(body: bytes, sentence: str) -> None:
-    answer = opened(JSON, body)
+    answer = decode_review(JSON, body)
     assert isinstance(answer, Reply)
     assert answer.status == 400
     assert answer.body.decode().startswith(sentence)
 
 
 def test_wrong_content_type_and_size_are_rejected() -> None:
-    assert opened("text/plain", b"{}") == Reply(415, b"send application/json instead of text/plain\n")
-    assert opened(JSON, b"x" * (MOST_BYTES + 1)) == Reply(413, b"a review may have 64 MiB\n")
+    assert decode_review("text/plain", b"{}") == Reply(415, b"send application/json instead of text/plain\n")
+    assert decode_review(JSON, b"x" * (MAX_BYTES + 1)) == Reply(413, b"a review may have 64 MiB\n")
 
 
 def test_objects_are_converted_in_order() -> None:
-    asked = opened(JSON, review(uid="u", desiredAPIVersion=V1ALPHA1, objects=[job2(), job1(), job2(abort=True)]))
+    asked = decode_review(JSON, review(uid="u", desiredAPIVersion=V1ALPHA1, objects=[job2(), job1(), job2(abort=True)]))
     assert isinstance(asked, Request)
-    done = [one_converted(item, asked.desired_api_version) for item in asked.objects or ()]
-    answer = json.loads(closed(asked, done).body)
+    done = [convert_object(item, asked.desired_api_version) for item in asked.objects or ()]
+    answer = json.loads(encode_response(asked, done).body)
     assert (answer["kind"], answer["apiVersion"]) == ("ConversionReview", "apiextensions.k8s.io/v1")
     response = answer["response"]
     assert (response["uid"], response["result"]) == ("u", {"status": "Success"})
@@ -62,7 +62,7 @@ def test_objects_are_converted_in_order() -> None:
 
 
 def test_review_without_objects_is_accepted() -> None:
-    asked = opened(JSON, review(uid="u", desiredAPIVersion=V1ALPHA1, objects=None))
+    asked = decode_review(JSON, review(uid="u", desiredAPIVersion=V1ALPHA1, objects=None))
     assert isinstance(asked, Request)
     assert asked.objects is None
 
@@ -81,7 +81,7 @@ def test_review_without_objects_is_accepted() -> None:
 )
 def test_invalid_object_is_rejected_with_a_reason(item: bytes, said: str) -> None:
     with pytest.raises(RejectedError) as caught:
-        one_converted(Raw(item), V1ALPHA2)
+        convert_object(Raw(item), V1ALPHA2)
     assert caught.value.reason.startswith(said)
 
 
@@ -94,4 +94,4 @@ def test_failure_response_format() -> None:
 @settings(max_examples=30)
 @given(st.binary(max_size=200))
 def test_arbitrary_bytes_get_an_error_response(body: bytes) -> None:
-    assert isinstance(opened(JSON, body), Reply)
+    assert isinstance(decode_review(JSON, body), Reply)

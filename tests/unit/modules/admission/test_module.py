@@ -3,8 +3,10 @@
 import asyncio
 import json
 import ssl
+from collections import Counter
 from typing import Any
 
+import httpx
 import pytest
 
 from beehive.api.convert import V1ALPHA1
@@ -13,7 +15,8 @@ from beehive.api.node import Node
 from beehive.messages.kubernetes import ListNodes, Nodes
 from modules.admission import conversion, review
 from modules.admission.module import Admission
-from modules.admission.review_types import MOST_BYTES
+from modules.admission.review_types import MAX_BYTES
+from modules.admission.server import Webhook
 from tests.support.admission.reviews import UID, job, request
 from tests.support.admission.reviews import review as asked
 from tests.support.admission.serving import JSON, WORLD, Secrets, answering, client, config, listens, serving, until
@@ -32,12 +35,30 @@ async def test_validates_on_beehive_and_kubeedge_paths() -> None:
         assert module.counters == {200: 4}
 
 
+async def test_burst_of_reviews_does_not_block_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    iteration, handled_in, evaluate = [0], [], review.evaluate
+
+    def counted(*arguments: Any) -> Any:
+        handled_in.append(iteration[0])
+        return evaluate(*arguments)
+
+    monkeypatch.setattr(review, "evaluate", counted)
+    app = Webhook(WORLD, ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), None).app()
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://webhook") as http:
+        body = asked(request("DELETE"))
+        burst = asyncio.gather(*(http.post("/validate", content=body, headers=JSON) for _ in range(40)))
+        for iteration[0] in range(200):
+            await asyncio.sleep(0)
+        assert {response.status_code for response in await burst} == {200}
+    assert max(Counter(handled_in).values()) <= 8
+
+
 Asked = tuple[str, str, bytes | None, dict[str, str], int]
 BAD: tuple[Asked, ...] = (
     ("POST", "/validate", b"{", JSON, 400),
     ("POST", "/validate", b"{}", {"content-type": "text/plain"}, 415),
     ("POST", "/validate", b"{}", {}, 415),
-    ("POST", "/validate", b"x" * (MOST_BYTES + 1), JSON, 413),
+    ("POST", "/validate", b"x" * (MAX_BYTES + 1), JSON, 413),
     ("POST", "/validate", b"", JSON, 400),
     ("GET", "/validate", None, {}, 405),
     ("POST", "/../etc/passwd", b"{}", JSON, 404),

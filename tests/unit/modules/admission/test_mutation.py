@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from beehive.api.crd import schema, schema_v1alpha1
 from modules.admission.mutation import mutated
-from modules.admission.review_types import Request, Response, closed
+from modules.admission.review_types import Request, Response, encode_response
 from tests.support.admission.reviews import job, request
 from tests.vectors import vector
 
@@ -113,7 +113,7 @@ def test_recorded_kubeedge_mutations_are_included(name: str) -> None:
 
 
 def test_patch_response_format() -> None:
-    whole = json.loads(closed(mutated(asked(in_v1alpha1(request(new=job()))))).body)
+    whole = json.loads(encode_response(mutated(asked(in_v1alpha1(request(new=job()))))).body)
     assert set(whole["response"]) == {"uid", "allowed", "patchType", "patch"}
 
 

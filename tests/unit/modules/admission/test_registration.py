@@ -22,7 +22,7 @@ from beehive.messages.kubernetes import (
     Unreachable,
 )
 from beehive.module_metrics import CERTIFICATE_EXPIRY
-from modules.admission.certificates import Pair, is_good, make_ca, make_server
+from modules.admission.certificates import Pair, is_valid, make_ca, make_server
 from modules.admission.config import Config, Files, Register
 from modules.admission.module import Admission
 from modules.admission.registration import patches, service_names, shipped
@@ -125,11 +125,11 @@ async def test_external_certificate_files_and_their_errors(tmp_path: Path) -> No
 def test_certificate_check_covers_names_ca_key_and_lifetime() -> None:
     ca, other = make_ca(0), make_ca(0)
     pair = make_server(ca, ("a.svc", "::1"), 1e9, 90_000)
-    assert is_good(ca, pair, ("a.svc", "::1"), 1e9)
-    assert not is_good(ca, pair, ("a.svc", "b.svc"), 1e9)
-    assert not is_good(other, pair, ("a.svc",), 1e9)
-    assert not is_good(ca, pair, ("a.svc",), 1e9 + 70_000)
-    assert not is_good(ca, Pair(pair.certificate, other.key), ("a.svc",), 1e9)
+    assert is_valid(ca, pair, ("a.svc", "::1"), 1e9)
+    assert not is_valid(ca, pair, ("a.svc", "b.svc"), 1e9)
+    assert not is_valid(other, pair, ("a.svc",), 1e9)
+    assert not is_valid(ca, pair, ("a.svc",), 1e9 + 70_000)
+    assert not is_valid(ca, Pair(pair.certificate, other.key), ("a.svc",), 1e9)
 
 
 async def test_port_in_use_fails_with_port_number() -> None:
@@ -225,7 +225,7 @@ async def test_registrations_and_certificate_use_service() -> None:
     assert "strategy" not in kept[CRD]["spec"]["conversion"], "that is the choice of who installed the CRD"
     assert {kept[path]["webhooks"][0]["failurePolicy"] for path in (VALIDATING, MUTATING)} == {"Ignore"}
     ca, server = Pair(secrets.data["ca.crt"]), Pair(secrets.data["tls.crt"], secrets.data["tls.key"])
-    assert is_good(
+    assert is_valid(
         Pair(ca.certificate, secrets.data["ca.key"]), server, ("beehive-admission.edge-system.svc",), WORLD.now()
     )
     json.dumps(kept)
@@ -233,7 +233,10 @@ async def test_registrations_and_certificate_use_service() -> None:
 
 @pytest.mark.parametrize(
     ("answer", "told"),
-    [(NotFound(), f"there is no {CRD}: the API server does not ask"), (Rejected("forbidden"), "kept right: forbidden")],
+    [
+        (NotFound(), f"there is no {CRD}, so the API server does not call"),
+        (Rejected("forbidden"), "kept right: forbidden"),
+    ],
 )
 async def test_registration_error_is_logged_once(answer: object, told: str, caplog: pytest.LogCaptureFixture) -> None:
     module = Admission(config(register=Register(url="https://127.0.0.1:9443/"), resync_interval=Duration(0.01)), WORLD)

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from modules.admission.review_types import MOST_BYTES, Reply, Response
+from modules.admission.review_types import MAX_BYTES, Reply, Response
 from tests.support.admission.reviews import JSON, UID, job, reply, request, review, said, verdict
 from tests.vectors import vector
 
@@ -79,10 +79,10 @@ def test_non_json_body_gets_400() -> None:
 @pytest.mark.parametrize(
     ("body", "sentence"),
     [
-        (b"", "the body is no AdmissionReview: "),
-        (b"null", "the body is no AdmissionReview: "),
-        (b"[]", "the body is no AdmissionReview: "),
-        (b"\xff\xfe", "the body is no AdmissionReview: "),
+        (b"", "the body is not a valid AdmissionReview: "),
+        (b"null", "the body is not a valid AdmissionReview: "),
+        (b"[]", "the body is not a valid AdmissionReview: "),
+        (b"\xff\xfe", "the body is not a valid AdmissionReview: "),
         (b"{}", "send AdmissionReview of admission.k8s.io/v1 instead of  of "),
         (
             b'{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/v1beta1"}',
@@ -91,7 +91,10 @@ def test_non_json_body_gets_400() -> None:
         (b'{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/v1"}', "the review has no request"),
         (b'{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/v1","request":null}', "the review has no request"),
         (b'{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/v1","request":{}}', "the review has no uid"),
-        (b'{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/v1","request":{"uid":5}}', "the body is no "),
+        (
+            b'{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/v1","request":{"uid":5}}',
+            "the body is not a valid ",
+        ),
         (b'{"request":' + b"[" * 100_000, "the body is n"),
     ],
     ids=str,
@@ -104,7 +107,7 @@ def test_invalid_review_gets_400(body: bytes, sentence: str) -> None:
 
 
 def test_oversized_body_gets_413() -> None:
-    assert reply(JSON, b"x" * (MOST_BYTES + 1)) == Reply(413, b"a review may have 3 MiB\n")
+    assert reply(JSON, b"x" * (MAX_BYTES + 1)) == Reply(413, b"a review may have at most 3 MiB\n")
 
 
 @settings(max_examples=30)
@@ -185,7 +188,7 @@ def test_job_name_is_limited_to_200_characters() -> None:
     assert verdict(request(new=job() | {"metadata": {"name": "x" * 200}})).allowed
     for asked in (request(new=job() | {"metadata": {"name": "x" * 201}}), request(new=job(), name="x" * 201)):
         assert said(asked) == (
-            "metadata.name: 201 characters; a job's has at most 200, for its Events are named after it"
+            "metadata.name: 201 characters; a job's name may have at most 200, because its Events are named after it"
         )
 
 
@@ -247,7 +250,7 @@ def test_other_kind_is_allowed_with_a_warning() -> None:
     response = verdict(pod)
     assert response.allowed
     assert response.warnings == (
-        "this webhook judges nodeupgradejobs.operations.kubeedge.io only; take pods out of its rules",
+        "this webhook validates only nodeupgradejobs.operations.kubeedge.io; remove pods from its rules",
     )
 
 

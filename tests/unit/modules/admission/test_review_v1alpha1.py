@@ -58,5 +58,5 @@ def test_update_of_a_deleted_v1alpha1_job_is_allowed() -> None:
 def test_v1alpha1_client_gets_a_warning() -> None:
     converted = request(new=job()) | {"requestKind": {"group": "", "version": "v1alpha1", "kind": "NodeUpgradeJob"}}
     for asked in (converted, in_v1alpha1("CREATE", job())):
-        assert "v1alpha1 is kept for old clients" in verdict(asked).warnings[0]
+        assert "v1alpha1 is for older clients" in verdict(asked).warnings[0]
     assert verdict(request(new=job())).warnings == ()

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeInfo, NodeStatus
 from beehive.api.nodeupgradejob import JobStatus, LabelSelector, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
-from modules.admission.cluster_view import NOTHING, Known, look
-from modules.admission.warnings import LONGEST, advice
+from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, build_view
+from modules.admission.warnings import MAX_WARNING_LENGTH, warnings_for
 from tests.support.job_specs import spec
 
 
@@ -26,56 +26,56 @@ def open_job(name: str, wanted: NodeUpgradeJobSpec, **status: Any) -> NodeUpgrad
 
 
 NODES = (node("edge-a", region="north"), node("edge-b", "v1.23.1"), node("edge-c", "v1.24.0"))
-CLUSTER = look(NODES, ())
+CLUSTER = build_view(NODES, ())
 
 SAID: list[tuple[dict[str, Any], list[str]]] = [
     ({}, []),
-    ({"version": "1.23.1"}, ["spec.version: 1.23.1 is read as v1.23.1; write it so"]),
+    ({"version": "1.23.1"}, ["spec.version: 1.23.1 is read as v1.23.1; use that form"]),
     *(
         ({"image": image},
-         ["spec.image: its tag or digest is ignored, for the tag is made from spec.version; leave it out"])
+         ["spec.image: its tag or digest is ignored, because the tag comes from spec.version; omit it"])
         for image in ("a/b:v1", "r.io:5000/a/b:v1", "a/b@sha256:" + "a" * 64)
     ),
     ({"image": "r.io:5000/a/b"}, []),
-    ({"timeoutSeconds": 0}, ["spec.timeoutSeconds: 0 is read as 300; leave it out"]),
-    ({"nodeNames": ["edge-a"] * 3}, ["spec.nodeNames: edge-a more than once; each counts once"]),
+    ({"timeoutSeconds": 0}, ["spec.timeoutSeconds: 0 is read as 300; omit it"]),
+    ({"nodeNames": ["edge-a"] * 3}, ["spec.nodeNames: edge-a listed more than once; duplicates are ignored"]),
     ({"nodeNames": ["edge-a", "ghost"]},
      ["spec.nodeNames: there is no Node ghost; the job will count them as failed"]),
     ({"nodeNames": [f"ghost-{i}" for i in range(9)]},
      ["spec.nodeNames: there is no Node ghost-0, ghost-1, ghost-2 and 6 more; the job will count them as failed"]),
     ({"nodeNames": None, "labelSelector": {"matchLabels": {"region": "south"}}},
-     ["spec.labelSelector: no node has these labels now; it is looked at once, when the job starts"]),
+     ["spec.labelSelector: no node has these labels now; the selector is evaluated once, when the job starts"]),
     ({"nodeNames": None, "labelSelector": {"matchLabels": {"region": "north"}}}, []),
-    ({"nodeNames": ["edge-b"]}, ["spec.version: edge-b at v1.23.1 already; skipped"]),
+    ({"nodeNames": ["edge-b"]}, ["spec.version: edge-b already at v1.23.1; will be skipped"]),
     ({"nodeNames": ["edge-c"]},
-     ["spec.version: edge-c newer than v1.23.1; skipped, unless spec.allowDowngrade is true"]),
+     ["spec.version: edge-c newer than v1.23.1; will be skipped unless spec.allowDowngrade is true"]),
     ({"nodeNames": ["edge-c"], "allowDowngrade": True},
-     ["spec.allowDowngrade: edge-c newer than v1.23.1; brought back to it"]),
+     ["spec.allowDowngrade: edge-c newer than v1.23.1; will be downgraded"]),
 ]  # fmt: skip
 
 
 @pytest.mark.parametrize(("fields", "said"), SAID, ids=str)
 def test_warnings_for_each_spec(fields: dict[str, Any], said: list[str]) -> None:
-    assert list(advice(spec(**fields), CLUSTER)) == said
+    assert list(warnings_for(spec(**fields), CLUSTER)) == said
 
 
 def test_only_spec_warnings_without_cluster_data() -> None:
-    assert advice(spec(nodeNames=["ghost"], timeoutSeconds=0), NOTHING) == (
-        "spec.timeoutSeconds: 0 is read as 300; leave it out",
+    assert warnings_for(spec(nodeNames=["ghost"], timeoutSeconds=0), EMPTY_VIEW) == (
+        "spec.timeoutSeconds: 0 is read as 300; omit it",
     )
 
 
 def test_v1alpha1_gets_a_warning() -> None:
-    (said,) = advice(spec(), NOTHING, "v1alpha1")
+    (said,) = warnings_for(spec(), EMPTY_VIEW, "v1alpha1")
     assert said == (
-        "operations.kubeedge.io/v1alpha1 is kept for old clients and knows less; write operations.kubeedge.io/v1alpha2"
+        "operations.kubeedge.io/v1alpha1 is for older clients and has fewer fields; use operations.kubeedge.io/v1alpha2"
     )
 
 
 # ---- other jobs ------------------------------------------------------------------------------------------------------
 
 NORTH = LabelSelector(match_labels={"region": "north"})
-_SHARED = "job north is open and means edge-a too; a node takes one upgrade at a time, this job waits"
+_SHARED = "unfinished job north also selects edge-a; this job will wait for it"
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,7 @@ _SHARED = "job north is open and means edge-a too; a node takes one upgrade at a
     ids=["by name", "by label", "by status"],
 )  # fmt: skip
 def test_node_of_another_open_job_gets_a_warning(other: NodeUpgradeJob) -> None:
-    assert advice(spec(), look(NODES, (other,))) == (_SHARED,)
+    assert warnings_for(spec(), build_view(NODES, (other,))) == (_SHARED,)
 
 
 @pytest.mark.parametrize(
@@ -103,7 +103,7 @@ def test_node_of_another_open_job_gets_a_warning(other: NodeUpgradeJob) -> None:
     ids=["completed", "failed", "deleted", "done with it", "another node"],
 )
 def test_node_of_no_open_job_gets_no_warning(other: NodeUpgradeJob) -> None:
-    assert advice(spec(), look(NODES, (other,))) == ()
+    assert warnings_for(spec(), build_view(NODES, (other,))) == ()
 
 
 @settings(max_examples=30)
@@ -112,5 +112,5 @@ def test_node_of_no_open_job_gets_no_warning(other: NodeUpgradeJob) -> None:
 )
 def test_warnings_are_bounded_for_any_input(names: tuple[str, ...], version: str, image: str, down: bool) -> None:
     wanted = NodeUpgradeJobSpec(version=version, node_names=names, image=image, allow_downgrade=down)
-    known = Known({name: node(name, version) for name in names[1:]}, dict.fromkeys(names[2:], "x" * 250))
-    assert all(len(one) <= LONGEST for one in advice(wanted, known, "v1alpha1"))
+    known = ClusterView({name: node(name, version) for name in names[1:]}, dict.fromkeys(names[2:], "x" * 250))
+    assert all(len(one) <= MAX_WARNING_LENGTH for one in warnings_for(wanted, known, "v1alpha1"))

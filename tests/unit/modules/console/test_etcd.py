@@ -8,8 +8,8 @@ import pytest
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from modules.console.etcd import fetch, healthy, lines, read, spoken, stale
-from modules.etcdmanager.learners import Clock
-from modules.etcdmanager.members import Memory, Silence
+from modules.etcdmanager.learners import LearnerClock
+from modules.etcdmanager.members import Memory, Unresponsive
 from modules.etcdmanager.report import KEY
 from modules.informer.config import Config as ApiConfig
 from tests.support.console.etcd import told
@@ -27,7 +27,7 @@ def test_healthy_cluster_output() -> None:
         "server-1  m-1     leader  True   0    41 MB",
         "server-2  m-2     voter   True   0    41 MB",
         "server-3  m-3     voter   True   0    41 MB",
-        "May a node go down now?  Yes, one of them: 3 of 3 voters answer, 2 are needed.",
+        "May a node go down now?  Yes, one of them: 3 of 3 voters respond, 2 are needed.",
         "May a member be added?   Yes.",
     ]
 
@@ -38,11 +38,13 @@ def test_unhealthy_cluster_output() -> None:
     alarm = answer(2, errors=("memberID:77 alarm:NOSPACE ",))
     nodes = {**NODES, "server-4": "m-4", "server-5": "m-5"}
     memory = Memory(
-        silent={3: Silence(2, NOW - 47)}, last_seen={3: NOW - 47}, clocks={4: Clock("m-4", 0, 100, NOW - 40)}
+        silent={3: Unresponsive(2, NOW - 47)},
+        last_seen={3: NOW - 47},
+        clocks={4: LearnerClock("m-4", 0, 100, NOW - 40)},
     )
     one = told(
         members, {**WELL, 2: alarm, 3: DEAD, 4: behind, 9: answer(9)}, nodes, memory=memory,
-        troubles=("nonsense: nonsense is not a client URL of etcd",),
+        problems=("nonsense: nonsense is not a client URL of etcd",),
     )  # fmt: skip
     assert not healthy(one, NOW)
     said = lines(one, NOW)
@@ -51,15 +53,16 @@ def test_unhealthy_cluster_output() -> None:
     assert table == [
         "server-1 m-1 leader True 0 41 MB",
         "server-2 m-2 voter True 0 41 MB",
-        "server-3 m-3 voter False - - Unhealthy: did not answer in 2 s (3 passes); last s…",
-        "server-4 m-4 learner False 5,000 41 MB catching up, 5,000 entries behind; last moved 40 s …",
+        "server-3 m-3 voter False - - Unhealthy: did not respond in 2 s (3 probes); last …",
+        "server-4 m-4 learner False 5,000 41 MB catching up, 5,000 entries behind; last made progress 40 s …",
         "server-5 m-5 - False - - NotAMember: Node is not a member of the etcd cluster",
-        "- ghost voter - 0 41 MB a ghost: no Node claims this member",
+        "- ghost voter - 0 41 MB orphan: no Node claims this member",
     ]
     assert said[8:] == [
-        "Alarm: NOSPACE of 4d, a member that is gone; it stays until disarmed",
+        "Alarm: NOSPACE of 4d, a removed member; it remains until disarmed",
         "Trouble: nonsense: nonsense is not a client URL of etcd",
-        "May a node go down now?  No: 3 of 4 voters answer, 3 are needed (silent: m-3): losing another one would lose "
+        "May a node go down now?  No: 3 of 4 voters respond, 3 are needed (unresponsive: m-3): "
+        "losing another one would lose "
         "the quorum.",
         "May a member be added?   No: m-4 is still a learner; members join one at a time.",
     ]

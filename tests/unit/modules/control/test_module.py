@@ -21,11 +21,11 @@ from beehive.messages.attempts import Attempts, CurrentAttempt, ListAttempts
 from beehive.messages.host import ConfirmationResult, GetHostState, GiveConfirmation, HostState, LogLines, ReadLogs
 from beehive.messages.uplink import Link, LinkState
 from beehive.unix_socket import Peer, ask, listen
-from modules.control.access import may_ask
-from modules.control.client import asked
+from modules.control.access import is_authorized
+from modules.control.client import call
 from modules.control.config import Config
 from modules.control.module import Control
-from modules.control.requests import Decide, Hello, Logs, Question, Status
+from modules.control.requests import ControlRequest, Decide, Hello, Logs, Status
 from tests.support.fakes.peers import Peers, alone
 
 NODE = HostState(service="edgecore", active=True, pid=812, version="v1.22.0")
@@ -61,9 +61,9 @@ async def until(condition: Callable[[], bool], what: str) -> None:
         await asyncio.sleep(0.01)
 
 
-async def answer(place: Path, question: Question) -> dict[str, object]:
+async def answer(place: Path, question: ControlRequest) -> dict[str, object]:
     """Send a request and return the response as plain JSON data."""
-    found = await asyncio.to_thread(asked, place, question)
+    found = await asyncio.to_thread(call, place, question)
     shown: dict[str, object] = json.loads(msgspec.json.encode(found))
     return shown
 
@@ -100,7 +100,7 @@ async def test_status_is_partial_if_a_module_times_out(place: Path) -> None:
     async with serving(place) as peers:
         peers.answer(LinkState, lambda _: asyncio.sleep(3))
         found = await answer(place, Status())
-        assert "about the link to the cloud" in str(found["problem"])
+        assert "on the connection to the cloud" in str(found["problem"])
         assert "node" in found
         assert "link" not in found
 
@@ -157,7 +157,7 @@ async def test_invalid_request_gets_an_error_and_has_no_effect(place: Path, data
 async def test_oversized_request_is_not_buffered(place: Path) -> None:
     async with serving(place):
         before = Path("/proc/self/statm").read_text().split()[1]
-        assert await said(place, b"x" * 10_000_000) in ("", '{"problem":"a question has at most 8192 bytes"}\n')
+        assert await said(place, b"x" * 10_000_000) in ("", '{"problem":"a request may have at most 8192 bytes"}\n')
         grown = (int(Path("/proc/self/statm").read_text().split()[1]) - int(before)) * os.sysconf("SC_PAGE_SIZE")
         assert grown < 30_000_000, "the test's own 10 MB, and what asyncio copies of them to send"
         assert "node" in await answer(place, Status())
@@ -165,7 +165,7 @@ async def test_oversized_request_is_not_buffered(place: Path) -> None:
 
 async def test_incomplete_request_times_out_or_is_dropped(place: Path) -> None:
     async with serving(place):
-        assert await said(place, b'{"ask": "sta') == '{"problem":"no question came within 1 s"}\n'
+        assert await said(place, b'{"ask": "sta') == '{"problem":"no request arrived within 1 s"}\n'
         assert await said(place, b'{"ask": "sta', then_end=True) == ""
         assert await said(place, b"", then_end=True) == ""
         assert "node" in await answer(place, Status())
@@ -179,7 +179,7 @@ async def test_connection_limit_is_enforced_and_recovers(place: Path) -> None:
             with contextlib.suppress(BlockingIOError):
                 one.connect(str(place))
             await asyncio.sleep(0)
-        assert "ask again in a moment" in await said(place, b'{"ask": "status"}\n')
+        assert "try again in a moment" in await said(place, b'{"ask": "status"}\n')
         for one in silent:
             one.close()
         await until(lambda: len(serving_tasks()) <= 8, "the end of those who left")
@@ -215,7 +215,7 @@ def serving_tasks() -> list[object]:
     ],
 )
 def test_root_own_user_and_group_members_are_allowed(peer: Peer, group: int | None, allowed: bool) -> None:
-    assert may_ask(peer, 999, group) is allowed
+    assert is_authorized(peer, 999, group) is allowed
 
 
 async def test_socket_mode_depends_on_the_group_setting(place: Path) -> None:
@@ -235,7 +235,7 @@ async def test_unauthorised_user_gets_an_error() -> None:
         async with serving(place) as peers:
             place.chmod(0o666)
             assert json.loads(await asked_by(4711, place)) == {
-                "problem": "only root may ask this agent; you are user 4711"
+                "problem": "only root may use the control socket; you are user 4711"
             }
             assert peers.said == []
 

@@ -77,7 +77,7 @@ def seen(agent: Agent, capsys: pytest.CaptureFixture[str]) -> dict[str, object]:
     while True:
         code = run(["edge", "status", "--config", str(agent.file), "-o", "json"])
         shown = capsys.readouterr()
-        assert code == 0 or "ask again in a moment" in shown.err, shown.err
+        assert code == 0 or "try again in a moment" in shown.err, shown.err
         found: dict[str, object] = json.loads(shown.out or '{"agent": ""}')
         if found["agent"]:
             return found

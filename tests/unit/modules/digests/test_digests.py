@@ -17,9 +17,8 @@ from beehive.environment import Environment
 from beehive.errors import ConfigError
 from beehive.messages.images import Digests, DigestsResult, LookUpDigests, NoDigests
 from modules.digests.config import Config
+from modules.digests.manifest import INDEX_TYPES, MANIFEST_TYPES, MAX_BYTES, address, path, repository
 from modules.digests.module import DigestsModule
-from modules.digests.request import address, path, repository
-from modules.digests.response import INDEX_TYPES, MANIFEST_TYPES, MOST_BYTES
 from tests.support.fakes.listener import listening
 from tests.support.fakes.peers import alone
 from tests.vectors import vector
@@ -113,22 +112,22 @@ async def test_single_manifest_pins_amd64_and_arm64(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("serve", "sentence", "may_pass"),
     [
-        (says("307 Temporary Redirect", location="https://evil.example/v2/"), "sends us elsewhere (HTTP 307)", False),
-        (says("301 Moved", location="/v2/other"), "sends us elsewhere (HTTP 301)", False),
+        (says("307 Temporary Redirect", location="https://evil.example/v2/"), "returned a redirect (HTTP 307)", False),
+        (says("301 Moved", location="/v2/other"), "returned a redirect (HTTP 301)", False),
         (says("401 Unauthorized", www_authenticate='Bearer realm="https://evil.example/token"'),
-         "does not take the token of spec.imageDigestGatter (HTTP 401)", False),
-        (says("403 Forbidden"), "does not take the token of spec.imageDigestGatter (HTTP 403)", False),
+         "rejected the token in spec.imageDigestGatter (HTTP 401)", False),
+        (says("403 Forbidden"), "rejected the token in spec.imageDigestGatter (HTTP 403)", False),
         (says("404 Not Found", b"no"), "has no k/pack:v1.30.4-k3s1", False),
-        (says("418 Teapot"), "answers with HTTP 418", False),
-        (says("429 Too Many", retry_after="9"), "cannot answer now (HTTP 429)", True),
-        (says("503 Away"), "cannot answer now (HTTP 503)", True),
+        (says("418 Teapot"), "returned HTTP 418", False),
+        (says("429 Too Many", retry_after="9"), "is temporarily unavailable (HTTP 429)", True),
+        (says("503 Away"), "is temporarily unavailable (HTTP 503)", True),
         (says("200 OK", INDEX, content_type=INDEX_TYPES[0], docker_content_digest=sha(b"other")),
-         "does not have the digest that it names", False),
-        (says("200 OK", b"<html>login</html>", content_type="text/html"), "no manifest of an image", False),
-        (says("200 OK", b"\xff\xfe", content_type=INDEX_TYPES[0]), "no manifest of an image", False),
-        (says("200 OK", b"[" * 100_000, content_type=INDEX_TYPES[0]), "no manifest of an image", False),
-        (says("200 OK", b'{"layers": []}', content_type="application/json"), "no manifest of an image", False),
-        (says("200 OK", b'{"manifests": []}', content_type=INDEX_TYPES[0]), "is built for no Linux platform", False),
+         "does not match its Docker-Content-Digest", False),
+        (says("200 OK", b"<html>login</html>", content_type="text/html"), "did not return an image manifest", False),
+        (says("200 OK", b"\xff\xfe", content_type=INDEX_TYPES[0]), "did not return an image manifest", False),
+        (says("200 OK", b"[" * 100_000, content_type=INDEX_TYPES[0]), "did not return an image manifest", False),
+        (says("200 OK", b'{"layers": []}', content_type="application/json"), "did not return an image manifest", False),
+        (says("200 OK", b'{"manifests": []}', content_type=INDEX_TYPES[0]), "is not built for any Linux platform", False),
         (says("200 OK", json.dumps({"manifests": [platform(f"a{n}") for n in range(99)]}).encode(),
               content_type=INDEX_TYPES[0]), "more than 16 platforms", False),
     ],
@@ -140,7 +139,7 @@ async def test_bad_response_yields_a_reason(tmp_path: Path, serve: Serve, senten
     assert isinstance(found, NoDigests)
     assert sentence in found.reason
     assert found.may_pass is may_pass
-    assert len(registry.requests) == 1, "nobody is followed"
+    assert len(registry.requests) == 1, "redirects are not followed"
     assert TOKEN not in found.reason
     assert found.reason.isprintable()
 
@@ -169,8 +168,8 @@ async def test_oversized_body_is_not_read(tmp_path: Path, announced: bool) -> No
 
     async with Registry(serve).running() as host:
         found = await looked_up(host, tmp_path)
-    assert found == NoDigests(f"registry {host} answers with more than the 4,194,304 bytes that a manifest may have")
-    assert sent < 8 * MOST_BYTES
+    assert found == NoDigests(f"registry {host} returned more than 4,194,304 bytes, the limit for a manifest")
+    assert sent < 8 * MAX_BYTES
 
 
 @pytest.mark.parametrize("begins", [True, False], ids=["drip by drip", "not at all"])
@@ -185,7 +184,7 @@ async def test_slow_registry_times_out(tmp_path: Path, begins: bool) -> None:
 
     async with Registry(serve).running() as host:
         found = await looked_up(host, tmp_path, timeout=0.5)
-    assert found == NoDigests(f"registry {host} did not answer within 0.5 s", may_pass=True)
+    assert found == NoDigests(f"registry {host} did not respond within 0.5 s", may_pass=True)
 
 
 async def test_stalled_tls_handshake_closes_the_connection(tmp_path: Path) -> None:
@@ -197,7 +196,7 @@ async def test_stalled_tls_handshake_closes_the_connection(tmp_path: Path) -> No
 
     async with listening(mute) as host:
         found = await looked_up(host, tmp_path, timeout=0.5)
-        assert found == NoDigests(f"registry {host} did not answer within 0.225 s", may_pass=True)
+        assert found == NoDigests(f"registry {host} did not respond within 0.225 s", may_pass=True)
         async with asyncio.timeout(5):
             assert (await held[0].read())[:1] == b"\x16", "it was hung up on in the TLS handshake"
 
@@ -237,7 +236,7 @@ async def test_unlisted_registry_is_not_contacted(tmp_path: Path) -> None:
         for hosts in ((), ("registry.example.org",), (host.partition(":")[0],), (f"x{host}",)):
             found = await looked_up(host, tmp_path, hosts=hosts)
             assert found == NoDigests(
-                f"registry {host} may not be asked; who runs the cloud lists it under digests.hosts"
+                f"registry {host} is not on the allowlist; an administrator must add it to digests.hosts"
             )
     assert registry.requests == []
 
@@ -260,7 +259,9 @@ async def test_plain_http_is_never_used(tmp_path: Path) -> None:
 async def test_non_ascii_token_is_rejected(tmp_path: Path) -> None:
     async with Registry(says("200 OK")).running() as host:
         found = await looked_up(host, tmp_path, token="ü\u2603")
-    assert found == NoDigests("spec.imageDigestGatter.registryAPI: the token holds what no header can")
+    assert found == NoDigests(
+        "spec.imageDigestGatter.registryAPI: the token has characters that are invalid in a header"
+    )
 
 
 async def test_hanging_lookup_does_not_block_others(tmp_path: Path) -> None:
@@ -293,6 +294,15 @@ async def test_hanging_lookup_does_not_block_others(tmp_path: Path) -> None:
 def test_repository_is_parsed_as_docker_does(image: str, whole: str) -> None:
     """KubeEdge's lookup also drops the image's registry. Beehive queries the registry that the job names."""
     assert repository(image) == whole.partition("/")[2]
+
+
+@pytest.mark.parametrize(
+    ("image", "expected"),
+    [("docker.io/busybox:1", "library/busybox"), ("index.docker.io/busybox", "library/busybox"),
+     ("registry-1.docker.io:443/busybox", "library/busybox"), ("docker.io/a/b", "a/b"), ("r.io/busybox", "busybox")],
+)  # fmt: skip
+def test_single_name_on_docker_hub_gets_the_library_prefix(image: str, expected: str) -> None:
+    assert repository(image) == expected
 
 
 def test_tag_is_derived_from_the_version() -> None:

@@ -5,7 +5,16 @@ import pytest
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeCondition, NodeStatus
 from beehive.environment import rfc3339
-from modules.etcdmanager.conditions import CONDITION, MARK, Found, due, foreigner, found, is_stale, standings
+from modules.etcdmanager.conditions import (
+    CONDITION,
+    OBSERVER_ANNOTATION,
+    ObservedCondition,
+    condition_of,
+    due,
+    foreign_writer,
+    is_stale,
+    states,
+)
 from modules.etcdmanager.members import LEADER_MISSING, NOT_A_MEMBER, VOTER, MemberState
 
 START = 1_767_225_600.0
@@ -53,46 +62,47 @@ class TestDue:
 
 class TestForeigner:
     def test_no_condition_means_no_foreign_writer(self) -> None:
-        assert foreigner({"a": Found(None, marked=False)}, {}, START) == ""
+        assert foreign_writer({"a": ObservedCondition(None, marked=False)}, {}, START) == ""
 
     def test_recent_unmarked_condition_is_foreign(self) -> None:
-        assert foreigner({"a": Found(condition(599), marked=False)}, {}, START) == "a"
+        assert foreign_writer({"a": ObservedCondition(condition(599), marked=False)}, {}, START) == "a"
 
     def test_old_condition_is_not_foreign(self) -> None:
-        assert foreigner({"a": Found(condition(601), marked=False)}, {}, START) == ""
+        assert foreign_writer({"a": ObservedCondition(condition(601), marked=False)}, {}, START) == ""
 
     def test_marked_condition_is_not_foreign(self) -> None:
-        assert foreigner({"a": Found(condition(5), marked=True)}, {}, START) == ""
+        assert foreign_writer({"a": ObservedCondition(condition(5), marked=True)}, {}, START) == ""
 
     def test_overwritten_own_condition_is_foreign(self) -> None:
         written = {"a": condition(100)}
-        assert foreigner({"a": Found(condition(100), marked=True)}, written, START) == ""
-        assert foreigner({"a": Found(condition(20, NOT_A_MEMBER), marked=True)}, written, START) == "a"
-        assert foreigner({"a": Found(condition(20), marked=True)}, written, START) == "a"
+        assert foreign_writer({"a": ObservedCondition(condition(100), marked=True)}, written, START) == ""
+        assert foreign_writer({"a": ObservedCondition(condition(20, NOT_A_MEMBER), marked=True)}, written, START) == "a"
+        assert foreign_writer({"a": ObservedCondition(condition(20), marked=True)}, written, START) == "a"
 
     def test_lagging_cache_is_not_a_foreign_writer(self) -> None:
         written = {"a": condition(0)}
-        assert foreigner({"a": Found(condition(300), marked=True)}, written, START) == ""
+        assert foreign_writer({"a": ObservedCondition(condition(300), marked=True)}, written, START) == ""
 
     def test_unknown_status_is_not_from_k3s(self) -> None:
-        assert foreigner({"a": Found(condition(5, LEADER_MISSING), marked=False)}, {}, START) == ""
+        assert foreign_writer({"a": ObservedCondition(condition(5, LEADER_MISSING), marked=False)}, {}, START) == ""
 
 
 @pytest.mark.parametrize(("age", "stale"), [(0, False), (345, False), (346, True), (86_400, True)])
 def test_condition_is_stale_three_periods_after_its_heartbeat(age: float, stale: bool) -> None:
-    assert is_stale([Found(condition(age), marked=True)], START, 300, 15) == stale
+    assert is_stale([ObservedCondition(condition(age), marked=True)], START, 300, 15) == stale
 
 
 def test_missing_condition_is_not_stale() -> None:
     assert not is_stale([], START, 300, 15)
-    assert not is_stale([Found(None, marked=False)], START, 300, 15)
+    assert not is_stale([ObservedCondition(None, marked=False)], START, 300, 15)
 
 
 def test_condition_and_marker_are_read_from_a_node() -> None:
     other = NodeCondition(type="Ready", status="True")
     node = Node(
-        metadata=ObjectMeta(name="n", annotations={MARK: "true"}), status=NodeStatus(conditions=(other, condition()))
+        metadata=ObjectMeta(name="n", annotations={OBSERVER_ANNOTATION: "true"}),
+        status=NodeStatus(conditions=(other, condition())),
     )
-    assert found(node) == Found(condition(), marked=True)
-    assert found(Node(metadata=ObjectMeta(name="n"))) == Found(None, marked=False)
-    assert standings({"n": found(node), "m": Found(None, marked=False)}) == {"n": VOTER}
+    assert condition_of(node) == ObservedCondition(condition(), marked=True)
+    assert condition_of(Node(metadata=ObjectMeta(name="n"))) == ObservedCondition(None, marked=False)
+    assert states({"n": condition_of(node), "m": ObservedCondition(None, marked=False)}) == {"n": VOTER}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from modules.etcdmanager.errors import AGAIN, GONE, NEXT, REFUSED, UNKNOWN, WAIT, in_words, meaning
+from modules.etcdmanager.errors import GONE, NEXT, REFUSED, RETRY, UNKNOWN, WAIT, describe_error, meaning
 
 TABLE = [
     ("FAILED_PRECONDITION", "etcdserver: can only promote a learner member which is in sync with leader", WAIT),
@@ -16,7 +16,7 @@ TABLE = [
     ("UNAVAILABLE", "etcdserver: request timed out", UNKNOWN),
     ("UNAVAILABLE", "etcdserver: request timed out, possibly due to previous leader failure", UNKNOWN),
     ("UNAVAILABLE", "etcdserver: no leader", UNKNOWN),
-    ("UNAVAILABLE", "etcdserver: leader changed", AGAIN),
+    ("UNAVAILABLE", "etcdserver: leader changed", RETRY),
     ("UNAVAILABLE", "Stream removed (Socket closed)", UNKNOWN),
     ("UNAVAILABLE", "etcdserver: rpc not supported for learner", NEXT),
     ("FAILED_PRECONDITION", "etcdserver: rpc not supported for learner", NEXT),
@@ -41,7 +41,7 @@ def test_unrecognised_error_has_an_unknown_outcome() -> None:
 
 
 def test_error_text_is_stable_and_one_short_line() -> None:
-    assert in_words("UNAVAILABLE", TABLE[19][1]) == "connection refused"
-    assert "https://" in in_words("UNAVAILABLE", "Socket closed")
-    assert in_words("INTERNAL", "a\n b" + "x" * 900).startswith("internal: a bxxx")
-    assert len(in_words("INTERNAL", "x" * 900)) < 250
+    assert describe_error("UNAVAILABLE", TABLE[19][1]) == "connection refused"
+    assert "https://" in describe_error("UNAVAILABLE", "Socket closed")
+    assert describe_error("INTERNAL", "a\n b" + "x" * 900).startswith("internal: a bxxx")
+    assert len(describe_error("INTERNAL", "x" * 900)) < 250

@@ -9,7 +9,7 @@ from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition, R
 from modules.etcdmanager.actions import Evict, MoveLeader, Promote, Remove
 from modules.etcdmanager.changes import Outcome
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.learners import Clock
+from modules.etcdmanager.learners import LearnerClock
 from modules.etcdmanager.module import EtcdManager
 from modules.etcdmanager.node_writer import REFUSED
 from modules.etcdmanager.progress import key, read_k3s, write_own
@@ -24,7 +24,7 @@ __all__ = ["cluster"]
 pytestmark = pytest.mark.virtual_time
 
 CONFIG = Config(endpoints=("https://127.0.0.1:1",))
-DEAD = Probe(trouble="it is dead", state=SILENT)
+DEAD = Probe(problem="it is dead", state=SILENT)
 FOUR = tuple(node(f"server-{number}", f"m-{number}") for number in range(1, 5))
 
 
@@ -41,7 +41,7 @@ class TestLearners:
         cluster.add(4, learner=True)
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers)
-            assert cluster.orders == [Promote(4, "m-4")]
+            assert cluster.actions == [Promote(4, "m-4")]
             assert side.reasons()["server-4"] == "MemberNotLearner"
             assert len(peers.all_of(PatchNodeCondition)) == 4
             assert cluster.looks == 3
@@ -50,17 +50,17 @@ class TestLearners:
         self, world: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         cluster.add(4, learner=True)
-        once = cluster.look
+        once = cluster.probe_cluster
 
         async def dies(*arguments: object) -> object:
             look = await once(*arguments)  # type: ignore[arg-type]
             cluster.probes[4] = DEAD
             return look
 
-        monkeypatch.setattr(cluster, "look", dies)
+        monkeypatch.setattr(cluster, "probe_cluster", dies)
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             await begin(peers)
-            assert cluster.orders == []
+            assert cluster.actions == []
 
     async def test_no_change_without_confirmed_member_list(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
@@ -68,7 +68,7 @@ class TestLearners:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             await begin(peers)
             await asyncio.sleep(100)
-            assert cluster.orders == []
+            assert cluster.actions == []
 
     async def test_lagging_learner_is_retried_next_cycle(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
@@ -77,9 +77,9 @@ class TestLearners:
             side = await begin(peers)
             assert side.reasons()["server-4"] == "MemberIsLearner"
             assert side.report is not None
-            assert side.report.troubles == ()
+            assert side.report.problems == ()
             await asyncio.sleep(15)
-            assert cluster.orders == [Promote(4, "m-4")] * 2
+            assert cluster.actions == [Promote(4, "m-4")] * 2
             assert side.reasons()["server-4"] == "MemberNotLearner"
 
     async def test_each_cycle_commits_entry_while_learner_exists(
@@ -102,11 +102,11 @@ class TestLearners:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers)
             await asyncio.sleep(300)
-            assert cluster.orders == []
+            assert cluster.actions == []
             await asyncio.sleep(15)
-            assert cluster.orders == [Evict(4, "m-4")]
+            assert cluster.actions == [Evict(4, "m-4")]
             assert side.reasons()["server-4"] == "NotAMember"
-            assert cluster.own == {key(4): write_own(Clock("m-4", 7, 0, START))}
+            assert cluster.own == {key(4): write_own(LearnerClock("m-4", 7, 0, START))}
             await asyncio.sleep(15)
             assert cluster.own == {}
 
@@ -124,7 +124,7 @@ class TestLearners:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             await begin(peers)
             await asyncio.sleep(75)
-            assert cluster.orders == [Evict(4, "m-4")]
+            assert cluster.actions == [Evict(4, "m-4")]
 
     async def test_corrupt_progress_record_is_reported_and_ignored(
         self, world: Environment, cluster: ScriptedCluster
@@ -134,7 +134,7 @@ class TestLearners:
             side = await begin(peers)
             assert set(side.reasons().values()) == {"MemberNotLearner", "NotAMember"}
             assert side.report is not None
-            assert side.report.troubles[0].startswith("the progress record of K3s cannot be read")
+            assert side.report.problems[0].startswith("the progress record of K3s cannot be read")
 
 
 class TestOpenOutcome:
@@ -142,54 +142,56 @@ class TestOpenOutcome:
         self, world: Environment, cluster: ScriptedCluster
     ) -> None:
         """A `Status` call makes a member panic if its removal was just applied."""
-        cluster.outcomes = [Outcome("unknown", "did not answer in 5 s")] * 9
-        carry_out = cluster.carry_out
+        cluster.outcomes = [Outcome("unknown", "did not respond in 5 s")] * 9
+        apply_change = cluster.apply_change
 
-        async def without_an_answer(order: Evict, leader: object) -> Outcome:
+        async def without_an_answer(action: Evict, leader: object) -> Outcome:
             cluster.fenced = False
-            return await carry_out(order, leader)  # type: ignore[arg-type]
+            return await apply_change(action, leader)  # type: ignore[arg-type]
 
-        cluster.carry_out = without_an_answer  # type: ignore[assignment,method-assign]
+        cluster.apply_change = without_an_answer  # type: ignore[assignment,method-assign]
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
-            assert cluster.orders == [Remove(3, "m-3", "server-3")]
+            assert cluster.actions == [Remove(3, "m-3", "server-3")]
             await asyncio.sleep(100)
-            assert cluster.orders == [Remove(3, "m-3", "server-3")]
+            assert cluster.actions == [Remove(3, "m-3", "server-3")]
             assert set(cluster.probed[2:]) == {frozenset({1, 2})}
             assert side.annotations("server-3")["etcd.k3s.cattle.io/remove"] == "true"
             cluster.apply(Remove(3, "m-3", "server-3"))
             cluster.fenced = True
             await asyncio.sleep(15)
-            assert len(cluster.orders) == 1
+            assert len(cluster.actions) == 1
             assert side.annotations("server-3")["etcd.k3s.cattle.io/removed-node-name"] == "m-3"
 
     async def test_lost_removal_is_resent_after_confirmed_list(
         self, world: Environment, cluster: ScriptedCluster
     ) -> None:
-        cluster.outcomes = [Outcome("unknown", "did not answer in 5 s")]
+        cluster.outcomes = [Outcome("unknown", "did not respond in 5 s")]
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
             assert side.report is not None
-            assert side.report.troubles == ("remove member m-3, as its Node asks: unknown: did not answer in 5 s",)
+            assert side.report.problems == (
+                "remove member m-3, as requested on its Node: unknown: did not respond in 5 s",
+            )
             await asyncio.sleep(15)
-            assert cluster.orders == [Remove(3, "m-3", "server-3")] * 2
+            assert cluster.actions == [Remove(3, "m-3", "server-3")] * 2
 
     async def test_no_change_if_lease_expires_during_probe(
         self, world: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         cluster.add(4, learner=True)
-        once = cluster.look
+        once = cluster.probe_cluster
 
         async def slow(*arguments: object) -> object:
             await asyncio.sleep(3)
             return await once(*arguments)  # type: ignore[arg-type]
 
-        monkeypatch.setattr(cluster, "look", slow)
+        monkeypatch.setattr(cluster, "probe_cluster", slow)
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             ApiSide(*FOUR).behind(peers)
             peers.publish(LeadershipChanged(until=asyncio.get_running_loop().time() + 5))
             await asyncio.sleep(30)
-            assert cluster.orders == []
+            assert cluster.actions == []
 
 
 class TestRemoval:
@@ -198,21 +200,21 @@ class TestRemoval:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers, *FOUR[:2], asked)
             await asyncio.sleep(15)
-            assert cluster.orders == [Remove(3, "m-3", "server-3")]
+            assert cluster.actions == [Remove(3, "m-3", "server-3")]
             said = {name.rpartition("/")[2]: value for name, value in side.annotations("server-3").items()}
             assert said == {"removed-node-name": "m-3", "etcd-observer": "true"}
             assert side.reasons()["server-3"] == "NotAMember"
             assert (await peers.heard(RecordEvent)).note == "etcd member m-3 was removed"
             await asyncio.sleep(1_000)
-            assert len(cluster.orders) == 1
+            assert len(cluster.actions) == 1
             assert len(peers.all_of(RecordEvent)) == 1
 
     async def test_leader_is_moved_before_its_removal(self, world: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             await begin(peers, node("server-1", "m-1", remove="true"), *FOUR[1:3])
-            assert cluster.orders == [MoveLeader(3, "m-3")]
+            assert cluster.actions == [MoveLeader(3, "m-3")]
             await asyncio.sleep(15)
-            assert cluster.orders == [MoveLeader(3, "m-3"), Remove(1, "m-1", "server-1")]
+            assert cluster.actions == [MoveLeader(3, "m-3"), Remove(1, "m-1", "server-1")]
 
     async def test_refused_removal_is_annotated_until_possible(
         self, world: Environment, cluster: ScriptedCluster
@@ -220,14 +222,14 @@ class TestRemoval:
         cluster.probes[2] = DEAD
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
-            why = "of the 2 voters that would stay 1 are healthy, 2 are needed"
+            why = "1 of the 2 remaining voters would be healthy, and 2 are needed"
             assert side.annotations("server-3")[REFUSED] == why
             assert (await peers.heard(RecordEvent)).note == f"etcd member not removed: {why}"
             await asyncio.sleep(60)
             assert len(peers.all_of(RecordEvent)) == 1
             del cluster.probes[2]
             await asyncio.sleep(30)
-            assert cluster.orders == [Remove(3, "m-3", "server-3")]
+            assert cluster.actions == [Remove(3, "m-3", "server-3")]
             assert REFUSED not in side.annotations("server-3")
 
     @pytest.mark.parametrize("value", ["false", "", "yes", "1"])
@@ -236,11 +238,11 @@ class TestRemoval:
     ) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             await begin(peers, *FOUR[:2], node("server-3", "m-3", remove=value))
-            assert cluster.orders == []
+            assert cluster.actions == []
 
     async def test_rejoined_node_can_be_removed_again(self, world: Environment, cluster: ScriptedCluster) -> None:
         """K3s treats a second removal request as the Node rejoining."""
         again = node("server-3", "m-3", remove="true", removed_node_name="m-3-old")
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             await begin(peers, *FOUR[:2], again)
-            assert cluster.orders == [Remove(3, "m-3", "server-3")]
+            assert cluster.actions == [Remove(3, "m-3", "server-3")]

@@ -16,7 +16,7 @@ from beehive.messages.kubernetes import LeadershipChanged
 from modules import etcdmanager
 from modules.etcdmanager.channels import Channels, EtcdError
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.disabled import Resting
+from modules.etcdmanager.disabled import DisabledEtcdManager
 from modules.etcdmanager.module import EtcdManager
 from tests import TOP
 from tests.support.fakes.peers import alone
@@ -75,9 +75,9 @@ def test_grpc_is_not_imported_without_endpoints() -> None:
 
 
 def test_idle_and_active_module_declare_same_messages() -> None:
-    assert Resting.accepts == EtcdManager.accepts
-    assert Resting.sends == EtcdManager.sends
-    assert Resting.asks == EtcdManager.asks
+    assert DisabledEtcdManager.accepts == EtcdManager.accepts
+    assert DisabledEtcdManager.sends == EtcdManager.sends
+    assert DisabledEtcdManager.asks == EtcdManager.asks
 
 
 @pytest.mark.virtual_time

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from modules.etcdmanager.actions import Evict, MoveLeader, Promote, Remove
 from modules.etcdmanager.members import Evaluation, Memory
-from modules.etcdmanager.report import Remarks, report, volatile
+from modules.etcdmanager.report import ReportContext, report, volatile
 from modules.etcdmanager.snapshot import (
     ANSWERED,
     BUSY,
@@ -23,7 +23,7 @@ from modules.etcdmanager.snapshot import (
 from tests.support.etcd.members import DEAD, HUNG, NOW, answer, judged
 
 EXAMPLES = settings(max_examples=150, deadline=None)
-BUSY_PROBE = Probe(trouble="busy", state=BUSY)
+BUSY_PROBE = Probe(problem="busy", state=BUSY)
 
 FAULTS = (
     "dead", "hung", "busy", "alien", "unstarted", "disagrees", "no leader", "ex-leader", "lags", "alarm", "corrupt",
@@ -83,10 +83,10 @@ def passes(
     memory, now, found = Memory(leaving=leaving), NOW, []
     for look, pause in draws:
         now += pause
-        verdict = judged(look, memory, now)
-        assert judged(look, memory, now) == verdict
-        found.append((look, verdict))
-        memory = verdict.memory
+        evaluation = judged(look, memory, now)
+        assert judged(look, memory, now) == evaluation
+        found.append((look, evaluation))
+        memory = evaluation.memory
     return found
 
 
@@ -96,65 +96,65 @@ several = st.lists(st.tuples(looks(), st.sampled_from([15.0, 15.0, 301.0, -60.0]
 def check_every_node_has_one_standing_and_unknown_means_no_order(
     found: list[tuple[ClusterSnapshot, Evaluation]],
 ) -> None:
-    for look, verdict in found:
-        assert verdict.standings.keys() == look.nodes.keys()
+    for look, evaluation in found:
+        assert evaluation.states.keys() == look.nodes.keys()
         leads = facts(look).leader
-        for one in verdict.standings.values():
+        for one in evaluation.states.values():
             assert (one.reason == "LeaderMissing") == (leads == 0)
             assert (one.status == "True") == (one.reason == "MemberNotLearner")
         if not leads:
-            assert verdict.order is None
-            assert not verdict.wishes.fulfilled
+            assert evaluation.action is None
+            assert not evaluation.removals.fulfilled
 
 
 def check_nobody_is_called_a_voter_who_is_not_one(found: list[tuple[ClusterSnapshot, Evaluation]]) -> None:
     """Check that only a listed voter is True, and only if it responds, is busy or has failed just one probe."""
     before: frozenset[int] = frozenset()
-    for look, verdict in found:
-        if verdict.rebuilt:
+    for look, evaluation in found:
+        if evaluation.rebuilt:
             before = frozenset()
-        for node, standing in verdict.standings.items():
+        for node, standing in evaluation.states.items():
             if standing.status == "True":
                 (member,) = (one for one in look.members if one.name == look.nodes[node])
                 silent = state_of(member, look) not in (ANSWERED, BUSY)
                 assert not (silent and member.id in before)
                 assert silent or not member.is_learner
-        before = frozenset(verdict.memory.silent)
+        before = frozenset(evaluation.memory.silent)
 
 
 def check_orders_keep_a_live_majority(found: list[tuple[ClusterSnapshot, Evaluation]]) -> None:
-    for look, verdict in found:
-        order = verdict.order
-        if order is None:
+    for look, evaluation in found:
+        action = evaluation.action
+        if action is None:
             continue
         known = facts(look)
-        assert not verdict.memory.leaving
+        assert not evaluation.memory.leaving
         assert known.living_voters >= known.needed
-        member = next(one for one in look.members if one.id == order.id)
-        if isinstance(order, Promote):
+        member = next(one for one in look.members if one.id == action.id)
+        if isinstance(action, Promote):
             assert member.is_learner
             assert state_of(member, look) == ANSWERED
             assert known.living_voters + 1 >= majority(len(known.voters) + 1)
-        elif isinstance(order, Evict):
+        elif isinstance(action, Evict):
             assert member.is_learner
-        elif isinstance(order, Remove):
+        elif isinstance(action, Remove):
             rest = [one for one in known.voters if one.id != member.id]
-            assert order.id != known.leader
+            assert action.id != known.leader
             assert rest
             assert sum(one.id in known.alive for one in rest) >= majority(len(rest))
         else:
-            assert isinstance(order, MoveLeader)
+            assert isinstance(action, MoveLeader)
             assert state_of(member, look) == ANSWERED
             assert not member.is_learner
 
 
 def check_whose_loss_would_break_the_quorum_is_critical(found: list[tuple[ClusterSnapshot, Evaluation]]) -> None:
-    for look, verdict in found:
+    for look, evaluation in found:
         known = facts(look)
         for node, name in look.nodes.items():
             own = {one.id for one in known.voters if one.name == name and name and one.id in known.alive}
             breaks = known.has_quorum and bool(own) and known.living_voters - 1 < known.needed
-            assert not breaks or node in verdict.quorum.critical
+            assert not breaks or node in evaluation.quorum.critical
 
 
 CHECKS = (
@@ -181,10 +181,10 @@ def test_unchanged_cluster_gives_a_stable_report(look: ClusterSnapshot) -> None:
     first = judged(look)
     second = judged(look, first.memory, NOW + 15)
     third = judged(look, second.memory, NOW + 30)
-    assert second.standings == third.standings
-    verdict = first
-    told = report(look, verdict, Remarks(NOW, "me"))
+    assert second.states == third.states
+    evaluation = first
+    told = report(look, evaluation, ReportContext(NOW, "me"))
     assert {one.node for one in told.members} - {"-"} >= {node for node, name in look.nodes.items() if not name}
     assert sum(bool(one.id) for one in told.members) == len(look.members)
-    assert not told.healthy or verdict.facts.has_quorum
-    assert volatile(told) == volatile(report(look, verdict, Remarks(NOW + 60, "me")))
+    assert not told.healthy or evaluation.facts.has_quorum
+    assert volatile(told) == volatile(report(look, evaluation, ReportContext(NOW + 60, "me")))

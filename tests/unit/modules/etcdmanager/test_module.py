@@ -79,16 +79,16 @@ async def test_etcd_outage_marks_conditions_stale_after_three_periods(
         lead(peers)
         await peers.heard(QuorumEvaluated)
         await asyncio.sleep(1)
-        cluster.trouble = "https://127.0.0.1:1: did not answer in 2 s"
+        cluster.problem = "https://127.0.0.1:1: did not respond in 2 s"
         await asyncio.sleep(40)
-        assert peers.module.waits_for == "etcd: https://127.0.0.1:1: did not answer in 2 s"
+        assert peers.module.waits_for == "etcd: https://127.0.0.1:1: did not respond in 2 s"
         assert set(side.reasons().values()) == {"MemberNotLearner"}
         await asyncio.sleep(16)
         assert set(side.reasons().values()) == {"ObserverStale"}
         assert {side.condition(name).status for name in side.nodes} == {"Unknown"}
-        verdict = peers.all_of(QuorumEvaluated)[-1]
-        assert verdict.critical_nodes == ("server-1", "server-2", "server-3")
-        cluster.trouble = ""
+        evaluation = peers.all_of(QuorumEvaluated)[-1]
+        assert evaluation.critical_nodes == ("server-1", "server-2", "server-3")
+        cluster.problem = ""
         await asyncio.sleep(15)
         assert set(side.reasons().values()) == {"MemberNotLearner"}
         assert peers.module.waits_for == ""
@@ -141,7 +141,7 @@ async def test_stable_cluster_causes_only_heartbeat_writes(
         beats = 1 + (seconds - 1) // 300
         assert module.counters["passes"] == 1 + (seconds - 1) // 15
         assert (len(written(peers)), side.reports, len(peers.all_of(PatchNode))) == (beats, beats, 1)
-        assert cluster.orders == []
+        assert cluster.actions == []
 
 
 async def test_expired_lease_stops_writes(world: Environment, cluster: ScriptedCluster) -> None:

@@ -10,7 +10,7 @@ from beehive.environment import Environment, rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition
 from modules.etcdmanager.actions import Promote
-from modules.etcdmanager.conditions import MARK
+from modules.etcdmanager.conditions import OBSERVER_ANNOTATION
 from modules.etcdmanager.config import OWN_NAME, Config
 from modules.etcdmanager.module import EtcdManager
 from modules.etcdmanager.snapshot import SILENT, Probe
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.virtual_time
 
 CONFIG = Config(endpoints=("https://127.0.0.1:1",))
 LOCAL = Config(endpoints=("https://127.0.0.1:1",), local_endpoint="https://127.0.0.1:1")
-DEAD = Probe(trouble="it is dead", state=SILENT)
+DEAD = Probe(problem="it is dead", state=SILENT)
 THREE = tuple(node(f"server-{number}", f"m-{number}") for number in range(1, 4))
 
 
@@ -52,15 +52,15 @@ class TestBesideK3s:
             lead(peers)
             await asyncio.sleep(590)
             assert peers.all_of(PatchNodeCondition) == []
-            assert cluster.orders == []
+            assert cluster.actions == []
             assert len(peers.all_of(QuorumEvaluated)) == 40
             said = [one.message for one in caplog.records if "only observing" in one.message]
             assert said == ["another manager (K3s?) writes the condition of server-1: only observing"]
             assert side.report is not None
-            assert side.report.troubles == tuple(said)
+            assert side.report.problems == tuple(said)
             await asyncio.sleep(30)
             assert len(peers.all_of(PatchNodeCondition)) == 4
-            assert cluster.orders == [Promote(4, "m-4")]
+            assert cluster.actions == [Promote(4, "m-4")]
 
     async def test_stops_writing_when_k3s_starts(self, world: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
@@ -72,7 +72,7 @@ class TestBesideK3s:
             side.write("server-2", theirs(world.now(), "MemberIsLearner"))
             await asyncio.sleep(15)
             assert side.condition("server-2").reason == "MemberIsLearner"
-            assert all(MARK not in side.annotations(name) for name in side.nodes)
+            assert all(OBSERVER_ANNOTATION not in side.annotations(name) for name in side.nodes)
             await asyncio.sleep(500)
             assert len(peers.all_of(PatchNodeCondition)) == 3
 
@@ -106,7 +106,7 @@ class TestBesideK3s:
             lead(peers)
             await asyncio.sleep(15)
             assert side.condition("server-2").reason == "MemberNotLearner"
-            assert MARK in side.annotations("server-2")
+            assert OBSERVER_ANNOTATION in side.annotations("server-2")
 
     async def test_observe_only_setting(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
@@ -116,9 +116,9 @@ class TestBesideK3s:
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(100)
-            cluster.trouble = "gone"
+            cluster.problem = "gone"
             await asyncio.sleep(100)
-            assert (peers.all_of(PatchNodeCondition), cluster.orders) == ([], [])
+            assert (peers.all_of(PatchNodeCondition), cluster.actions) == ([], [])
             assert side.report is not None
 
 
@@ -130,7 +130,7 @@ class TestOnePerServer:
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(1)
-            assert cluster.orders == [Promote(4, "m-4")]
+            assert cluster.actions == [Promote(4, "m-4")]
             assert set(side.reasons().values()) == {"MemberNotLearner"}
             assert side.report is not None
             assert side.report.observer == "https://127.0.0.1:1"
@@ -146,7 +146,7 @@ class TestOnePerServer:
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(1_000)
-            assert (cluster.orders, peers.all_of(PatchNodeCondition), side.reports) == ([], [], 0)
+            assert (cluster.actions, peers.all_of(PatchNodeCondition), side.reports) == ([], [], 0)
             assert len(peers.all_of(QuorumEvaluated)) == 67
 
     async def test_follower_reports_missing_leader_after_three_cycles(
@@ -183,7 +183,7 @@ class TestOnePerServer:
             await asyncio.sleep(10)
             cluster.leader, cluster.term = 2, 3
             await asyncio.sleep(10)
-            assert cluster.orders == [Promote(4, "m-4")]
+            assert cluster.actions == [Promote(4, "m-4")]
             assert set(side.reasons().values()) == {"MemberNotLearner"}
 
 
@@ -239,7 +239,7 @@ class TestReport:
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(100)
-            text = "there is no ConfigMap kubeedge/beehive-etcd; kubectl apply -f configs/rbac.yaml makes it"
+            text = "there is no ConfigMap kubeedge/beehive-etcd; kubectl apply -f configs/rbac.yaml creates it"
             assert [one.message for one in caplog.records] == [text]
             assert set(side.reasons().values()) == {"MemberNotLearner"}
             side.no_config_map = False
@@ -269,7 +269,7 @@ class TestReport:
         self, world: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
     ) -> None:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
-        cluster.endpoint_troubles = {"nonsense": "nonsense is not a client URL of etcd"}
+        cluster.endpoint_problems = {"nonsense": "nonsense is not a client URL of etcd"}
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = ApiSide(*THREE)
             side.behind(peers)
@@ -278,4 +278,4 @@ class TestReport:
             text = "nonsense: nonsense is not a client URL of etcd"
             assert [one.message for one in caplog.records] == [text]
             assert side.report is not None
-            assert side.report.troubles == (text,)
+            assert side.report.problems == (text,)

@@ -27,10 +27,10 @@ from beehive.messages.tasks import (
 )
 from beehive.messages.uplink import CloudReached, Link, LinkState, SendToCloud
 from beehive.module import Endpoint, Module
-from modules.control.client import asked
+from modules.control.client import call
 from modules.control.config import Config as ControlConfig
 from modules.control.module import Control
-from modules.control.requests import Answer, Decide, Question, Status
+from modules.control.requests import ControlRequest, ControlResponse, Decide, Status
 from modules.taskmanager.config import EdgeConfig
 from modules.taskmanager.edge.module import EdgeTaskManager
 from modules.upgrader.host import process_supervisor
@@ -208,9 +208,9 @@ async def test_attempt_cancelled_during_confirmation_can_restart(
     assert host.runs() == NEW
 
 
-async def ask(host: EdgeHost, question: Question) -> Answer:
+async def ask(host: EdgeHost, question: ControlRequest) -> ControlResponse:
     """Send a request to the control socket, as the administrator's CLI does."""
-    return await anyio.to_thread.run_sync(asked, host.root / "control.sock", question)
+    return await anyio.to_thread.run_sync(call, host.root / "control.sock", question)
 
 
 async def test_administrator_can_confirm_after_a_restart(host: EdgeHost) -> None:

@@ -1,0 +1,123 @@
+"""Build the request for an image's manifest, and convert the response to digests or to an error for the job."""
+
+import hashlib
+
+import msgspec
+from msgspec import Struct
+
+from beehive.api.limits import MOST_ARCHITECTURES
+from beehive.api.version import image_tag
+from beehive.messages.images import Digests, DigestsResult, NoDigests
+
+MAX_BYTES = 4 * 1024 * 1024
+"""The maximum size of a manifest, following the OCI distribution specification."""
+INDEX_TYPES = ("application/vnd.oci.image.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json")
+MANIFEST_TYPES = ("application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json")
+ACCEPT = ", ".join(INDEX_TYPES + MANIFEST_TYPES)
+_DEFAULT_ARCHITECTURES = ("amd64", "arm64")
+"""The architectures pinned for a single manifest, which names no platform. v1alpha1's `value` pins the same ones."""
+_TRANSIENT_STATUSES = (408, 425, 429, 500, 502, 503, 504)
+_DOCKER_HUB = ("docker.io", "index.docker.io", "registry-1.docker.io")
+_DEFAULT_PORT = ":443"
+
+
+def address(host: str) -> str:
+    """Normalise `host[:port]` for comparison: lower case and without the default HTTPS port."""
+    return host.lower().removesuffix(_DEFAULT_PORT)
+
+
+def path(image: str, version: str) -> str:
+    """Return the URL path of the manifest for an image and version.
+
+    As in Docker, a single-component name on Docker Hub gets the prefix `library/`. The version overrides any tag or
+    digest in `image`.
+    """
+    return f"/v2/{repository(image)}/manifests/{image_tag(version)}"
+
+
+def repository(image: str) -> str:
+    """Return an image's repository path: `registry.io:5000/kubeedge/pause:v1` → `kubeedge/pause`."""
+    text = image.partition("@")[0]
+    head, colon, tail = text.rpartition(":")
+    if colon and "/" not in tail:
+        text = head
+    first, slash, rest = text.partition("/")
+    if slash and ("." in first or ":" in first or first == "localhost" or first != first.lower()):
+        return f"library/{rest}" if address(first) in _DOCKER_HUB and "/" not in rest else rest
+    return text if slash else f"library/{text}"
+
+
+class RegistryResponse(Struct, frozen=True):
+    """A registry's raw response. `body` is empty unless the status is 200."""
+
+    status: int
+    content_type: str = ""
+    digest: str = ""
+    """The `Docker-Content-Digest` header."""
+    body: bytes = b""
+
+
+class _Platform(Struct, frozen=True):
+    architecture: str = ""
+    os: str = ""
+    variant: str = ""
+
+
+class _Entry(Struct, frozen=True):
+    platform: _Platform | None = None
+
+
+class _Document(Struct, frozen=True, rename="camel"):
+    media_type: str = ""
+    manifests: tuple[_Entry, ...] | None = None
+    layers: tuple[msgspec.Raw, ...] | None = None
+
+
+_document = msgspec.json.Decoder(_Document).decode
+
+
+def parse_response(response: RegistryResponse, host: str, image: str) -> DigestsResult:
+    """Return the digests by architecture, or the reason there are none. `host` and `image` are used in messages."""
+    if response.status != 200:
+        return _status_error(response.status, host, image)
+    digest = f"sha256:{hashlib.sha256(response.body).hexdigest()}"
+    if response.digest.startswith("sha256:") and response.digest != digest:
+        return NoDigests(f"registry {host} returned a manifest that does not match its Docker-Content-Digest")
+    try:
+        document = _document(response.body)
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        return NoDigests(f"registry {host} did not return an image manifest")
+    kind = document.media_type or response.content_type.partition(";")[0].strip()
+    if kind in INDEX_TYPES and document.manifests is not None:
+        return _of_index(document.manifests, digest, host, image)
+    if kind in MANIFEST_TYPES and document.layers is not None:
+        return Digests(dict.fromkeys(_DEFAULT_ARCHITECTURES, digest))
+    return NoDigests(f"registry {host} did not return an image manifest")
+
+
+def _of_index(entries: tuple[_Entry, ...], digest: str, host: str, image: str) -> DigestsResult:
+    platforms = [one.platform for one in entries if one.platform is not None and one.platform.os == "linux"]
+    names = sorted({_name(one) for one in platforms if one.architecture.isascii() and one.architecture.isalnum()})
+    if not names:
+        return NoDigests(f"{image} in registry {host} is not built for any Linux platform")
+    if len(names) > MOST_ARCHITECTURES:
+        return NoDigests(f"{image} in registry {host} is built for more than {MOST_ARCHITECTURES} platforms")
+    return Digests(dict.fromkeys(names, digest))
+
+
+def _name(platform: _Platform) -> str:
+    """Return the platform's key in a job's digests. Only 32-bit `arm` includes its variant; arm64 is always v8."""
+    variant = platform.variant if platform.variant.isascii() and platform.variant.isalnum() else ""
+    return f"{platform.architecture}/{variant}" if variant and platform.architecture == "arm" else platform.architecture
+
+
+def _status_error(status: int, host: str, image: str) -> NoDigests:
+    if 300 <= status < 400:
+        return NoDigests(f"registry {host} returned a redirect (HTTP {status}), and redirects are not followed")
+    if status in (401, 403):
+        return NoDigests(f"registry {host} rejected the token in spec.imageDigestGatter (HTTP {status})")
+    if status == 404:
+        return NoDigests(f"registry {host} has no {image}")
+    if status in _TRANSIENT_STATUSES:
+        return NoDigests(f"registry {host} is temporarily unavailable (HTTP {status})", may_pass=True)
+    return NoDigests(f"registry {host} returned HTTP {status}")
