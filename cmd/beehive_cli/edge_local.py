@@ -121,6 +121,6 @@ def _from_disk(desk: AgentAddress, why: UnavailableError, now: float) -> Control
     return ControlResponse(
         problem=why.reason,
         node=upgrader.state_on(desk.settings["upgrader"], now),
-        attempts=taskmanager.remembered_in(desk.journal("taskmanager"), Environment()),
+        attempts=taskmanager.summarize_in(desk.journal("taskmanager"), Environment()),
         link=edgehub.link_in(desk.settings["edgehub"], desk.journal("edgehub")),
     )

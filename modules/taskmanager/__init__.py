@@ -13,7 +13,7 @@ from beehive.messages.attempts import Attempts
 from beehive.module import Module
 from modules.taskmanager.config import Config
 
-__all__ = ["Config", "make_cloud", "make_edge", "summarize_in"]
+__all__ = ["Config", "make_cloud", "make_edge", "remembered_in", "summarize_in"]
 
 
 def make_cloud(config: Config, world: Environment, journal: Journal) -> Module:
@@ -39,3 +39,7 @@ def summarize_in(journal: Journal, world: Environment) -> Attempts:
 
     record, problem = journal.peek(RECORD, Record)
     return Attempts(fault=problem) if problem else summarize(record or Record(), host_moment(world.now()))
+
+
+remembered_in = summarize_in
+"""The released name."""
