@@ -34,7 +34,7 @@ def test_learner_join_and_member_failure_are_published(etcd_place: EtcdPlace) ->
     assert good.stderr == ""
     learner.process.kill()
     etcd_place.wait({**votes, "node-4": "Unhealthy"})
-    wait_until(lambda: "No: 3 of 4 voters answer" in etcd_place.kept()["mayGoDown"], 30, "the verdict is written")
+    wait_until(lambda: "No: 3 of 4 voters respond" in etcd_place.kept()["mayGoDown"], 30, "the verdict is written")
     bad = etcd_place.status()
     assert bad.returncode == 1
     assert "Unhealthy: connection refused" in bad.stdout

@@ -121,9 +121,9 @@ async def test_unanswered_change_is_checked_instead_of_resent(
     async with watching(etcd_cluster) as watch:
         await watch.one_pass()
         watch.removals = frozenset({f"node-of-{victim.name}"})
-        monkeypatch.setattr(Changes, "carry_out", hangs)
+        monkeypatch.setattr(Changes, "apply_change", hangs)
         result = await watch.one_pass()
-        monkeypatch.setattr(Changes, "carry_out", send)
+        monkeypatch.setattr(Changes, "apply_change", send)
         assert isinstance(result.action, Remove)
         assert result.outcome is not None
         assert result.outcome.kind == "unknown"
@@ -151,7 +151,7 @@ async def test_learner_removed_during_promotion_is_treated_as_gone(
         one_voter.ctl("member", "remove", f"{action.id:x}")
         return await send(self, action, to)
 
-    monkeypatch.setattr(Changes, "carry_out", too_late)
+    monkeypatch.setattr(Changes, "apply_change", too_late)
     async with watching(one_voter) as watch:
         result = await watch.until(lambda result: result.action)
         assert result.outcome == Outcome("refused", "not_found: etcdserver: member not found")

@@ -45,7 +45,7 @@ def test_invalid_review_gets_400(body: bytes, sentence: str) -> None:
 
 def test_wrong_content_type_and_size_are_rejected() -> None:
     assert decode_review("text/plain", b"{}") == Reply(415, b"send application/json instead of text/plain\n")
-    assert decode_review(JSON, b"x" * (MAX_BYTES + 1)) == Reply(413, b"a review may have 64 MiB\n")
+    assert decode_review(JSON, b"x" * (MAX_BYTES + 1)) == Reply(413, b"a review may have at most 64 MiB\n")
 
 
 def test_objects_are_converted_in_order() -> None:

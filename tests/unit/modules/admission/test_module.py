@@ -90,7 +90,7 @@ async def test_validation_exception_fails_one_review_with_logged_id(
     module = Admission(config(), WORLD)
     async with serving(module, Secrets()), client(module) as http:
         with monkeypatch.context() as patched:
-            patched.setattr(review, "judge", trips)
+            patched.setattr(review, "evaluate", trips)
             answer = await http.post("/validate", content=asked(request(new=job())), headers=JSON)
         assert answer.status_code == 500
         assert answer.text.startswith("internal error ")

@@ -76,7 +76,7 @@ async def test_certificate_is_renewed_without_restart(caplog: pytest.LogCaptureF
 
 
 def _left(module: Admission, certificate: str) -> float:
-    return module.figures.numbers(CERTIFICATE_EXPIRY)[certificate,]
+    return module.metrics.numbers(CERTIFICATE_EXPIRY)[certificate,]
 
 
 async def _shown(module: Admission) -> bytes:
@@ -234,8 +234,8 @@ async def test_registrations_and_certificate_use_service() -> None:
 @pytest.mark.parametrize(
     ("answer", "told"),
     [
-        (NotFound(), f"there is no {CRD}, so the API server does not call"),
-        (Rejected("forbidden"), "kept right: forbidden"),
+        (NotFound(), f"{CRD} does not exist, so the API server does not call"),
+        (Rejected("forbidden"), "cannot be updated: forbidden"),
     ],
 )
 async def test_registration_error_is_logged_once(answer: object, told: str, caplog: pytest.LogCaptureFixture) -> None:

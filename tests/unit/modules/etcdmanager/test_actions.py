@@ -169,7 +169,7 @@ class TestRemoval:
     def test_orphan_member_counts_as_unhealthy(self) -> None:
         look = observed(nodes={"server-1": "m-1", "server-3": "m-3"}, removals=frozenset({"server-3"}))
         assert judged(look).action is None
-        assert "1 are healthy" in judged(look).removals.refused["server-3"]
+        assert "1 of the 2 remaining voters" in judged(look).removals.refused["server-3"]
 
     def test_removal_completes_only_with_a_confirmed_list(self) -> None:
         nodes = {**NODES, "server-9": "m-9"}
@@ -181,7 +181,7 @@ class TestRemoval:
         ("nodes", "why"),
         [
             ({"a": ""}, "the Node has no annotation that names its member"),
-            ({"a": "m-3", "b": "m-3"}, "m-3 is ambiguous: a, b claim it"),
+            ({"a": "m-3", "b": "m-3"}, "the member name m-3 is ambiguous: a, b claim it"),
         ],
     )
     def test_ambiguous_removal_request_is_refused(self, nodes: dict[str, str], why: str) -> None:

@@ -77,7 +77,7 @@ class TestLearners:
             side = await begin(peers)
             assert side.reasons()["server-4"] == "MemberIsLearner"
             assert side.report is not None
-            assert side.report.problems == ()
+            assert side.report.troubles == ()
             await asyncio.sleep(15)
             assert cluster.actions == [Promote(4, "m-4")] * 2
             assert side.reasons()["server-4"] == "MemberNotLearner"
@@ -134,7 +134,7 @@ class TestLearners:
             side = await begin(peers)
             assert set(side.reasons().values()) == {"MemberNotLearner", "NotAMember"}
             assert side.report is not None
-            assert side.report.problems[0].startswith("the progress record of K3s cannot be read")
+            assert side.report.troubles[0].startswith("the progress record of K3s cannot be read")
 
 
 class TestOpenOutcome:
@@ -170,7 +170,7 @@ class TestOpenOutcome:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
             assert side.report is not None
-            assert side.report.problems == (
+            assert side.report.troubles == (
                 "remove member m-3, as requested on its Node: unknown: did not respond in 5 s",
             )
             await asyncio.sleep(15)

@@ -100,5 +100,5 @@ async def test_invalid_client_url_is_rejected_locally(url: str) -> None:
     with pytest.raises(EtcdError) as refused:
         await channels.call(url, rpc.MaintenanceStub, "Status", rpc.StatusRequest(), 1)
     assert refused.value.ours
-    assert refused.value.words == f"{url} is not a client URL of etcd; write one like https://10.0.0.1:2379"
+    assert refused.value.message == f"{url} is not a client URL of etcd; write one like https://10.0.0.1:2379"
     await channels.close()

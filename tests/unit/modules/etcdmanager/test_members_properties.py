@@ -39,7 +39,7 @@ def looks(draw: st.DrawFn) -> ClusterSnapshot:
     members = {n: Member(n, f"m-{n}", ("https://x:1",), n > voters) for n in numbers}
     probes = {n: answer(n, learner=n > voters) for n in numbers}
     nodes = {f"s-{n}": f"m-{n}" for n in numbers}
-    more: dict[str, Any] = {"fenced": True, "wishes": frozenset()}
+    more: dict[str, Any] = {"fenced": True, "removals": frozenset()}
     wrong = st.tuples(st.sampled_from(FAULTS), st.sampled_from(numbers))
     for fault, number in draw(st.lists(wrong, max_size=4)):
         spoil(fault, members[number], members, probes, nodes, more)
@@ -69,7 +69,7 @@ def spoil(
     elif fault in ("node of nothing", "two nodes"):
         nodes["more"] = "" if fault == "node of nothing" else f"m-{number}"
     elif fault == "wish":
-        more["wishes"] |= {f"s-{number}"}
+        more["removals"] |= {f"s-{number}"}
     elif fault in ("snapshot", "told"):
         in_flight = frozenset({number}) if fault == "snapshot" else frozenset()
         more["progress"] = Progress(dict.fromkeys(members, 100), in_flight)

@@ -57,7 +57,7 @@ class TestBesideK3s:
             said = [one.message for one in caplog.records if "only observing" in one.message]
             assert said == ["another manager (K3s?) writes the condition of server-1: only observing"]
             assert side.report is not None
-            assert side.report.problems == tuple(said)
+            assert side.report.troubles == tuple(said)
             await asyncio.sleep(30)
             assert len(peers.all_of(PatchNodeCondition)) == 4
             assert cluster.actions == [Promote(4, "m-4")]
@@ -226,7 +226,7 @@ class TestReport:
             await asyncio.sleep(15)
             assert side.reports == 2
             assert side.report.healthy != first.healthy
-            assert side.report.may_go_down.startswith("No: 2 of 3 voters answer")
+            assert side.report.may_go_down.startswith("No: 2 of 3 voters respond")
             assert [one.why for one in side.report.members] == ["", "", "it is dead"]
 
     async def test_missing_config_map_is_logged_and_tolerated(
@@ -278,4 +278,4 @@ class TestReport:
             text = "nonsense: nonsense is not a client URL of etcd"
             assert [one.message for one in caplog.records] == [text]
             assert side.report is not None
-            assert side.report.problems == (text,)
+            assert side.report.troubles == (text,)
