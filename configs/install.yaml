@@ -333,6 +333,78 @@ spec:
                 x-kubernetes-validations:
                 - rule: self >= oldSelf
                   message: it may only grow
+              verify:
+                description: How the cloud verifies each Node after its host has reported
+                  success. Until then the node keeps its slot and its cordon, with
+                  the reason code Verifying. If it is omitted, the defaults of its
+                  fields apply.
+                type: object
+                properties:
+                  node:
+                    description: 'Required: the Node must be Ready and, if it reports
+                      the version of the upgraded program, show the new version. Auto:
+                      the same, except that a Node without a Lease in kube-node-lease
+                      only must not turn NotReady. None: the host''s report is enough.
+                      Default Auto.'
+                    type: string
+                    default: Auto
+                    enum:
+                    - Auto
+                    - Required
+                    - None
+                  timeoutSeconds:
+                    description: Seconds that the Node has to become healthy, after
+                      which the host is told to roll back. Time in which the API server
+                      was unreachable or no leader ran does not count. Default 300.
+                    type: integer
+                    default: 300
+                    format: int32
+                    minimum: 1
+                    maximum: 2147483647
+                  minReadySeconds:
+                    description: Seconds for which the Node must stay healthy. Default
+                      0.
+                    type: integer
+                    default: 0
+                    format: int32
+                    minimum: 0
+                    maximum: 2147483647
+                  pods:
+                    description: Whether the node's Pods that were Ready before the
+                      upgrade must be Ready again. Pods that were deleted or have
+                      completed do not count. It needs the chart value allowPodVerification.
+                      Default false.
+                    type: boolean
+                    default: false
+                x-kubernetes-validations:
+                - rule: self.node != 'None' || !self.pods
+                  message: pods cannot be verified if node is None; use Auto or Required
+              allowNotReady:
+                description: Whether a connected node is started even if its Node
+                  is not Ready. Default false.
+                type: boolean
+              rollback:
+                description: If set, each host returns to spec.version from its local
+                  backup, including the backup's data, and downloads nothing. It implies
+                  allowDowngrade and allowNotReady. `beehive job rollback` creates
+                  such a job.
+                type: object
+                properties:
+                  job:
+                    description: The name of the job that is rolled back, for information
+                      only.
+                    type: string
+                    maxLength: 253
+                  nodeVersions:
+                    description: By node name, the version to return to, for the nodes
+                      whose previous version is not spec.version.
+                    type: object
+                    additionalProperties:
+                      type: string
+                      maxLength: 63
+                      pattern: ^(v?[0-9]+\.[0-9]+\.[0-9]+(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?)$
+                    maxProperties: 5000
+                    x-kubernetes-map-type: atomic
             required:
             - version
             x-kubernetes-validations:
@@ -393,6 +465,18 @@ spec:
                 || self.allowDowngrade == oldSelf.allowDowngrade)
               message: allowDowngrade cannot change after creation (only abort, retry,
                 suspend can); make a new job
+            - rule: has(self.verify) == has(oldSelf.verify) && (!has(self.verify)
+                || self.verify == oldSelf.verify)
+              message: verify cannot change after creation (only abort, retry, suspend
+                can); make a new job
+            - rule: (has(self.allowNotReady) && self.allowNotReady) == (has(oldSelf.allowNotReady)
+                && oldSelf.allowNotReady)
+              message: allowNotReady cannot change after creation (only abort, retry,
+                suspend can); make a new job
+            - rule: has(self.rollback) == has(oldSelf.rollback) && (!has(self.rollback)
+                || self.rollback == oldSelf.rollback)
+              message: rollback cannot change after creation (only abort, retry, suspend
+                can); make a new job
             - rule: '!self.abort || self.retry == oldSelf.retry'
               message: retry cannot change in an aborted job; make a new job
           status:
@@ -1240,6 +1324,9 @@ rules:
   - apiGroups: [""] # the condition EtcdIsVoter
     resources: [nodes/status]
     verbs: [patch]
+  - apiGroups: [coordination.k8s.io] # whether a kubelet maintains a Node that does not show its new version
+    resources: [leases]
+    verbs: [get]
   - apiGroups: [""] # Events about Nodes and jobs, which have no namespace, lie in `default`
     resources: [events]
     verbs: [create, patch]

@@ -28,6 +28,9 @@ rules:
   - apiGroups: [""] # the condition EtcdIsVoter
     resources: [nodes/status]
     verbs: [patch]
+  - apiGroups: [coordination.k8s.io] # whether a kubelet maintains a Node that does not show its new version
+    resources: [leases]
+    verbs: [get]
   - apiGroups: [""] # Events about Nodes and jobs, which have no namespace, lie in `default`
     resources: [events]
     verbs: [create, patch]

@@ -13,7 +13,7 @@ from msgspec import UNSET, Struct, UnsetType
 from beehive.api import v1alpha1
 from beehive.api.convert_entry import Job
 from beehive.api.convert_status import to_v1alpha1, to_v1alpha2
-from beehive.api.nodeupgradejob import API_VERSION, GROUP, KIND, ImageDigests
+from beehive.api.nodeupgradejob import API_VERSION, GROUP, KIND, ImageDigests, Rollback, Verification
 from beehive.errors import RejectedError
 
 Json = dict[str, Any]
@@ -43,9 +43,14 @@ class _OnlyV1alpha2(Struct, rename="camel", forbid_unknown_fields=True):
     abort: bool | UnsetType = UNSET
     retry: int | UnsetType = UNSET
     image_digest_gatter: ImageDigests | UnsetType | None = UNSET
+    verify: Verification | UnsetType | None = UNSET
+    allow_not_ready: bool | UnsetType | None = UNSET
+    rollback: Rollback | UnsetType | None = UNSET
 
 
 _DEFAULTS: Json = {"onOffline": "Skip", "allowDowngrade": False, "suspend": False, "abort": False, "retry": 0}
+_CARRIED = (*_DEFAULTS, "verify", "allowNotReady", "rollback")
+"""The spec fields that v1alpha1 lacks. The last three have no default in the schema."""
 _ANNOTATION = msgspec.json.Decoder(_OnlyV1alpha2)
 
 
@@ -88,10 +93,10 @@ def _spec_shown(spec: Json, written: Json) -> tuple[Json, Json]:
     shown = _pin_shown(pins)
     if _PINS in written and _pins_taken(written[_PINS]) == pins:
         shown = written[_PINS]
-    only = {key: spec[key] for key in _DEFAULTS if key in spec}
+    only = {key: spec[key] for key in _CARRIED if key in spec}
     if _pins_taken(shown) != pins:
         only[_PINS] = pins
-    return _with({key: value for key, value in spec.items() if key not in _DEFAULTS}, _PINS, shown), only
+    return _with({key: value for key, value in spec.items() if key not in _CARRIED}, _PINS, shown), only
 
 
 def _to_v1alpha2(item: Json) -> Json:
@@ -118,7 +123,7 @@ def _spec_taken(spec: Json, only: Json) -> tuple[Json, Json | None]:
     pins = _pins_taken(pin)
     if _PINS in only and _pin_shown(only[_PINS]) == pin:
         pins = only[_PINS]
-    shared = {key: value for key, value in spec.items() if key not in _DEFAULTS}
+    shared = {key: value for key, value in spec.items() if key not in _CARRIED}
     beyond = {key: value for key, value in only.items() if key != _PINS}
     return {**_with(shared, _PINS, pins), **beyond}, None if _pin_shown(pins) == pin else {_PINS: pin}
 

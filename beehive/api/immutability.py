@@ -39,7 +39,7 @@ def _change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> Iterat
 
 
 def changed_fields(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str]:
-    """Return the names of the immutable fields that differ. Null, empty and missing lists count as equal."""
+    """Return the names of the immutable fields that differ. Null and missing count as equal to empty and false."""
     return [
         field.encode_name
         for field in msgspec.structs.fields(NodeUpgradeJobSpec)
@@ -48,7 +48,7 @@ def changed_fields(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str
 
 
 def _plain(value: object) -> object:
-    if isinstance(value, tuple):
+    if isinstance(value, tuple | bool):
         return value or None
     if isinstance(value, ImageDigests):
         return None if value == ImageDigests() else value

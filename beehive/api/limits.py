@@ -49,4 +49,5 @@ TOLERANCE = rf"({RATIO}|{PERCENT})"
 
 CHECK_ITEMS = ("cpu", "mem", "disk")
 ON_OFFLINE = ("Skip", "Wait", "Fail")
+VERIFY_MODES = ("Auto", "Required", "None")
 OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist")

@@ -14,6 +14,8 @@ CORDON = "beehive/cordon"
 """The annotation on a Node that a job has cordoned. Its value is a `Cordon` as JSON."""
 KEEP_CORDONED = "beehive/keep-cordoned"
 """The annotation with which an operator tells Beehive to leave the node cordoned."""
+READY_PODS = "beehive/ready-pods"
+"""The annotation on a cordoned Node that lists the Pods that were Ready, as `namespace/name` joined by `,`."""
 
 
 class NodeSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
@@ -79,6 +81,11 @@ def is_ready(node: Node) -> bool:
         if one.type == "Ready":
             return one.status == "True"
     return False
+
+
+def ready_changed_at(node: Node) -> str:
+    """Return the lastTransitionTime of the node's Ready condition, or an empty string if it has none."""
+    return next((one.last_transition_time or "" for one in node.status.conditions or () if one.type == "Ready"), "")
 
 
 def version_of(node: Node) -> str:

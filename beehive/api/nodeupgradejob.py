@@ -84,6 +84,35 @@ class ImageDigests(Struct, frozen=True, kw_only=True, rename="camel", omit_defau
         return {architecture: digest for architecture, digest in named.items() if digest}
 
 
+class Verification(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """How the cloud verifies a Node after its host has reported success."""
+
+    node: str = "Auto"
+    """Required: the Node must be Ready and, if it reports the version of the upgraded program, show the new version.
+    Auto: the same, except that a Node without a Lease in kube-node-lease only must not turn NotReady. None: the host's
+    report is enough. Default Auto."""
+    timeout_seconds: int = DEFAULT_TIMEOUT
+    """Seconds that the Node has to become healthy, after which the host is told to roll back. Time in which the API
+    server was unreachable or no leader ran does not count. Default 300."""
+    min_ready_seconds: int = 0
+    """Seconds for which the Node must stay healthy. Default 0."""
+    pods: bool = False
+    """Whether the node's Pods that were Ready before the upgrade must be Ready again. Pods that were deleted or have
+    completed do not count. It needs the chart value allowPodVerification. Default false."""
+
+
+class Rollback(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The settings of a job that restores local backups."""
+
+    job: str = ""
+    """The name of the job that is rolled back, for information only."""
+    node_versions: dict[str, str] | None = None
+    """By node name, the version to return to, for the nodes whose previous version is not spec.version."""
+
+
+_DEFAULT_VERIFICATION = Verification()
+
+
 class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """What to upgrade, to what, and how carefully. Only suspend, abort and retry may change later."""
 
@@ -130,6 +159,27 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     retry: int = 0
     """Raise it by one to try again the nodes that failed, were silent, or were skipped because they were away or the
     budget was spent. 0 at creation; it only grows. Default 0."""
+    verify: Verification | None = None
+    """How the cloud verifies each Node after its host has reported success. Until then the node keeps its slot and its
+    cordon, with the reason code Verifying. If it is omitted, the defaults of its fields apply."""
+    allow_not_ready: bool | None = None
+    """Whether a connected node is started even if its Node is not Ready. Default false."""
+    rollback: Rollback | None = None
+    """If set, each host returns to spec.version from its local backup, including the backup's data, and downloads
+    nothing. It implies allowDowngrade and allowNotReady. `beehive job rollback` creates such a job."""
+
+    def verification(self) -> Verification:
+        """Return `verify`, or the defaults if it is omitted."""
+        return self.verify or _DEFAULT_VERIFICATION
+
+    def version_for(self, node: str) -> str:
+        """Return the version that the job installs on this node."""
+        versions = self.rollback.node_versions if self.rollback else None
+        return versions.get(node, self.version) if versions else self.version
+
+    def starts_not_ready(self) -> bool:
+        """Return whether a connected node is started even if its Node is not Ready."""
+        return bool(self.allow_not_ready) or self.rollback is not None
 
 
 class ActionResult(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

@@ -113,6 +113,30 @@ REASONS: dict[str, Reason] = {
     "WaitingConfirmation": Reason(
         IN_PROGRESS, "The node waits for its owner's word.", "On the host: beehive edge confirm {job}, or reject.",
     ),
+    "Verifying": Reason(
+        IN_PROGRESS,
+        "The host reported success, and the cloud is waiting for its Node to be healthy (spec.verify). After a late "
+        "report, the entry keeps its earlier phase until then.",
+        "`beehive job describe {job}` says what is missing.",
+    ),
+    "RollbackRequested": Reason(
+        IN_PROGRESS, "The Node did not become healthy. The host has been told to roll back and has not responded yet.",
+        "If it persists, check that the host is connected: `beehive edge status` on the host.",
+    ),
+    "RollingBack": Reason(
+        IN_PROGRESS, "The Node did not become healthy, and the host is restoring its backup.", "Wait for the result.",
+    ),
+    "NodeUnhealthy": Reason(
+        FAILURE,
+        "The host reported success, but its Node could not be verified as healthy, and no rollback is known to have "
+        "happened. The message says why.",
+        "Run `kubectl describe node {node}`. To return to the previous version, run `beehive job rollback {job}`, or "
+        "`beehive keadm rollback edge` on a host whose agent is too old for that.",
+    ),
+    "RollbackUnsupported": Reason(
+        FAILURE, "The job is a rollback, and the host's agent is too old to perform one. Nothing was changed.",
+        "Run `beehive keadm rollback edge` on the host, or upgrade its agent and run `beehive job retry {job}`.",
+    ),
     "QuorumAtRisk": Reason(
         PENDING, "The node waits, for its loss now would cost etcd the quorum.",
         "beehive etcd status says which member is silent; bring it back and the node is started.",

@@ -21,7 +21,9 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJobSpec,
     RegistryAPI,
+    Rollback,
     SelectorRequirement,
+    Verification,
 )
 
 Schema = dict[str, Any]
@@ -54,11 +56,13 @@ _INT64 = {"format": "int64", "minimum": 0}
 _SAME_WHEN = {
     "nodeNames": "(has(self.{0}) ? self.{0} : []) == (has(oldSelf.{0}) ? oldSelf.{0} : [])",
     "checkItems": "(has(self.{0}) ? self.{0} : []) == (has(oldSelf.{0}) ? oldSelf.{0} : [])",
+    "allowNotReady": "(has(self.{0}) && self.{0}) == (has(oldSelf.{0}) && oldSelf.{0})",
 }
 _SAME = "has(self.{0}) == has(oldSelf.{0}) && (!has(self.{0}) || self.{0} == oldSelf.{0})"
 _FIELDS = (
     "version", "nodeNames", "labelSelector", "image", "imageDigestGatter", "upgradeTool", "timeoutSeconds",
     "concurrency", "failureTolerate", "checkItems", "requireConfirmation", "onOffline", "allowDowngrade",
+    "verify", "allowNotReady", "rollback",
 )  # fmt: skip
 
 
@@ -95,6 +99,11 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
                 "!self.abort || self.retry == oldSelf.retry",
                 "retry cannot change in an aborted job; make a new job",
             ),
+        ]
+    },
+    Verification: {
+        "x-kubernetes-validations": [
+            _rule("self.node != 'None' || !self.pods", "pods cannot be verified if node is None; use Auto or Required")
         ]
     },
     SelectorRequirement: {
@@ -141,6 +150,19 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
             "x-kubernetes-validations": [_rule("self || !oldSelf", "an abort cannot be taken back; make a new job")]
         },
         "retry": _INT32 | {"x-kubernetes-validations": [_rule("self >= oldSelf", "it may only grow")]},
+    },
+    Verification: {
+        "node": {"enum": list(limits.VERIFY_MODES)},
+        "timeoutSeconds": _INT32 | {"minimum": 1, "maximum": limits.MOST_SECONDS},
+        "minReadySeconds": _INT32 | {"maximum": limits.MOST_SECONDS},
+    },
+    Rollback: {
+        "job": {"maxLength": limits.LONGEST_NAME},
+        "nodeVersions": {
+            "maxProperties": limits.MOST_NODES,
+            "additionalProperties": {"maxLength": limits.LONGEST_VERSION, "pattern": f"^({limits.VERSION})$"},
+            "x-kubernetes-map-type": "atomic",  # otherwise managedFields would repeat every node name
+        },
     },
     LabelSelector: {
         "matchLabels": {

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from beehive.api import limits
 from beehive.api.meta import ObjectMeta
-from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJobSpec
+from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJobSpec, Rollback, Verification
 from beehive.api.size import beside, fits
 from beehive.api.tolerance import tolerance
 from beehive.api.version import is_version
@@ -54,7 +54,33 @@ def _ours(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     yield from _words(spec)
     if not 0 <= spec.retry <= limits.MOST_RETRIES:
         yield range_problem("retry", spec.retry, 0, limits.MOST_RETRIES)
+    yield from _verification(spec.verification())
+    if spec.rollback is not None:
+        yield from _rollback(spec, spec.rollback)
     yield from size_problems(spec, ObjectMeta())
+
+
+def _verification(verify: Verification) -> Iterator[str]:
+    if verify.node not in limits.VERIFY_MODES:
+        yield f"spec.verify.node: {_quoted(verify.node)} is not a valid value; write Auto, Required or None"
+    if not 1 <= verify.timeout_seconds <= limits.MOST_SECONDS:
+        yield range_problem("verify.timeoutSeconds", verify.timeout_seconds, 1, limits.MOST_SECONDS)
+    if not 0 <= verify.min_ready_seconds <= limits.MOST_SECONDS:
+        yield range_problem("verify.minReadySeconds", verify.min_ready_seconds, 0, limits.MOST_SECONDS)
+    if verify.pods and verify.node == "None":
+        yield "spec.verify.pods: pods cannot be verified if node is None; use Auto or Required"
+
+
+def _rollback(spec: NodeUpgradeJobSpec, rollback: Rollback) -> Iterator[str]:
+    if rollback.job and not is_text(rollback.job, limits.SUBDOMAIN, limits.LONGEST_NAME):
+        yield f"spec.rollback.job: {_quoted(rollback.job)} is not a valid job name"
+    if spec.image_digest_gatter is not None and spec.image_digest_gatter != ImageDigests():
+        yield "spec.imageDigestGatter: a rollback uses no image, so its digest cannot be checked; remove this field"
+    names, versions = set(spec.node_names or ()), rollback.node_versions or {}
+    if unlisted := [name for name in versions if name not in names]:
+        yield f"spec.rollback.nodeVersions: {_quoted(unlisted[0])} is not listed in spec.nodeNames"
+    if invalid := [version for version in versions.values() if not is_version(version)]:
+        yield f"spec.rollback.nodeVersions: {_quoted(invalid[0])} is not a version; write one like v1.23.0"
 
 
 def _words(spec: NodeUpgradeJobSpec) -> Iterator[str]:

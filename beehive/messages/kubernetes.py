@@ -63,6 +63,15 @@ class LeadershipChanged(Event, frozen=True, kw_only=True, gc=False, tag="objects
     until: float
 
 
+class ApiReachabilityChanged(Event, frozen=True, kw_only=True, gc=False, tag="objects.api-reachability-changed"):
+    """Published by the informer when the watch of Nodes or the leader Lease starts to fail, and when both work again.
+
+    If it is lost, a subscriber assumes that the API server is reachable.
+    """
+
+    reachable: bool
+
+
 class RecordEvent(Command, frozen=True, kw_only=True, gc=False, tag="objects.record-event"):
     """Sent by any module to record a Kubernetes Event on an object. If it is lost, only that Event is missing."""
 
@@ -194,6 +203,27 @@ class PatchObject(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag
     path: str
     """The API path, such as `/api/v1/namespaces/kubeedge/pods/beehive-0`."""
     patch: dict[str, Any]
+
+
+class GetNodeLease(
+    Request[bool | Rejected | Unreachable], frozen=True, kw_only=True, gc=False, tag="objects.get-node-lease"
+):
+    """A request from taskmanager for whether a node has a Lease in `kube-node-lease`, which its kubelet would renew."""
+
+    node: str
+
+
+class Pods(Struct, frozen=True, gc=False):
+    """The Pods of one node as `namespace/name`, without those that have completed or are being deleted."""
+
+    ready: tuple[str, ...] = ()
+    not_ready: tuple[str, ...] = ()
+
+
+class ListPods(Request[Pods | Rejected | Unreachable], frozen=True, kw_only=True, gc=False, tag="objects.list-pods"):
+    """A request for the Pods of one node. Without a node, it only checks the permission and returns no Pods."""
+
+    node: str = ""
 
 
 class Secret(Struct, frozen=True, gc=False):

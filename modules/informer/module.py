@@ -14,6 +14,8 @@ from beehive.errors import UnavailableError
 from beehive.inbox import fail
 from beehive.message import Envelope, Event
 from beehive.messages.kubernetes import (
+    ApiReachabilityChanged,
+    GetNodeLease,
     GetSecret,
     JobChanged,
     JobGone,
@@ -21,6 +23,7 @@ from beehive.messages.kubernetes import (
     LeadershipChanged,
     ListJobs,
     ListNodes,
+    ListPods,
     NodeChanged,
     NodeGone,
     Nodes,
@@ -47,6 +50,7 @@ from modules.informer.kinds import JOBS, NODES, SecretDigest, secrets_in
 from modules.informer.leader_election import LeaderElector
 from modules.informer.leader_label import LeaderLabel
 from modules.informer.monitor import JobMonitor
+from modules.informer.node_lookups import get_node_lease, list_pods
 from modules.informer.patcher import Patcher
 from modules.informer.recorder import Recorder
 from modules.informer.reflector import Reflector
@@ -70,10 +74,21 @@ class Informer:
         PatchObject,
         GetSecret,
         PutSecret,
+        GetNodeLease,
+        ListPods,
         RecordEvent,
         Draining,
     )
-    sends = (JobChanged, JobGone, NodeChanged, NodeGone, StoreRestored, SecretChanged, LeadershipChanged)
+    sends = (
+        JobChanged,
+        JobGone,
+        NodeChanged,
+        NodeGone,
+        StoreRestored,
+        SecretChanged,
+        LeadershipChanged,
+        ApiReachabilityChanged,
+    )
     asks = ()
 
     def __init__(
@@ -151,7 +166,10 @@ class _Run:
             PatchObject: lambda request, _: others.patch_object(request),
             GetSecret: lambda request, _: others.get_secret(request),
             PutSecret: lambda request, _: others.put_secret(request),
+            GetNodeLease: lambda request, _: get_node_lease(client, request),
+            ListPods: lambda request, _: list_pods(client, request),
         }
+        self._reachable = True
 
     async def run(self) -> None:
         async with anyio.create_task_group() as background:
@@ -191,6 +209,10 @@ class _Run:
         errors = (self._nodes.last_error, self._jobs.last_error, self._elector.last_error)
         error = next((one for one in errors if one), "")
         synced = self._jobs.synced.is_set() and self._nodes.synced.is_set()
+        reachable = not (self._nodes.last_error or self._elector.last_error)
+        if reachable != self._reachable:
+            self._reachable = reachable
+            self._endpoint.publish(ApiReachabilityChanged(reachable=reachable))
         if error:
             self._endpoint.waiting_for(error)
         elif synced:

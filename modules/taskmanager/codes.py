@@ -21,6 +21,10 @@ CANCELLING = "Cancelling"
 """The code of a Pending entry whose node is still working on it after a requeue, and has been told to stop."""
 UNEXPLAINED = "Unexplained"
 """The code for a final report with an invalid reason code or a version other than the job's."""
+VERIFYING, ROLLBACK_REQUESTED, ROLLING_BACK = "Verifying", "RollbackRequested", "RollingBack"
+AFTER_SUCCESS = frozenset({VERIFYING, ROLLBACK_REQUESTED, ROLLING_BACK})
+"""The codes of an entry whose host has reported success, and whose result depends on the verification of its Node."""
+NODE_UNHEALTHY, ROLLBACK_UNSUPPORTED = "NodeUnhealthy", "RollbackUnsupported"
 INVALID, NOTHING_SELECTED = "Invalid", "NothingSelected"
 
 RETRIED = frozenset({BUDGET_EXCEEDED, NOT_CONNECTED, NOT_READY})
@@ -43,6 +47,7 @@ _CONTROLLERS = frozenset(
         CORDON_FAILED,
         TIMED_OUT,
         DUPLICATE_IDENTITY,
+        ROLLBACK_UNSUPPORTED,
     }
 )
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]+")
@@ -114,5 +119,7 @@ _MESSAGES = {
     TIMED_OUT: "no report before the deadline",
     QUORUM_AT_RISK: "etcd needs this node for its quorum",
     CANCELLING: "still running an attempt that was requeued; a cancel was sent",
+    VERIFYING: "the host reported success; verifying its Node",
+    ROLLBACK_UNSUPPORTED: "its agent is too old for a rollback job; run `beehive keadm rollback edge` on the host",
     UNEXPLAINED: "failed without a known reason",
 }

@@ -74,6 +74,8 @@ priorityClassName: ""
 nodeSelector: {}
 # The Pods can read the CA key, so they avoid nodes with the label node-role.kubernetes.io/edge. true lifts that rule.
 allowEdgeNodes: false
+# Lets Beehive list the Pods of all namespaces, which jobs with spec.verify.pods need. A Pod's spec may contain secrets.
+allowPodVerification: false
 # Affinity of the Pods. The rule against edge nodes is added to each required node selector term.
 affinity: {}
 # More environment variables of the container, such as HTTPS_PROXY: [{ name: …, value: … }], or with valueFrom.

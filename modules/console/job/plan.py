@@ -23,6 +23,7 @@ from beehive.api.selection import selected
 from beehive.api.tolerance import tolerance
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
+from beehive.messages.tasks import FEATURES
 from modules.console.job.explain import tolerates
 from modules.console.table import WIDTH, beside, cut, folded
 from modules.console.times import nodes as nodes_word
@@ -77,9 +78,9 @@ def _all_at_once(
     meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
     spec = msgspec.structs.replace(job.spec, concurrency=MOST_AT_ONCE, suspend=False)
     jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec))}
-    fleet = Fleet(online=dict.fromkeys(nodes, False), open_since=1.0)
-    news = PendingUpdates(digests={_UID: {}})  # a preview assumes that the digest lookup succeeded
-    while status := plan(jobs, nodes, fleet, news, now).statuses.get(_UID):
+    fleet = Fleet(online=dict.fromkeys(nodes, False), open_since=1.0, features=dict.fromkeys(nodes, FEATURES))
+    updates = PendingUpdates(digests={_UID: {}}, pod_access={_UID: ""})  # a preview assumes that lookups succeed
+    while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):
         jobs[_UID] = msgspec.structs.replace(jobs[_UID], status=status)
         # Remove the etcd label only after Init, because the job's selector may use it.
         nodes = {name: _without_etcd(node) for name, node in nodes.items()}

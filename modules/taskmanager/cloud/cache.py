@@ -30,6 +30,7 @@ class ClusterCache:
         thousands of sessions in every reconcile.
         """
         self._duplicates: frozenset[str] = frozenset()
+        self._features: dict[str, tuple[str, ...]] = {}
         self.critical: frozenset[str] | None = None
         """The nodes that etcd needs for its quorum, or None until etcdmanager has reported them in this term."""
         self.open_since = 0.0
@@ -90,8 +91,8 @@ class ClusterCache:
         """Record a new session. Events arrive in order, so the latest one overrides any list received in between."""
         known = self.sessions.get(event.node)
         if known is None or known.epoch != event.epoch:
-            self.sessions[event.node] = Session(event.node, event.epoch, now, event.legacy)
-            self._online[event.node] = event.legacy
+            self.sessions[event.node] = Session(event.node, event.epoch, now, event.legacy, event.features)
+            self._online[event.node], self._features[event.node] = event.legacy, event.features
         self._lost.pop(event.node, None)
         if event.duplicate != (event.node in self._duplicates):
             self._duplicates ^= {event.node}
@@ -100,7 +101,7 @@ class ClusterCache:
         """Record the end of a session, unless a newer session has already replaced it."""
         known = self.sessions.get(event.node)
         if known is not None and known.epoch <= event.epoch:
-            del self.sessions[event.node], self._online[event.node]
+            del self.sessions[event.node], self._online[event.node], self._features[event.node]
             self._lost[event.node] = now
 
     def replace_sessions(self, online: Online, now: float) -> None:
@@ -112,6 +113,7 @@ class ClusterCache:
         self.sessions = found
         self._duplicates = frozenset(one.node for one in online.sessions if one.duplicate)
         self._online = {one.node: one.legacy for one in online.sessions}
+        self._features = {one.node: one.features for one in online.sessions}
         if online.open_since and not self.open_since:
             self._watching_since = now
         self.open_since = online.open_since
@@ -119,7 +121,7 @@ class ClusterCache:
     def fleet(self) -> Fleet:
         """Return the sessions for the planner. No node counts as offline until this leader has watched for a while."""
         since = max(self.open_since, self._watching_since) if self.open_since else 0.0
-        return Fleet(self._online, self._lost, since, self._config.offline_after, self._duplicates)
+        return Fleet(self._online, self._lost, since, self._config.offline_after, self._duplicates, self._features)
 
     def set_critical(self, critical: Iterable[str]) -> bool:
         """Record the nodes that etcd needs for its quorum. Return whether the set changed."""

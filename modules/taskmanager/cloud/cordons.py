@@ -18,6 +18,7 @@ from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.job_state import RESTORED, JobState, went_back
 from modules.taskmanager.cloud.plan.cordon import Change, Owner, Patch, cordon_of, is_applied, late_history, patch_of
 from modules.taskmanager.cloud.plan.deadline import deadline
+from modules.taskmanager.cloud.pod_baseline import PodBaseline
 from modules.taskmanager.cloud.requests import AsyncRequests, NodeWritten
 from modules.taskmanager.cloud.requeue import RequeueTimer
 from modules.taskmanager.config import CloudConfig
@@ -69,6 +70,7 @@ class CordonReconciler:
         timer: RequeueTimer,
         config: CloudConfig,
         environment: Environment,
+        pods: PodBaseline,
     ) -> None:
         self._owners: Mapping[str, Owner] = {}
         """The assignment of each node that must be cordoned."""
@@ -80,6 +82,7 @@ class CordonReconciler:
         self._requests = requests
         self._timer = timer
         self._config = config
+        self._pods = pods
         self._queue: OrderedDict[str, None] = OrderedDict()
         """The nodes that are waiting to be reconciled, in order."""
         self._pending: dict[str, PendingPatch] = {}
@@ -169,7 +172,8 @@ class CordonReconciler:
         late = self.late.get(name)
         operations: Patch = ()
         if node is not None:
-            operations = patch_of(node, self._owners.get(name), self._success(node))
+            owner = self._owners.get(name)
+            operations = patch_of(node, owner, self._success(node), self._pods.ready_pods(name, owner))
             if not operations and late is not None:
                 operations = late_history(node, late)
             else:
@@ -186,7 +190,7 @@ class CordonReconciler:
 
     def succeeded_late(self, state: JobState, entry: NodeEntry) -> None:
         """Queue a history line for a late success. It gets its own patch unless a pending uncordon includes it."""
-        self.late[entry.node_name] = Change(entry.historic_version, entry.current_version or state.job.spec.version)
+        self.late[entry.node_name] = Change(entry.historic_version, _new_version(entry, state))
 
     def is_in_history(self, entry: NodeEntry, state: JobState) -> bool:
         """Return whether the node's history annotation needs no line for this success.
@@ -196,20 +200,21 @@ class CordonReconciler:
         node = self._cache.nodes.get(entry.node_name)
         if node is None or not entry.attempt or (node.metadata.creation_timestamp or "") > entry.since:
             return True
-        reported = (node.metadata.annotations or {}).get(HISTORY, "").split(";")
-        return any(one.endswith(f"->{entry.current_version or state.job.spec.version}") for one in reported)
+        lines = (node.metadata.annotations or {}).get(HISTORY, "").split(";")
+        return any(one.endswith(f"->{_new_version(entry, state)}") for one in lines)
 
     def _success(self, node: Node) -> Change | None:
         """Return the version change of the attempt in the node's cordon annotation, if that attempt succeeded."""
-        held = cordon_of(node)
-        state = self._cache.states.get(held.uid) if held else None
+        cordon = cordon_of(node)
+        state = self._cache.states.get(cordon.uid) if cordon else None
         entry = state.entry(node.metadata.name) if state else None
-        if held is None or state is None or entry is None:
+        if cordon is None or state is None or entry is None:
             return None
-        if entry.phase != SUCCESSFUL or entry.attempt != held.attempt:
+        unverified = state.deleting and entry.reason_code == codes.VERIFYING
+        if not (entry.phase == SUCCESSFUL or unverified) or entry.attempt != cordon.attempt:
             return None
-        old = entry.historic_version or held.from_version or codes.clean_version(version_of(node))
-        return Change(old, entry.current_version or state.job.spec.version)
+        old = entry.historic_version or cordon.from_version or codes.clean_version(version_of(node))
+        return Change(old, _new_version(entry, state))
 
     def handle_response(self, name: str, response: WriteResult) -> None:
         """Handle the response to a Node patch."""
@@ -260,3 +265,7 @@ class CordonReconciler:
             self._timer.soon()
         if tries == 1:
             log.warning("patching Node %s failed and will be retried: %s", name, why)
+
+
+def _new_version(entry: NodeEntry, state: JobState) -> str:
+    return entry.current_version or state.job.spec.version_for(entry.node_name)

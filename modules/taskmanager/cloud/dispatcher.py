@@ -7,18 +7,21 @@ from beehive.api.nodeupgradejob import IN_PROGRESS, NodeEntry
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.messages.fleet import NodeMessage, PostResult, SendToNode
-from beehive.messages.tasks import Downstream, ReportAck, StartTask, TaskReport
+from beehive.messages.tasks import ROLLBACK_FEATURE, Downstream, ReportAck, StartTask, TaskReport
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.job_state import JobState, PendingReport
 from modules.taskmanager.cloud.metrics import STEP, steps
-from modules.taskmanager.cloud.plan.commands import cancel_task, lease
+from modules.taskmanager.cloud.plan.commands import cancel_task, lease, roll_back_task
 from modules.taskmanager.cloud.plan.cordon import cordon_of
 from modules.taskmanager.cloud.plan.entries import attempt_of, entries_of
 from modules.taskmanager.cloud.yielder import Yielder
+from modules.taskmanager.codes import AFTER_SUCCESS, ROLLBACK_REQUESTED
 
 log = logging.getLogger(__name__)
+ROLLBACK_RESEND_SECONDS = 15.0
+"""Seconds after which a rollback request is repeated if the host has not responded."""
 
 
 class Dispatcher:
@@ -45,6 +48,8 @@ class Dispatcher:
         """By node, the job UID and attempt that it was last told to start, and the wall-clock time of that command."""
         self._counted: dict[str, tuple[tuple[str, int], set[str]]] = {}
         """By node, the job UID, attempt and steps already measured. The agent and keadm both send a final report."""
+        self._rollbacks: dict[tuple[str, int], float] = {}
+        """By node and session epoch, when to repeat its rollback request, on the event loop's clock."""
 
     async def observe_steps(self, reports: Iterable[PendingReport]) -> None:
         """Record the step durations of each attempt that has ended."""
@@ -105,6 +110,8 @@ class Dispatcher:
         session = self._cache.sessions.get(entry.node_name)
         if session is None or (session.legacy and key in self.legacy_started):
             return
+        if command.spec.rollback and ROLLBACK_FEATURE not in session.features:
+            return  # this agent would download the version; the next plan fails the entry
         if await self._once(entry.node_name, command, "start"):
             begun = (state.uid, entry.attempt)
             if self._started_at.get(entry.node_name, (("", 0), 0.0))[0] != begun:
@@ -112,8 +119,28 @@ class Dispatcher:
             if session.legacy:
                 self.legacy_started.add(key)
 
+    async def request_rollbacks(self, now: float) -> float | None:
+        """Send the stored rollback requests that are new, or due again, or whose node has a new session.
+
+        Return when the next one is due. Both times are on the event loop's clock.
+        """
+        former, self._rollbacks = self._rollbacks, {}
+        stored = [(state, entry) for state in self._cache.states.values() for entry in state.after_success()]
+        async for state, entry in self._yielder.between(stored):
+            session = self._cache.sessions.get(entry.node_name)
+            if entry.reason_code != ROLLBACK_REQUESTED or session is None or ROLLBACK_FEATURE not in session.features:
+                continue
+            key = entry.node_name, session.epoch
+            self._rollbacks[key] = former.get(key, now)
+            if self._rollbacks[key] <= now:
+                await self._send(SendToNode(node=entry.node_name, body=roll_back_task(state.job, entry)))
+                self._rollbacks[key] = now + ROLLBACK_RESEND_SECONDS
+        return min(self._rollbacks.values(), default=None)
+
     async def cancel(self, state: JobState, entry: NodeEntry, why: str) -> None:
         """Send a cancel, at most once per session. If the entry lacks its attempt, use the one in the node's cordon."""
+        if entry.reason_code in AFTER_SUCCESS:
+            return  # the upgrade is over, and a rollback must not be interrupted
         node = None if entry.attempt else self._cache.nodes.get(entry.node_name)
         cordon = cordon_of(node) if node else None
         attempt = cordon.attempt if cordon and cordon.uid == state.uid else entry.attempt
@@ -158,15 +185,15 @@ class Dispatcher:
         self._last_command[node] = key
         return True
 
-    async def _send(self, pending: SendToNode | PostResult) -> bool:
-        if isinstance(pending, SendToNode):
+    async def _send(self, message: SendToNode | PostResult) -> bool:
+        if isinstance(message, SendToNode):
             self._yielder.check()
-        if isinstance(pending, SendToNode) and not isinstance(pending.body, StartTask):
-            session = self._cache.sessions.get(pending.node)
+        if isinstance(message, SendToNode) and not isinstance(message.body, StartTask):
+            session = self._cache.sessions.get(message.node)
             if session is not None and session.legacy:
                 return False
         try:
-            await self._endpoint.send(pending)
+            await self._endpoint.send(message)
         except (InboxFullError, UndeliverableError) as error:
             log.warning("sending a message to a node failed and will be retried: %s", error)
             return False

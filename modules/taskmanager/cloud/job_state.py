@@ -30,6 +30,7 @@ from modules.taskmanager.cloud.plan import begins
 from modules.taskmanager.cloud.plan.phases import is_retried
 from modules.taskmanager.cloud.plan.rate_limit import Bucket
 from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.codes import AFTER_SUCCESS
 from modules.taskmanager.config import CloudConfig
 
 MAX_PENDING_REPORTS = 64
@@ -80,6 +81,7 @@ class JobState:
         self._delays = doubling(config.initial_backoff, config.max_backoff)
         self._rejection = ""
         self._indexes: dict[str, int] | None = None
+        self._after_success: list[NodeEntry] | None = None
 
     @property
     def uid(self) -> str:
@@ -140,12 +142,19 @@ class JobState:
         entries = self.job.status.node_status or () if self.open else ()
         return [entry for entry in entries if entry.phase == IN_PROGRESS]
 
+    def after_success(self) -> list[NodeEntry]:
+        """Return the stored entries that are being verified or rolled back. An ended job can have some too."""
+        if self._after_success is None:
+            entries = self.job.status.node_status or ()
+            self._after_success = [entry for entry in entries if entry.reason_code in AFTER_SUCCESS]
+        return self._after_success
+
     def adopt(self, job: NodeUpgradeJob) -> bool:
         """Replace the cached job unless the given one is older. Return whether it was replaced."""
         if is_older(job, self.job):
             return False
         if job.status.node_status is not self.job.status.node_status:
-            self._indexes = None
+            self._indexes = self._after_success = None
         self.job = job
         return True
 

@@ -7,6 +7,7 @@ nodes and sessions again.
 
 import asyncio
 import contextlib
+from typing import get_args
 
 from beehive.backoff import doubling
 from beehive.environment import Environment
@@ -16,11 +17,14 @@ from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline, PostResult, SendToNode
 from beehive.messages.images import LookUpDigests
 from beehive.messages.kubernetes import (
+    ApiReachabilityChanged,
+    GetNodeLease,
     JobChanged,
     JobGone,
     LeadershipChanged,
     ListJobs,
     ListNodes,
+    ListPods,
     NodeChanged,
     NodeGone,
     PatchJob,
@@ -34,11 +38,11 @@ from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
 from modules.taskmanager.cloud.metrics import ALL, ERRORS, INITIAL_SERIES
 from modules.taskmanager.cloud.reconciler import Reconciler
-from modules.taskmanager.cloud.requests import DigestsFound, JobsListed, JobWritten, NodeWritten, StatusWritten
+from modules.taskmanager.cloud.requests import Response
 from modules.taskmanager.cloud.yielder import LeadershipLostError
 from modules.taskmanager.config import CloudConfig
 
-_RESULTS = (StatusWritten, JobWritten, NodeWritten, JobsListed, DigestsFound)
+_RESULTS = get_args(Response)
 
 
 class CloudTaskManager:
@@ -46,10 +50,12 @@ class CloudTaskManager:
 
     accepts: Kinds = (
         JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline, NodeMessage,
-        QuorumEvaluated, StoreRestored, Lagged, *_RESULTS,
+        QuorumEvaluated, StoreRestored, ApiReachabilityChanged, Lagged, *_RESULTS,
     )  # fmt: skip
     sends: Kinds = (SendToNode, PostResult, RecordEvent, *_RESULTS)
-    asks: Kinds = (ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests)
+    asks: Kinds = (
+        ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests, GetNodeLease, ListPods,
+    )  # fmt: skip
 
     def __init__(self, config: CloudConfig, environment: Environment) -> None:
         self._config = config
@@ -63,6 +69,8 @@ class CloudTaskManager:
         sync.
         """
         self._fresh = True
+        self._reachable = True
+        """Whether the informer can reach the API server. Unlike the cache, this is tracked between terms too."""
         self.figures = ModuleMetrics(*ALL)
         for metric, labels in INITIAL_SERIES:
             self.figures.begin(metric, *labels)
@@ -130,6 +138,8 @@ class CloudTaskManager:
     # ---- messages ----------------------------------------------------------------------------------------------
 
     async def _handle(self, body: Message) -> None:
+        if isinstance(body, ApiReachabilityChanged | Lagged):  # a lost recovery must not stop the deadlines for good
+            self._reachable = isinstance(body, Lagged) or body.reachable
         if isinstance(body, LeadershipChanged):
             self._update_lease(body.until)
         elif self._leads():
@@ -139,7 +149,7 @@ class CloudTaskManager:
 
     async def _handle_as_leader(self, body: Message) -> None:
         match body:
-            case StatusWritten() | JobWritten() | NodeWritten() | JobsListed() | DigestsFound():
+            case _ if isinstance(body, Response):
                 if body.term == self._term:
                     await self._reconciler.handle_response(body)
             case NodeMessage():
@@ -189,6 +199,7 @@ class CloudTaskManager:
         if not self._reconciler.cache.open_since:
             await self._poll_hub()
         if self._leads():
+            self._reconciler.verifier.set_reachable(self._reachable)
             await self._reconciler.reconcile()
 
     async def _list_all(self) -> bool:

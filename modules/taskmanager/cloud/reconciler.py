@@ -1,7 +1,7 @@
 """The reconcile logic of one leader term.
 
-`look` is one reconcile: it plans the jobs, starts their writes, and cordons and starts the nodes whose assignments are
-stored. `handle_response` handles the response to a write, and then acknowledges the reports that it stored.
+`reconcile` plans the jobs, starts their writes, and prepares and starts the nodes whose assignments are stored.
+`handle_response` handles the response to a write, and then acknowledges the reports that it stored.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SUCCESSFUL, NodeEnt
 from beehive.environment import Environment
 from beehive.messages.fleet import NodeMessage
 from beehive.messages.kubernetes import Patched
-from beehive.messages.tasks import LeaseRequest
+from beehive.messages.tasks import LeaseRequest, TaskReport
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager import codes
@@ -25,11 +25,13 @@ from modules.taskmanager.cloud.finalizer import FinalizerWriter
 from modules.taskmanager.cloud.job_state import JobErrorBoundary, JobState, PendingReport
 from modules.taskmanager.cloud.job_writer import JobWriter, Written
 from modules.taskmanager.cloud.metrics import PENDING_REPORTS
+from modules.taskmanager.cloud.orphans import OrphanRecorder
 from modules.taskmanager.cloud.plan import PendingUpdates, Plan, Planner
 from modules.taskmanager.cloud.plan.commands import start_task
 from modules.taskmanager.cloud.plan.gates import eligibility_changed
 from modules.taskmanager.cloud.plan.hold import needs_hold
 from modules.taskmanager.cloud.plan.reports import is_free
+from modules.taskmanager.cloud.pod_baseline import PodBaseline
 from modules.taskmanager.cloud.preparation import Preparations
 from modules.taskmanager.cloud.report_handler import ReportHandler
 from modules.taskmanager.cloud.requests import (
@@ -37,10 +39,14 @@ from modules.taskmanager.cloud.requests import (
     DigestsFound,
     JobsListed,
     JobWritten,
+    NodeInspected,
     NodeWritten,
+    PodsListed,
+    Response,
     StatusWritten,
 )
 from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.verifier import Verifier
 from modules.taskmanager.cloud.yielder import Yielder
 from modules.taskmanager.config import CloudConfig
 
@@ -62,9 +68,14 @@ class Reconciler:
         self.cache = ClusterCache(config)
         self._yielder = Yielder(leads)
         self.dispatcher = Dispatcher(endpoint, self.cache, environment, metrics, self._yielder)
-        self.handler = ReportHandler(self.cache, self.dispatcher, self.requests, self.timer, self._boundary)
-        self._cordons = CordonReconciler(self.cache, self.requests, self.timer, config, environment)
-        self._preparations = Preparations((self._cordons,), self.cache, environment)
+        self._pods = PodBaseline(self.cache, self.requests, self.timer, environment)
+        self._cordons = CordonReconciler(self.cache, self.requests, self.timer, config, environment, self._pods)
+        self._preparations = Preparations((self._pods, self._cordons), self.cache, environment)
+        self.verifier = Verifier(self.cache, self.requests, self.timer, self._boundary, environment)
+        self._orphans = OrphanRecorder(self.cache, self._cordons, self.dispatcher, self.requests)
+        self.handler = ReportHandler(
+            self.cache, self.dispatcher, self.requests, self.timer, self._boundary, self._orphans
+        )
         self.node_errors = self._cordons.errors
         self._writer = JobWriter(self.cache, self.requests, metrics, self._boundary)
         metrics.derived(PENDING_REPORTS, self.cache.unwritten)
@@ -94,6 +105,8 @@ class Reconciler:
     async def handle_node_message(self, message: NodeMessage) -> None:
         """Handle a node's message, and schedule a reconcile for the earliest time at which it can have an effect."""
         state = await self.handler.handle(message)
+        if state is not None and isinstance(message.body, TaskReport):
+            self.verifier.expect(state, message.node, message.body)
         soon = self.timer.now + _BATCH_WINDOW
         if isinstance(message.body, LeaseRequest) or self._is_awaited(message.node):
             self.timer.soon(soon)
@@ -109,19 +122,24 @@ class Reconciler:
 
     # ---- responses and watch events ---------------------------------------------------------------------------------
 
-    async def handle_response(
-        self, result: StatusWritten | JobWritten | NodeWritten | JobsListed | DigestsFound
-    ) -> None:
+    async def handle_response(self, result: Response) -> None:
         """Handle the response to a background request of this term."""
         match result:
             case NodeWritten():
                 self._cordons.handle_response(result.node, result.answer)
                 await self._start(result.node)
+                await self._orphans.acknowledge_recorded(result.node)
                 if self._finalizers.waits or self._preparations.awaits_later_step(result.node, self._cordons):
                     self.timer.soon()
                 return
             case DigestsFound():
                 self._lookups.handle_response(result)
+            case NodeInspected():
+                self.verifier.handle_response(result)
+                self.timer.soon(self.timer.now + _BATCH_WINDOW)
+                return
+            case PodsListed():
+                self._pods.handle_response(result)
             case JobsListed():
                 await self.handler.handle_list(result)
             case _:
@@ -164,21 +182,18 @@ class Reconciler:
             await self.gone(one)
 
     async def gone(self, state: JobState) -> None:
-        """Forget a deleted job, cancel its nodes and acknowledge its reports. The next reconcile uncordons the
-        nodes.
-        """
+        """Forget a deleted job, cancel its nodes and record their outcomes. The next reconcile uncordons them."""
         self.cache.states.pop(state.uid, None)
         self.dispatcher.forget_gone_jobs()
         for entry in state.job.status.node_status or ():
             if entry.phase == IN_PROGRESS:
                 await self.dispatcher.cancel(state, entry, "the job was deleted")
+        self._orphans.job_gone(state)
         for pending in state.drop_pending():
-            await self.dispatcher.acknowledge(pending.message, pending.report, None, "unknown")
+            await self._orphans.handle(pending, "unknown")
 
     async def _after_write(self, written: Written) -> None:
-        """Follow up a status write: acknowledge its reports, cancel the nodes that the controller ended, emit
-        Events.
-        """
+        """Follow up a status write: acknowledge its reports, cancel nodes that the controller ended, emit Events."""
         state = written.state
         state.base = state.job.status  # release the previous status, since ended jobs stay cached
         await self.dispatcher.observe_steps(written.stored)
@@ -231,6 +246,9 @@ class Reconciler:
             unanswered={uid: tuple(state.unanswered) for uid, state in cache.states.items() if state.unanswered},
             held=held,
             stuck=frozenset(uid for uid, state in cache.states.items() if state.is_stuck),
+            observations=self.verifier.reconcile(),
+            outages=self.verifier.outages,
+            pod_access=self._pods.check_access(),
         )
         one = Planner(cache.jobs(), cache.nodes, cache.fleet(), updates, self._environment.now())
         for step, job in one.steps():
@@ -282,7 +300,7 @@ class Reconciler:
     # ---- acting ------------------------------------------------------------------------------------------------
 
     async def _act(self, planned: Plan) -> None:
-        """Cordon the assigned nodes, uncordon the others, send the starts that are due, and cancel stopped jobs."""
+        """Prepare the assigned nodes, release the others, and send the starts, rollbacks and cancels that are due."""
         self._preparations.assign()
         await self._yielder.pause()
         self._preparations.reconcile()
@@ -293,6 +311,9 @@ class Reconciler:
         ]
         async for node in self._yielder.between(filter(self._preparations.is_ready, unstarted)):
             await self._start(node)
+        if resend_at := await self.dispatcher.request_rollbacks(self.timer.now):
+            self.timer.soon(resend_at)
+        await self._orphans.acknowledge_recorded()
         for state in list(self.cache.states.values()):
             if state.stopped:
                 why = "the job is being deleted" if state.deleting else "the job was aborted"

@@ -10,6 +10,7 @@ from modules.taskmanager import codes
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.dispatcher import Dispatcher
 from modules.taskmanager.cloud.job_state import JobErrorBoundary, JobState, PendingReport
+from modules.taskmanager.cloud.orphans import OrphanRecorder
 from modules.taskmanager.cloud.plan.commands import cancel_task
 from modules.taskmanager.cloud.plan.reports import LEGACY_ATTEMPT, applies, is_free
 from modules.taskmanager.cloud.requests import AsyncRequests, JobsListed
@@ -32,6 +33,7 @@ class Disposition(Enum):
     MERGE = "the message changes the entry"
     ACKNOWLEDGE = "the message is already stored, or is about an earlier attempt"
     UNKNOWN = "the job does not exist or does not include the node"
+    ORPHAN = "the message would change the entry, but the job is being deleted"
     LIST_JOBS = "the cached job may be out of date"
     DEFER = "the stored status has no attempt numbers, or classifying the message raised an exception"
 
@@ -39,7 +41,9 @@ class Disposition(Enum):
 def classify(state: JobState, node: str, body: TaskReport | LeaseRequest) -> Disposition:
     """Classify a node's message by its attempt, and then by whether it would change the entry."""
     if state.deleting:
-        return Disposition.ACKNOWLEDGE
+        entry = state.entry(node)
+        is_news = isinstance(body, TaskReport) and entry is not None and applies(entry, body, state.job)
+        return Disposition.ORPHAN if is_news else Disposition.ACKNOWLEDGE
     if state.job.status.phase == NEW:
         return Disposition.LIST_JOBS
     entry = state.entry(node)
@@ -49,9 +53,8 @@ def classify(state: JobState, node: str, body: TaskReport | LeaseRequest) -> Dis
     if not legacy and state.is_foreign:
         return Disposition.DEFER
     if isinstance(body, TaskReport) and body.final and body.attempt > 0 and not state.job.status.observed_generation:
-        return (
-            Disposition.DEFER
-        )  # Beehive started this attempt, so the ended job was read under a CRD that lacks fields.
+        # Beehive started this attempt, so the ended job was read under a CRD that lacks fields.
+        return Disposition.DEFER
     if not legacy and body.attempt != entry.attempt:
         return Disposition.ACKNOWLEDGE if body.attempt < entry.attempt else Disposition.LIST_JOBS
     if isinstance(body, LeaseRequest):
@@ -69,6 +72,7 @@ class ReportHandler:
         requests: AsyncRequests,
         timer: RequeueTimer,
         boundary: JobErrorBoundary,
+        orphans: OrphanRecorder,
     ) -> None:
         self.free: set[str] = set()
         """The nodes that have reported since the last plan that they are free."""
@@ -77,6 +81,7 @@ class ReportHandler:
         self._requests = requests
         self._timer = timer
         self._boundary = boundary
+        self._orphans = orphans
         self._unmatched: list[NodeMessage] = []
         self._listing_for: list[NodeMessage] = []
         self._began = self._not_before = 0.0
@@ -105,8 +110,11 @@ class ReportHandler:
                 return state
             await self._dispatcher.defer(message)
         else:
-            outcome = "seen" if disposition is Disposition.ACKNOWLEDGE else "unknown"
-            await self._dispatcher.acknowledge(message, body, state, outcome)
+            outcome = "seen" if disposition in (Disposition.ACKNOWLEDGE, Disposition.ORPHAN) else "unknown"
+            if state is None or disposition is Disposition.ORPHAN:
+                await self._orphans.handle(PendingReport(body, message), outcome)
+            else:
+                await self._dispatcher.acknowledge(message, body, state, outcome)
             await self.cancel_if_unassigned(message, body, state)
         return None
 
@@ -199,4 +207,5 @@ def _is_current(state: JobState, node: str, request: LeaseRequest) -> bool:
 
 def _is_expected(entry: NodeEntry) -> bool:
     """Return whether a progress report is plausible: the entry is InProgress, or the final report overtook it."""
-    return entry.phase == IN_PROGRESS or codes.is_reported_by_node(entry.phase, entry.reason_code)
+    overtaken = entry.reason_code == codes.VERIFYING or codes.is_reported_by_node(entry.phase, entry.reason_code)
+    return entry.phase == IN_PROGRESS or overtaken

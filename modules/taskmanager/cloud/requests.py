@@ -5,13 +5,13 @@ Each such message carries the leader term in which the request began, so that ou
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
-from typing import Any, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Command, Request
 from beehive.messages.images import DigestsResult
-from beehive.messages.kubernetes import RecordEvent, Unreachable, WriteResult
+from beehive.messages.kubernetes import Pods, RecordEvent, Rejected, Unreachable, WriteResult
 from beehive.module import Endpoint
 
 R = TypeVar("R")
@@ -109,3 +109,25 @@ class JobsListed(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.
 
     term: int
     jobs: tuple[NodeUpgradeJob, ...] | None
+
+
+class NodeInspected(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.node-inspected"):
+    """The response to a GetNodeLease or ListPods during verification. If it is lost, a restart repeats the lookup."""
+
+    term: int
+    uid: str
+    node: str
+    answer: bool | Pods | Rejected | Unreachable
+
+
+class PodsListed(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.pods-listed"):
+    """The response to a ListPods before a job or a node starts. If it is lost, a restart repeats the list."""
+
+    term: int
+    uid: str
+    node: str
+    """The node, or an empty string for the check of the permission."""
+    answer: Pods | Rejected | Unreachable
+
+
+Response: TypeAlias = StatusWritten | JobWritten | NodeWritten | DigestsFound | JobsListed | NodeInspected | PodsListed

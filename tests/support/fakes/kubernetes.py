@@ -14,13 +14,16 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.environment import Environment, rfc3339
 from beehive.message import Envelope
 from beehive.messages.kubernetes import (
+    ApiReachabilityChanged,
     Conflict,
+    GetNodeLease,
     JobChanged,
     JobGone,
     Jobs,
     LeadershipChanged,
     ListJobs,
     ListNodes,
+    ListPods,
     NodeChanged,
     NodeGone,
     Nodes,
@@ -31,7 +34,9 @@ from beehive.messages.kubernetes import (
     PatchNode,
     PatchNodeCondition,
     PatchOperation,
+    Pods,
     RecordEvent,
+    Rejected,
     WriteResult,
 )  # fmt: skip
 from beehive.module import Endpoint
@@ -51,6 +56,10 @@ class Store:
         self.events: list[RecordEvent] = []
         self.writes: list[str] = []
         """Every successful write, in the form `PatchNode edge-1`."""
+        self.leases: set[str] = set()
+        """The nodes that have a Lease, as if a kubelet maintained them."""
+        self.pods: dict[str, Pods] | None = None
+        """The Pods by node, or None if listing them is forbidden."""
         self._version = 0
 
     def add_node(self, name: str, version: str, *, ready: bool = True) -> None:
@@ -69,6 +78,11 @@ class Store:
         job = NodeUpgradeJob(metadata=metadata, spec=spec)
         self.jobs[name] = job
         return job
+
+    def list_pods(self, request: ListPods) -> Pods | Rejected:
+        if self.pods is None:
+            return Rejected("Beehive may not list Pods; set the chart value allowPodVerification=true", may_pass=True)
+        return self.pods.get(request.node, Pods())
 
     def next(self) -> str:
         self._version += 1
@@ -117,8 +131,18 @@ class Store:
 class MemoryInformer:
     """A fake `informer` module on a `Store`."""
 
-    accepts = (RecordEvent, ListJobs, ListNodes, PatchJobStatus, PatchJob, PatchNode, PatchNodeCondition)
-    sends = (JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged)
+    accepts = (
+        RecordEvent,
+        ListJobs,
+        ListNodes,
+        PatchJobStatus,
+        PatchJob,
+        PatchNode,
+        PatchNodeCondition,
+        GetNodeLease,
+        ListPods,
+    )
+    sends = (JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, ApiReachabilityChanged)
     asks = ()
 
     def __init__(self, store: Store) -> None:
@@ -140,6 +164,10 @@ class MemoryInformer:
             endpoint.reply(envelope, Jobs(tuple(self.store.jobs.values())))
         elif isinstance(body, ListNodes):
             endpoint.reply(envelope, Nodes(tuple(self.store.nodes.values())))
+        elif isinstance(body, GetNodeLease):
+            endpoint.reply(envelope, body.node in self.store.leases)
+        elif isinstance(body, ListPods):
+            endpoint.reply(envelope, self.store.list_pods(body))
         else:
             answer = self.store.patched(body)
             endpoint.reply(envelope, answer)

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from beehive.api.meta import ObjectMeta
-from beehive.api.node import CORDON, HISTORY
+from beehive.api.node import CORDON, HISTORY, NodeCondition, NodeInfo, NodeStatus
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.config import Duration
 from beehive.environment import Environment, rfc3339
@@ -24,12 +24,14 @@ from beehive.messages.fleet import (
     Session,
 )
 from beehive.messages.kubernetes import (
+    GetNodeLease,
     JobChanged,
     JobGone,
     Jobs,
     LeadershipChanged,
     ListJobs,
     ListNodes,
+    ListPods,
     NodeChanged,
     Nodes,
     Patched,
@@ -91,6 +93,8 @@ class Cluster:
             self.peers.answer(ListJobs, self._list_jobs)
             self.peers.answer(ListNodes, lambda _: Nodes(tuple(self.store.nodes.values())))
             self.peers.answer(ListOnline, lambda _: Online(tuple(self.sessions.values()), self.open_since))
+            self.peers.answer(GetNodeLease, lambda request: request.node in self.store.leases)
+            self.peers.answer(ListPods, self.store.list_pods)
             if leads:
                 self.lead()
             try:
@@ -191,15 +195,23 @@ class Cluster:
         self.store.nodes[name] = node
         self.peers.publish(NodeChanged(node=node))
 
+    def report_node(self, name: str, version: str, *, ready: bool = True) -> None:
+        """Update a Node's status and Lease, as its kubelet or the node controller would."""
+        self.store.leases.add(name)
+        condition = NodeCondition(type="Ready", status=str(ready), last_transition_time=rfc3339(self.world.now()))
+        status = NodeStatus(conditions=(condition,), node_info=NodeInfo(kubelet_version=f"v1.30.7-kubeedge-{version}"))
+        self.store.nodes[name] = msgspec.structs.replace(self.store.nodes[name], status=status)
+        self.change_node(name)
+
     # ---- the hub and the nodes ---------------------------------------------------------------------------------
 
-    def connect(self, *nodes: str, legacy: bool = False) -> None:
+    def connect(self, *nodes: str, legacy: bool = False, features: tuple[str, ...] = ()) -> None:
         """Start a new session for each node."""
         for node in nodes:
             self._epoch += 1
-            self.sessions[node] = Session(node, self._epoch, self.world.now(), legacy)
+            self.sessions[node] = Session(node, self._epoch, self.world.now(), legacy, features)
             if hasattr(self, "peers"):
-                self.peers.publish(NodeOnline(node=node, epoch=self._epoch, legacy=legacy))
+                self.peers.publish(NodeOnline(node=node, epoch=self._epoch, legacy=legacy, features=features))
 
     def disconnect(self, *nodes: str) -> None:
         for node in nodes:

@@ -9,6 +9,7 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, Plan, plan
+from modules.taskmanager.cloud.plan.model import Observation
 from tests.support.fakes.jobs import START, fleet, with_status
 
 Said = Mapping[str, TaskReport | Sequence[TaskReport]]
@@ -17,7 +18,9 @@ Said = Mapping[str, TaskReport | Sequence[TaskReport]]
 def planned(
     *jobs: NodeUpgradeJob, nodes: Mapping[str, Node], online: Fleet | None = None, at: float = 0.0, **news: Any
 ) -> Plan:
-    """Plan once, `at` seconds after START. By default every node is online."""
+    """Plan once, `at` seconds after START. By default every node is online, and no Node has a Lease."""
+    without_leases = dict.fromkeys(nodes, Observation(has_lease=False))
+    news.setdefault("observations", {one.metadata.uid: without_leases for one in jobs})
     seen = fleet(*nodes) if online is None else online
     return plan({one.metadata.uid: one for one in jobs}, nodes, seen, PendingUpdates(**news), START + at)
 

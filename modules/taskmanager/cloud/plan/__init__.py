@@ -7,6 +7,7 @@ in the API server.
 * `phases` computes one job's next status. Start reading there.
 * `reports` merges the nodes' reports into their entries.
 * `scheduler` picks the nodes to start, `gates` decide whether each may start, and `deadline` times them out.
+* `verification` decides whether an upgraded Node is healthy, and requests a rollback if it is not.
 * `hold` suspends jobs that are already old when Beehive first sees them.
 * `entries` has helpers for node entries, `size` limits their size, and `summary` derives counters and conditions.
 * `status_patch`, `cordon`, `commands` and `events` build the job patches, Node patches, node commands and Events.

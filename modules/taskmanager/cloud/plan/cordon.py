@@ -6,12 +6,13 @@ entry has left InProgress, the node's previous state is restored, unless someone
 for the node to stay cordoned.
 """
 
+from collections.abc import Sequence
 from functools import lru_cache
 
 import msgspec
 from msgspec import Struct
 
-from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED, Cordon, Node, with_history
+from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED, READY_PODS, Cordon, Node, with_history
 from beehive.messages.kubernetes import PatchOperation
 
 Patch = tuple[PatchOperation, ...]
@@ -64,15 +65,17 @@ def is_applied(node: Node | None, owner: Owner) -> bool:
     return cordon is not None and (cordon.uid, cordon.attempt) == (owner.uid, owner.attempt)
 
 
-def patch_of(node: Node, owner: Owner | None, success: Change | None) -> Patch:
+def patch_of(node: Node, owner: Owner | None, success: Change | None, ready_pods: Sequence[str] = ()) -> Patch:
     """Return the patch that cordons the node for `owner`, or uncordons it if there is none. It may be empty.
 
     `success` is the version change of the attempt in the annotation, if that attempt succeeded. The same patch adds it
-    to the history annotation.
+    to the history annotation. `ready_pods` are recorded with a new cordon, for the verification after the upgrade.
     """
-    if owner is not None:
-        return _lifted(node) if is_applied(node, owner) else (*_cordoned(node, owner), *_history(node, success))
-    return (*_uncordoned(node), *_history(node, success)) if has_cordon(node) else ()
+    if owner is None:
+        return (*_uncordoned(node), *_pods(node, ()), *_history(node, success)) if has_cordon(node) else ()
+    if is_applied(node, owner):
+        return _lifted(node)
+    return (*_cordoned(node, owner), *_pods(node, ready_pods), *_history(node, success))
 
 
 def late_history(node: Node, change: Change) -> Patch:
@@ -111,6 +114,13 @@ def _uncordoned(node: Node) -> Patch:
     if not _owns_flag(cordon) or kept or not node.spec.unschedulable:
         return (annotation,)
     return (annotation, PatchOperation(op="remove", path="/spec/unschedulable"))
+
+
+def _pods(node: Node, ready_pods: Sequence[str]) -> Patch:
+    if ready_pods:
+        return (_annotate(READY_PODS, ",".join(ready_pods)),)
+    present = READY_PODS in (node.metadata.annotations or {})
+    return (PatchOperation(op="remove", path=_path(READY_PODS)),) if present else ()
 
 
 def _history(node: Node, success: Change | None) -> Patch:

@@ -17,7 +17,7 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.version import same
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import moved, since
-from modules.taskmanager.cloud.plan.gates import ended, offline, on_offline
+from modules.taskmanager.cloud.plan.gates import ended, offline, on_offline, supports_rollback
 from modules.taskmanager.cloud.plan.model import End, PlanContext
 
 DEFAULT_CONFIRMATION_SECONDS = 3600
@@ -40,7 +40,10 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     if not fleet.open_since:
         return
     for index, entry in enumerate(entries):
-        if entry.phase != IN_PROGRESS:
+        if entry.phase != IN_PROGRESS or entry.reason_code in codes.AFTER_SUCCESS:
+            continue
+        if not entry.revision and isinstance(decision := supports_rollback(job, entry, context), End):
+            entries[index] = ended(entry, decision, context.now)  # an older agent has connected since the assignment
             continue
         at = max(deadline(entry, job.spec), fleet.open_since + fleet.offline_after)
         if at <= context.now:
@@ -75,7 +78,7 @@ def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -
     gone = context.fleet.gone_since(entry.node_name)
     if entry.revision or gone is None:
         return moved(entry, context.now, UNKNOWN, codes.TIMED_OUT, _timeout_message(spec))
-    decision = on_offline(spec, codes.NOT_CONNECTED, offline(entry.node_name, context)[1])
+    decision = on_offline(spec, codes.NOT_CONNECTED, offline(entry.node_name, spec, context)[1])
     return ended(entry, decision, context.now) if isinstance(decision, End) else moved(entry, context.now, PENDING)
 
 

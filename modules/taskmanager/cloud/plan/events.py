@@ -1,7 +1,7 @@
 """Derive Events and log lines from a status change.
 
-Each node gets two Events, and the job gets about a dozen regardless of its size. The log gets at most two lines for
-each attempt of a node.
+The job gets about a dozen Events regardless of its size. Each attempt of a node gets two Events and two log lines, and
+a third of each if the cloud requests a rollback.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -45,12 +45,16 @@ def _changed(before: JobStatus, after: JobStatus) -> Iterator[tuple[NodeEntry | 
     old = before.node_status or ()
     for index, entry in enumerate(after.node_status or ()):
         former = old[index] if index < len(old) else None
-        if former is not entry and (former is None or former.phase != entry.phase or _has_new_result(former, entry)):
+        if former is entry or entry.reason_code == codes.VERIFYING:
+            continue
+        if former is None or former.phase != entry.phase or _has_new_result(former, entry):
             yield former, entry
 
 
 def _has_new_result(former: NodeEntry, entry: NodeEntry) -> bool:
-    """Return whether a finished entry got a new result in the same phase, from a late report or another attempt."""
+    """Return whether an entry that kept its phase got a new result: a rollback, a late report or another attempt."""
+    if entry.reason_code == codes.ROLLBACK_REQUESTED:
+        return former.reason_code != entry.reason_code
     return entry.phase in _CLOSED and (former.reason_code, former.attempt) != (entry.reason_code, entry.attempt)
 
 
@@ -91,7 +95,8 @@ def _progress(
     status = job.status
     upgraded = [entry.node_name for _, entry in changed if entry.phase == SUCCESSFUL]
     if upgraded and _passed_tenth(before.successful, status.successful, status.total):
-        yield _on_job(job, "NodesUpgraded", f"{some(upgraded)} upgraded to {job.spec.version}; {status.done} done")
+        what = f"upgraded to {job.spec.version}" if job.spec.rollback is None else "restored from backup"
+        yield _on_job(job, "NodesUpgraded", f"{some(upgraded)} {what}; {status.done} done")
     failures = [entry for former, entry in changed if former and entry.phase in (FAILURE, UNKNOWN)]
     failed, was = status.failed + status.unknown, before.failed + before.unknown
     if failures and failed <= _MAX_SINGLE_FAILURE_EVENTS:
@@ -130,10 +135,13 @@ def log_lines(before: JobStatus, job: NodeUpgradeJob) -> Iterator[Line]:
 
 def _of_entry(job: NodeUpgradeJob, entry: NodeEntry) -> Line:
     fields: dict[str, object] = {"job": job.metadata.name, "node": entry.node_name, "attempt": entry.attempt}
+    version = job.spec.version_for(entry.node_name)
+    if entry.reason_code == codes.ROLLBACK_REQUESTED:
+        return Line("node rollback requested", {**fields, "reason": entry.reason}, warning=True)
     if entry.phase == IN_PROGRESS:
-        return Line("node dispatched", {**fields, "version": job.spec.version})
+        return Line("node dispatched", {**fields, "version": version})
     if entry.phase == SUCCESSFUL:
-        return Line("node upgraded", {**fields, "version": job.spec.version})
+        return Line("node upgraded", {**fields, "version": version})
     text = "node skipped" if entry.phase == SKIPPED else "node failed"
     fields = {**fields, "code": entry.reason_code, "reason": _message(entry, job)}
     return Line(text, fields, entry.phase != SKIPPED)
@@ -150,16 +158,23 @@ def _of_nodes(
         node = nodes.get(entry.node_name)
         if node is None or former is None:
             continue
-        if entry.phase == IN_PROGRESS:
-            yield _on_node(node, "UpgradeStarted", f"job {job.metadata.name}: to {job.spec.version}")
+        prefix = f"job {job.metadata.name}: "
+        if entry.reason_code == codes.ROLLBACK_REQUESTED:
+            yield _on_node(node, codes.ROLLBACK_REQUESTED, f"{prefix}{entry.reason}", warning=True)
+        elif entry.phase == IN_PROGRESS:
+            yield _on_node(node, "UpgradeStarted", f"{prefix}to {job.spec.version_for(entry.node_name)}")
         elif entry.phase in _CLOSED:
-            failed = entry.phase in (FAILURE, UNKNOWN)
-            reason = {SUCCESSFUL: "Upgraded", SKIPPED: "UpgradeSkipped"}.get(entry.phase, "UpgradeFailed")
-            yield _on_node(node, reason, f"job {job.metadata.name}: {_message(entry, job)}", warning=failed)
+            yield result_event(node, entry.phase, f"{prefix}{_message(entry, job)}")
+
+
+def result_event(node: Node, phase: str, note: str) -> RecordEvent:
+    """Return the Node's Event for an attempt that ended in this phase."""
+    reason = {SUCCESSFUL: "Upgraded", SKIPPED: "UpgradeSkipped"}.get(phase, "UpgradeFailed")
+    return _on_node(node, reason, note, warning=phase in (FAILURE, UNKNOWN))
 
 
 def _message(entry: NodeEntry, job: NodeUpgradeJob) -> str:
-    return entry.reason or codes.explain(entry.phase, entry.reason_code, job.spec.version)
+    return entry.reason or codes.explain(entry.phase, entry.reason_code, job.spec.version_for(entry.node_name))
 
 
 def _on_job(job: NodeUpgradeJob, reason: str, note: str, warning: bool = False) -> RecordEvent:

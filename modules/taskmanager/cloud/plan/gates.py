@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 
 from beehive.api.limits import LONGEST_VERSION
-from beehive.api.node import Node, is_edge, is_etcd, is_ready, version_of
+from beehive.api.node import Node, is_edge, is_etcd, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import (
     DEFAULT_TIMEOUT,
     FAILURE,
@@ -45,15 +45,21 @@ def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     else:
         return ALLOW
     until = since(entry) + delay
-    return ALLOW if context.now >= until or offline(entry.node_name, context)[0] else Wait(reason, until)
+    return ALLOW if context.now >= until or offline(entry.node_name, job.spec, context)[0] else Wait(reason, until)
 
 
 def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """End a node that does not exist, is not an edge node, or needs no upgrade. This gate also runs at Init."""
+    """End a node that does not exist, is not an edge node, or needs no upgrade. This gate also runs at Init.
+
+    The version that counts is the one running on the host. A Node that is not Ready may show an outdated one, and so
+    may a Node whose kubelet has just been broken by an upgrade, so in those cases and in a rollback the host decides.
+    """
     node = context.nodes.get(entry.node_name)
     if node is None or not is_edge(node):
         code = codes.NOT_FOUND if node is None else codes.NOT_AN_EDGE_NODE
         return End(FAILURE, code, codes.explain(FAILURE, code, ""))
+    if job.spec.rollback is not None or not is_ready(node):
+        return ALLOW
     return _by_version(version_of(node)[:_MAX_COMPARED_LENGTH], job.spec.version, job.spec.allow_downgrade)
 
 
@@ -69,7 +75,7 @@ def _by_version(version: str, wanted: str, allow_downgrade: bool) -> Decision:
 
 def reachable(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Apply `onOffline` to a node that is not connected or not Ready, and wait while it is too early to tell."""
-    code, reason, until = offline(entry.node_name, context)
+    code, reason, until = offline(entry.node_name, job.spec, context)
     if code:
         return on_offline(job.spec, code, reason)
     return Wait(reason, until) if reason else ALLOW
@@ -79,6 +85,13 @@ def one_host(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> De
     """Fail a node whose identity two hosts use, because it is not known which of them would be upgraded."""
     if entry.node_name in context.fleet.duplicates:
         return End(FAILURE, codes.DUPLICATE_IDENTITY, "two hosts are connected as this node; neither was started")
+    return ALLOW
+
+
+def supports_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Fail a node of a rollback job if its agent is too old. That agent would download the version instead."""
+    if job.spec.rollback is not None and context.fleet.cannot_roll_back(entry.node_name):
+        return End(FAILURE, codes.ROLLBACK_UNSUPPORTED, codes.explain(FAILURE, codes.ROLLBACK_UNSUPPORTED, ""))
     return ALLOW
 
 
@@ -118,6 +131,7 @@ GATES: tuple[Gate, ...] = (
     eligible,
     reachable,
     one_host,
+    supports_rollback,
     not_wanted_by_older_job,
     one_etcd_node_at_a_time,
     keeps_etcd_quorum,
@@ -156,7 +170,7 @@ def on_offline(spec: NodeUpgradeJobSpec, code: str, reason: str) -> Wait | End:
     return End(FAILURE if spec.on_offline == "Fail" else SKIPPED, code, f"{reason}; onOffline is {spec.on_offline}")
 
 
-def offline(name: str, context: PlanContext) -> tuple[str, str, float | None]:
+def offline(name: str, spec: NodeUpgradeJobSpec, context: PlanContext) -> tuple[str, str, float | None]:
     """Return a reason code, a message, and the time from which a disconnected node counts as offline.
 
     The code is empty if the node is reachable or it is too early to tell. A node without a session counts as offline
@@ -171,17 +185,17 @@ def offline(name: str, context: PlanContext) -> tuple[str, str, float | None]:
             return "", f"no session since {rfc3339(gone)}", at
         return codes.NOT_CONNECTED, f"not connected since {rfc3339(gone)}", at
     node = context.nodes.get(name)
-    if node is not None and not is_ready(node):
-        since = next((one.last_transition_time for one in node.status.conditions or () if one.type == "Ready"), None)
-        return codes.NOT_READY, f"the Node is not Ready{f' since {since}' if since else ''}", None
+    if node is not None and not is_ready(node) and not spec.starts_not_ready():
+        changed = ready_changed_at(node)
+        return codes.NOT_READY, f"the Node is not Ready{f' since {changed}' if changed else ''}", None
     return "", "", None
 
 
 def eligibility_changed(before: Node, now: Node) -> bool:
-    """Return whether the node changed in a way that can affect its eligibility."""
+    """Return whether the node changed in a way that can affect its eligibility or its verification."""
     alike = before.status == now.status and before.metadata.labels == now.metadata.labels
     return not alike and _eligibility_inputs(before) != _eligibility_inputs(now)
 
 
-def _eligibility_inputs(node: Node) -> tuple[bool, bool, str]:
-    return is_edge(node), is_ready(node), version_of(node)
+def _eligibility_inputs(node: Node) -> tuple[bool, bool, str, str]:
+    return is_edge(node), is_ready(node), ready_changed_at(node), version_of(node)

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
-from beehive.messages.tasks import TaskReport
+from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport
 
 
 class Fleet(Struct, frozen=True):
@@ -22,10 +22,32 @@ class Fleet(Struct, frozen=True):
     offline_after: float = 90.0
     duplicates: frozenset[str] = frozenset()
     """The nodes whose identity two hosts use."""
+    features: Mapping[str, tuple[str, ...]] = {}
+    """By connected node, the protocol features that its agent announced."""
+
+    def cannot_roll_back(self, node: str) -> bool:
+        """Return whether the node is connected with an agent that is too old to roll back on request."""
+        return node in self.online and ROLLBACK_FEATURE not in self.features.get(node, ())
 
     def gone_since(self, node: str) -> float | None:
         """Return since when this leader has seen the node without a session, or None if the node is connected."""
         return None if node in self.online else max(self.open_since, self.lost.get(node, 0.0))
+
+
+class Observation(Struct, frozen=True):
+    """What this leader has learned about a node under verification, beyond its cached Node."""
+
+    stable_since: float = 0.0
+    """When this leader first saw the Node's current readiness and version, and the current state of its Pods."""
+    has_lease: bool | None = None
+    """Whether the Node has a Lease, or None if that has not been looked up."""
+    unready_pods: tuple[str, ...] | None = None
+    """The Pods that were Ready before the upgrade and are not now, or None if the Pods have not been listed."""
+    pods_listed_at: float = 0.0
+    error: str = ""
+    """Why the last lookup failed."""
+    forbidden: bool = False
+    """Whether the API server rejected that lookup, as opposed to not responding."""
 
 
 class PendingUpdates(Struct, frozen=True):
@@ -53,6 +75,12 @@ class PendingUpdates(Struct, frozen=True):
     """The UIDs of the jobs that are quarantined or whose status is rejected. They are planned last, so that no other
     job waits for the nodes that they would start.
     """
+    observations: Mapping[str, Mapping[str, Observation]] = {}
+    """By job UID and node, the observations of the nodes under verification."""
+    outages: Sequence[tuple[float, float]] = ()
+    """The periods in which no leader could see the API server, oldest first. A current outage ends at infinity."""
+    pod_access: Mapping[str, str] = {}
+    """By UID of a new job that verifies Pods, why Beehive may not list them, or an empty string if it may."""
 
 
 class Start(Struct, frozen=True):

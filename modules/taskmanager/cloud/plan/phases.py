@@ -2,8 +2,9 @@
 
 * A new job is validated, and fails if it is invalid. It waits for any digest lookup, and then enters Init with all its
   nodes checked at once.
-* In Init and InProgress, the steps are: merge reports, apply a retry, expire deadlines, skip Pending nodes after an
-  abort or an exceeded failure budget, assign nodes, check for skipping again, and end the job if no entry is open.
+* In Init and InProgress, the steps are: merge reports, apply a retry, verify Nodes, expire deadlines, skip Pending
+  nodes after an abort or an exceeded failure budget, assign nodes, check for skipping again, and end the job if no
+  entry is open.
 * In Completed and Failure, late reports still update the entries and counters. Raising `spec.retry` reopens the job,
   as a new one if it was Invalid. Any other edit only updates the observed generation.
 """
@@ -40,6 +41,7 @@ from modules.taskmanager.cloud.plan.model import PlanContext
 from modules.taskmanager.cloud.plan.scheduler import assign
 from modules.taskmanager.cloud.plan.size import all_fitted
 from modules.taskmanager.cloud.plan.summary import Note, accepted, conditions, counted, waiting
+from modules.taskmanager.cloud.plan.verification import verify
 
 _replace = msgspec.structs.replace
 Phase = Callable[[NodeUpgradeJob, PlanContext], JobStatus]
@@ -55,11 +57,13 @@ def next_status(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
 
 def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     digests = context.updates.digests.get(job.metadata.uid)
-    if registry_to_query(job) and digests is None:
+    pod_access = context.updates.pod_access.get(job.metadata.uid)
+    if (registry_to_query(job) and digests is None) or (needs_pod_access(job) and pod_access is None):
         return job.status
     errors = problems(job.spec) or (
         [f"spec.imageDigestGatter.registryAPI: {digests}"] if isinstance(digests, str) else []
     )
+    errors += [f"spec.verify.pods: {pod_access}"] if pod_access else []
     names = () if errors else selected(job.spec, context.nodes)
     if len(names) > MOST_NODES:
         errors = [f"spec.labelSelector: {len(names)} nodes; a job has at most {MOST_NODES}; split it into several jobs"]
@@ -89,6 +93,11 @@ def registry_to_query(job: NodeUpgradeJob) -> RegistryAPI | None:
     return None if job.metadata.deletion_timestamp or problems(job.spec) else pins.registry_api
 
 
+def needs_pod_access(job: NodeUpgradeJob) -> bool:
+    """Return whether the job is new and verifies Pods, so that the permission to list them must be checked first."""
+    return job.spec.verification().pods and begins(job) and not job.metadata.deletion_timestamp
+
+
 def begins(job: NodeUpgradeJob) -> bool:
     """Return whether the job has yet to select its nodes: it is new, or it was Invalid and is being retried."""
     return job.status.phase == NEW or (job.status.reason == codes.INVALID and is_retried(job))
@@ -111,13 +120,14 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     _adopt(job, entries, context.now)
     if is_retried(job):
         _retry(job, entries, context.now)
+    verifying = verify(job, entries, context)
     expire(job, entries, context)
     _clear_quorum_risk(entries, context)
     _skip_pending(job, entries, context.now)
     notes = [] if job.spec.suspend or job.spec.abort else assign(job, entries, context)
     _skip_pending(job, entries, context.now)
     status = counted(job.status, all_fitted(entries, old, job))
-    return _summarised(job, status, [*_delayed(entries, context), *notes], context.now)
+    return _summarised(job, status, [*verifying, *_delayed(entries, context), *notes], context.now)
 
 
 def _on_hold(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
@@ -166,8 +176,13 @@ def _retry(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
             entries[index] = NodeEntry(
                 node_name=entry.node_name, phase=PENDING, attempt=job.spec.retry + 1, since=rfc3339(now)
             )
-        elif entry.phase == PENDING:
+        elif _awaits_start(entry):
             entries[index] = _replace(entry, attempt=job.spec.retry + 1, revision=0, reason_code="", reason="")
+
+
+def _awaits_start(entry: NodeEntry) -> bool:
+    """Return whether the entry is Pending, and its host has not reported a late success."""
+    return entry.phase == PENDING and entry.reason_code != codes.VERIFYING
 
 
 def _clear_quorum_risk(entries: list[NodeEntry], context: PlanContext) -> None:
@@ -189,7 +204,7 @@ def _skip_pending(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> 
     else:
         return
     for index, entry in enumerate(entries):
-        if entry.phase == PENDING:
+        if _awaits_start(entry):
             entries[index] = moved(entry, now, SKIPPED, code, codes.explain(SKIPPED, code, job.spec.version))
 
 
@@ -226,10 +241,11 @@ def _ended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     if is_retried(job):
         return _reopened(job, context)
     status = _observed(job, job.status, context.now)
-    if job.metadata.uid not in context.updates.reports:
+    if job.metadata.uid not in context.updates.reports and job.metadata.uid not in context.updates.observations:
         return status
     old = entries_of(status)
     entries = list(context.merged[job.metadata.uid])
+    verify(job, entries, context)
     if all(new is entry for new, entry in zip(entries, old, strict=True)):
         return status
     return counted(status, all_fitted(entries, old, job))

@@ -10,6 +10,7 @@ from modules.taskmanager.cloud.plan.entries import entries_of
 from modules.taskmanager.cloud.plan.model import Fleet, Holder, PendingUpdates, Plan, PlanContext, Start
 from modules.taskmanager.cloud.plan.phases import begins, next_status
 from modules.taskmanager.cloud.plan.reports import merged_entries
+from modules.taskmanager.codes import AFTER_SUCCESS
 
 
 def plan(
@@ -100,11 +101,12 @@ class Planner:
             (entry.node_name, entry.attempt)
             for status in later
             for entry in entries_of(status)
-            if entry.phase != IN_PROGRESS
+            if entry.phase != IN_PROGRESS or entry.reason_code in AFTER_SUCCESS
         }
         for entry in entries_of(job.status):
             adopted = entry.attempt > 0  # otherwise another controller assigned it, and it must be adopted first
-            if entry.phase == IN_PROGRESS and adopted and (entry.node_name, entry.attempt) not in closed:
+            unfinished = entry.phase == IN_PROGRESS and entry.reason_code not in AFTER_SUCCESS
+            if unfinished and adopted and (entry.node_name, entry.attempt) not in closed:
                 self._start.append(Start(uid, entry.node_name, entry.attempt))
 
 

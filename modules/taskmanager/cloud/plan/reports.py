@@ -7,6 +7,9 @@ needs a higher revision if the node did.
 A final report is validated first, so that a node cannot make another version count as a success. Its reason code must
 be one that nodes may use, and a claim to run the job's version must name that version.
 
+A success does not end the entry unless the job verifies nothing. The entry gets the code `Verifying` (see
+`verification`), and from then on only the reports of a rollback change its state.
+
 `merge` leaves `since` unchanged. `merged_entries` sets it to the time of the write.
 """
 
@@ -20,9 +23,11 @@ from beehive.api.nodeupgradejob import (
     BACK_UP,
     CHECK,
     DEFAULT_TIMEOUT,
+    FAILURE,
     IN_PROGRESS,
     PENDING,
     ROLL_BACK,
+    SUCCESSFUL,
     UNKNOWN,
     UPGRADE,
     WAITING_CONFIRMATION,
@@ -39,6 +44,7 @@ from modules.taskmanager.cloud.plan.entries import entries_of
 LEGACY_ATTEMPT = -1
 """The attempt in reports from an upstream EdgeCore, which has no attempts. They apply to the InProgress entry."""
 _ACTIONS = (CHECK, WAITING_CONFIRMATION, BACK_UP, UPGRADE, ROLL_BACK)
+_AFTER_SUCCESS = codes.AFTER_SUCCESS | {codes.NODE_UNHEALTHY}
 _MAX_RESULTS = 16
 _MAX_TIME_LENGTH = 40
 _MAX_WAIT_SECONDS = 7 * 86400
@@ -62,6 +68,9 @@ def _merged(entry: NodeEntry, reports: Sequence[TaskReport], job: NodeUpgradeJob
         merged = merge(merged, report, job)
     if merged == entry:
         return entry
+    if merged.reason_code == codes.VERIFYING:  # a repeated success must not extend the verification's deadline
+        is_new = entry.reason_code != codes.VERIFYING
+        return replace(merged, phase=entry.phase, since=rfc3339(now) if is_new else entry.since)
     if entry.phase == PENDING and merged.phase == IN_PROGRESS:
         text = codes.explain(PENDING, codes.CANCELLING, "")
         merged = replace(
@@ -76,6 +85,8 @@ def applies(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> bool:
         return _applies_legacy(entry, report, job)
     if report.attempt != entry.attempt or not 0 <= report.revision <= _MAX_REVISION:
         return False
+    if entry.reason_code in _AFTER_SUCCESS:
+        return _applies_after_success(entry, report)
     if report.final:
         return report.revision > entry.revision or not _closed_by_node(entry)
     return entry.phase in (PENDING, IN_PROGRESS) and report.revision > entry.revision
@@ -86,10 +97,33 @@ def merge(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntr
     if not applies(entry, report, job):
         return entry
     if report.attempt == LEGACY_ATTEMPT:
-        return _merge_legacy(entry, report, job.spec.version)
+        return _merge_legacy(entry, report, job)
+    if entry.reason_code in _AFTER_SUCCESS:
+        return _merge_after_success(entry, report, job)
     if report.final:
-        return _closed(entry, report, flow_of(report.results), job.spec.version)
+        return _closed(entry, report, flow_of(report.results), job)
     return _in_flight(entry, report)
+
+
+def _applies_after_success(entry: NodeEntry, report: TaskReport) -> bool:
+    """Return whether a report changes an entry that is being verified or whose verification has failed.
+
+    Success does not count again once the verification has failed. keadm's own report has revision 0, but if it reports
+    a failure after a rollback was requested, it is about that rollback.
+    """
+    is_newer, verifying = report.revision > entry.revision, entry.reason_code == codes.VERIFYING
+    if not report.final:
+        return is_newer and report.action == ROLL_BACK and entry.phase == IN_PROGRESS
+    if verifying:
+        return is_newer
+    return codes.phase_of(report.code) == FAILURE and (is_newer or report.revision == 0)
+
+
+def _merge_after_success(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
+    flow = flow_of(report.results)
+    if report.final:
+        return replace(_closed(entry, report, flow, job), revision=max(entry.revision, report.revision))
+    return replace(entry, reason_code=codes.ROLLING_BACK, action_flow=flow or None, revision=report.revision)
 
 
 def is_free(report: TaskReport) -> bool:
@@ -121,11 +155,14 @@ def _closed_by_node(entry: NodeEntry) -> bool:
     return codes.is_reported_by_node(entry.phase, entry.reason_code)
 
 
-def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...], wanted: str) -> NodeEntry:
-    code, reason = _validated(report, wanted)
+def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...], job: NodeUpgradeJob) -> NodeEntry:
+    code, reason = _validated(report, job.spec.version_for(entry.node_name))
+    phase = codes.phase_of(code)
+    if phase == SUCCESSFUL != entry.phase and job.spec.verification().node != "None":
+        phase, code = entry.phase, codes.VERIFYING
     return replace(
         entry,
-        phase=codes.phase_of(code),
+        phase=phase,
         reason_code=code,
         reason=codes.one_line(reason),
         action_flow=flow or None,
@@ -185,7 +222,9 @@ def _wait(seconds: float) -> int:
 
 
 def _applies_legacy(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> bool:
-    if entry.phase not in (IN_PROGRESS, UNKNOWN) or not _later_than_dispatch(entry, report, job):
+    if entry.phase not in (IN_PROGRESS, UNKNOWN) or entry.reason_code in _AFTER_SUCCESS:
+        return False
+    if not _later_than_dispatch(entry, report, job):
         return False
     return report.final or (entry.phase == IN_PROGRESS and bool(_new_results(entry, report)))
 
@@ -195,13 +234,13 @@ def _new_results(entry: NodeEntry, report: TaskReport) -> dict[str, ActionResult
     return {one.action: one for one in flow_of(report.results) if one.action not in known}
 
 
-def _merge_legacy(entry: NodeEntry, report: TaskReport, wanted: str) -> NodeEntry:
+def _merge_legacy(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
     """Merge a report from an upstream EdgeCore. Each covers one action, so the results are collected in flow order."""
     added = _new_results(entry, report)
     results = {one.action: one for one in entry.action_flow or ()} | added
     flow = tuple(results[action] for action in _ACTIONS if action in results)
     if report.final:
-        return _closed(entry, replace(report, revision=entry.revision + 1), flow, wanted)
+        return _closed(entry, replace(report, revision=entry.revision + 1), flow, job)
     return replace(entry, action_flow=flow, reason_code="", reason="", revision=entry.revision + len(added))
 
 

@@ -42,7 +42,7 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     for index, entry in enumerate(entries):
         if slots <= 0 or budget.exceeded:
             break
-        if entry.phase != PENDING:
+        if entry.phase != PENDING or entry.reason_code == codes.VERIFYING:
             continue
         decision = gates.evaluate(job, entry, context)
         if isinstance(decision, End):

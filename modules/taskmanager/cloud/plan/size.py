@@ -36,7 +36,7 @@ def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> Nod
     if size(entry) <= share:
         return entry
     entry = _replace(entry, action_flow=None)
-    if size(entry) > share and entry.current_version and same(entry.current_version, job.spec.version):
+    if size(entry) > share and same(entry.current_version, job.spec.version_for(entry.node_name)):
         entry = _replace(entry, current_version="")
     over = size(entry) - share
     return entry if over <= 0 else _cut(entry, over, share)

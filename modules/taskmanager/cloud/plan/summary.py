@@ -36,6 +36,8 @@ T = TypeVar("T")
 _MAX_NAMED = 3
 """The number of nodes that a message names. The rest are only counted."""
 _MAX_WAITING_LENGTH = 512
+VERIFY = "Verify"
+"""The step that is shown while the cloud verifies a Node. Unlike the others, it is not an action of the host."""
 ACCEPTED, PROGRESSING, COMPLETE, FAILED, SUSPENDED = "Accepted", "Progressing", "Complete", "Failed", "Suspended"
 
 
@@ -91,6 +93,8 @@ def step_of(entry: NodeEntry) -> str:
     """Infer an InProgress node's current action from its results."""
     if entry.reason_code == codes.WAITING:
         return WAITING_CONFIRMATION
+    if entry.reason_code in codes.AFTER_SUCCESS:
+        return VERIFY if entry.reason_code == codes.VERIFYING else ROLL_BACK
     last = (entry.action_flow or (None,))[-1]
     if last is None:
         return "reported" if entry.revision else "started"

@@ -1,0 +1,70 @@
+"""Read a node's Lease and Pods on request. Neither is watched, because a large cluster changes them constantly."""
+
+from urllib.parse import quote, urlencode
+
+import msgspec
+from msgspec import Struct
+
+from beehive.api.meta import ObjectMeta
+from beehive.errors import UnavailableError
+from beehive.messages.kubernetes import GetNodeLease, ListPods, Pods, Rejected, Unreachable
+from modules.informer.client import Client
+from modules.informer.responses import is_missing, sentence, succeeded
+
+_LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+_NO_LEASE_ACCESS = "Beehive may not get Leases in kube-node-lease; upgrade the chart or apply configs/rbac.yaml"
+_NO_POD_ACCESS = "Beehive may not list Pods; set the chart value allowPodVerification=true"
+
+
+class _PodCondition(Struct, frozen=True):
+    type: str
+    status: str
+
+
+class _PodStatus(Struct, frozen=True):
+    phase: str = ""
+    conditions: tuple[_PodCondition, ...] | None = None
+
+
+class _Pod(Struct, frozen=True):
+    metadata: ObjectMeta
+    status: _PodStatus = _PodStatus()
+
+
+class _PodList(Struct, frozen=True):
+    items: tuple[_Pod, ...] | None = None
+
+
+_READY = _PodCondition("Ready", "True")
+_decode_pods = msgspec.json.Decoder(_PodList).decode
+
+
+async def get_node_lease(client: Client, request: GetNodeLease) -> bool | Rejected | Unreachable:
+    """Return whether the node has a Lease."""
+    try:
+        reply = await client.get(f"{_LEASES}/{quote(request.node, safe='')}")
+    except UnavailableError as error:
+        return Unreachable(error.reason)
+    if succeeded(reply) or is_missing(reply):
+        return succeeded(reply)
+    return Rejected(_NO_LEASE_ACCESS, may_pass=True) if reply.status == 403 else Unreachable(sentence(reply))
+
+
+async def list_pods(client: Client, request: ListPods) -> Pods | Rejected | Unreachable:
+    """Return the node's Pods by readiness."""
+    query = {"fieldSelector": f"spec.nodeName={request.node}"} if request.node else {"limit": "1"}
+    try:
+        reply = await client.get(f"/api/v1/pods?{urlencode(query)}")
+        if not succeeded(reply):
+            return Rejected(_NO_POD_ACCESS, may_pass=True) if reply.status == 403 else Unreachable(sentence(reply))
+        pods = _decode_pods(reply.body).items if request.node else None
+    except UnavailableError as error:
+        return Unreachable(error.reason)
+    except msgspec.MsgspecError as error:
+        return Unreachable(f"the list of Pods cannot be decoded: {error}")
+    ready = {
+        f"{pod.metadata.namespace}/{pod.metadata.name}": _READY in (pod.status.conditions or ())
+        for pod in pods or ()
+        if not pod.metadata.deletion_timestamp and pod.status.phase != "Succeeded"
+    }
+    return Pods(tuple(name for name in ready if ready[name]), tuple(name for name in ready if not ready[name]))

@@ -1,0 +1,82 @@
+"""Record the outcome of a node whose job was deleted in the Node's Events, its history annotation and the log."""
+
+import logging
+
+from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL
+from beehive.api.version import agent_version, is_version
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.cache import ClusterCache
+from modules.taskmanager.cloud.cordons import CordonReconciler
+from modules.taskmanager.cloud.dispatcher import Dispatcher
+from modules.taskmanager.cloud.job_state import JobState, PendingReport
+from modules.taskmanager.cloud.plan.cordon import Change
+from modules.taskmanager.cloud.plan.events import result_event
+from modules.taskmanager.cloud.requests import AsyncRequests
+
+log = logging.getLogger(__name__)
+
+
+class OrphanRecorder:
+    """The recorder of outcomes that no job's status can hold, for one leader term."""
+
+    def __init__(
+        self, cache: ClusterCache, cordons: CordonReconciler, dispatcher: Dispatcher, requests: AsyncRequests
+    ) -> None:
+        self._cache = cache
+        self._cordons = cordons
+        self._dispatcher = dispatcher
+        self._requests = requests
+        self._last: dict[str, tuple[str, int, str]] = {}
+        """By node, the job UID, attempt and reason code last recorded. The agent and keadm both send a final report."""
+        self._unacknowledged: dict[str, dict[bool, tuple[PendingReport, str]]] = {}
+        """By node, the agent's and keadm's latest report and its outcome, while the history line is being written."""
+
+    async def handle(self, pending: PendingReport, outcome: str) -> None:
+        """Record a report on a deleted job if it is final, and acknowledge it once the Node's history is written."""
+        node, report = pending.message.node, pending.report
+        if report.final:
+            code = report.code if codes.is_final(report.code) else codes.UNEXPLAINED
+            change = Change(
+                *(codes.clean_version(agent_version(one)) for one in (report.from_version, report.to_version))
+            )
+            self._record(node, report.job, (report.uid, report.attempt, code), change, report.reason)
+        if report.final and node in self._cordons.late:
+            self._unacknowledged.setdefault(node, {})[bool(pending.message.ticket)] = pending, outcome
+        else:
+            await self._dispatcher.acknowledge(pending.message, report, None, outcome)
+
+    def job_gone(self, state: JobState) -> None:
+        """Record the nodes whose success was acknowledged, but whose verification or rollback had not ended."""
+        for entry in state.after_success():
+            code = "" if entry.reason_code == codes.VERIFYING else entry.reason_code
+            change = Change(
+                entry.historic_version, entry.current_version or state.job.spec.version_for(entry.node_name)
+            )
+            self._record(
+                entry.node_name, state.job.metadata.name, (state.uid, entry.attempt, code), change, entry.reason
+            )
+
+    async def acknowledge_recorded(self, node: str = "") -> None:
+        """Acknowledge the reports whose history line has been written, of one node or by default of all."""
+        for name in [node] if node else list(self._unacknowledged):
+            if name in self._unacknowledged and name not in self._cordons.late:
+                for pending, outcome in self._unacknowledged.pop(name).values():
+                    await self._dispatcher.acknowledge(pending.message, pending.report, None, outcome)
+
+    def _record(self, name: str, job: str, result: tuple[str, int, str], change: Change, reason: str) -> None:
+        if self._last.get(name) == result:
+            return
+        self._last[name] = result
+        _, attempt, code = result
+        job, reason, phase = codes.one_line(job), codes.one_line(reason), codes.phase_of(code)
+        if phase == SUCCESSFUL:
+            message = f"upgraded to {change.new or 'the new version'}; the Node was not verified"
+        else:
+            message = f"{code}: {reason}" if reason else code
+        fields = {"job": job, "node": name, "attempt": attempt, "phase": phase, "reason": message}
+        log.log(logging.WARNING if phase == FAILURE else logging.INFO, "node of a deleted job ended", extra=fields)
+        if node := self._cache.nodes.get(name):
+            self._requests.record_events((result_event(node, phase, f"job {job} (deleted): {message}"),))
+            if phase == SUCCESSFUL and is_version(change.old) and is_version(change.new):
+                self._cordons.late[name] = change
+                self._cordons.touch(name)

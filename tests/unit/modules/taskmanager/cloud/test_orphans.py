@@ -1,0 +1,85 @@
+"""The outcome of a node whose job was deleted reaches the Node's Events, its history and the log."""
+
+import logging
+
+import pytest
+
+from beehive.messages.kubernetes import PatchNode, RecordEvent
+from tests.support.fakes.jobs import NEW, OLD, rolled_back, success
+from tests.support.taskmanager.controller import Cluster, away
+
+pytestmark = pytest.mark.virtual_time
+UID = "uid-of-north"
+UPGRADED = ("Upgraded", f"job north (deleted): upgraded to {NEW}; the Node was not verified")
+
+
+@pytest.fixture
+async def cluster(world, caplog):
+    """A connected node whose Node a kubelet maintains."""
+    caplog.set_level(logging.INFO)
+    made = Cluster(world, "a")
+    made.store.leases.add("a")
+    made.connect("a")
+    return made
+
+
+async def start(cluster):
+    cluster.apply("a")
+    await cluster.until(cluster.started, "a is started")
+    await cluster.rest()
+
+
+def outcomes(cluster):
+    events = cluster.peers.all_of(RecordEvent)
+    return [(one.reason, one.note) for one in events if one.kind == "Node" and one.reason != "UpgradeStarted"]
+
+
+def logged(caplog):
+    return [(one.node, one.job, one.phase) for one in caplog.records if one.message == "node of a deleted job ended"]
+
+
+@pytest.mark.parametrize("when", ["verifying", "unwritten", "deleting", "gone"])
+async def test_success_is_recorded_once(cluster, caplog, when):
+    async with cluster.planner():
+        await start(cluster)
+        if when in ("verifying", "unwritten"):
+            await cluster.say("a", success(uid=UID))
+            await cluster.rest(2 if when == "verifying" else 0)
+        cluster.tampers = away if when == "deleting" else None
+        cluster.delete()
+        await cluster.rest()
+        if when in ("deleting", "gone"):
+            await cluster.say("a", success(uid=UID))
+        cluster.tampers = None
+        await cluster.rest(20)
+        assert (outcomes(cluster), cluster.history("a"), cluster.seen()) == ([UPGRADED], f"{OLD}->{NEW}", ["a#1.4"])
+        await cluster.say("a", success(0, uid=UID), ticket=1)
+        await cluster.rest(20)
+        assert (outcomes(cluster), cluster.history("a")) == ([UPGRADED], f"{OLD}->{NEW}")
+        assert (logged(caplog), cluster.is_cordoned("a")) == ([("a", "north", "Successful")], False)
+
+
+async def test_failure_is_recorded_by_a_leader_that_never_saw_the_job(cluster, caplog):
+    async with cluster.planner():
+        await cluster.say("a", rolled_back(uid=UID, reason="exited\x1b[2J"))
+        await cluster.rest()
+        assert outcomes(cluster) == [("UpgradeFailed", "job north (deleted): RolledBack: exited [2J")]
+        assert (logged(caplog), cluster.history("a"), cluster.seen()) == ([("a", "north", "Failure")], "", ["a#1.5"])
+
+
+async def test_success_is_acknowledged_only_once_the_history_is_written(cluster):
+    async with cluster.planner():
+        cluster.tampers = lambda write: away(write) if isinstance(write, PatchNode) else None
+        await cluster.say("a", success(uid=UID))
+        await cluster.rest(30)
+        assert cluster.seen() == []
+        cluster.tampers = None
+        await cluster.until(cluster.seen, "the report is acknowledged", limit=15)
+        assert cluster.history("a") == f"{OLD}->{NEW}"
+
+
+async def test_text_that_is_no_version_stays_out_of_the_history(cluster):
+    async with cluster.planner():
+        await cluster.say("a", success(uid=UID, to_version="v1;v2->v3"))
+        await cluster.rest()
+        assert (cluster.history("a"), cluster.seen()) == ("", ["a#1.4"])
