@@ -4,6 +4,8 @@ from typing import Any
 
 import click
 
+from beehive.api.limits import ON_OFFLINE
+from beehive.api.node import Node
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
 from beehive_cli.job_flags import duration, made_of, manifest_of
 from beehive_cli.job_options import Where, agreed, dry_run, lines, listed, name, now, output, show, told, where, yes
@@ -11,6 +13,7 @@ from beehive_cli.job_validate import validate
 from modules.console.job import actions, build, render
 from modules.console.job import logs as jobs_logs
 from modules.console.job import plan as jobs_plan
+from modules.console.job import rollback as job_rollback
 from modules.console.job.client import Found, Jobs
 from modules.console.screen import columns
 from modules.console.table import folded
@@ -189,4 +192,43 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Where) -> 
             return EXIT_USAGE
     found = where.do(lambda jobs: jobs.change(name, actions.retry, dry=dry))
     told(found, output, dry, f"Job {name} tries again. Look on: beehive job watch {name}")
+    return EXIT_OK
+
+
+@job.command()
+@name
+@click.option("--nodes", default=None, metavar="A,B", help="Only these nodes; default all that the job upgraded.")
+@click.option("--name", "new_name", default="", metavar="NAME", help="The new job's name; default generated.")
+@click.option("--concurrency", type=int, metavar="N", help="How many nodes at once; default as in the job.")
+@click.option("--tolerate", metavar="SHARE", help="The share that may fail, such as 10%; default as in the job.")
+@click.option("--on-offline", type=click.Choice(ON_OFFLINE), help="What to do with disconnected nodes; default Skip.")
+@where
+@yes
+@dry_run
+@output
+def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Where, **flags: Any) -> int:
+    """Create a job that returns each node that a job upgraded to its previous version.
+
+    Each host restores its local backup, including the backup's configuration and data, and downloads nothing. Nodes
+    that are NotReady but connected are included.
+    """
+    listed_names, new_name = flags.pop("nodes"), flags.pop("new_name")
+    names = build.split_list(listed_names or "")
+    if listed_names is not None and not names:
+        raise click.UsageError("--nodes names no node; leave it out to roll back all nodes")
+
+    async def read(jobs: Jobs) -> tuple[Found, dict[str, Node]]:
+        return await jobs.get(name), await jobs.nodes()
+
+    source, nodes = where.do(read)
+    selection = job_rollback.select(source.job, nodes, names)
+    overrides = build.fields({flag: value for flag, value in flags.items() if value is not None})
+    manifest = job_rollback.manifest(source.job, selection, new_name, overrides)
+    summary = job_rollback.describe(source.job, selection, build.job_of(manifest).spec.concurrency)
+    lines([*folded(summary, columns())], err=True)
+    if not yes and not dry and not agreed("Roll back?"):
+        return EXIT_USAGE
+    found = where.do(lambda jobs: jobs.create(manifest, dry=dry))
+    created = found.job.metadata.name
+    told(found, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")
     return EXIT_OK

@@ -41,6 +41,13 @@ def made_of(command: Any) -> Any:
         click.option("--image", metavar="REPOSITORY", help="Repository of the installation image."),
         click.option("--confirm", is_flag=True, help="The owner of each node must confirm on it."),
         click.option("--allow-downgrade", is_flag=True, help="Also nodes that run a newer version."),
+        click.option("--allow-not-ready", is_flag=True, help="Also start connected nodes that are NotReady."),
+        click.option("--verify", type=click.Choice(limits.VERIFY_MODES), help="How Nodes are verified; default Auto."),
+        click.option("--verify-timeout", default="", callback=duration, metavar="T",
+                     help="Time for a Node to become healthy; default 5m."),
+        click.option("--min-ready", default="", callback=duration, metavar="T",
+                     help="Time that a Node must stay healthy; default 0s."),
+        click.option("--verify-pods", is_flag=True, help="Pods that were Ready must be Ready again."),
         click.option("--suspend", is_flag=True, help="Create it, but start no node yet."),
     )  # fmt: skip
     for option in reversed(options):

@@ -78,10 +78,19 @@ class Fleet:
         """Register a Ready Node as its kubelet would, keeping any condition that was written in the meantime."""
         metadata = {"name": name, "labels": labels, "annotations": annotations or {}}
         self.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": metadata})
-        ready = {"type": "Ready", "status": "True", "reason": "KubeletReady"}
-        info = {"kubeletVersion": f"v1.30.7-kubeedge-{OLD}"}
-        status = json.dumps({"status": {"conditions": [ready], "nodeInfo": info}})
+        self.set_node_status(name, OLD)
+
+    def set_node_status(self, name: str, version: str, *, ready: bool = True) -> None:
+        """Write a Node's version and readiness, as its kubelet or the node controller would."""
+        condition = {"type": "Ready", "status": str(ready), "reason": "KubeletReady" if ready else "KubeletNotReady"}
+        info = {"kubeletVersion": f"v1.30.7-kubeedge-{version}"}
+        status = json.dumps({"status": {"conditions": [condition], "nodeInfo": info}})
         self.server.kubectl("patch", "node", name, "--subresource=status", "--type=strategic", "-p", status)
+
+    def add_lease(self, name: str) -> None:
+        """Give a Node the Lease that shows that a kubelet maintains it."""
+        metadata = {"name": name, "namespace": "kube-node-lease"}
+        self.server.apply({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata})
 
     def job(self, name: str) -> Any:
         return json.loads(self.server.kubectl("get", "nuj", name, "-o", "json"))

@@ -128,17 +128,31 @@ def _expression(found: re.Match[str], negated: bool) -> dict[str, Any]:
 _FIELDS = {
     "selector": "labelSelector", "concurrency": "concurrency", "tolerate": "failureTolerate", "image": "image",
     "timeout": "timeoutSeconds", "on_offline": "onOffline", "confirm": "requireConfirmation", "suspend": "suspend",
-    "allow_downgrade": "allowDowngrade",
+    "allow_downgrade": "allowDowngrade", "allow_not_ready": "allowNotReady",
 }  # fmt: skip
 _LISTS = {"nodes": "nodeNames", "check": "checkItems"}
+_VERIFY = {"verify": "node", "verify_timeout": "timeoutSeconds", "min_ready": "minReadySeconds", "verify_pods": "pods"}
 
 
-def spec(version: str, words: dict[str, Any]) -> dict[str, Any]:
+def spec(version: str, flags: dict[str, Any]) -> dict[str, Any]:
     """Return the spec for the command-line options that the user gave."""
-    made: dict[str, Any] = {"version": version}
-    for word, value in words.items():
-        if word in _LISTS:
-            made[_LISTS[word]] = [one.strip() for one in value.split(",") if one.strip()]
+    return {"version": version, **fields(flags)}
+
+
+def fields(flags: dict[str, Any]) -> dict[str, Any]:
+    """Return the spec fields that correspond to these options. Durations are rounded to whole seconds."""
+    result: dict[str, Any] = {}
+    for flag, given in flags.items():
+        value = round(given) if isinstance(given, float) else given
+        if flag in _LISTS:
+            result[_LISTS[flag]] = split_list(value)
+        elif flag in _VERIFY:
+            result.setdefault("verify", {})[_VERIFY[flag]] = value
         else:
-            made[_FIELDS[word]] = round(value) if word == "timeout" else value
-    return made
+            result[_FIELDS[flag]] = value
+    return result
+
+
+def split_list(text: str) -> list[str]:
+    """Split a comma-separated option into its non-empty items."""
+    return [one.strip() for one in text.split(",") if one.strip()]

@@ -21,8 +21,10 @@ from modules.demo.hosts import EXECUTABLE
 from modules.demo.hosts import Host as DemoHost
 from modules.upgrader.config import Config as UpgraderConfig
 from modules.upgrader.host.host import Host as UpgraderHost
+from shipping.manifests import render
 from tests.support.fleet import NEW, OLD, REPOSITORY, TOP
 from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.build import HELM
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
 from tests.support.servers.standins import Variant, standin
@@ -118,9 +120,17 @@ class Fleet:
         self.used.add(name)
         return EXAMPLES / name
 
-    def apply(self, manifest):
+    def track(self, manifest):
+        """Make this job the one that the other methods refer to, and record the fields that it uses."""
         self.job = manifest["metadata"]["name"]
         self.used |= {f"{manifest['apiVersion'].partition('/')[2]} {one}" for one in fields_of(manifest["spec"])}
+
+    def set_ready(self, name, ready, kind="node", since=None):
+        status = {"conditions": [{"type": "Ready", "status": str(ready), "lastTransitionTime": since}]}
+        self.server.kubectl("patch", kind, name, "--subresource=status", "-p", json.dumps({"status": status}))
+
+    def apply(self, manifest):
+        self.track(manifest)
         self.server.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
 
     def apply_example(self, file, name=None, **spec):
@@ -370,6 +380,53 @@ def test_a_silent_node_times_out(fleet):
 
 
 @pytest.mark.exhaustive
+@covers("allowNotReady", "rollback.job", "rollback.nodeVersions")
+def test_not_ready_nodes_are_upgraded_and_rolled_back_to_their_own_versions(fleet):
+    fleet.create("first", nodeNames=["edge-2"])
+    fleet.wait_for(SUCCESSFUL)
+    fleet.set_ready("edge-1", False, since="2026-01-01T00:00:00Z")
+    try:
+        fleet.create("second", version="v1.23.1", nodeNames=["edge-1", "edge-2"], concurrency=2, allowNotReady=True)
+        fleet.wait_for(SUCCESSFUL, SUCCESSFUL)
+        fleet.registry.process.stop()  # a rollback downloads nothing
+        rollback = ("job", "rollback", "second", "--name", "back", "--yes", "-o", "json")
+        created = json.loads(command(*rollback, "--kubeconfig", str(fleet.server.kubeconfig)))
+        fleet.track(created)
+        assert created["spec"]["rollback"] == {"job": "second", "nodeVersions": {"edge-2": NEW}}
+        fleet.wait_for(SUCCESSFUL, SUCCESSFUL)
+        assert fleet.versions() == [OLD, NEW]
+    finally:
+        fleet.set_ready("edge-1", True)
+        if not fleet.registry.process.runs():
+            fleet.registry.start()
+
+
+@covers(*(f"verify.{field}" for field in ("node", "timeoutSeconds", "minReadySeconds", "pods")))
+def test_pods_are_verified_once_the_chart_allows_it(fleet):
+    verify = {"node": "Required", "timeoutSeconds": 60, "minReadySeconds": 1, "pods": True}
+    fleet.create("forbidden", verify=verify)
+    fleet.wait_for()
+    assert "set the chart value allowPodVerification=true" in fleet.status()["conditions"][0]["message"]
+    options = ("--set", "allowPodVerification=true", "--show-only", "templates/pod-verification.yaml")
+    fleet.server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), *options))
+    may_list = ("auth", "can-i", "list", "pods", "-A", "--as", "system:serviceaccount:kubeedge:beehive")
+    wait_until(lambda: fleet.server.kubectl_result(*may_list).returncode == 0, 30, "The permission")
+    fleet.server.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}})
+    for name, node, ready in (("web", "edge-1", True), ("broken", "edge-1", False), ("elsewhere", "edge-2", True)):
+        spec = {"nodeName": node, "containers": [{"name": "main", "image": "unused"}]}
+        fleet.server.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
+        fleet.set_ready(name, ready, kind="pod")
+    fleet.create("pods", verify=verify, requireConfirmation=True)
+    fleet.wait_for(WAITING, ended=False)
+    for name in ("web", "elsewhere"):
+        fleet.set_ready(name, False, kind="pod")
+    fleet.hosts["edge-1"].beehive("confirm")
+    missing = "edge-1: verifying: Pods are not Ready again: default/web"
+    wait_until(lambda: fleet.status().get("waiting") == missing, 60, "The verification", fleet.cloud)
+    fleet.set_ready("web", True, kind="pod")
+    fleet.wait_for(SUCCESSFUL)
+
+
 @covers(
     "version", "nodeNames", "image", "checkItems", "concurrency", "failureTolerate", "timeoutSeconds", "upgradeTool",
     "requireConfirmation", "imageDigestGatter.value", *SELECTOR, *LOOKUP, api="v1alpha1",
