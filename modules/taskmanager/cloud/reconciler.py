@@ -107,11 +107,16 @@ class Reconciler:
         state = await self.handler.handle(message)
         if state is not None and isinstance(message.body, TaskReport):
             self.verifier.expect(state, message.node, message.body)
-        soon = self.timer.now + _BATCH_WINDOW
         if isinstance(message.body, LeaseRequest) or self._is_awaited(message.node):
-            self.timer.soon(soon)
-        elif state is not None and not state.writing:
-            self.timer.soon(max(soon, state.not_before, state.bucket.next_at(self.timer.now)))
+            self.timer.soon(self.timer.now + _BATCH_WINDOW)
+        else:
+            self._reconcile_when_writable(state)
+
+    def _reconcile_when_writable(self, state: JobState | None) -> None:
+        """Schedule a reconcile for the job's next write. The response to a running write causes one anyway."""
+        if state is not None and not state.writing:
+            now = self.timer.now
+            self.timer.soon(max(now + _BATCH_WINDOW, state.not_before, state.bucket.next_at(now)))
 
     def _is_awaited(self, node: str) -> bool:
         """Return whether the node has reported that it is free and a job is waiting for that."""
@@ -136,7 +141,7 @@ class Reconciler:
                 self._lookups.handle_response(result)
             case NodeInspected():
                 self.verifier.handle_response(result)
-                self.timer.soon(self.timer.now + _BATCH_WINDOW)
+                self._reconcile_when_writable(self.cache.states.get(result.uid))
                 return
             case PodsListed():
                 self._pods.handle_response(result)

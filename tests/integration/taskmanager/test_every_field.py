@@ -397,7 +397,7 @@ def test_not_ready_nodes_are_upgraded_and_rolled_back_to_their_own_versions(flee
         assert fleet.versions() == [OLD, NEW]
     finally:
         fleet.set_ready("edge-1", True)
-        if not fleet.registry.process.runs():
+        if not fleet.registry.process.running:
             fleet.registry.start()
 
 

@@ -321,10 +321,10 @@ async def test_deletion_cancels_and_uncordons_nodes(world: Environment) -> None:
         await cluster.until(lambda: "north" not in cluster.store.jobs, "it is gone", limit=5)
         assert sorted(cluster.cancelled()) == ["a#1", "b#1"]
         assert not cluster.is_cordoned("a")
-        await cluster.say("a", success(**MINE))
-        await cluster.until(lambda: cluster.seen() == ["a#1.4"], "a late word is acknowledged")
         order = [one for one in cluster.store.writes if one.startswith(("PatchNode", "PatchJob "))]
         assert order[-1] == "PatchJob north", "the finalizer is last"
+        await cluster.say("a", success(**MINE))
+        await cluster.until(lambda: cluster.seen() == ["a#1.4"], "a late report is acknowledged")
 
 
 async def test_deletion_does_not_hang_on_a_failing_uncordon(world: Environment) -> None:

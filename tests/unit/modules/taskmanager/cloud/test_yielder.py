@@ -21,7 +21,7 @@ from modules.taskmanager.cloud.plan.commands import cancel_task
 from modules.taskmanager.cloud.reconciler import Reconciler
 from modules.taskmanager.cloud.yielder import LeadershipLostError, Yielder
 from tests.support.fakes.edges import names
-from tests.support.fakes.jobs import a_report, success
+from tests.support.fakes.jobs import a_report, rolled_back, success
 from tests.support.fakes.virtual_time import VirtualLoop
 from tests.support.taskmanager.controller import CONFIG, Cluster
 
@@ -107,7 +107,7 @@ async def test_lease_loss_discards_the_planned_write(world: Environment, monkeyp
         await cluster.until(cluster.started, "it is told")
         await cluster.rest(10)
         monkeypatch.setattr(Reconciler, "_plan", plan)
-        await cluster.say("a", success(**MINE))
+        await cluster.say("a", rolled_back(**MINE))
         said = len(cluster.peers.said)
         await cluster.until(lambda: turns and turns[0].done(), "others had their turn in the middle")
         await cluster.rest(30)

@@ -81,7 +81,7 @@ def test_keadm_and_agent_reports_count_once(result: AttemptResult, tool_first: b
     alone = merge(entry, agent, a_job(version=NEW))
     after_tool = merge(entry, said, a_job(version=NEW))
     assert (after_tool.phase, after_tool.reason_code) == (alone.phase, alone.reason_code)
-    assert after_tool.phase != IN_PROGRESS
+    assert after_tool.phase != IN_PROGRESS or after_tool.reason_code == "Verifying"
     for report in (said, agent, said) if tool_first else (agent, said, agent, said):
         entry = merge(entry, report, a_job(version=NEW))
     assert entry == alone

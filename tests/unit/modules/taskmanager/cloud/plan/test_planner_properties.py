@@ -23,6 +23,7 @@ from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, Plan, plan
+from modules.taskmanager.cloud.plan.model import Observation
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import (
     NEW,
@@ -87,7 +88,7 @@ def obeys(job: NodeUpgradeJob, after: JobStatus) -> None:
     if after.phase != "Init":
         assert (after.phase in ENDED) is not bool(open_), "it ends iff nothing is open"
         if job.spec.abort or exceeded(job, after):
-            assert not [entry for entry in new if entry.phase == PENDING]
+            assert not [entry for entry in new if entry.phase == PENDING and entry.reason_code != codes.VERIFYING]
     if before.phase in ENDED and not retried:
         edited = before.observed_generation < job.metadata.generation
         kept = ("phase", "reason", "completion_time", *(() if edited else ("conditions",)))
@@ -339,7 +340,11 @@ class Laws(RuleBasedStateMachine):
             desk.found()
         online = Fleet(dict.fromkeys(self.online, False), dict(self.lost), self.open_since)
         unanswered = {uid: tuple(desk.unanswered) for uid, desk in self.desks.items() if desk.unanswered}
-        news = PendingUpdates(reports=self.words, free=self.free, critical=self.critical, unanswered=unanswered)
+        leases = {name: Observation(has_lease=name == MEMBER) for name in self.nodes}  # only its Node is maintained
+        news = PendingUpdates(
+            reports=self.words, free=self.free, critical=self.critical, unanswered=unanswered,
+            observations=dict.fromkeys(self.jobs, leases),
+        )  # fmt: skip
         found = plan(self.jobs, self.nodes, online, news, self.now)
         assert found.requeue_at is None or found.requeue_at > self.now, "an alarm in the past would never let it rest"
         for one in found.start:
@@ -364,12 +369,16 @@ class Laws(RuleBasedStateMachine):
         for former, entry in zip(self.jobs[uid].status.node_status or (), after.node_status or (), strict=False):
             said = self.words.get(uid, {}).get(entry.node_name, ())
             if any(one.final and one.attempt == former.attempt == entry.attempt for one in said):
-                assert entry.phase not in (*OPEN, UNKNOWN), f"{entry} has ended"
+                assert entry.phase not in (*OPEN, UNKNOWN) or entry.reason_code in codes.AFTER_SUCCESS, (
+                    f"{entry} has ended"
+                )
 
     def _time_is_kept(self, before: JobStatus, after: JobStatus, judged_from: float) -> None:
         for former, entry in zip(before.node_status or (), after.node_status or (), strict=True):
             due = max(judged_from, from_rfc3339(former.since) + former.wait_seconds + 60)
-            if former.phase == IN_PROGRESS:
+            if former.reason_code == codes.VERIFYING:
+                assert entry.reason_code != codes.VERIFYING or self.now < from_rfc3339(former.since) + 300
+            elif former.phase == IN_PROGRESS:
                 assert entry != former if self.now >= due else entry.phase != UNKNOWN, f"{entry} is due at {due}"
 
     def _no_slot_is_idle(self, job: NodeUpgradeJob, after: JobStatus) -> None:

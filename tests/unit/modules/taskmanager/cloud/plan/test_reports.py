@@ -7,7 +7,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.nodeupgradejob import NodeEntry, Verification
 from beehive.environment import rfc3339
 from beehive.messages.tasks import TaskReport
 from beehive.messages.wire import from_edge
@@ -25,7 +25,8 @@ from tests.vectors import KUBEEDGE
 
 
 def merge(entry: NodeEntry, report: TaskReport, wanted: str = NEW) -> NodeEntry:
-    return rule.merge(entry, report, a_job(version=wanted))
+    """Merge into a job without verification, where a success is final. test_verification.py covers the rest."""
+    return rule.merge(entry, report, a_job(version=wanted, verify=Verification(node="None")))
 
 
 def outcome(entry: NodeEntry, *reports: TaskReport, wanted: str = NEW) -> str:
