@@ -145,7 +145,7 @@ def fields(flags: dict[str, Any]) -> dict[str, Any]:
     for flag, given in flags.items():
         value = round(given) if isinstance(given, float) else given
         if flag in _LISTS:
-            result[_LISTS[flag]] = split_list(value)
+            result[_LISTS[flag]] = split_list(given)
         elif flag in _VERIFY:
             result.setdefault("verify", {})[_VERIFY[flag]] = value
         else:
