@@ -74,6 +74,18 @@ def where(sections: Mapping[str, type[Struct]], source: Source, path: str) -> st
     return reader.lines.get(_all_former_paths(sections).get(path, path), "default")
 
 
+def text_of(source: Source, path: str) -> str:
+    """Return the text of a setting `section.name` without validating anything, or an empty string if it is unset."""
+    if (value := source.flags.get(path, source.environment.get(_variable(path)))) is not None:
+        return value
+    reader = Reader()
+    node = reader.parse(source.text)
+    for key in path.split("."):
+        node = reader.mapping(node, "").get(key, ("", None))[1] if node is not None else None
+    value = getattr(node, "value", "")
+    return value if isinstance(value, str) and not getattr(node, "tag", "").endswith(":null") else ""
+
+
 def _loaded(sections: Mapping[str, type[Struct]], source: Source, reader: Reader, others: bool) -> dict[str, Any]:
     root = reader.parse(source.text)
     tree = reader.mapping(root, "") if root is not None else {}

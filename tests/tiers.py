@@ -78,6 +78,8 @@ TIERS = {
             "faketime": "faketime",
             "etcd": "etcd-server",
             "prometheus": "prometheus",
+            "squid": "squid",
+            "containerd": "containerd",
             "zsh": "zsh",
             "fish": "fish",
         },

@@ -61,6 +61,15 @@ class StepDone(Event, frozen=True, kw_only=True, gc=False, tag="host.step-done")
     to_version: str = ""
 
 
+class StepProgress(Event, frozen=True, kw_only=True, gc=False, tag="host.step-progress"):
+    """Published by upgrader during a long step. If it is lost, the status shows an older message."""
+
+    uid: str
+    attempt: int
+    step: str
+    text: str
+
+
 class ConfirmationGiven(Event, frozen=True, kw_only=True, gc=False, tag="host.owner-said"):
     """Published by upgrader when the host administrator confirms or rejects an upgrade.
 

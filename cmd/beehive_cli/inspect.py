@@ -14,6 +14,7 @@ from beehive.config import Duration, former_paths, load
 from beehive.runtime import sections
 from beehive_cli.serve import read
 from modules.console.routes import mermaid, table
+from modules.net.proxy import without_credentials
 from modules.registry import MODULES
 
 
@@ -67,6 +68,8 @@ def show(file: str | None, option: str | None, output: str) -> None:
     """Print every setting as it is in force: FILE, the environment, the defaults."""
     settings = load(sections(MODULES), read(_one(file, option), {}))
     plain = {name: msgspec.to_builtins(section, enc_hook=_spoken) for name, section in settings.items()}
+    for section in ("edgehub", "upgrader"):
+        plain[section]["proxy"] = without_credentials(plain[section]["proxy"], "***@")
     if output == "json":
         _use_former_names(plain)
         click.echo(msgspec.json.format(msgspec.json.encode(plain), indent=2).decode())

@@ -9,19 +9,20 @@ from beehive.config import Source
 from beehive.errors import ConfigError, Problem
 from beehive_cli.admin_port import avoiding_edgecore
 from modules.registry import MODULES
+from modules.upgrader.config import with_agent_proxy
 
 
 def read(file: str | None, flags: Mapping[str, str]) -> Source:
     """Return the configuration sources. Raise ConfigError if the file cannot be read."""
     if file is None:
-        return avoiding_edgecore(Source("the configuration", "", os.environ, flags))
+        return avoiding_edgecore(with_agent_proxy(Source("the configuration", "", os.environ, flags)))
     try:
         text = Path(file).read_text(encoding="utf-8")
     except OSError as error:
         raise ConfigError(file, [Problem("file", "", f"cannot be read: {error.strerror}")]) from None
     except UnicodeDecodeError:
         raise ConfigError(file, [Problem("file", "", "is not text in UTF-8")]) from None
-    return avoiding_edgecore(Source(file, text, os.environ, flags))
+    return avoiding_edgecore(with_agent_proxy(Source(file, text, os.environ, flags)))
 
 
 def serve(mode: str, file: str | None, only: Sequence[str], flags: Mapping[str, str], trace: bool) -> None:

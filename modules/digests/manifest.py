@@ -6,7 +6,6 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.limits import MOST_ARCHITECTURES
-from beehive.api.version import image_tag
 from beehive.messages.images import Digests, DigestsResult, NoDigests
 
 MAX_BYTES = 4 * 1024 * 1024
@@ -16,7 +15,6 @@ MANIFEST_TYPES = ("application/vnd.oci.image.manifest.v1+json", "application/vnd
 ACCEPT = ", ".join(INDEX_TYPES + MANIFEST_TYPES)
 _DEFAULT_ARCHITECTURES = ("amd64", "arm64")
 """The architectures pinned for a single manifest, which names no platform. v1alpha1's `value` pins the same ones."""
-_TRANSIENT_STATUSES = (408, 425, 429, 500, 502, 503, 504)
 _DOCKER_HUB = ("docker.io", "index.docker.io", "registry-1.docker.io")
 _DEFAULT_PORT = ":443"
 
@@ -24,15 +22,6 @@ _DEFAULT_PORT = ":443"
 def address(host: str) -> str:
     """Normalise `host[:port]` for comparison: lower case and without the default HTTPS port."""
     return host.lower().removesuffix(_DEFAULT_PORT)
-
-
-def path(image: str, version: str) -> str:
-    """Return the URL path of the manifest for an image and version.
-
-    As in Docker, a single-component name on Docker Hub gets the prefix `library/`. The version overrides any tag or
-    digest in `image`.
-    """
-    return f"/v2/{repository(image)}/manifests/{image_tag(version)}"
 
 
 def repository(image: str) -> str:
@@ -48,9 +37,8 @@ def repository(image: str) -> str:
 
 
 class RegistryResponse(Struct, frozen=True):
-    """A registry's raw response. `body` is empty unless the status is 200."""
+    """A manifest as a registry returned it."""
 
-    status: int
     content_type: str = ""
     digest: str = ""
     """The `Docker-Content-Digest` header."""
@@ -78,8 +66,6 @@ _document = msgspec.json.Decoder(_Document).decode
 
 def parse_response(response: RegistryResponse, host: str, image: str) -> DigestsResult:
     """Return the digests by architecture, or the reason there are none. `host` and `image` are used in messages."""
-    if response.status != 200:
-        return _status_error(response.status, host, image)
     digest = f"sha256:{hashlib.sha256(response.body).hexdigest()}"
     if response.digest.startswith("sha256:") and response.digest != digest:
         return NoDigests(f"registry {host} returned a manifest that does not match its Docker-Content-Digest")
@@ -109,15 +95,3 @@ def _name(platform: _Platform) -> str:
     """Return the platform's key in a job's digests. Only 32-bit `arm` includes its variant; arm64 is always v8."""
     variant = platform.variant if platform.variant.isascii() and platform.variant.isalnum() else ""
     return f"{platform.architecture}/{variant}" if variant and platform.architecture == "arm" else platform.architecture
-
-
-def _status_error(status: int, host: str, image: str) -> NoDigests:
-    if 300 <= status < 400:
-        return NoDigests(f"registry {host} returned a redirect (HTTP {status}), and redirects are not followed")
-    if status in (401, 403):
-        return NoDigests(f"registry {host} rejected the token in spec.imageDigestGatter (HTTP {status})")
-    if status == 404:
-        return NoDigests(f"registry {host} has no {image}")
-    if status in _TRANSIENT_STATUSES:
-        return NoDigests(f"registry {host} is temporarily unavailable (HTTP {status})", may_pass=True)
-    return NoDigests(f"registry {host} returned HTTP {status}")

@@ -2,6 +2,7 @@
 
 import anyio
 
+from beehive.api.version import image_tag
 from beehive.errors import RejectedError, UnavailableError
 from beehive.inbox import fail
 from beehive.message import Envelope
@@ -9,7 +10,7 @@ from beehive.messages.images import DigestsResult, LookUpDigests, NoDigests
 from beehive.module import Endpoint
 from beehive.router import Kinds
 from modules.digests.config import Config, checked
-from modules.digests.manifest import address, parse_response, path
+from modules.digests.manifest import address, parse_response, repository
 from modules.digests.registry import fetch_manifest
 
 _MAX_CONCURRENT_LOOKUPS = 8
@@ -45,10 +46,9 @@ class DigestsModule:
         host, config = address(request.host), self._config
         if not config.allows(host):
             return NoDigests(f"registry {host} is not on the allowlist; an administrator must add it to digests.hosts")
-        manifest_path = path(request.image, request.version)
+        name, tag = repository(request.image), image_tag(request.version)
         try:
-            response = await fetch_manifest(host, manifest_path, request.token, config.ca_file, config.timeout)
+            response = await fetch_manifest(host, name, tag, request.token, config.ca_file, config.timeout)
         except (RejectedError, UnavailableError) as error:
             return NoDigests(str(error), may_pass=isinstance(error, UnavailableError))
-        image = manifest_path.removeprefix("/v2/").replace("/manifests/", ":")
-        return parse_response(response, host, image)
+        return parse_response(response, host, f"{name}:{tag}")

@@ -3,18 +3,26 @@
 import logging
 import ssl
 from collections.abc import AsyncIterator
-from typing import Protocol
+from typing import Any, Protocol
 
 from msgspec import Struct
 from websockets.asyncio.client import ClientConnection, connect
-from websockets.exceptions import ConnectionClosed, InvalidHandshake, InvalidProxy, InvalidStatus, InvalidURI
+from websockets.exceptions import (
+    ConnectionClosed,
+    InvalidHandshake,
+    InvalidProxy,
+    InvalidProxyStatus,
+    InvalidStatus,
+    InvalidURI,
+)
 from websockets.typing import Data
 
 from beehive.errors import UnavailableError
 from beehive.messages import wire
 from beehive.messages.tasks import FEATURES
 from beehive.text import shortened
-from modules.edgehub.config import NO_SOCKS
+from modules.net import trust
+from modules.net.proxy import for_hub
 
 _QUIET = logging.Logger("websockets.edge", level=logging.CRITICAL)
 """A silent logger for the websockets library. Failures are raised as UnavailableError and logged by the caller."""
@@ -76,6 +84,10 @@ async def dial(to: Dial, context: ssl.SSLContext) -> Connection:
         wire.PROTOCOL_HEADER: wire.PROTOCOL,
         wire.FEATURES_HEADER: ",".join(FEATURES),
     }
+    proxy = for_hub(url, to.proxy)
+    proxy_tls: dict[str, Any] = {}
+    if proxy and proxy.url.startswith("https:"):
+        proxy_tls["proxy_ssl"] = trust.client_context(system=True)
     try:
         websocket = await _Connect(
             url,
@@ -83,23 +95,28 @@ async def dial(to: Dial, context: ssl.SSLContext) -> Connection:
             additional_headers=headers,
             user_agent_header=None,
             compression=None,
-            proxy=to.proxy or True,
+            proxy=proxy.url if proxy else None,
             open_timeout=to.timeout,
             ping_interval=None,
             close_timeout=1,
             ssl_shutdown_timeout=1,
             max_size=wire.MOST_BYTES,
             logger=_QUIET,
+            **proxy_tls,
         )
     except InvalidStatus as error:
         text = shortened((error.response.body or b"").decode(errors="replace").strip(), 200)
         raise UnavailableError(f"{to.server} responded with {error.response.status_code}: {text}") from None
     except ssl.SSLCertVerificationError as error:
         raise UnavailableError(f"{to.server} is not trusted: {error.verify_message}") from None
-    except ImportError:
-        raise UnavailableError(f"{to.server}: {NO_SOCKS}") from None
-    except (OSError, TimeoutError, EOFError, InvalidHandshake, InvalidURI, InvalidProxy, ValueError) as error:
-        raise UnavailableError(f"{to.server}: {_phrase(error)}") from None
+    except InvalidProxyStatus as error:
+        assert proxy
+        raise UnavailableError(f"{to.server}: {proxy.refusal(error.response.status_code)}") from None
+    except InvalidProxy:  # Its message quotes the password.
+        raise UnavailableError(f"{to.server}: the URL of the proxy {proxy} is invalid") from None
+    except (OSError, TimeoutError, EOFError, InvalidHandshake, InvalidURI, ValueError) as error:
+        through = f" (through the proxy {proxy})" if proxy else ""
+        raise UnavailableError(f"{to.server}: {_phrase(error)}{through}") from None
     return Uplink(websocket)
 
 

@@ -1,11 +1,13 @@
 """The `edgehub` settings for the connection to the cloud."""
 
+from collections.abc import Iterator
 from typing import ClassVar
 
 from beehive.config import Duration, Settings
+from modules.net.proxy import parse
 
 NO_SOCKS = "the environment names a SOCKS proxy, and only HTTP proxies are supported; unset it, or set edgehub.proxy"
-"""The error message for a SOCKS proxy, which would need a library that is not installed."""
+"""The first release's error message for a SOCKS proxy, kept for programs that import it."""
 
 
 class Config(Settings, frozen=True, kw_only=True):
@@ -37,7 +39,9 @@ class Config(Settings, frozen=True, kw_only=True):
     trusted.
     """
     proxy: str = ""
-    """HTTP proxy for the hub, `http://host:port`. If empty, $HTTPS_PROXY and $NO_PROXY apply."""
+    """HTTP proxy for all of this host's traffic, `http://[user:password@]host:port`. Registries on loopback or in
+    $NO_PROXY are still reached directly. If empty, $HTTPS_PROXY and $NO_PROXY apply.
+    """
     project: str = "e632aba927ea4ac2b575ec1603d56f10"
     """KubeEdge's project ID. It is part of the websocket path and is not checked."""
     heartbeat: Duration = Duration(15)
@@ -54,3 +58,11 @@ class Config(Settings, frozen=True, kw_only=True):
     """The backoff is reset once a connection has lasted this long."""
     resend_interval: Duration = Duration(20)
     """Interval at which an unacknowledged report is resent while the agent is connected."""
+
+    def problems(self) -> Iterator[tuple[str, str]]:
+        """Yield the field name and error message for each invalid setting."""
+        try:
+            if self.proxy:
+                parse(self.proxy)
+        except ValueError as error:
+            yield "proxy", str(error)

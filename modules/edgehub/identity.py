@@ -13,6 +13,7 @@ from msgspec import Struct
 from beehive.errors import UnavailableError
 from beehive.files import Files
 from beehive.journal import write_durably
+from modules.net import trust
 
 CA, PAIR, ABOUT = "ca.crt", "node.pem", "identity.json"
 _NO_CHECK_TIME = 0x200000
@@ -61,9 +62,7 @@ def load(directory: Path, now: float | None = None, ca_file: str = "") -> tuple[
     """
     about = read(directory)
     try:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.minimum_version = ssl.TLSVersion.TLSv1_2
-        context.load_verify_locations(directory / CA)
+        context = trust.client_context([directory / CA])
         context.load_cert_chain(directory / PAIR)
     except FileNotFoundError as error:
         raise UnavailableError(

@@ -26,7 +26,8 @@ from beehive.journal import write_durably
 from beehive.messages import wire
 from beehive.text import shortened
 from modules.edgehub import identity
-from modules.edgehub.config import NO_SOCKS
+from modules.net import http, trust
+from modules.net.proxy import for_hub
 
 if TYPE_CHECKING:
     import httpx
@@ -119,7 +120,7 @@ async def _certify(
 
 def _trusting(ca: bytes, ca_file: str) -> ssl.SSLContext:
     """Return a context that trusts this CA. Validity dates are ignored if the clock predates the CA."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = trust.client_context()
     context.load_verify_locations(cadata=_pem(ca).decode())
     identity.trust_more(context, ca_file)
     if datetime.now(UTC) < _parsed(ca).not_valid_before_utc:
@@ -180,17 +181,18 @@ async def _get(url: str, through: Through, headers: dict[str, str] | None = None
     import httpx  # noqa: PLC0415 - needed only to join or renew
 
     headers = {**(headers or {}), "Accept-Encoding": "identity"}
+    proxy = for_hub(url, through.proxy)
     try:
         async with (
             asyncio.timeout(through.timeout),
-            httpx.AsyncClient(verify=through.context, timeout=through.timeout, proxy=through.proxy or None) as client,
+            httpx.AsyncClient(timeout=through.timeout, **http.options(through.context, proxy)) as client,
             client.stream("GET", url, headers=headers, content=body or None) as answer,
         ):
             content = await _beginning(answer)
-    except ImportError:
-        raise UnavailableError(f"{url} cannot be reached: {NO_SOCKS}") from None
+    except httpx.LocalProtocolError:  # Its message quotes the header.
+        raise RejectedError("the token contains characters that no token has") from None
     except (httpx.HTTPError, httpx.InvalidURL, ValueError, TimeoutError) as error:
-        raise UnavailableError(f"{url} is unreachable: {str(error) or type(error).__name__}") from None
+        raise UnavailableError(f"{url} is unreachable: {http.explain(error, proxy)}") from None
     text = shortened(content.decode(errors="replace").strip(), 300) if answer.status_code != 200 else ""
     if answer.status_code in (400, 401, 403, 404, 413):
         raise RejectedError(f"the cloud rejected the request: {text or answer.status_code}")

@@ -12,18 +12,17 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 from types import SimpleNamespace
-from urllib.parse import urlsplit
-from urllib.request import proxy_bypass_environment  # type: ignore[attr-defined]
 
 import aiohttp
 import yaml
-from kubernetes_asyncio.client.api_client import ApiClient
 from kubernetes_asyncio.client.configuration import Configuration
 from kubernetes_asyncio.config import ConfigException, load_kube_config
 
 from beehive.errors import ConfigError, Problem, UnavailableError
 from beehive.text import shortened
 from modules.informer.config import Config
+from modules.net import trust
+from modules.net.proxy import Proxy, choose, parse
 
 _POD = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _CONNECTIONS = 160
@@ -41,11 +40,11 @@ class Connection:
     def __init__(self, config: Config, environment: Mapping[str, str] = os.environ) -> None:
         self._config = _with_discovered_server(config, environment)
         self._settings: Configuration | None = None
-        self._client: ApiClient | None = None
+        self._client: aiohttp.ClientSession | None = None
         self._environment = environment
-        self._environment_proxy: str | None = None
+        self._proxy: Proxy | None = None
         self._token = _TokenFile(self._config.token_file)
-        self._retired: list[ApiClient] = []
+        self._retired: list[aiohttp.ClientSession] = []
         """Replaced clients. They stay open because closing a session makes its in-flight calls fail obscurely."""
         self._fingerprint: tuple[object, ...] = ()
         self._outdated = True
@@ -73,10 +72,9 @@ class Connection:
         """
         if self._client is None or self._outdated:
             self._client = await self._renewed()
-        session: aiohttp.ClientSession = self._client.rest_client.pool_manager
-        return session
+        return self._client
 
-    async def _renewed(self) -> ApiClient:
+    async def _renewed(self) -> aiohttp.ClientSession:
         """Reload the settings. Create a new client only if the address, proxy or TLS configuration has changed."""
         settings = await self._read()
         fingerprint, old = _settings_fingerprint(settings), self._client
@@ -85,8 +83,7 @@ class Connection:
             self._retired.append(old)
             if len(self._retired) > _MAX_RETIRED:
                 await self._retired.pop(0).close()
-        if client is not old:
-            self._environment_proxy = _proxy_of(settings.host or "", self._environment)
+        self._proxy = _proxy_for(settings, self._environment)
         self._settings, self._fingerprint, self._outdated = settings, fingerprint, False
         self.generation += 1
         return client
@@ -106,7 +103,7 @@ class Connection:
     @property
     def proxy(self) -> str | None:
         """The proxy URL from the kubeconfig or, failing that, from the environment."""
-        return (self._settings.proxy if self._settings else None) or self._environment_proxy
+        return self._proxy.url if self._proxy else None
 
     def renew(self, generation: int) -> None:
         """Make the next call reload the credentials, unless they were already reloaded after `generation`."""
@@ -116,7 +113,6 @@ class Connection:
 
     async def _read(self) -> Configuration:
         settings = Configuration()
-        settings.connection_pool_maxsize = _CONNECTIONS
         if not self._config.kubeconfig:
             settings.host = self._config.server.rstrip("/")
             settings.ssl_ca_cert = self._config.ca_file or None
@@ -206,27 +202,20 @@ def _state(path: str | None) -> tuple[str, int, int] | None:
     return (path, found.st_mtime_ns, found.st_ino) if path and found else None
 
 
-def _client(settings: Configuration) -> ApiClient:
+def _client(settings: Configuration) -> aiohttp.ClientSession:
+    """Create a session that ignores the environment, unlike the client library's, which reads netrc on each request."""
     try:
-        return _without_environment(ApiClient(settings))
-    except (OSError, ssl.SSLError) as error:
+        context = trust.client_context(filter(None, [settings.ssl_ca_cert]), system=not settings.ssl_ca_cert)
+        if settings.cert_file:
+            context.load_cert_chain(settings.cert_file, settings.key_file)
+    except OSError as error:
         raise UnavailableError(f"the CA file or the client certificate: {_error_text(error)}") from None
-
-
-def _without_environment(client: ApiClient) -> ApiClient:
-    """Replace the library's session with one that keeps its connector but ignores the environment.
-
-    On each request, the library's session looks for a netrc file and a proxy in two threads. It also fails if a netrc
-    file has credentials in addition to the bearer token.
-    """
-    library: aiohttp.ClientSession = client.rest_client.pool_manager
+    if not settings.verify_ssl:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     hooks = aiohttp.TraceConfig()
     hooks.on_request_headers_sent.append(_before_sending)
-    client.rest_client.pool_manager = aiohttp.ClientSession(
-        connector=library.connector, cookie_jar=aiohttp.DummyCookieJar(), trace_configs=[hooks]
-    )
-    library.detach()
-    return client
+    connector = aiohttp.TCPConnector(limit=_CONNECTIONS, ssl=context)
+    return aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar(), trace_configs=[hooks])
 
 
 async def _before_sending(_session: object, context: SimpleNamespace, _request: object) -> None:
@@ -235,13 +224,12 @@ async def _before_sending(_session: object, context: SimpleNamespace, _request: 
         check()
 
 
-def _proxy_of(url: str, environment: Mapping[str, str]) -> str | None:
-    """Return the proxy from `https_proxy` or `http_proxy`, unless `no_proxy` matches the host."""
-    parts = urlsplit(url)
-    named = {key.lower(): value for key, value in environment.items() if value}
-    if proxy_bypass_environment(parts.hostname or "", {"no": named.get("no_proxy", "")}):
-        return None
-    return named.get(f"{parts.scheme}_proxy")
+def _proxy_for(settings: Configuration, environment: Mapping[str, str]) -> Proxy | None:
+    """Return the kubeconfig's proxy, which has no exceptions, or else the environment's."""
+    try:
+        return parse(settings.proxy) if settings.proxy else choose(settings.host or "", "", environment)
+    except ValueError as error:
+        raise UnavailableError(f"the kubeconfig's proxy-url: {error}") from None
 
 
 def untrusted(error: BaseException) -> bool:
@@ -253,6 +241,10 @@ def explain(error: BaseException) -> str:
     """Return a short explanation of why a call got no response."""
     if isinstance(error, TimeoutError):
         return "the request timed out"
+    if isinstance(error, aiohttp.ClientHttpProxyError):
+        return Proxy(str(error.request_info.real_url)).refusal(error.status)
+    if isinstance(error, aiohttp.ClientProxyConnectionError):
+        return f"the proxy {error.host}:{error.port} is unreachable: {_error_text(error.os_error)}"
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         return f"its certificate is not trusted ({error.certificate_error}); set informer.caFile"
     if isinstance(error, aiohttp.ClientConnectorError) and error.os_error.errno:

@@ -5,7 +5,7 @@ from typing import Any, ClassVar, Literal
 import msgspec
 from msgspec import Struct
 
-from beehive.config import Duration, Settings
+from beehive.config import Duration, Settings, Source, text_of
 
 
 class Target(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -56,7 +56,9 @@ class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Images(Struct, frozen=True, kw_only=True, rename="camel"):
-    """The image sources, tried in this order: layout, archive, mirrors, and the image's own registry."""
+    """The image sources, tried in this order: layout, archive, mirrors, containerd's mirrors, the image's own registry,
+    and containerd's store.
+    """
 
     layout: str = ""
     """A directory in the OCI image layout."""
@@ -65,7 +67,11 @@ class Images(Struct, frozen=True, kw_only=True, rename="camel"):
     mirrors: tuple[Mirror, ...] = ()
     """Mirrors that are tried in order before the image's own registry."""
     registry: bool = True
-    """Whether to contact the image's own registry."""
+    """Whether to contact the image's own registry and containerd's mirrors for it."""
+    containerd: bool = True
+    """Whether to use the mirrors, CAs and logins of this host's containerd, K3s or RKE2, and the images in its
+    store.
+    """
     insecure_hosts: tuple[str, ...] = ()
     """The `host[:port]` of each registry that is contacted without TLS."""
     ca_file: str = ""
@@ -79,7 +85,8 @@ class Images(Struct, frozen=True, kw_only=True, rename="camel"):
     require_digest: bool = False
     """Install only images whose digest the job pins."""
     attempts: int = 5
-    """How many times in a row a download may fail without progress."""
+    """How many times in a row a download from one source may fail without progress. A job then starts over with the
+    first source, until its `timeoutSeconds` have passed without progress."""
     connect_timeout: Duration = Duration(10)
     """The timeout for connecting to a registry."""
     read_timeout: Duration = Duration(30)
@@ -149,6 +156,8 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """The command with which the `process` manager starts keadm. If empty, it is this installation's keadm."""
     images: Images = Images()
     """The image sources and the host's image policy."""
+    proxy: str = ""
+    """HTTP proxy for registries and for keadm's report, `http://host:port`. If empty, it is `edgehub.proxy`."""
     cloud: Cloud = Cloud()
     """Where keadm reports its result."""
     limits: Limits = Limits()
@@ -180,3 +189,11 @@ def from_json(data: bytes) -> Config:
 
 def _duration(kind: type, value: Any) -> Any:
     return kind(value)
+
+
+def with_agent_proxy(source: Source) -> Source:
+    """Return the source with `edgehub.proxy` as the value of `upgrader.proxy`, unless that is set itself."""
+    proxy = text_of(source, "edgehub.proxy")
+    if not proxy or text_of(source, "upgrader.proxy"):
+        return source
+    return msgspec.structs.replace(source, flags={**source.flags, "upgrader.proxy": proxy})

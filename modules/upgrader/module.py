@@ -18,6 +18,7 @@ from beehive.messages.host import (
     ReadLogs,
     RunStep,
     StepDone,
+    StepProgress,
     StopStep,
     WatchStep,
 )
@@ -32,7 +33,7 @@ class Upgrader:
     """The module that runs the steps requested by taskmanager and reports the observed state of this host."""
 
     accepts = (RunStep, WatchStep, StopStep, Inspect, GetHostState, ReadLogs, GiveConfirmation)
-    sends = (StepDone, ConfirmationGiven)
+    sends = (StepDone, StepProgress, ConfirmationGiven)
     asks = ()
 
     def __init__(self, config: Config, environment: Environment, host: Host | None = None) -> None:

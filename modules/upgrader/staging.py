@@ -1,6 +1,6 @@
 """Stages the new binary: checks image policy and disk space, fetches and extracts it, and checks its version."""
 
-import platform
+from collections.abc import Callable
 from pathlib import Path
 
 import anyio.to_thread
@@ -11,7 +11,7 @@ from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader import checks
 from modules.upgrader.checks import CheckFailure, DiskSpace
-from modules.upgrader.config import Images
+from modules.upgrader.config import Config, Images
 from modules.upgrader.host import resources
 from modules.upgrader.host.backup import size_of_data, size_of_installed
 from modules.upgrader.host.files import Files
@@ -32,11 +32,13 @@ from modules.upgrader.images import (
     Resolved,
     Source,
     WantedFile,
-    architecture_of,
     check_digest,
     check_image,
+    containerd,
     fetch,
+    host_architecture,
     in_full,
+    parse_repository,
     resolve,
 )
 
@@ -64,7 +66,7 @@ def image_request(image: str, version: str, pins: dict[str, str] | None) -> Imag
 
     Raises RejectedError if the job pins digests but has no valid one for this architecture.
     """
-    architecture = architecture_of(platform.machine())
+    architecture = host_architecture()
     pin = (pins or {}).get(architecture) or (pins or {}).get(architecture.partition("/")[0], "")
     if pins and not pin:
         raise RejectedError(f"The job pins image digests for {', '.join(sorted(pins))} but none for {architecture}")
@@ -77,13 +79,13 @@ def check_policy(images: Images, request: ImageRequest) -> None:
     check_image(request.image, request.pin, allow=images.allow, require_digest=images.require_digest)
 
 
-async def resolve_image(host: Host, request: ImageRequest) -> Resolved:
+async def resolve_image(host: Host, request: ImageRequest, access: Access | None = None) -> Resolved:
     """Resolve the image without writing anything. Raises RejectedError or UnavailableError."""
-    images = host.config.images
-    return await resolve(request, sources_of(images), access=access_of(images))
+    sources = await anyio.to_thread.run_sync(sources_of, host.config, request)
+    return await resolve(request, sources, access=access or access_of(host.config))
 
 
-async def find(host: Host, request: ImageRequest) -> Resolved | Extracted:
+async def find(host: Host, request: ImageRequest, access: Access | None = None) -> Resolved | Extracted:
     """Resolve the request, and return the existing extraction instead if it came from the same image.
 
     An extraction is never reused for another image of the same version or after its tag has moved. A matching name is
@@ -93,7 +95,7 @@ async def find(host: Host, request: ImageRequest) -> Resolved | Extracted:
     if staged and request.pin and staged.manifest_digest == request.pin:
         return staged
     try:
-        found = await resolve_image(host, request)
+        found = await resolve_image(host, request, access)
     except UnavailableError:
         if staged and not request.pin and staged.image == in_full(request.image, request.version):
             return staged
@@ -101,13 +103,13 @@ async def find(host: Host, request: ImageRequest) -> Resolved | Extracted:
     return staged if staged and staged.manifest_digest and staged.manifest_digest == found.manifest_digest else found
 
 
-async def stage(host: Host, request: ImageRequest) -> Extracted:
+async def stage(host: Host, request: ImageRequest, access: Access | None = None) -> Extracted:
     """Fetch the image and extract the binary and the image's keadm into the version's staging directory.
 
     The directory is built under a temporary name, so an error or power loss during extraction leaves the previous one
     intact. Raises RejectedError, UnavailableError or OSError.
     """
-    images, layout, directory = host.config.images, host.layout, host.layout.upgrade(request.version)
+    layout, directory = host.layout, host.layout.upgrade(request.version)
     temporary = directory.with_name(f".{directory.name}.new")
     await anyio.to_thread.run_sync(host.files.remove_tree, temporary)
     program, keadm = temporary / layout.program, temporary / KEADM
@@ -115,9 +117,9 @@ async def stage(host: Host, request: ImageRequest) -> Extracted:
     fetched = await fetch(
         request,
         (*_wanted(host, program), tool),
-        sources_of(images),
+        await anyio.to_thread.run_sync(sources_of, host.config, request),
         layout.download(request.version),
-        access=access_of(images),
+        access=access or access_of(host.config),
         limits=Limits(reserve=host.config.limits.reserve_bytes),
     )
     if layout.link:
@@ -188,20 +190,28 @@ def extracted_digests(layout: Layout) -> set[str]:
     return found
 
 
-def sources_of(images: Images) -> list[Source]:
-    """Return the configured image sources in the order in which they are tried."""
+def sources_of(config: Config, request: ImageRequest) -> list[Source]:
+    """Return the image's sources in the order in which they are tried. Blocks."""
+    images, root = config.images, Path(config.root)
     sources: list[Source] = []
     if images.layout:
         sources.append(LayoutSource(directory=Path(images.layout)))
     if images.archive:
         sources.append(ArchiveSource(file=Path(images.archive)))
     sources += [RegistrySource(host=one.host, prefix=one.prefix, mirrors=one.only_for) for one in images.mirrors]
-    return [*sources, RegistrySource()] if images.registry else sources
+    if not images.containerd:
+        return [*sources, RegistrySource()] if images.registry else sources
+    mirrors, origin = containerd.registry_sources(root, parse_repository(request.image))
+    return [*sources, *([*mirrors, origin] if images.registry else []), *containerd.stores(root)]
 
 
-def access_of(images: Images) -> Access:
-    """Return the settings for connecting to registries."""
+def access_of(config: Config, on_progress: Callable[[int, int], None] | None = None) -> Access:
+    """Return the settings for connecting to registries during one upgrade."""
+    images = config.images
     return Access(
+        proxy=config.proxy,
+        documents={},
+        on_progress=on_progress,
         plain_http=images.insecure_hosts,
         ca_file=Path(images.ca_file) if images.ca_file else None,
         auth_file=Path(images.auth_file) if images.auth_file else None,
@@ -246,18 +256,19 @@ def _device(path: Path) -> int:
     return path.stat().st_dev
 
 
-async def ensure_staged(host: Host, request: ImageRequest) -> Extracted | CheckFailure:
+async def ensure_staged(host: Host, request: ImageRequest, access: Access | None = None) -> Extracted | CheckFailure:
     """Return the staged binary after checking its version, or the check failure if disk space is short.
 
     An image is never fetched twice, because a retried job would repeat the download on every node. Raises RejectedError
     or UnavailableError.
     """
     check_policy(host.config.images, request)
-    found = await find(host, request)
+    access = access or access_of(host.config)
+    found = await find(host, request, access)
     size = 0 if isinstance(found, Extracted) else found.size
     if failure := checks.check_disk_space(await anyio.to_thread.run_sync(disk_space, host, request.version, size)):
         return failure
     if not isinstance(found, Extracted):
-        found = await stage(host, request)
+        found = await stage(host, request, access)
     await anyio.to_thread.run_sync(check_program, host, request.version)
     return found

@@ -16,11 +16,12 @@ from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITI
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import RejectedError, UnavailableError
-from beehive.messages.host import AttemptResult, ConfirmationGiven, RunStep, StepDone, Waiting, WatchStep
+from beehive.messages.host import AttemptResult, ConfirmationGiven, RunStep, StepDone, StepProgress, Waiting, WatchStep
 from beehive.observe import describe
 from beehive.text import shortened
 from modules.upgrader import checks, confirmation, inspection, staging
 from modules.upgrader.checks import CheckFailure
+from modules.upgrader.download import Download
 from modules.upgrader.host import resources
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, current_holder, held
@@ -28,7 +29,6 @@ from modules.upgrader.host.names import attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
 from modules.upgrader.keadm_runner import KeadmRunner, needs_image
 from modules.upgrader.redaction import MAX_REASON, sanitised
-from modules.upgrader.staging import ensure_staged
 from modules.upgrader.tool.prune import prune_staged, sweep
 from modules.upgrader.tool.result import ROLLBACK_FAILED
 
@@ -55,7 +55,10 @@ class Steps:
     """The runner of upgrade steps. An unexpected exception fails its step, and only cancellation propagates."""
 
     def __init__(
-        self, host: Host, publish: Callable[[ConfirmationGiven], None], now: Callable[[], float] = time.time
+        self,
+        host: Host,
+        publish: Callable[[ConfirmationGiven | StepProgress], None],
+        now: Callable[[], float] = time.time,
     ) -> None:
         self._host = host
         self._publish = publish
@@ -160,7 +163,11 @@ class Steps:
         return measured
 
     async def _stage(self, task: Task, version: str) -> CheckFailure | None:
-        staged = await ensure_staged(self._host, staging.image_request(task.spec.image, version, task.spec.digests))
+        def report(text: str) -> None:
+            self._publish(StepProgress(uid=task.uid, attempt=task.attempt, step=task.step, text=sanitised(text)))
+
+        download = Download(self._host, task.spec.timeout_seconds, report)
+        staged = await download.run(staging.image_request(task.spec.image, version, task.spec.digests))
         if isinstance(staged, CheckFailure):
             return staged
         if task.spec.upgrade_tool == checks.IMAGE_KEADM and not staged.keadm:

@@ -7,7 +7,7 @@ import msgspec
 
 from beehive.api.nodeupgradejob import CHECK, WAITING_CONFIRMATION
 from beehive.message import Message
-from beehive.messages.host import ConfirmationGiven, StepDone
+from beehive.messages.host import ConfirmationGiven, StepDone, StepProgress
 from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport, TaskSpec
 from beehive.messages.uplink import CloudReached, SendToCloud
 from modules.taskmanager import codes
@@ -195,6 +195,14 @@ def _reconnected(record: Record, _: CloudReached, now: Moment, policy: Policy) -
 # ---- messages from the host -----------------------------------------------------------------------------------------
 
 
+def _progressed(record: Record, progress: StepProgress, now: Moment, policy: Policy) -> Decision:
+    attempt = record.attempt
+    if attempt is None or not attempt.is_of(progress.uid, progress.attempt) or attempt.step != progress.step:
+        return Decision(record)
+    attempt = _replace(attempt, progress=progress.text, revision=attempt.revision + 1)
+    return Decision(_replace(record, attempt=attempt), (snapshot(attempt, policy),))
+
+
 def _confirmation(record: Record, decision: ConfirmationGiven, now: Moment, policy: Policy) -> Decision:
     """End the wait with the administrator's decision. Ignore a second decision, or one for another attempt."""
     done = StepDone(
@@ -218,5 +226,6 @@ _HANDLERS: Mapping[type[Message], Callable[[Record, Any, Moment, Policy], Decisi
     ReportAck: _ack,
     CloudReached: _reconnected,
     StepDone: finished,
+    StepProgress: _progressed,
     ConfirmationGiven: _confirmation,
 }

@@ -14,7 +14,16 @@ from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Lagged, ModuleFailed
 from beehive.messages.attempts import ListAttempts
-from beehive.messages.host import ConfirmationGiven, Inspect, ObservedState, RunStep, StepDone, StopStep, WatchStep
+from beehive.messages.host import (
+    ConfirmationGiven,
+    Inspect,
+    ObservedState,
+    RunStep,
+    StepDone,
+    StepProgress,
+    StopStep,
+    WatchStep,
+)
 from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudReached, SendToCloud
 from beehive.module import Endpoint
@@ -40,7 +49,7 @@ class EdgeTaskManager:
 
     accepts = (
         StartTask, CancelTask, RollBackTask, RejectTask, ReportAck, StepDone, ConfirmationGiven, CloudReached, Lagged,
-        ListAttempts, ModuleFailed,
+        ListAttempts, ModuleFailed, StepProgress,
     )  # fmt: skip
     sends = (RunStep, WatchStep, StopStep, SendToCloud)
     asks = (Inspect,)

@@ -50,6 +50,8 @@ def _progress(attempt: Attempt) -> str:
         return "is being stopped"
     if not attempt.begun:
         return "its lease expired before the upgrade began, and it has requested a new one"
+    if attempt.progress:
+        return codes.one_line(attempt.progress)
     if attempt.interruptions:
         return f"was interrupted {times(attempt.interruptions)}"
     return codes.one_line(attempt.revert or attempt.note)

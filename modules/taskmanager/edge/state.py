@@ -66,6 +66,8 @@ class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """
     revert: str = ""
     """Why the cloud asked to roll back this attempt after it had succeeded, or an empty string if it did not."""
+    progress: str = ""
+    """The upgrader's latest message about the current action."""
     note: str = ""
     """A note for the cloud that explains why the node lost its earlier state."""
     from_version: str = ""

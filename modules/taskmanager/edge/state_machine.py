@@ -104,6 +104,7 @@ def enter(record: Record, attempt: Attempt, step: str, now: Moment, policy: Poli
     attempt = _replace(
         attempt,
         step=step,
+        progress="",
         begun=step != UPGRADE or has_lease(attempt, now),
         revision=attempt.revision + 1,
         owner=Deadline(now.boot, now.uptime + policy.confirmation_limit) if step == WAITING_CONFIRMATION else None,

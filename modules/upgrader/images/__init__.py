@@ -7,6 +7,7 @@
 keeps the partial download. httpx and zstandard are imported on first use, not with this package.
 """
 
+from modules.upgrader.images.elf import host_architecture
 from modules.upgrader.images.fetch import fetch, resolve
 from modules.upgrader.images.manifest import architecture_of
 from modules.upgrader.images.policy import KUBEEDGE_ONLY, check_image
@@ -31,6 +32,7 @@ __all__ = [
     "check_digest",
     "check_image",
     "fetch",
+    "host_architecture",
     "in_full",
     "parse_repository",
     "resolve",

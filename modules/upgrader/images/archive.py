@@ -1,4 +1,6 @@
-"""Reads images from a local tar file, which is either an OCI layout or the output of `docker save`."""
+"""Reads images from a local tar file, plain or gzipped, which is either an OCI layout or the output of `docker
+save`.
+"""
 
 import hashlib
 import posixpath
@@ -10,7 +12,8 @@ import anyio.to_thread
 import msgspec
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.images.images import ImageNotFoundError, Images
+from modules.net.registry import ImageNotFoundError
+from modules.upgrader.images.images import Images
 from modules.upgrader.images.layout import LayoutImages, read_all
 from modules.upgrader.images.manifest import CONFIG, CONFIG_TYPES, LAYER_TYPES, MANIFEST_TYPES, Descriptor, decode
 from modules.upgrader.images.reference import Repository, parse_repository
@@ -19,6 +22,7 @@ from modules.upgrader.images.tar import TarReader
 from modules.upgrader.images.unpack import Extent, open_extent
 
 _MAX_FILES: Final = 10_000
+_MAX_UNCOMPRESSED: Final = 64 << 30
 _LINKS: Final = 5
 
 
@@ -36,6 +40,8 @@ class ArchiveFiles:
         except OSError as error:
             raise UnavailableError(f"{file} cannot be read: {error.strerror}.") from error
         with open_extent(whole) as read:
+            self._gzipped = read(2) == b"\x1f\x8b"
+        with open_extent(Extent(file, 0, _MAX_UNCOMPRESSED, gzipped=True) if self._gzipped else whole) as read:
             self._scan(read)
 
     def find(self, name: str) -> Extent:
@@ -61,7 +67,7 @@ class ArchiveFiles:
                 raise RejectedError(f"{self._file} has more than the {_MAX_FILES:,} files that are allowed.")
             name = posixpath.normpath(member.name)
             if member.kind == "file":
-                self._extents[name] = Extent(self._file, at, member.size)
+                self._extents[name] = Extent(self._file, at, member.size, self._gzipped)
             elif member.kind == "symlink":
                 self._links[name] = posixpath.normpath(posixpath.join(posixpath.dirname(name), member.target))
             elif member.kind == "link":
@@ -143,4 +149,6 @@ def read_archive(file: Path, repository: Repository, limits: Limits) -> Images:
             continue
         images: Images = kind(f"Archive {file}", files, repository, limits)
         return images
-    raise RejectedError(f"{file} is neither an OCI archive nor one of 'docker save'; unpack it if it is compressed.")
+    raise RejectedError(
+        f"{file} is neither an OCI archive nor one of 'docker save'; of compressed archives, only gzip is supported."
+    )

@@ -3,9 +3,13 @@
 Tags that point to the wrong architecture have taken down real nodes, so this is checked before the host is changed.
 """
 
+import contextlib
+import platform
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from beehive.errors import RejectedError
+from modules.upgrader.images.manifest import architecture_of
 
 HEADER_SIZE: Final = 20
 _MAGIC: Final = b"\x7fELF"
@@ -54,6 +58,18 @@ def check_elf(header: bytes, path: str, architecture: str) -> None:
         raise RejectedError(f"{path} in the image is not an ELF executable; it cannot run on this host.")
     if found != wanted:
         raise RejectedError(f"{path} in the image is built for {_name(found)}, this host is {architecture}.")
+
+
+def host_architecture(shell: Path = Path("/bin/sh")) -> str:
+    """Return the OCI architecture of this host's programs. A 64-bit kernel may run a 32-bit distribution."""
+    found = None
+    with contextlib.suppress(OSError), shell.open("rb") as file:
+        found = machine(file.read(HEADER_SIZE))
+    if found not in _MACHINES.values() or found is None:
+        return architecture_of(platform.machine())
+    if found == _MACHINES["arm"]:
+        return "arm/v6" if platform.machine() == "armv6l" else "arm/v7"
+    return _name(found)
 
 
 def _name(found: Machine) -> str:

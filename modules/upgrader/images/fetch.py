@@ -1,5 +1,6 @@
 """Finds the first source that has an image, downloads its layers and extracts the requested files."""
 
+import contextlib
 import errno
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -11,15 +12,18 @@ import anyio.to_thread
 import msgspec
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.images import partial
+from modules.net.registry import RegistryUnavailableError
+from modules.upgrader.images import partial, registry
 from modules.upgrader.images.archive import read_archive
+from modules.upgrader.images.containerd import StoreImages
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.layout import read_layout
+from modules.upgrader.images.manifest import Descriptor
 from modules.upgrader.images.reference import Repository, check_digest, parse_repository, tag_of
 from modules.upgrader.images.request import Fetched, ImageRequest, Limits, PlacedFile, Resolved, WantedFile, check_files
 from modules.upgrader.images.resolver import Found, look
-from modules.upgrader.images.sources import Access, LayoutSource, RegistrySource, Source
-from modules.upgrader.images.unpack import Layer, extract
+from modules.upgrader.images.sources import Access, LayoutSource, RegistrySource, Source, StoreSource
+from modules.upgrader.images.unpack import Extent, Layer, extract
 
 _DEFAULT_ACCESS = Access()
 _DEFAULT_LIMITS = Limits()
@@ -66,8 +70,11 @@ async def fetch(
     wanted = tuple(files)
     check_files(wanted)
 
+    repository = parse_repository(request.image)
+    stores = [StoreImages(source, repository, limits) for source in sources if isinstance(source, StoreSource)]
+
     async def use(images: Images) -> _Downloaded:
-        return await _download(images, await look(images, request, limits), work)
+        return await _download(images, await look(images, request, limits), work, stores, access)
 
     try:
         downloaded = await _first(request, sources, access, limits, use)
@@ -93,16 +100,21 @@ async def _first(
         check_digest(request.pin)
     problems: list[RejectedError | UnavailableError] = []
     for source in sources:
-        if isinstance(source, RegistrySource) and source.mirrors not in ("", repository.host):
+        if isinstance(source, RegistrySource) and not _serves(source, repository, request):
             continue
         try:
             async with _opened(source, repository, access, limits) as images:
                 return await use(images)
         except (RejectedError, UnavailableError) as problem:
-            problems.append(problem)
+            if not (isinstance(source, StoreSource) and problems):  # That the store lacks an image is not news.
+                problems.append(problem)
         except OSError as error:
             problems.append(_of_disk(error))
     raise _sum(problems, repository)
+
+
+def _serves(source: RegistrySource, repository: Repository, request: ImageRequest) -> bool:
+    return source.mirrors in ("", repository.host) and (source.resolves or bool(request.pin))
 
 
 def _sum(
@@ -118,29 +130,39 @@ def _sum(
     if not transient:
         return problems[0] if len(problems) == 1 else RejectedError(text)
     waits = [problem.retry_after for problem in transient if problem.retry_after is not None]
-    return UnavailableError(text, min(waits, default=None))
+    remote = any(isinstance(problem, RegistryUnavailableError) for problem in transient)
+    return (RegistryUnavailableError if remote else UnavailableError)(text, min(waits, default=None))
 
 
 @asynccontextmanager
 async def _opened(source: Source, repository: Repository, access: Access, limits: Limits) -> AsyncIterator[Images]:
     if isinstance(source, RegistrySource):
-        from modules.upgrader.images import registry  # noqa: PLC0415 - loads httpx
-
-        address = source.host or repository.address
-        async with registry.opened(address, source.prefix + repository.path, access, limits) as images:
+        async with registry.opened(source, repository, access, limits) as images:
             yield images
+    elif isinstance(source, StoreSource):
+        yield StoreImages(source, repository, limits)
     elif isinstance(source, LayoutSource):
         yield await anyio.to_thread.run_sync(read_layout, source.directory, repository, limits)
     else:
         yield await anyio.to_thread.run_sync(read_archive, source.file, repository, limits)
 
 
-async def _download(images: Images, found: Found, work: Path) -> _Downloaded:
-    blobs = found.manifest.layers
+async def _download(images: Images, found: Found, work: Path, stores: Sequence[Images], access: Access) -> _Downloaded:
+    blobs, layers, complete = found.manifest.layers, [], 0
     await anyio.to_thread.run_sync(partial.sweep, work, blobs)
-    pairs = zip(blobs, found.config.rootfs.diff_ids, strict=True)
-    layers = [Layer(await images.layer(blob, work), blob.digest, diff_id) for blob, diff_id in pairs]
+    if isinstance(images, registry.RegistryImages) and (report := access.on_progress):
+        images.on_progress = lambda size: report(complete + size, found.image.size)
+    for blob, diff_id in zip(blobs, found.config.rootfs.diff_ids, strict=True):
+        layers.append(Layer(await _layer(blob, work, stores, images), blob.digest, diff_id))
+        complete += blob.size
     return _Downloaded(found, tuple(layers), images.received)
+
+
+async def _layer(blob: Descriptor, work: Path, stores: Sequence[Images], images: Images) -> Extent:
+    for store in stores:
+        with contextlib.suppress(RejectedError, UnavailableError, OSError):
+            return await store.layer(blob, work)
+    return await images.layer(blob, work)
 
 
 def _place(

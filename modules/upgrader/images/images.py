@@ -3,13 +3,8 @@
 from pathlib import Path
 from typing import Protocol
 
-from beehive.errors import RejectedError
 from modules.upgrader.images.manifest import Descriptor
 from modules.upgrader.images.unpack import Extent
-
-
-class ImageNotFoundError(RejectedError):
-    """The source is reachable but does not have the requested image or blob."""
 
 
 class Images(Protocol):

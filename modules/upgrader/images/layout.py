@@ -8,8 +8,8 @@ import anyio.from_thread
 import anyio.to_thread
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.decompress import CHUNK, Measured
-from modules.upgrader.images.images import ImageNotFoundError
 from modules.upgrader.images.manifest import Descriptor, Index, read_document
 from modules.upgrader.images.reference import Repository, check_digest, parse_repository
 from modules.upgrader.images.request import Limits

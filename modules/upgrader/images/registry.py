@@ -9,13 +9,17 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import anyio
 import anyio.to_thread
+from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.images import http
+from modules.net import registry
+from modules.net.credentials import Credentials, credentials_for
+from modules.net.registry import Endpoint, RegistryUnavailableError
 from modules.upgrader.images.manifest import INDEX_TYPES, MANIFEST_TYPES, Descriptor
 from modules.upgrader.images.partial import Partial
+from modules.upgrader.images.reference import Repository
 from modules.upgrader.images.request import MIB, Limits
-from modules.upgrader.images.sources import Access
+from modules.upgrader.images.sources import Access, RegistrySource
 from modules.upgrader.images.unpack import Extent
 
 if TYPE_CHECKING:
@@ -33,25 +37,33 @@ _T = TypeVar("_T")
 class RegistryImages:
     """One repository in one registry."""
 
-    def __init__(self, name: str, path: str, access: Access, limits: Limits, client: http.RegistryHttp) -> None:
+    def __init__(self, name: str, path: str, access: Access, limits: Limits, client: registry.RegistryHttp) -> None:
         self.name = name
         self.received = 0
         self.keeps_digests = True
+        self.on_progress: Callable[[int], None] = lambda _size: None
+        """A callback for the size so far of the layer that is being downloaded."""
         self._path = path
         self._access = access
         self._limits = limits
         self._http = client
+        self._cache = {} if access.documents is None else access.documents
 
     async def document(self, reference: str) -> tuple[bytes, str]:
-        return await self._with_retries(lambda: self._document(reference))
+        key = (self.name, self._path, reference)
+        if key not in self._cache:
+            self._cache[key] = await self._with_retries(lambda: self._document(reference))
+        return self._cache[key]
 
     async def small(self, blob: Descriptor) -> bytes:
-        return await self._with_retries(lambda: self._small(blob))
+        key = (self.name, self._path, "blob", blob.digest, str(blob.size))
+        if key not in self._cache:
+            self._cache[key] = await self._with_retries(lambda: self._small(blob)), ""
+        return self._cache[key][0]
 
     async def _document(self, reference: str) -> tuple[bytes, str]:
-        path = f"/v2/{self._path}/manifests/{reference}"
-        async with self._http.get(path, {"Accept": _ACCEPT}) as response:
-            body = await http.read_bounded(response, self._limits.document)
+        async with self._http.get(f"manifests/{reference}", {"Accept": _ACCEPT}) as response:
+            body = await registry.read_bounded(response, self._limits.document)
             declared = response.headers.get("content-type", "").partition(";")[0].strip()
             stated = response.headers.get("docker-content-digest", "")
         if stated.startswith("sha256:") and stated != f"sha256:{hashlib.sha256(body).hexdigest()}":
@@ -61,8 +73,8 @@ class RegistryImages:
     async def _small(self, blob: Descriptor) -> bytes:
         if blob.size > self._limits.document:
             raise RejectedError(f"The image's configuration has {blob.size:,} bytes, more than are allowed.")
-        async with self._http.get(f"/v2/{self._path}/blobs/{blob.digest}", {}) as response:
-            body = await http.read_bounded(response, self._limits.document)
+        async with self._http.get(f"blobs/{blob.digest}", {}) as response:
+            body = await registry.read_bounded(response, self._limits.document)
         if len(body) != blob.size or f"sha256:{hashlib.sha256(body).hexdigest()}" != blob.digest:
             raise RejectedError(f"{self.name} returned a configuration that is not the one its manifest names.")
         return body
@@ -108,15 +120,16 @@ class RegistryImages:
 
     async def _transfer(self, partial: Partial, blob: Descriptor) -> None:
         headers = {"Range": f"bytes={partial.size}-"} if partial.size else {}
-        async with self._http.get(f"/v2/{self._path}/blobs/{blob.digest}", headers) as response:
+        async with self._http.get(f"blobs/{blob.digest}", headers) as response:
             if partial.size and not _continues(response, partial.size):
                 await anyio.to_thread.run_sync(partial.restart)
             self._check_length(response, blob.size - partial.size)
             async for data in _pieces(response):
                 self.received += len(data)
                 await anyio.to_thread.run_sync(partial.write, data)
+                self.on_progress(partial.size)
         if partial.size < blob.size:
-            raise UnavailableError(f"{self.name} ended a layer after {partial.size:,} of {blob.size:,} bytes.")
+            raise RegistryUnavailableError(f"{self.name} ended a layer after {partial.size:,} of {blob.size:,} bytes.")
 
     def _check_length(self, response: "httpx.Response", expected: int) -> None:
         stated = response.headers.get("content-length", "")
@@ -130,7 +143,7 @@ def _continues(response: "httpx.Response", offset: int) -> bool:
         return False
     found = _CONTENT_RANGE.fullmatch(response.headers.get("content-range", ""))
     if not found or int(found[1]) != offset:
-        raise UnavailableError("The registry returned a different range of a layer than was requested.")
+        raise RegistryUnavailableError("The registry returned a different range of a layer than was requested.")
     return True
 
 
@@ -138,13 +151,14 @@ async def _pieces(response: "httpx.Response") -> AsyncIterator[bytes]:
     """Yield the body in chunks large enough to justify a thread call, including data received before an error."""
     import httpx  # noqa: PLC0415
 
-    gathered, cut = bytearray(), None
+    gathered, cut, flush_at = bytearray(), None, anyio.current_time() + 1
     try:
         async for data in response.aiter_raw():
             gathered += data
-            if len(gathered) >= MIB:
+            if len(gathered) >= MIB or anyio.current_time() > flush_at:
                 yield bytes(gathered)
                 gathered.clear()
+                flush_at = anyio.current_time() + 1
     except httpx.TransportError as error:
         cut = error
     if gathered:
@@ -154,7 +168,35 @@ async def _pieces(response: "httpx.Response") -> AsyncIterator[bytes]:
 
 
 @asynccontextmanager
-async def opened(address: str, path: str, access: Access, limits: Limits) -> AsyncIterator[RegistryImages]:
-    """Yield the repository `path` of the registry at `address`."""
-    async with http.opened(address, path, access, limits) as client:
+async def opened(
+    source: RegistrySource, repository: Repository, access: Access, limits: Limits
+) -> AsyncIterator[RegistryImages]:
+    """Yield the repository at this source."""
+    address, path, file = (
+        source.host or repository.address,
+        source.path or source.prefix + repository.path,
+        access.auth_file,
+    )
+
+    def login() -> Credentials | None:
+        return credentials_for(address, file, path) or source.login
+
+    endpoint = Endpoint(
+        address=address,
+        plain_http=(*access.plain_http, *([address] if source.plain_http else [])),
+        api_path=source.api_path,
+        namespace=source.namespace,
+        headers=source.headers,
+        tls=replace(source.tls, ca_files=(*source.tls.ca_files, *([access.ca_file] if access.ca_file else []))),
+        proxy=access.proxy,
+        login=login,
+        missing_login=f"add a login for it to {file}"
+        if file
+        else "name a file with a login for it in upgrader.images.authFile",
+        denied_login="check its login in upgrader.images.authFile",
+        missing_tls="list it in upgrader.images.insecureHosts if that is intended",
+        connect_timeout=access.connect_timeout,
+        read_timeout=access.read_timeout,
+    )
+    async with registry.opened(endpoint, path) as client:
         yield RegistryImages(f"Registry {address}", path, access, limits, client)

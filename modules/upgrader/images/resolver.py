@@ -6,7 +6,8 @@ import hashlib
 import msgspec
 
 from beehive.errors import RejectedError
-from modules.upgrader.images.images import ImageNotFoundError, Images
+from modules.net.registry import ImageNotFoundError
+from modules.upgrader.images.images import Images
 from modules.upgrader.images.manifest import (
     Config,
     Descriptor,

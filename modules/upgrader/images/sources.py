@@ -3,9 +3,13 @@
 These values come only from the host's configuration, never from a job.
 """
 
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import msgspec
+
+from modules.net.credentials import Credentials
+from modules.net.registry import Tls
 
 
 class RegistrySource(
@@ -19,6 +23,18 @@ class RegistrySource(
     """The prefix added to repository names on this mirror, such as `dockerhub-proxy/`."""
     mirrors: str = ""
     """The only registry for whose images this source is used, such as `docker.io`. Empty means all."""
+
+    # The following come from containerd's configuration.
+    path: str = ""
+    """The repository's path at this source, if it is not the prefix and the usual path."""
+    api_path: str = "/v2"
+    namespace: str = ""
+    plain_http: bool = False
+    headers: Mapping[str, str] = {}
+    tls: Tls = Tls()
+    login: Credentials | None = None
+    resolves: bool = True
+    """Whether the source is trusted to say which image a tag means. Otherwise it serves only pinned images."""
 
 
 class LayoutSource(
@@ -37,7 +53,15 @@ class ArchiveSource(
     file: Path
 
 
-Source = RegistrySource | LayoutSource | ArchiveSource
+class StoreSource(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="store", forbid_unknown_fields=True):
+    """The content store of a containerd on this host. Its layers are also used for an image from another source."""
+
+    directory: Path
+    ctr: tuple[str, ...]
+    """The command that runs `ctr` for this containerd."""
+
+
+Source = RegistrySource | LayoutSource | ArchiveSource | StoreSource
 
 
 class Access(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -59,3 +83,11 @@ class Access(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """The maximum number of consecutive failed transfers that make no progress."""
     pause: float = 0.5
     """The initial retry delay in seconds. It doubles with each further failure that makes no progress."""
+    proxy: str = ""
+    """The proxy to use instead of the environment's."""
+    documents: dict[tuple[str, ...], tuple[bytes, str]] | None = None
+    """A cache of the indexes, manifests and configurations that registries returned. Calls that share it resolve a tag
+    only once, which is what Docker Hub's rate limit counts.
+    """
+    on_progress: Callable[[int, int], None] | None = None
+    """A callback for the bytes of the layers that are on this host so far, and their total size."""

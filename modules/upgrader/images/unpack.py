@@ -5,8 +5,10 @@ layers that contain such a member. Both passes verify the compressed and uncompr
 are the ones that were checked.
 """
 
+import gzip
 import os
 import stat
+import zlib
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -31,6 +33,8 @@ class Extent(msgspec.Struct, frozen=True):
     file: Path
     offset: int
     size: int
+    gzipped: bool = False
+    """Whether the file is compressed. The range then refers to its uncompressed content."""
 
 
 class Layer(msgspec.Struct, frozen=True):
@@ -123,18 +127,23 @@ def open_extent(extent: Extent) -> Iterator[Read]:
     try:
         if not stat.S_ISREG(os.fstat(handle).st_mode):
             raise RejectedError(f"{extent.file} is not a regular file.")
-        os.lseek(handle, extent.offset, os.SEEK_SET)
-        yield _piece(handle, extent.size)
+        with os.fdopen(handle, "rb", closefd=False) as raw:
+            file = gzip.GzipFile(fileobj=raw) if extent.gzipped else raw
+            try:
+                file.seek(extent.offset)
+                yield _piece(file.read, extent.size)
+            except (gzip.BadGzipFile, EOFError, zlib.error) as error:
+                raise RejectedError(f"{extent.file} is damaged: {error}.") from error
     finally:
         os.close(handle)
 
 
-def _piece(handle: int, size: int) -> Read:
+def _piece(source: Read, size: int) -> Read:
     left = size
 
     def read(count: int) -> bytes:
         nonlocal left
-        data = os.read(handle, min(count, left)) if left else b""
+        data = source(min(count, left)) if left else b""
         left -= len(data)
         return data
 

@@ -17,7 +17,7 @@ from beehive.errors import (
     Problem,
     RuntimeFailedError,
 )
-from modules.upgrader.config import Config
+from modules.upgrader.config import Config, with_agent_proxy
 from modules.upgrader.host.lock import Busy
 from modules.upgrader.tool import commands, recovery
 
@@ -78,7 +78,7 @@ def _settings(arguments: argparse.Namespace) -> Config:
     if arguments.config:
         flags["upgrader.target.config"] = arguments.config
     source = configuration.Source(name=str(path), text=text, flags=flags)
-    loaded: Config = configuration.load({"upgrader": Config}, source, others=True)["upgrader"]
+    loaded: Config = configuration.load({"upgrader": Config}, with_agent_proxy(source), others=True)["upgrader"]
     return loaded
 
 

@@ -6,17 +6,11 @@ to KubeEdge's CloudCore (see `Plan.is_posted`).
 """
 
 import contextlib
-import email.message
-import http.client
-import io
 import logging
 import ssl
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from typing import IO
 from urllib.parse import urlsplit
 
 import msgspec
@@ -24,6 +18,7 @@ from msgspec import Struct
 
 from beehive.errors import UnavailableError
 from beehive.messages.host import AttemptResult
+from modules.net import http, proxy, trust
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
 from modules.upgrader.redaction import one_line, sanitised
@@ -108,7 +103,7 @@ def post_result(host: Host, plan: Plan, result: AttemptResult, *, now: Callable[
     body = msgspec.json.encode(body_of(identity.node, plan, result))
     end, backoff = time.monotonic() + host.config.cloud.timeout, _INITIAL_BACKOFF
     while True:
-        reply = post(identity, body, min(_REQUEST_TIMEOUT, max(0.1, end - time.monotonic())))
+        reply = post(identity, body, min(_REQUEST_TIMEOUT, max(0.1, end - time.monotonic())), host.config.proxy)
         if is_final(reply.status):
             _log_response(reply)
             return True
@@ -128,11 +123,7 @@ def load_identity(directory: Path, config: Cloud, now: float) -> Identity:
     """
     try:
         about = msgspec.json.decode((directory / "identity.json").read_bytes(), type=_IdentityFile)
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.minimum_version = ssl.TLSVersion.TLSv1_2
-        context.load_verify_locations(directory / "ca.crt")
-        if config.ca_file:
-            context.load_verify_locations(config.ca_file)
+        context = trust.client_context(filter(None, (directory / "ca.crt", config.ca_file)))
         context.load_cert_chain(directory / "node.pem")
     except FileNotFoundError:
         raise UnavailableError(f"this host has no identity in {directory}") from None
@@ -149,51 +140,28 @@ def load_identity(directory: Path, config: Cloud, now: float) -> Identity:
     return Identity(about.node, url, context)
 
 
-def post(identity: Identity, body: bytes, timeout: float) -> Response:
-    """Send one request, using the environment's proxies and following no redirects. Status 0 means no response."""
-    request = urllib.request.Request(  # noqa: S310 - load_identity accepts only https
-        f"{identity.url}/nodeupgrade", data=body, headers={"Content-Type": "application/json"}, method="POST"
-    )
-    opener = urllib.request.build_opener(urllib.request.HTTPSHandler(context=identity.context), _NoRedirects())
+def post(identity: Identity, body: bytes, timeout: float, configured_proxy: str = "") -> Response:
+    """Send one request without following redirects. Status 0 means no response."""
+    import httpx  # noqa: PLC0415 - an upgrade without a job does not need it
+
+    url, headers, through = f"{identity.url}/nodeupgrade", {"Content-Type": "application/json"}, None
     try:
-        with opener.open(request, timeout=timeout) as response:
-            return Response(response.status, _text(response))
-    except urllib.error.HTTPError as error:
-        text = f"{identity.url} returned HTTP {error.code}"
-        with error, contextlib.suppress(OSError, http.client.HTTPException):
-            text = _text(error)
-        return Response(error.code, text, _wait(error.headers))
-    except (OSError, http.client.HTTPException) as error:
-        cause = error.reason if isinstance(error, urllib.error.URLError) else error
-        return Response(0, f"{identity.url} is unreachable: {one_line(str(cause) or type(error).__name__)}")
-
-
-class _NoRedirects(urllib.request.HTTPRedirectHandler):
-    """A handler that blocks redirects, which would turn the POST into a GET and send the certificate elsewhere."""
-
-    def redirect_request(
-        self,
-        req: urllib.request.Request,
-        fp: IO[bytes],
-        code: int,
-        msg: str,
-        headers: email.message.Message,
-        newurl: str,
-    ) -> None:
-        """Decline the redirect."""
-
-
-def _text(response: io.IOBase | urllib.error.HTTPError) -> str:
-    return one_line(response.read(_MAX_RESPONSE).decode("utf-8", "replace"))
-
-
-def _wait(headers: email.message.Message) -> float:
-    text = headers.get("Retry-After", "")
-    return float(text) if text.isdigit() else 0.0
+        through = proxy.for_hub(url, configured_proxy)
+        with (
+            httpx.Client(timeout=timeout, **http.options(identity.context, through)) as client,
+            client.stream("POST", url, content=body, headers=headers) as response,
+        ):
+            text = f"{identity.url} returned HTTP {response.status_code}"
+            with contextlib.suppress(httpx.HTTPError):
+                text = one_line(next(response.iter_raw(_MAX_RESPONSE), b"").decode("utf-8", "replace"))
+            wait = response.headers.get("Retry-After", "")
+            return Response(response.status_code, text, float(wait) if wait.isascii() and wait.isdigit() else 0.0)
+    except (httpx.HTTPError, httpx.InvalidURL, OSError, UnavailableError) as error:
+        return Response(0, f"{identity.url} is unreachable: {one_line(http.explain(error, through))}")
 
 
 def _log_response(reply: Response) -> None:
-    if reply.status == http.client.OK:
+    if reply.status == 200:
         _log.info("the cloud accepted the result")
     else:
         _log.warning("the cloud rejected the result: %s %s", reply.status, sanitised(reply.text))

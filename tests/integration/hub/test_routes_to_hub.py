@@ -61,22 +61,6 @@ async def proxy() -> AsyncIterator[Proxy]:
         server.close()
 
 
-@pytest.mark.parametrize("where", ["environment", "configuration"])
-async def test_join_and_session_use_proxy(tmp_path: Path, where: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy", "ALL_PROXY", "all_proxy"):
-        monkeypatch.delenv(name, raising=False)
-    async with hub(tmp_path) as cloud, proxy() as through:
-        await cloud.lead()
-        configured = through.url if where == "configuration" else ""
-        if where == "environment":
-            monkeypatch.setenv("HTTPS_PROXY", through.url)
-        await join(cloud.url, cloud.secrets.token(), "edge-a", tmp_path / "a", proxy=configured)
-        assert set(through.asked) == {f"CONNECT {cloud.url.removeprefix('https://')}"}
-        async with edge(tmp_path / "a", cloud.server, proxy=configured) as (_, host):
-            await host.heard(CloudReached)
-            assert through.asked[-1] == f"CONNECT {cloud.server}"
-
-
 async def test_join_command_uses_proxy_from_agent_configuration(tmp_path: Path) -> None:
     """The host can reach the cloud only through a proxy."""
     file, token = tmp_path / "edge.yaml", tmp_path / "token"
@@ -97,9 +81,9 @@ async def test_socks_proxy_is_rejected_with_clear_message(tmp_path: Path, monkey
     """A SOCKS proxy must not crash the join, or a renewal months later."""
     async with hub(tmp_path) as cloud:
         await cloud.lead()
-        monkeypatch.setenv("ALL_PROXY", "socks5://127.0.0.1:9")
+        monkeypatch.setenv("HTTPS_PROXY", "socks5://127.0.0.1:9")
         with pytest.raises(UnavailableError, match=r"SOCKS.*edgehub\.proxy"):
-            await cloud.join("edge-a", tmp_path / "a")
+            await join("https://hub.test", cloud.secrets.token(), "edge-a", tmp_path / "a")
 
 
 async def test_error_names_missing_ca_file_instead_of_identity(tmp_path: Path) -> None:

@@ -8,17 +8,9 @@ import random
 import socket
 import threading
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.parse import parse_qsl, urlsplit
 
-import jwt
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.images import (
@@ -36,6 +28,7 @@ from modules.upgrader.images import (
 from tests.support.servers.images import OciLayout, installation_package
 from tests.support.servers.registry import PASSWORD, USER, Registry
 from tests.support.servers.standins import standin
+from tests.support.servers.token_server import TokenServer
 
 VERSION = "v1.23.0"
 REPOSITORY = "kubeedge/installation-package"
@@ -285,55 +278,6 @@ async def test_a_blob_damaged_in_the_registry_is_refused(
     finally:
         registry.remove()
     assert list(tmp_path.iterdir()) == []
-
-
-class TokenServer:
-    """A token server for docker-registry, which expects a JWT with the certificate in its header."""
-
-    def __init__(self, folder: Path) -> None:
-        self._key = ec.generate_private_key(ec.SECP256R1())
-        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "tokens")])
-        now = datetime.now(UTC)
-        builder = x509.CertificateBuilder(name, name, self._key.public_key(), x509.random_serial_number())
-        builder = builder.not_valid_before(now - timedelta(days=1)).not_valid_after(now + timedelta(days=1))
-        self._certificate = builder.sign(self._key, hashes.SHA256())
-        self.bundle = folder / "tokens.pem"
-        self.bundle.write_bytes(self._certificate.public_bytes(serialization.Encoding.PEM))
-        self.asked: list[tuple[str, str | None]] = []
-
-    def token(self, scope: str) -> str:
-        _, name, actions = scope.split(":")
-        now = datetime.now(UTC)
-        access = [{"type": "repository", "name": name, "actions": actions.split(",")}]
-        claims = {"iss": "tokens", "sub": "", "aud": "test", "exp": now + timedelta(minutes=5), "nbf": now, "iat": now}
-        der = base64.b64encode(self._certificate.public_bytes(serialization.Encoding.DER)).decode()
-        more = {"jti": "1", "access": access}
-        return jwt.encode(claims | more, self._key, algorithm="ES256", headers={"x5c": [der]})
-
-    @contextlib.contextmanager
-    def running(self) -> Iterator[str]:
-        owner = self
-
-        class Handler(BaseHTTPRequestHandler):
-            def do_GET(self) -> None:
-                query = dict(parse_qsl(urlsplit(self.path).query))
-                owner.asked.append((query["scope"], self.headers.get("Authorization")))
-                body = json.dumps({"token": owner.token(query["scope"])}).encode()
-                self.send_response(200)
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                self.wfile.write(body)
-
-            # the name comes from the base class
-            def log_message(self, format: str, *args: object) -> None:  # noqa: A002
-                pass
-
-        with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-            thread = threading.Thread(target=server.serve_forever, args=(0.05,))
-            thread.start()
-            yield f"127.0.0.1:{server.server_address[1]}"
-            server.shutdown()
-            thread.join()
 
 
 async def test_bearer_tokens_of_a_real_registry(

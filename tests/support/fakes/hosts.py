@@ -14,6 +14,7 @@ from beehive.messages.host import (
     ObservedState,
     RunStep,
     StepDone,
+    StepProgress,
     StopStep,
     WatchStep,
 )
@@ -37,7 +38,7 @@ class MemoryUpgrader:
     """A fake `upgrader` module on a `Disk`. Each step takes a fixed number of seconds."""
 
     accepts = (RunStep, WatchStep, StopStep, Inspect)
-    sends = (StepDone, ConfirmationGiven)
+    sends = (StepDone, StepProgress, ConfirmationGiven)
     asks = ()
 
     def __init__(self, disk: Disk, *, check: float = 2, back_up: float = 3, swap: float = 5) -> None:

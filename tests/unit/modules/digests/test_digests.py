@@ -17,7 +17,7 @@ from beehive.environment import Environment
 from beehive.errors import ConfigError
 from beehive.messages.images import Digests, DigestsResult, LookUpDigests, NoDigests
 from modules.digests.config import Config
-from modules.digests.manifest import INDEX_TYPES, MANIFEST_TYPES, MAX_BYTES, address, path, repository
+from modules.digests.manifest import INDEX_TYPES, MANIFEST_TYPES, MAX_BYTES, address, repository
 from modules.digests.module import DigestsModule
 from tests.support.fakes.listener import listening
 from tests.support.fakes.peers import alone
@@ -112,11 +112,10 @@ async def test_single_manifest_pins_amd64_and_arm64(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("serve", "sentence", "may_pass"),
     [
-        (says("307 Temporary Redirect", location="https://evil.example/v2/"), "returned a redirect (HTTP 307)", False),
-        (says("301 Moved", location="/v2/other"), "returned a redirect (HTTP 301)", False),
-        (says("401 Unauthorized", www_authenticate='Bearer realm="https://evil.example/token"'),
-         "rejected the token in spec.imageDigestGatter (HTTP 401)", False),
-        (says("403 Forbidden"), "rejected the token in spec.imageDigestGatter (HTTP 403)", False),
+        (says("307 Temporary Redirect", location="http://127.0.0.1:9/v2/"), "without TLS", False),
+        (says("401 Unauthorized", www_authenticate='Bearer realm="http://127.0.0.1:9/token"'), "without TLS", False),
+        (says("401 Unauthorized"), "(HTTP 401); check spec.imageDigestGatter.registryAPI.token", False),
+        (says("403 Forbidden"), "(HTTP 403); check spec.imageDigestGatter.registryAPI.token", False),
         (says("404 Not Found", b"no"), "has no k/pack:v1.30.4-k3s1", False),
         (says("418 Teapot"), "returned HTTP 418", False),
         (says("429 Too Many", retry_after="9"), "is temporarily unavailable (HTTP 429)", True),
@@ -127,7 +126,7 @@ async def test_single_manifest_pins_amd64_and_arm64(tmp_path: Path) -> None:
         (says("200 OK", b"\xff\xfe", content_type=INDEX_TYPES[0]), "did not return an image manifest", False),
         (says("200 OK", b"[" * 100_000, content_type=INDEX_TYPES[0]), "did not return an image manifest", False),
         (says("200 OK", b'{"layers": []}', content_type="application/json"), "did not return an image manifest", False),
-        (says("200 OK", b'{"manifests": []}', content_type=INDEX_TYPES[0]), "is not built for any Linux platform", False),
+        (says("200 OK", b'{"manifests": []}', content_type=INDEX_TYPES[0]), "not built for any Linux", False),
         (says("200 OK", json.dumps({"manifests": [platform(f"a{n}") for n in range(99)]}).encode(),
               content_type=INDEX_TYPES[0]), "more than 16 platforms", False),
     ],
@@ -139,18 +138,19 @@ async def test_bad_response_yields_a_reason(tmp_path: Path, serve: Serve, senten
     assert isinstance(found, NoDigests)
     assert sentence in found.reason
     assert found.may_pass is may_pass
-    assert len(registry.requests) == 1, "redirects are not followed"
+    assert len(registry.requests) == 1
     assert TOKEN not in found.reason
     assert found.reason.isprintable()
 
 
-async def test_redirect_is_not_followed(tmp_path: Path) -> None:
+async def test_redirect_is_followed_without_the_token(tmp_path: Path) -> None:
     elsewhere = Registry(says("200 OK", INDEX, content_type=INDEX_TYPES[0]))
     async with elsewhere.running() as other:
         registry = Registry(says("302 Found", location=f"https://{other}/v2/k/pack/manifests/v1"))
         async with registry.running() as host:
-            assert isinstance(await looked_up(host, tmp_path, hosts=(host, other)), NoDigests)
-    assert elsewhere.requests == []
+            assert isinstance(await looked_up(host, tmp_path), Digests)
+    assert TOKEN in registry.requests[0]
+    assert TOKEN not in elsewhere.requests[0]
 
 
 @pytest.mark.parametrize("announced", [True, False], ids=["announced", "without end"])
@@ -168,7 +168,7 @@ async def test_oversized_body_is_not_read(tmp_path: Path, announced: bool) -> No
 
     async with Registry(serve).running() as host:
         found = await looked_up(host, tmp_path)
-    assert found == NoDigests(f"registry {host} returned more than 4,194,304 bytes, the limit for a manifest")
+    assert found == NoDigests("127.0.0.1 returned more than the 4,194,304 bytes that are allowed.")
     assert sent < 8 * MAX_BYTES
 
 
@@ -184,7 +184,7 @@ async def test_slow_registry_times_out(tmp_path: Path, begins: bool) -> None:
 
     async with Registry(serve).running() as host:
         found = await looked_up(host, tmp_path, timeout=0.5)
-    assert found == NoDigests(f"registry {host} did not respond within 0.5 s", may_pass=True)
+    assert found == NoDigests(f"Registry {host} did not respond within 0.5 s.", may_pass=True)
 
 
 async def test_stalled_tls_handshake_closes_the_connection(tmp_path: Path) -> None:
@@ -196,7 +196,7 @@ async def test_stalled_tls_handshake_closes_the_connection(tmp_path: Path) -> No
 
     async with listening(mute) as host:
         found = await looked_up(host, tmp_path, timeout=0.5)
-        assert found == NoDigests(f"registry {host} did not respond within 0.225 s", may_pass=True)
+        assert found == NoDigests(f"Registry {host} cannot be reached: ConnectTimeout.", may_pass=True)
         async with asyncio.timeout(5):
             assert (await held[0].read())[:1] == b"\x16", "it was hung up on in the TLS handshake"
 
@@ -209,7 +209,7 @@ async def test_truncated_response_is_transient(tmp_path: Path) -> None:
         found = await looked_up(host, tmp_path)
     assert isinstance(found, NoDigests)
     assert found.may_pass
-    assert found.reason.startswith(f"registry {host} cannot be reached: ")
+    assert found.reason.startswith(f"Registry {host} cannot be reached: ")
 
 
 async def test_refused_connection_is_transient(tmp_path: Path) -> None:
@@ -225,7 +225,7 @@ async def test_untrusted_registry_gets_no_token(tmp_path: Path) -> None:
     async with registry.running(trustme.CA()) as host:
         found = await looked_up(host, tmp_path)
     assert isinstance(found, NoDigests)
-    assert found.reason.startswith(f"the certificate of registry {host} is not trusted: ")
+    assert found.reason.startswith(f"The certificate of registry {host} is not trusted: ")
     assert not found.may_pass
     assert registry.requests == []
 
@@ -259,9 +259,7 @@ async def test_plain_http_is_never_used(tmp_path: Path) -> None:
 async def test_non_ascii_token_is_rejected(tmp_path: Path) -> None:
     async with Registry(says("200 OK")).running() as host:
         found = await looked_up(host, tmp_path, token="ü\u2603")
-    assert found == NoDigests(
-        "spec.imageDigestGatter.registryAPI: the token has characters that are invalid in a header"
-    )
+    assert found == NoDigests(f"The token for registry {host} has invalid characters.")
 
 
 async def test_hanging_lookup_does_not_block_others(tmp_path: Path) -> None:
@@ -303,10 +301,6 @@ def test_repository_is_parsed_as_docker_does(image: str, whole: str) -> None:
 )  # fmt: skip
 def test_single_name_on_docker_hub_gets_the_library_prefix(image: str, expected: str) -> None:
     assert repository(image) == expected
-
-
-def test_tag_is_derived_from_the_version() -> None:
-    assert path("r.io:5000/a/b/c:v9@sha256:0", "1.12.1") == "/v2/a/b/c/manifests/v1.12.1"
 
 
 @pytest.mark.parametrize(

@@ -41,23 +41,10 @@ async def test_netrc_does_not_override_token(
     assert shown == ["Bearer ours"]
 
 
-@pytest.mark.parametrize(
-    ("environment", "passes"),
-    [
-        ({"http_proxy": "{proxy}"}, True),
-        ({"HTTP_PROXY": "{proxy}"}, True),
-        ({"http_proxy": "{proxy}", "no_proxy": "10.0.0.0/8,127.0.0.1"}, False),
-        ({"http_proxy": "{proxy}", "NO_PROXY": "*"}, False),
-        ({"https_proxy": "{proxy}"}, False),
-        ({}, False),
-    ],
-)
-async def test_proxy_from_environment(server: Server, proxy: Proxy, environment: dict[str, str], passes: bool) -> None:
-    named = {key: value.format(proxy=proxy.address) for key, value in environment.items()}
-    async with Connection(Config(server=server.address), named) as connection:
+async def test_loopback_server_is_reached_without_the_proxy(server: Server, proxy: Proxy) -> None:
+    async with Connection(Config(server=server.address), {"HTTP_PROXY": proxy.address}) as connection:
         assert (await Client(connection, 5).get("/version")).status == 200
-        await Client(connection, 5).create("/nothing", b"{}")
-    assert proxy.count("/version") == proxy.count("/nothing") == passes
+    assert proxy.count("/version") == 0
 
 
 async def test_credential_plugin_may_exceed_request_timeout(server: Server, tmp_path: Path) -> None:

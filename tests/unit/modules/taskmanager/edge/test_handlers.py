@@ -5,7 +5,7 @@ import pytest
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from beehive.message import Message
-from beehive.messages.host import RunStep, StopStep
+from beehive.messages.host import RunStep, StepProgress, StopStep
 from beehive.messages.tasks import CancelTask, RejectTask, ReportAck
 from beehive.messages.uplink import CloudReached, SendToCloud
 from modules.taskmanager.edge.handlers import pause, step
@@ -232,3 +232,11 @@ def test_reason_is_reduced_to_one_bounded_line() -> None:
     word = report(play(start(), done(CHECK, ok=False, reason="a\nb\x00" + "c" * 10_000)))
     assert "\n" not in word.reason
     assert len(word.reason) <= 256
+
+
+def test_progress_is_reported_until_its_action_ends() -> None:
+    progress = StepProgress(uid="u1", attempt=1, step=CHECK, text="downloading")
+    downloading = report(play(start(), progress))
+    assert (downloading.reason, downloading.revision) == ("downloading", 2)
+    assert report(play(start(), progress, done(CHECK))).reason == ""
+    assert reports(play(start(), done(CHECK), progress)) == []

@@ -277,7 +277,9 @@ async def test_missing_or_invalid_archive_is_reported(tmp_path: Path) -> None:
     looping = io.BytesIO(tar(symlink("index.json", "index.json"), file("x", b"y")))
     for content in (b"", b"\x1f\x8b compressed", tar(file("x", b"y")), looping.getvalue()):
         place.write_bytes(content)
-        with pytest.raises(RejectedError, match=r"neither an OCI archive nor|is not a tar archive|truncated"):
+        with pytest.raises(
+            RejectedError, match=r"neither an OCI archive nor|is not a tar archive|truncated|is damaged"
+        ):
             await take(tmp_path, source)
     place.unlink()
     os.mkfifo(place)

@@ -2,21 +2,12 @@
 
 import base64
 import json
-import platform
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.upgrader import staging
-from modules.upgrader.host.host import Host
-from modules.upgrader.images import architecture_of
-from modules.upgrader.images.credentials import credentials_for, parse
-from tests.support.fakes.edge_host import NEW, EdgeHost
-from tests.support.upgrader.fake_registry import Answer, FakeRegistry
-from tests.support.upgrader.image_builder import REPOSITORY, Layout
+from modules.net.credentials import credentials_for, parse
 
 AUTH = base64.b64encode(b"bee:hi:ve").decode()
 
@@ -29,7 +20,8 @@ AUTH = base64.b64encode(b"bee:hi:ve").decode()
         ("https://registry.example/v2/", "registry.example"),
         ("https://index.docker.io/v1/", "registry-1.docker.io"),
         ("docker.io", "registry-1.docker.io"),
-        ("quay.io/one-team", None),
+        ("registry.example:443", "registry.example"),
+        ("quay.io/one-team", "quay.io/one-team"),
     ],
 )
 def test_key_maps_to_a_registry_address(key: str, address: str | None) -> None:
@@ -45,7 +37,7 @@ def test_separate_username_and_password_are_read() -> None:
 
 
 def test_credential_helper_entries_are_skipped() -> None:
-    assert parse(b'{"auths": {"r.example": {}, "s.example": {"identitytoken": "x"}}, "credsStore": "pass"}') == {}
+    assert parse(b'{"auths": {"r.example": {}}, "credsStore": "pass"}') == {}
 
 
 @pytest.mark.parametrize(
@@ -67,23 +59,3 @@ def test_error_names_the_file_without_its_content(tmp_path: Path, content: bytes
     assert str(file) in caught.value.reason
     assert "upgrader.images.authFile" in caught.value.reason
     assert "hunter2" not in caught.value.reason
-
-
-async def test_host_uses_the_configured_auth_file(edge: Callable[..., EdgeHost], tmp_path: Path) -> None:
-    layout = Layout(tmp_path / "layout")
-    layout.name(layout.manifest([], architecture_of(platform.machine())), f"{REPOSITORY}:{NEW}")
-    async with FakeRegistry(layout.directory).running() as registry:
-        registry.change = lambda asked, answer: (
-            answer
-            if asked.headers.get("authorization") == f"Basic {AUTH}"
-            else Answer(401, {"WWW-Authenticate": 'Basic realm="private"'})
-        )
-        file = tmp_path / "registries.json"
-        file.write_text(json.dumps({"auths": {registry.address: {"auth": AUTH}}}))
-        config, image = edge().config, f"{registry.address}/{REPOSITORY}"
-        images = replace(config.images, layout="", registry=True, insecure_hosts=(registry.address,))
-        request = staging.image_request(image, NEW, None)
-        with pytest.raises(RejectedError, match=r"name a file with a login for it in upgrader.images.authFile"):
-            await staging.resolve_image(Host(replace(config, images=images)), request)
-        private = Host(replace(config, images=replace(images, auth_file=str(file))))
-        assert (await staging.resolve_image(private, request)).reference == f"{image}:{NEW}"

@@ -58,6 +58,17 @@ def token_address(challenge: Challenge, repository: str) -> str:
     return f"{realm}{'&' if parts.query else '?'}{urlencode(query)}"
 
 
+def refresh_form(challenge: Challenge, repository: str, identity_token: str) -> dict[str, str]:
+    """Return the form that exchanges an identity token for a bearer token (OAuth 2 refresh grant)."""
+    return {
+        "grant_type": "refresh_token",
+        "refresh_token": identity_token,
+        "client_id": "beehive",
+        "service": challenge.parameters.get("service", ""),
+        "scope": challenge.parameters.get("scope") or f"repository:{repository}:pull",
+    }
+
+
 def read_token(body: bytes) -> str:
     """Return the token in a token server's response. Raises RejectedError if there is no valid one."""
     try:

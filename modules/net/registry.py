@@ -1,0 +1,275 @@
+"""The HTTP client for an image registry: TLS, proxies, redirects, authentication and error messages.
+
+Hosts pull images with it, and the cloud looks up digests. Credentials go only to the registry and to the token server
+that it names, never to the target of a redirect, and never appear in an error.
+"""
+
+import ssl
+import zlib
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlencode
+
+import anyio.to_thread
+from msgspec import Struct
+
+from beehive.errors import RejectedError, UnavailableError
+from modules.net import challenge, http, proxy, trust
+from modules.net.credentials import Credentials
+
+if TYPE_CHECKING:
+    import httpx
+
+_REDIRECTS: Final = (301, 302, 303, 307, 308)
+_MAX_REDIRECTS: Final = 5
+_MAX_TOKEN_RESPONSE: Final = 4 * 1024 * 1024
+_TRANSIENT: Final = (408, 425, 429, 500, 502, 503, 504)
+_CERTIFICATE_DATES: Final = (9, 10)  # Not yet valid, or expired. A wrong local clock causes the same errors.
+
+
+class ImageNotFoundError(RejectedError):
+    """The source is reachable but does not have the requested image or blob."""
+
+
+class RegistryUnavailableError(UnavailableError):
+    """The registry or the way to it failed, and may recover without anyone's help."""
+
+
+class Tls(Struct, frozen=True, kw_only=True):
+    """How a registry's certificate is verified, and the client certificate to present."""
+
+    ca_files: tuple[Path, ...] = ()
+    system_cas: bool = True
+    certificate: Path | None = None
+    key: Path | None = None
+    verify: bool = True
+
+
+class Endpoint(Struct, frozen=True, kw_only=True):
+    """A registry, and everything that is needed to reach it."""
+
+    address: str
+    """Its `host[:port]`."""
+    plain_http: tuple[str, ...] = ()
+    """The `host[:port]` of the servers that are contacted without TLS."""
+    api_path: str = "/v2"
+    namespace: str = ""
+    """For a containerd mirror, the registry that the image's name refers to. It is sent as the parameter `ns`."""
+    headers: Mapping[str, str] = {}
+    tls: Tls = Tls()
+    proxy: str = ""
+    """The proxy to use instead of the environment's."""
+    token: str = ""
+    """A bearer token to send with the first request."""
+    login: Callable[[], Credentials | None] | None = None
+    """A blocking function that returns the credentials. It is called whenever the registry asks for them."""
+    missing_login: str = "provide a login for it"
+    denied_login: str = "check its login"
+    missing_tls: str = ""
+    """The advice in the errors for a missing login, a rejected login, and a redirect to plain HTTP."""
+    connect_timeout: float = 10.0
+    read_timeout: float = 30.0
+
+
+class RegistryHttp:
+    """A client for one repository that authenticates when the registry requires it."""
+
+    def __init__(self, endpoint: Endpoint, repository: str, context: ssl.SSLContext, closing: AsyncExitStack) -> None:
+        self._endpoint, self._repository, self._context, self._closing = endpoint, repository, context, closing
+        self._address = endpoint.address
+        self._base = f"{'http' if endpoint.address in endpoint.plain_http else 'https'}://{endpoint.address}"
+        self._authorization = f"Bearer {endpoint.token}" if endpoint.token else ""
+        self._clients: dict[proxy.Proxy | None, httpx.AsyncClient] = {}
+        self._proxy: proxy.Proxy | None = None
+        """The proxy of the latest request."""
+
+    @asynccontextmanager
+    async def get(self, path: str, headers: Mapping[str, str]) -> AsyncIterator["httpx.Response"]:
+        """Yield the 200 or 206 response for `manifests/…` or `blobs/…` of the repository, with its body unread."""
+        endpoint = self._endpoint
+        query = f"?{urlencode({'ns': endpoint.namespace})}" if endpoint.namespace else ""
+        with self._translated():
+            response = await self._authorized(
+                f"{self._base}{endpoint.api_path}/{self._repository}/{path}{query}", headers
+            )
+            try:
+                yield response
+            finally:
+                with anyio.CancelScope(shield=True):
+                    await response.aclose()
+
+    async def _authorized(self, url: str, headers: Mapping[str, str]) -> "httpx.Response":
+        def private() -> dict[str, str]:
+            return {**self._endpoint.headers, **({"Authorization": self._authorization} if self._authorization else {})}
+
+        response = await self._follow(url, headers, private())
+        if response.status_code == 401 and _origin(response.url) == _origin(self._checked(url)):
+            self._authorization = await self._authorize(response)
+            response = await self._follow(url, headers, private())
+        if response.status_code not in (200, 206):
+            raise self._status_error(response, self._address)
+        return response
+
+    async def _follow(
+        self, address: str, headers: Mapping[str, str], private: Mapping[str, str], form: dict[str, str] | None = None
+    ) -> "httpx.Response":
+        """Send a request and follow its redirects. Only the first server gets `private` and `form`.
+
+        The returned response is open only if its status is 200 or 206.
+        """
+        url = first = self._checked(address)
+        for _ in range(_MAX_REDIRECTS + 1):
+            same = _origin(url) == _origin(first)
+            sent = {**headers, **(private if same else {}), "Accept-Encoding": "identity", "User-Agent": "beehive"}
+            client, data = await self._client(url), form if same else None
+            request = client.build_request("POST" if data else "GET", url, headers=sent, data=data)
+            response = await client.send(request, stream=True)
+            if response.status_code not in (200, 206):
+                await response.aclose()
+            if response.status_code not in _REDIRECTS:
+                return response
+            url = self._checked(str(url.join(response.headers.get("location", ""))))
+        raise RejectedError(f"Registry {self._address} redirected too many times.")
+
+    async def _client(self, url: "httpx.URL") -> "httpx.AsyncClient":
+        import httpx  # noqa: PLC0415
+
+        self._proxy = chosen = proxy.choose(str(url), self._endpoint.proxy)
+        if chosen not in self._clients:
+            timeout = httpx.Timeout(self._endpoint.read_timeout, connect=self._endpoint.connect_timeout)
+            client = httpx.AsyncClient(timeout=timeout, **http.options(self._context, chosen))
+            self._clients[chosen] = await self._closing.enter_async_context(client)
+        return self._clients[chosen]
+
+    def _checked(self, address: str) -> "httpx.URL":
+        import httpx  # noqa: PLC0415
+
+        url = httpx.URL(address)
+        host = url.netloc.decode("ascii")
+        if url.scheme == "http" and not {host, f"{host}:80"} & set(self._endpoint.plain_http):
+            advice = f"; {self._endpoint.missing_tls}" if self._endpoint.missing_tls else ""
+            raise RejectedError(f"Registry {self._address} redirected to {host} without TLS{advice}.")
+        if url.scheme not in ("http", "https") or not url.host or url.userinfo or (url.port or 0) > 65535:
+            raise RejectedError(f"Registry {self._address} redirected to an invalid address.")
+        return url
+
+    async def _authorize(self, response: "httpx.Response") -> str:
+        challenges = challenge.parse(", ".join(response.headers.get_list("www-authenticate")))
+        login = await anyio.to_thread.run_sync(self._endpoint.login) if self._endpoint.login else None
+        for one in challenges:
+            if one.scheme == "bearer":
+                return f"Bearer {await self._token(one, login)}"
+        if login and login.password and any(one.scheme == "basic" for one in challenges):
+            return challenge.basic(login.username, login.password)
+        if self._endpoint.token:
+            raise self._status_error(response, self._address)
+        raise RejectedError(f"Registry {self._address} requires authentication; {self._endpoint.missing_login}.")
+
+    async def _token(self, bearer: challenge.Challenge, login: Credentials | None) -> str:
+        """Get an access token: anonymously, with a password, or in exchange for an identity token."""
+        url = challenge.token_address(bearer, self._repository)
+        if login and login.identity_token:
+            form = challenge.refresh_form(bearer, self._repository, login.identity_token)
+            response = await self._follow(bearer.parameters["realm"], {}, {}, form)
+        else:
+            private = {"Authorization": challenge.basic(login.username, login.password)} if login else {}
+            response = await self._follow(url, {}, private)
+        try:
+            if response.status_code != 200:
+                raise self._status_error(response, f"{self._address} (its token server)")
+            return challenge.read_token(await read_bounded(response, _MAX_TOKEN_RESPONSE))
+        finally:
+            await response.aclose()
+
+    def _status_error(self, response: "httpx.Response", address: str) -> RejectedError | UnavailableError:
+        status = response.status_code
+        if self._proxy and http.is_from_proxy(response, self._proxy):
+            return _proxy_error(f"Registry {address} cannot be reached: {self._proxy.refusal(status)}.", str(status))
+        if status == 404:
+            return ImageNotFoundError(f"Registry {address} has no such image.")
+        if status in (401, 403):
+            return RejectedError(f"Registry {address} denied the pull (HTTP {status}); {self._endpoint.denied_login}.")
+        if status in _TRANSIENT:
+            wait = response.headers.get("retry-after", "")
+            after = float(wait) if wait.isascii() and wait.isdigit() and len(wait) < 6 else None
+            return RegistryUnavailableError(f"Registry {address} is temporarily unavailable (HTTP {status}).", after)
+        return RejectedError(f"Registry {address} returned HTTP {status}.")
+
+    @contextmanager
+    def _translated(self) -> Iterator[None]:
+        """Convert httpx's exceptions to RejectedError or UnavailableError."""
+        import httpx  # noqa: PLC0415
+
+        try:
+            yield
+        except httpx.InvalidURL as error:
+            raise RejectedError(f"Registry {self._address} redirected to an invalid address.") from error
+        except (httpx.LocalProtocolError, UnicodeError):  # Their messages quote the header.
+            raise RejectedError(f"The token for registry {self._address} has invalid characters.") from None
+        except (httpx.HTTPError, httpx.StreamError) as error:
+            url = error.request.url if isinstance(error, httpx.TransportError) else httpx.URL(self._base)
+            via = "" if _origin(url) == _origin(httpx.URL(self._base)) else f" (it redirected to {url.netloc.decode()})"
+            text = f"Registry {self._address}{via} cannot be reached: {http.explain(error, self._proxy)}."
+            if isinstance(error, httpx.ProxyError):
+                raise _proxy_error(text, str(error)) from error
+            raise _untrusted(error, self._address + via) or RegistryUnavailableError(text) from error
+
+
+def _origin(url: "httpx.URL") -> tuple[str, str, int | None]:
+    return url.scheme, url.host, url.port  # httpx omits a default port
+
+
+def _proxy_error(text: str, status: str) -> RejectedError | UnavailableError:
+    return RejectedError(text) if status.startswith(("403", "407")) else RegistryUnavailableError(text)
+
+
+def _untrusted(error: BaseException | None, address: str) -> RejectedError | UnavailableError | None:
+    while error is not None:
+        if isinstance(error, ssl.SSLCertVerificationError):
+            text = f"The certificate of registry {address} is not trusted: {error.verify_message}."
+            return UnavailableError(text) if error.verify_code in _CERTIFICATE_DATES else RejectedError(text)
+        error = error.__cause__ or error.__context__
+    return None
+
+
+async def read_bounded(response: "httpx.Response", limit: int) -> bytes:
+    """Read a whole body, and decompress it if the server used gzip. Raise RejectedError above `limit` bytes."""
+    too_large = RejectedError(f"{response.url.host} returned more than the {limit:,} bytes that are allowed.")
+    body = bytearray()
+    async for piece in response.aiter_raw():
+        body += piece
+        if len(body) > limit:
+            raise too_large
+    if response.headers.get("content-encoding", "").lower() not in ("gzip", "x-gzip"):
+        return bytes(body)
+    try:
+        plain = zlib.decompressobj(wbits=31).decompress(body, limit + 1)
+    except zlib.error:
+        raise RejectedError(f"{response.url.host} returned invalid gzip data.") from None
+    if len(plain) > limit:
+        raise too_large
+    return plain
+
+
+@asynccontextmanager
+async def opened(endpoint: Endpoint, repository: str) -> AsyncIterator[RegistryHttp]:
+    """Yield a client for a repository and close its connections afterwards."""
+    context = await anyio.to_thread.run_sync(_context, endpoint.tls)
+    async with AsyncExitStack() as closing:
+        yield RegistryHttp(endpoint, repository, context, closing)
+
+
+def _context(tls: Tls) -> ssl.SSLContext:
+    context, file = trust.client_context(system=tls.system_cas), None
+    try:
+        for file in tls.ca_files:
+            context.load_verify_locations(file)
+        if file := tls.certificate:
+            context.load_cert_chain(file, tls.key)
+    except OSError as error:
+        raise RejectedError(f"{file} cannot be read as certificates: {error}.") from error
+    if not tls.verify:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context

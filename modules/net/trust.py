@@ -1,0 +1,55 @@
+"""Create TLS client contexts that trust what Go's `crypto/x509` trusts on the same host.
+
+The packaged OpenSSL looks for CAs only where the build machine keeps them, so the system's store is searched for here.
+As in Go, any certificate in a store is a trust anchor, even an intermediate CA.
+"""
+
+import contextlib
+import os
+import ssl
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+BUNDLES = (
+    "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Arch, Gentoo
+    "/etc/pki/tls/certs/ca-bundle.crt",  # Fedora, RHEL
+    "/etc/ssl/ca-bundle.pem",  # SUSE
+    "/etc/pki/tls/cacert.pem",  # OpenELEC
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",  # CentOS, RHEL
+    "/etc/ssl/cert.pem",  # Alpine
+)
+DIRECTORIES = ("/etc/ssl/certs", "/etc/pki/tls/certs")
+
+
+def client_context(ca_files: Iterable[str | Path] = (), *, system: bool = False) -> ssl.SSLContext:
+    """Return a context for TLS 1.2 or later that trusts these files. Raise OSError if one is unusable."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    accept_intermediates(context)
+    if system:
+        load_system_cas(context)
+    for file in ca_files:
+        context.load_verify_locations(file)
+    return context
+
+
+def accept_intermediates(context: ssl.SSLContext) -> None:
+    """Let a trusted intermediate CA end a certificate chain, without its root."""
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+
+
+def load_system_cas(context: ssl.SSLContext, environment: Mapping[str, str] = os.environ) -> None:
+    """Trust the first of `BUNDLES` that exists, and `DIRECTORIES`. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them."""
+    bundle, directories = environment.get("SSL_CERT_FILE"), environment.get("SSL_CERT_DIR")
+    for file in (bundle,) if bundle else BUNDLES:
+        with contextlib.suppress(OSError):
+            context.load_verify_locations(file)
+            break
+    for directory in directories.split(":") if directories else DIRECTORIES:
+        # The distribution's tools link the bundle's certificates here. Regular files are the administrator's additions.
+        for path in Path(directory).glob("*"):
+            if directories or not (path.is_symlink() or str(path) in BUNDLES):
+                with contextlib.suppress(OSError):
+                    context.load_verify_locations(path)
+        if Path(directory).is_dir():
+            context.load_verify_locations(capath=directory)

@@ -1,0 +1,55 @@
+"""Keep downloading a job's image while its registry is unavailable, and report how far the download is."""
+
+from collections.abc import Callable
+
+import anyio
+
+from beehive.backoff import doubling
+from modules.net.registry import RegistryUnavailableError
+from modules.upgrader import staging
+from modules.upgrader.checks import CheckFailure
+from modules.upgrader.host.host import Host
+from modules.upgrader.images import ImageRequest
+
+REPORT_INTERVAL = 15.0
+"""The minimum seconds between two reports of the bytes received. Each report costs the cloud a status write."""
+_INITIAL_BACKOFF, _MAX_BACKOFF = 5.0, 60.0
+
+
+class Download:
+    """One attempt's download. It gives up when `timeout` seconds have passed without a new byte."""
+
+    def __init__(self, host: Host, timeout: float, report: Callable[[str], None]) -> None:
+        self._host, self._timeout, self._report = host, timeout, report
+        self._interval = min(REPORT_INTERVAL, timeout / 3)
+        self._done = self._total = 0
+        self._tries = 1
+        self._progress_at = self._reported_at = anyio.current_time()
+
+    async def run(self, request: ImageRequest) -> staging.Extracted | CheckFailure:
+        """Stage the image. Raise RejectedError or UnavailableError."""
+        access = staging.access_of(self._host.config, self._progressed)
+        delays = doubling(min(_INITIAL_BACKOFF, self._interval), min(_MAX_BACKOFF, self._timeout / 3))
+        while True:
+            try:
+                return await staging.ensure_staged(self._host, request, access)
+            except RegistryUnavailableError as error:
+                delay = max(next(delays), min(error.retry_after or 0.0, self._timeout / 2))
+                if anyio.current_time() + delay > self._progress_at + self._timeout:
+                    raise RegistryUnavailableError(
+                        f"gave up{self._bytes(' at ')} after try {self._tries}: {error}"
+                    ) from None
+                self._report(f"try {self._tries} failed{self._bytes(' at ')}, next try in {delay:.0f} s: {error}")
+            await anyio.sleep(delay)
+            self._tries += 1
+
+    def _progressed(self, done: int, total: int) -> None:
+        now = anyio.current_time()
+        if done > self._done:
+            self._done, self._total, self._progress_at = done, total, now
+        if now - self._reported_at >= self._interval:
+            self._reported_at = now
+            self._report(f"downloading{self._bytes(': ')} (try {self._tries})")
+
+    def _bytes(self, prefix: str) -> str:
+        return f"{prefix}{self._done / 1e6:.1f} of {self._total / 1e6:.1f} MB" if self._total else ""

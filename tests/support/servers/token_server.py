@@ -1,0 +1,103 @@
+"""A token server for docker-registry."""
+
+import base64
+import contextlib
+import gzip
+import json
+import ssl
+import threading
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from urllib.parse import parse_qsl, urlsplit
+
+import jwt
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import NameOID
+
+
+class TokenServer:
+    """A token server for docker-registry, which expects a JWT with the certificate in its header."""
+
+    def __init__(self, folder: Path, certificate: Path | None = None) -> None:
+        self._tls = certificate
+        self.style = ["anonymous"]
+        """Any of `anonymous` (no login is needed), `gzip` and `redirect`."""
+        self.login = ""
+        """The accepted `username:password` in base64. The identity token `refresh` is accepted too."""
+        self._key = ec.generate_private_key(ec.SECP256R1())
+        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "tokens")])
+        now = datetime.now(UTC)
+        builder = x509.CertificateBuilder(name, name, self._key.public_key(), x509.random_serial_number())
+        builder = builder.not_valid_before(now - timedelta(days=1)).not_valid_after(now + timedelta(days=1))
+        self._certificate = builder.sign(self._key, hashes.SHA256())
+        self.bundle = folder / "tokens.pem"
+        self.bundle.write_bytes(self._certificate.public_bytes(serialization.Encoding.PEM))
+        self.asked: list[tuple[str, str | None]] = []
+
+    def token(self, scope: str) -> str:
+        _, name, actions = scope.split(":")
+        now = datetime.now(UTC)
+        access = [{"type": "repository", "name": name, "actions": actions.split(",")}]
+        claims = {"iss": "tokens", "sub": "", "aud": "test", "exp": now + timedelta(minutes=5), "nbf": now, "iat": now}
+        der = base64.b64encode(self._certificate.public_bytes(serialization.Encoding.DER)).decode()
+        more = {"jti": "1", "access": access}
+        return jwt.encode(claims | more, self._key, algorithm="ES256", headers={"x5c": [der]})
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[str]:
+        owner = self
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_GET(self) -> None:
+                query = dict(parse_qsl(urlsplit(self.path).query))
+                owner.asked.append((query["scope"], self.headers.get("Authorization")))
+                if "redirect" in owner.style and self.path.startswith("/token"):
+                    self.respond(307, b"", Location=f"/moved{self.path}")
+                else:
+                    known = "anonymous" in owner.style or self.headers.get("Authorization") == f"Basic {owner.login}"
+                    self.grant(query["scope"], "token", known)
+
+            def do_POST(self) -> None:
+                length = self.headers["Content-Length"]  # skopeo sends the form as one chunk
+                form = dict(
+                    parse_qsl(self.rfile.read(int(length) if length else int(self.rfile.readline(), 16)).decode())
+                )
+                self.rfile.read(0 if length else len(b"\r\n0\r\n\r\n"))
+                known = (form["grant_type"], form["refresh_token"]) == ("refresh_token", "refresh")
+                self.grant(form["scope"], "access_token", known)
+
+            def grant(self, scope: str, key: str, known: bool) -> None:
+                body = json.dumps({key: owner.token(scope)}).encode()
+                if not known:
+                    self.respond(401, b"")
+                elif "gzip" in owner.style:
+                    self.respond(200, gzip.compress(body), **{"Content-Encoding": "gzip"})
+                else:
+                    self.respond(200, body)
+
+            def respond(self, status: int, body: bytes, **headers: str) -> None:
+                self.send_response(status)
+                for name, value in headers.items():
+                    self.send_header(name, value)
+                self.send_header("Content-Length", str(len(body)))
+                self.end_headers()
+                self.wfile.write(body)
+
+            # the name comes from the base class
+            def log_message(self, format: str, *args: object) -> None:  # noqa: A002
+                pass
+
+        with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+            if self._tls:
+                context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+                context.load_cert_chain(self._tls)
+                server.socket = context.wrap_socket(server.socket, server_side=True)
+            thread = threading.Thread(target=server.serve_forever, args=(0.05,))
+            thread.start()
+            yield f"127.0.0.1:{server.server_address[1]}"
+            server.shutdown()
+            thread.join()
