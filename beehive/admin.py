@@ -19,7 +19,7 @@ from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 from beehive.errors import RuntimeFailedError
 from beehive.metrics import exposition
 from beehive.supervisor import Supervisor
-from beehive.tracing import Tracing, heard, story
+from beehive.tracing import Tracing, format_recent, format_trace
 from beehive.watchdog import Watchdog
 
 _POLL_INTERVAL = 600.0
@@ -31,7 +31,9 @@ Page = tuple[str, str, bytes]
 """An HTTP response: status line, content type and body."""
 
 
-_KNOWN = "there is /livez, /readyz?verbose, /metrics, and on this machine /trace, POST /trace?on|off, /story?id=N\n"
+_KNOWN = (
+    "the paths are /livez, /readyz?verbose, /metrics and, for local clients, /trace, POST /trace?on|off, /story?id=N\n"
+)
 
 _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9.-]+)(?::[0-9]+)?")
 
@@ -124,7 +126,7 @@ class Admin:
     def _page(self, request: AdminRequest) -> Page:
         pages = {
             ("GET", "/livez"): self._livez, ("GET", "/readyz"): self._readyz, ("GET", "/metrics"): self._metrics,
-            ("GET", "/trace"): self._trace, ("POST", "/trace"): self._switch, ("GET", "/story"): self._story,
+            ("GET", "/trace"): self._trace, ("POST", "/trace"): self._switch, ("GET", "/story"): self._trace_of,
         }  # fmt: skip
         page = pages.get((request.method, request.path))
         if page is None:
@@ -167,7 +169,7 @@ class Admin:
         if entries is None:
             return _hangs()
         state = "on" if self._tracing.is_on else "off"
-        return _text("200 OK", "\n".join((f"tracing is {state}; the last messages:", *heard(entries), "")))
+        return _text("200 OK", "\n".join((f"tracing is {state}; the last messages:", *format_recent(entries), "")))
 
     def _switch(self, request: AdminRequest) -> Page:
         wanted = {"on": self._tracing.on, "off": self._tracing.off}.get(request.query)
@@ -177,7 +179,7 @@ class Admin:
             return _hangs()
         return _text("200 OK", f"tracing is {request.query}\n")
 
-    def _story(self, request: AdminRequest) -> Page:
+    def _trace_of(self, request: AdminRequest) -> Page:
         record, number = self._tracing.record, request.query.removeprefix("id=")
         if record is None:
             return _text("404 Not Found", "nothing was recorded; POST /trace?on starts it\n")
@@ -186,7 +188,7 @@ class Admin:
         entries = self._on_loop(lambda: list(record.entries))
         if entries is None:
             return _hangs()
-        return _text("200 OK", "\n".join((*story(entries, int(number)), "")))
+        return _text("200 OK", "\n".join((*format_trace(entries, int(number)), "")))
 
     def _on_loop(self, function: Callable[[], T]) -> T | None:
         """Call `function` on the event loop's thread. Return None if the loop does not respond."""
@@ -200,7 +202,7 @@ class Admin:
 
 def _warnings(supervisor: Supervisor) -> list[tuple[str, str]]:
     """Return each module's `warning` attribute, for the modules that have one."""
-    warnings = ((keeper.name, getattr(keeper.module, "warning", "")) for keeper in supervisor.keepers)
+    warnings = ((runner.name, getattr(runner.module, "warning", "")) for runner in supervisor.runners)
     return [(name, what) for name, what in warnings if what]
 
 

@@ -24,7 +24,7 @@ class Bus:
         self.routes: Routes = routes(self.declarations.values())
         self.watch = Watch()
         self.inboxes = {name: Inbox(name, capacities[name], self.watch) for name in self.declarations}
-        self.questions = PendingRequests()
+        self.pending_requests = PendingRequests()
 
     def owner_of(self, message: type[Message]) -> Inbox | None:
         """Return the inbox of the owner of a command or request type, or None if that module is not in this process."""
@@ -43,7 +43,7 @@ class Bus:
         """Attach a tracer, or detach it with None. This is safe at any time."""
         self.watch.attach(tracer)
         for inbox in self.inboxes.values():
-            inbox.open_gate()
+            inbox.enable_fast_path()
 
     def broadcast(self, event: Message, source: str = "kernel") -> None:
         """Publish an event on behalf of the core, which needs no declaration."""
@@ -98,7 +98,9 @@ class PendingRequests:
             elif deadline <= now:
                 del self.waiting[future]
                 future.set_exception(
-                    RequestTimeoutError(f"{owner} did not answer {kind(envelope.body)} from {envelope.source} in time")
+                    RequestTimeoutError(
+                        f"{owner} did not respond to {kind(envelope.body)} from {envelope.source} in time"
+                    )
                 )
                 future.exception()
         if self.waiting:

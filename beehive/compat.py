@@ -33,8 +33,9 @@ MODULES: dict[str, str] = {
 
 NAMES: dict[str, dict[str, str]] = {
     "beehive.admin": {"Asked": "AdminRequest"},
-    "beehive.bus": {"Questions": "PendingRequests"},
+    "beehive.bus": {"Questions": "PendingRequests", "Bus.questions": "pending_requests"},
     "beehive.config": {"Judged": "SelfValidating"},
+    "beehive.endpoint": {"Endpoint.last_sign": "last_progress", "Endpoint.readied": "ready_event"},
     "beehive.environment": {"World": "Environment"},
     "beehive.error_boundary": {"Seam": "ErrorBoundary"},
     "beehive.errors": {
@@ -47,6 +48,16 @@ NAMES: dict[str, dict[str, str]] = {
         "PeerFailed": "PeerFailedError",
     },
     "beehive.gc_scheduler": {"Cycles": "GcScheduler"},
+    "beehive.inbox": {
+        "Inbox.in_hand": "current",
+        "Inbox.drop_in_hand": "drop_current",
+        "Inbox.let_go": "clear_current",
+        "Inbox.line_up": "add_waiter",
+        "Inbox.look": "after_receive",
+        "Inbox.open_gate": "enable_fast_path",
+        "Inbox.room": "fast_path_limit",
+        "Inbox.gone": "dequeued",
+    },
     "beehive.messages.attempts": {"InHand": "CurrentAttempt"},
     "beehive.messages.etcd": {"MembershipJudged": "QuorumEvaluated"},
     "beehive.messages.fleet": {"Tell": "SendToNode", "Answer": "PostResult", "Heard": "NodeMessage"},
@@ -76,8 +87,21 @@ NAMES: dict[str, dict[str, str]] = {
         "Spread": "beehive.compat:Spread",
         "ModuleMetrics.spreads": "beehive.compat:spreads",
     },
-    "beehive.supervisor": {"Keeper": "ModuleRunner"},
-    "beehive.tracing": {"Record": "TraceBuffer"},
+    "beehive.restart": {"Again": "Restart"},
+    "beehive.router": {"complaints": "routing_errors"},
+    "beehive.sd_notify": {"ServiceManager.say": "notify", "ServiceManager.every": "keepalive_interval"},
+    "beehive.settings": {"Reader.complain": "add_problem"},
+    "beehive.signals": {"LastResort": "ForcedExit", "ForcedExit.called_off": "cancel"},
+    "beehive.supervisor": {"Keeper": "ModuleRunner", "Supervisor.keepers": "runners"},
+    "beehive.tracing": {
+        "Record": "TraceBuffer",
+        "TraceBuffer.story": "format_trace",
+        "story": "format_trace",
+        "heard": "format_recent",
+        "told": "format_body",
+    },
+    "beehive.unix_socket": {"LONGEST": "MAX_RESPONSE_BYTES"},
+    "beehive.watchdog": {"Ages.mark": "sample"},
 }
 """Current module -> old name -> current name. A dotted name is a member of a class; `module:name` has moved."""
 
@@ -127,7 +151,8 @@ class _WithAliases:
         for old, new in names.items():
             owner, _, member = old.rpartition(".")
             if owner:
-                setattr(getattr(module, owner), member, _member(new))
+                cls = getattr(module, owner)
+                setattr(cls, member, _member(cls, new))
         vars(module)["__getattr__"] = _lookup(module, names)
 
 
@@ -141,9 +166,11 @@ def _lookup(module: ModuleType, names: dict[str, str]) -> Callable[[str], Any]:
     return lookup
 
 
-def _member(current: str) -> Any:
+def _member(cls: type, current: str) -> Any:
     if ":" in current:  # a method that exists only for compatibility
         return globals()[current.rpartition(":")[2]]
+    if callable(method := getattr(cls, current, None)):
+        return method
     return property(lambda self: getattr(self, current), lambda self, value: setattr(self, current, value))
 
 

@@ -91,7 +91,7 @@ def _loaded(sections: Mapping[str, type[Struct]], source: Source, reader: Reader
     tree = reader.mapping(root, "") if root is not None else {}
     for name, (where, _) in tree.items():
         if name not in sections and not others:
-            reader.complain(where, name, f"no such section{did_you_mean(name, sections)}")
+            reader.add_problem(where, name, f"no such section{did_you_mean(name, sections)}")
     _report_unknown_flags(sections, source, reader)
     _report_unknown_variables(sections, source, reader)
     loaded = {}
@@ -126,7 +126,7 @@ def _report_unknown_flags(sections: Mapping[str, type[Struct]], source: Source, 
     known = {path for name, kind in sections.items() for path, _ in _leaves(kind, name)}
     for path in source.flags:
         if path not in known and path not in _all_former_paths(sections):
-            reader.complain("flag", path, f"no such setting{did_you_mean(path, known)}")
+            reader.add_problem("flag", path, f"no such setting{did_you_mean(path, known)}")
 
 
 def _report_unknown_variables(sections: Mapping[str, type[Struct]], source: Source, reader: Reader) -> None:
@@ -139,7 +139,7 @@ def _report_unknown_variables(sections: Mapping[str, type[Struct]], source: Sour
             continue
         near = did_you_mean(name, (one for one in known if one not in former), cutoff=0.85)
         if near or name.startswith(ours):
-            reader.complain(name, "", f"no such setting{near}")
+            reader.add_problem(name, "", f"no such setting{near}")
 
 
 def _is_service_link(name: str, value: str) -> bool:

@@ -26,15 +26,26 @@ class Endpoint:
     """One module's connection to the bus. Modules interact only through their endpoints."""
 
     __slots__ = (
-        "_bus", "_is_ready", "_owners", "_requests", "_sent", "_topics", "_watch", "_world",
-        "inbox", "last_sign", "name", "readied", "waits_for",
+        "_bus",
+        "_environment",
+        "_is_ready",
+        "_owners",
+        "_requests",
+        "_sent",
+        "_topics",
+        "_watch",
+        "inbox",
+        "last_progress",
+        "name",
+        "ready_event",
+        "waits_for",
     )  # fmt: skip
 
     def __init__(self, name: str, bus: Bus, world: Environment | None = None) -> None:
         self.name = name
         self.inbox: Inbox = bus.inboxes[name]
-        self._bus, self._requests, self._watch = bus, bus.questions, bus.watch
-        self._world = world or Environment()
+        self._bus, self._requests, self._watch = bus, bus.pending_requests, bus.watch
+        self._environment = world or Environment()
         declared = bus.declarations[name]
         self._owners = {
             one: owner
@@ -48,11 +59,11 @@ class Endpoint:
         }
         self._sent: asyncio.Future[None] | None = None
         self._is_ready: asyncio.Event | None = None
-        self.readied = 0
+        self.ready_event = 0
         """How many times the module has reported that it is ready."""
         self.waits_for = "its start"
         """What the module is waiting for, as a phrase; empty when it is ready."""
-        self.last_sign = 0.0
+        self.last_progress = 0.0
         """The loop time of the last `waiting_for` call. A start that reports progress does not count as hung."""
 
     # ---- readiness --------------------------------------------------------------------------------------------------
@@ -60,7 +71,7 @@ class Endpoint:
     def ready(self) -> None:
         """Report that the module can do its work, for the first time or again."""
         self.waits_for = ""
-        self.readied += 1
+        self.ready_event += 1
         if self._is_ready:
             self._is_ready.set()
 
@@ -69,14 +80,14 @@ class Endpoint:
         """An event that is set once the module has been ready."""
         if self._is_ready is None:
             self._is_ready = asyncio.Event()
-            if self.readied:
+            if self.ready_event:
                 self._is_ready.set()
         return self._is_ready
 
     def waiting_for(self, what: str) -> None:
         """Report that the module is not ready. `/readyz?verbose` shows `what`."""
         self.waits_for = what
-        self.last_sign = asyncio.get_running_loop().time()
+        self.last_progress = asyncio.get_running_loop().time()
 
     # ---- sending ----------------------------------------------------------------------------------------------------
 
@@ -90,7 +101,7 @@ class Endpoint:
             inbox = self._owners[type(command)]
         except KeyError:
             raise self._undeliverable(type(command)) from None
-        if len(inbox.queue) < inbox.room:
+        if len(inbox.queue) < inbox.fast_path_limit:
             inbox.queue.append(Envelope(self.name, command))
             return self._sent or self._done()
         watch = self._watch
@@ -112,7 +123,7 @@ class Endpoint:
         sent = self._done()
 
         def send(command: C, timeout: float = 5.0, patience: float | None = None) -> Awaitable[None]:
-            if len(queue) < inbox.room:
+            if len(queue) < inbox.fast_path_limit:
                 append(Envelope(name, command))
                 return sent
             return slow_path(command, timeout, patience)
@@ -127,7 +138,7 @@ class Endpoint:
             raise self._undeliverable(type(event)) from None
         envelope = Envelope(self.name, event)
         for inbox, queue in inboxes:
-            if len(queue) < inbox.room:
+            if len(queue) < inbox.fast_path_limit:
                 queue.append(envelope)
             else:
                 inbox.post(self._traced(envelope) if self._watch.tracer else envelope)
@@ -142,18 +153,18 @@ class Endpoint:
             inbox = self._owners[type(request)]
         except KeyError:
             raise self._undeliverable(type(request)) from None
-        questions = self._requests
-        loop = questions.loop or questions.begin()
+        pending_requests = self._requests
+        loop = pending_requests.loop or pending_requests.begin()
         future: asyncio.Future[R] = asyncio.Future(loop=loop)
         envelope = Envelope(self.name, request, future)
-        if len(inbox.queue) < inbox.room:
+        if len(inbox.queue) < inbox.fast_path_limit:
             inbox.queue.append(envelope)
         else:
             self._ask_slowly(inbox, envelope, future)
-        deadline = questions.clock() + timeout
-        questions.waiting[future] = (deadline, envelope, inbox.owner)
-        if deadline < questions.due:
-            questions.arm(loop, deadline)
+        deadline = pending_requests.clock() + timeout
+        pending_requests.waiting[future] = (deadline, envelope, inbox.owner)
+        if deadline < pending_requests.due:
+            pending_requests.arm(loop, deadline)
         return future
 
     def _ask_slowly(self, inbox: Inbox, envelope: Envelope, answer: "asyncio.Future[Any]") -> None:
@@ -162,7 +173,7 @@ class Endpoint:
             envelope = self._traced(envelope)
         try:
             if not inbox.accept(envelope):
-                inbox.line_up(envelope, answer)
+                inbox.add_waiter(envelope, answer)
         except UndeliverableError:
             fail(envelope, f"{inbox.owner} has stopped")
 
@@ -206,14 +217,14 @@ class Endpoint:
                     if inbox.is_stale(envelope):
                         continue
                     envelope = inbox.lagged()
-                inbox.in_hand = envelope
-                if not inbox.room:
-                    inbox.look(envelope)
+                inbox.current = envelope
+                if not inbox.fast_path_limit:
+                    inbox.after_receive(envelope)
                 yield envelope
                 if until is not None and self._is_due(until):
-                    inbox.let_go()
+                    inbox.clear_current()
                     yield None
-            inbox.let_go()
+            inbox.clear_current()
             if inbox.closed and not queue:
                 return
             await inbox.sleep(self._sleep_time(until) if until else None)
@@ -231,11 +242,11 @@ class Endpoint:
 
     def _is_due(self, until: Callable[[], float | None]) -> bool:
         at = until()
-        return at is not None and at <= self._world.now()
+        return at is not None and at <= self._environment.now()
 
     def _sleep_time(self, until: Callable[[], float | None]) -> float | None:
         at = until()
-        return None if at is None else min(60.0, max(0.0, at - self._world.now()))
+        return None if at is None else min(60.0, max(0.0, at - self._environment.now()))
 
     # ---- internals --------------------------------------------------------------------------------------------------
 

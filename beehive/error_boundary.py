@@ -23,7 +23,7 @@ class ErrorBoundary:
     def __init__(self, item: str, world: Environment, log: logging.Logger) -> None:
         self.set_aside = 0
         """The number of items that raised."""
-        self._item, self._world, self._log = item, world, log
+        self._item, self._environment, self._log = item, world, log
 
     def guarding(self, **about: object) -> "Guard":
         """Return a context manager for one item. `about` is added to the log line if the item raises."""
@@ -31,7 +31,7 @@ class ErrorBoundary:
 
     def sets_aside(self, error: Exception, **about: object) -> str:
         """Count and log an exception that the caller has caught, and return its incident ID."""
-        incident = self._world.new_id()
+        incident = self._environment.new_id()
         self.set_aside += 1
         self._log.error(
             "internal error while handling %s (incident %s)", self._item, incident, exc_info=error, extra=about

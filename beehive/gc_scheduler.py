@@ -53,7 +53,7 @@ class GcScheduler:
         self._before = gc.get_threshold()
         gc.set_threshold(_YOUNG, 0, _NEVER)
         self._last = clock() - _SELDOM
-        self._gone, self._quiet_ticks = 0, _IDLE_TICKS
+        self._dequeued, self._quiet_ticks = 0, _IDLE_TICKS
         self._timer = loop.call_later(_TICK, self._tick)
 
     def close(self) -> None:
@@ -75,6 +75,6 @@ class GcScheduler:
     def _is_quiet(self) -> bool:
         """Return whether all inboxes are empty and few messages were handled since the last tick."""
         inboxes = self._bus.inboxes.values()
-        gone, before = sum(one.gone for one in inboxes), self._gone
-        self._gone = gone
-        return gone - before <= _QUIET_MESSAGES and not any(one.queue for one in inboxes)
+        dequeued, before = sum(one.dequeued for one in inboxes), self._dequeued
+        self._dequeued = dequeued
+        return dequeued - before <= _QUIET_MESSAGES and not any(one.queue for one in inboxes)

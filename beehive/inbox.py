@@ -1,9 +1,9 @@
 """The bounded message queue of one module.
 
-One number, `room`, selects between the fast and the slow path. It equals the capacity while a sender may simply append
-to the queue. It is 0 whenever something else must happen first: the owner is asleep and must be woken, other senders
-are waiting, a tracer is attached, or the inbox is closed. So the fast path costs one comparison, and tracing needs no
-code path of its own.
+One number, `fast_path_limit`, selects between the fast and the slow path. It equals the capacity while a sender may
+simply append to the queue. It is 0 whenever something else must happen first: the owner is asleep and must be woken,
+other senders are waiting, a tracer is attached, or the inbox is closed. So the fast path costs one comparison, and
+tracing needs no code path of its own.
 """
 
 import asyncio
@@ -50,11 +50,11 @@ class Inbox:
         "_watch",
         "capacity",
         "closed",
-        "in_hand",
+        "current",
+        "fast_path_limit",
         "missed",
         "owner",
         "queue",
-        "room",
         "stale",
     )  # fmt: skip
 
@@ -63,9 +63,9 @@ class Inbox:
             raise ValueError(f"the inbox of {owner} needs a capacity of at least 1")
         self.owner = owner
         self.capacity = capacity
-        self.room = 0
+        self.fast_path_limit = 0
         self.queue: deque[Envelope] = deque()
-        self.in_hand: Envelope | None = None
+        self.current: Envelope | None = None
         self._counted = 0
         self._batch = repeat(None, 0)
         self.missed = 0
@@ -86,7 +86,7 @@ class Inbox:
         return self._counted - length_hint(self._batch)
 
     @property
-    def gone(self) -> int:
+    def dequeued(self) -> int:
         """The number of messages that have left the queue, whether received or skipped as stale."""
         return self.taken + self.stale
 
@@ -110,18 +110,18 @@ class Inbox:
 
     def _stopped(self, envelope: Envelope) -> UndeliverableError:
         return UndeliverableError(
-            f"{self.owner} has stopped; {kind(envelope.body)} from {envelope.source} was not taken"
+            f"{self.owner} has stopped; {kind(envelope.body)} from {envelope.source} was not delivered"
         )
 
-    def line_up(self, envelope: Envelope, waits_for: "asyncio.Future[Any]") -> None:
+    def add_waiter(self, envelope: Envelope, waits_for: "asyncio.Future[Any]") -> None:
         """Queue the message behind earlier waiting senders until `waits_for` is done. Cancelling that withdraws it.
 
         For a request, `waits_for` is the response's future. This is deliberately not a coroutine: one that is cancelled
         before its first step never sees the cancellation, and its message would still be delivered.
         """
         self._waiters[waits_for] = envelope
-        self.room = 0
-        waits_for.add_done_callback(lambda place: self._waiters.pop(place, None))
+        self.fast_path_limit = 0
+        waits_for.add_done_callback(lambda waiter: self._waiters.pop(waiter, None))
 
     def wait(self, envelope: Envelope, patience: float) -> "asyncio.Future[None]":
         """Return a future that is done when the message has been enqueued.
@@ -129,16 +129,16 @@ class Inbox:
         The future raises InboxFullError after `patience` seconds, and UndeliverableError if the inbox is closed.
         """
         loop = asyncio.get_running_loop()
-        place: asyncio.Future[None] = loop.create_future()
-        self.line_up(envelope, place)
-        timer = loop.call_later(patience, self._time_out, place, envelope, patience)
-        place.add_done_callback(lambda _: timer.cancel())
-        return place
+        waiter: asyncio.Future[None] = loop.create_future()
+        self.add_waiter(envelope, waiter)
+        timer = loop.call_later(patience, self._time_out, waiter, envelope, patience)
+        waiter.add_done_callback(lambda _: timer.cancel())
+        return waiter
 
-    def _time_out(self, place: "asyncio.Future[None]", envelope: Envelope, patience: float) -> None:
-        if not place.done():  # otherwise it was admitted or cancelled in this iteration of the loop
+    def _time_out(self, waiter: "asyncio.Future[None]", envelope: Envelope, patience: float) -> None:
+        if not waiter.done():  # otherwise it was admitted or cancelled in this iteration of the loop
             full = f"the inbox of {self.owner} ({self.capacity} messages) stayed full for {patience:g} s"
-            place.set_exception(InboxFullError(f"{full}; {kind(envelope.body)} from {envelope.source} was withdrawn"))
+            waiter.set_exception(InboxFullError(f"{full}; {kind(envelope.body)} from {envelope.source} was withdrawn"))
 
     def _admit_waiters(self) -> None:
         """Give freed space to waiting senders, in their order of arrival."""
@@ -148,7 +148,7 @@ class Inbox:
                 self.accept(envelope)
                 if envelope.answer_to is None:
                     waits_for.set_result(None)
-        self.open_gate()
+        self.enable_fast_path()
 
     def post(self, envelope: Envelope) -> None:
         """Enqueue an event, or count it as missed if the inbox is full. A publisher never waits."""
@@ -176,11 +176,11 @@ class Inbox:
                 if self.is_stale(envelope):
                     continue
                 envelope = self.lagged()
-            self.in_hand = envelope
-            if not self.room:
-                self.look(envelope)
+            self.current = envelope
+            if not self.fast_path_limit:
+                self.after_receive(envelope)
             yield envelope
-        self.let_go()
+        self.clear_current()
 
     def begin_batch(self) -> Iterator[None]:
         """Return an iterator with one step for each queued message. A message counts as received at its step."""
@@ -204,7 +204,7 @@ class Inbox:
         self._admit_waiters()
         return True
 
-    def look(self, envelope: Envelope) -> None:
+    def after_receive(self, envelope: Envelope) -> None:
         """Do the slow path's work for a received message: admit waiting senders and notify the tracer."""
         if self._waiters:
             self._admit_waiters()
@@ -213,9 +213,9 @@ class Inbox:
             self._watch.takes(envelope.id)
             tracer.delivered(self.owner, envelope)
 
-    def let_go(self) -> None:
+    def clear_current(self) -> None:
         """Record that no message is being handled, so that a failure drops none and new messages have no cause."""
-        self.in_hand = None
+        self.current = None
         if self._watch.tracer:
             self._watch.takes(0)
 
@@ -234,7 +234,7 @@ class Inbox:
         """
         if self.queue or self.closed:
             return asyncio.sleep(0)
-        self.room = 0
+        self.fast_path_limit = 0
         if self._loop is None:
             self._loop = asyncio.get_running_loop()
         sleeper: asyncio.Future[None] = asyncio.Future(loop=self._loop)
@@ -255,19 +255,19 @@ class Inbox:
         sleeper, self._sleeper = self._sleeper, None
         if sleeper and not sleeper.done():
             sleeper.set_result(None)
-        self.open_gate()
+        self.enable_fast_path()
 
-    def open_gate(self) -> None:
+    def enable_fast_path(self) -> None:
         """Open the fast path unless each message needs extra work."""
         awake = self._sleeper is None and not self.closed
-        self.room = self.capacity if awake and not self._waiters and not self._watch.tracer else 0
+        self.fast_path_limit = self.capacity if awake and not self._waiters and not self._watch.tracer else 0
 
     # ---- for the module runner --------------------------------------------------------------------------------------
 
-    def drop_in_hand(self, why: str) -> Envelope | None:
+    def drop_current(self, why: str) -> Envelope | None:
         """Drop the message that was being handled when the module failed, and fail its requester if it has one."""
-        envelope = self.in_hand
-        self.let_go()
+        envelope = self.current
+        self.clear_current()
         if envelope is not None:
             fail(envelope, f"{self.owner} failed on {kind(envelope.body)}: {why}")
         return envelope
@@ -275,7 +275,7 @@ class Inbox:
     def close(self) -> None:
         """Reject new messages and all waiting senders. Messages that are already queued can still be received."""
         self.closed = True
-        self.room = 0
+        self.fast_path_limit = 0
         while self._waiters:
             waits_for, envelope = self._waiters.popitem(last=False)
             if envelope.answer_to is not None:

@@ -65,16 +65,16 @@ class Collector:
     def collect(self) -> Iterator[Any]:
         """Yield all metric families. prometheus-client calls this at each scrape."""
         yield _family(_BUILD, {(_version(), platform.python_version()): 1})
-        keepers = tuple(self._supervisor.keepers)
+        runners = tuple(self._supervisor.runners)
         for metric, read in _OF_MODULE.items():
-            yield _family(metric, {(keeper.name,): read(keeper) for keeper in keepers})
+            yield _family(metric, {(runner.name,): read(runner) for runner in runners})
         if self._watchdog:
             ages = self._watchdog.ages.oldest(time.monotonic())
             yield _family(_OLDEST, {(name,): age for name, age in ages.items()})
             for metric, seen in _OF_LOOP.items():
                 yield _family(metric, {(): seen(self._watchdog)})
-        yield _family(_COUNTED, dict(_counted(keepers)))
-        found = (_metrics_of(keeper.module) for keeper in keepers)
+        yield _family(_COUNTED, dict(_counted(runners)))
+        found = (_metrics_of(runner.module) for runner in runners)
         yield from _own([own for own in found if own is not None])
 
 
@@ -84,10 +84,10 @@ def _metrics_of(module: object) -> ModuleMetrics | None:
     return next((one for one in found if isinstance(one, ModuleMetrics)), None)
 
 
-def _counted(keepers: Iterable[ModuleRunner]) -> Iterator[tuple[Labels, float]]:
-    for keeper in keepers:
-        for what, number in dict(getattr(keeper.module, "counters", {})).items():
-            yield (keeper.name, str(what)), number
+def _counted(runners: Iterable[ModuleRunner]) -> Iterator[tuple[Labels, float]]:
+    for runner in runners:
+        for what, number in dict(getattr(runner.module, "counters", {})).items():
+            yield (runner.name, str(what)), number
 
 
 def _own(modules: Iterable[ModuleMetrics]) -> Iterator[Any]:

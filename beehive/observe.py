@@ -46,10 +46,10 @@ class LogObserver:
         _log.warning("restarting module", extra={"of": module, "after": f"{after:g}s"})
 
     def stuck(self, module: str, seconds: float) -> None:
-        _log.error("module did not end in time and was cancelled", extra={"of": module, "limit": f"{seconds:g}s"})
+        _log.error("module did not stop in time and was cancelled", extra={"of": module, "limit": f"{seconds:g}s"})
 
     def left_behind(self, module: str) -> None:
-        _log.error("module did not end when cancelled; ending without it", extra={"of": module})
+        _log.error("module did not stop when cancelled; exiting without it", extra={"of": module})
 
     def blocked(self, module: str, seconds: float, where: str) -> None:
         _log.error("event loop is blocked", extra={"by": module, "for": f"{seconds:.1f}s", "at": where})
@@ -60,5 +60,5 @@ def describe(error: BaseException) -> str:
     leaf = error
     while isinstance(leaf, BaseExceptionGroup):
         leaf = leaf.exceptions[0]
-    text = str(leaf).strip() or "no further text"
+    text = str(leaf).strip() or "no message"
     return text if isinstance(leaf, BeehiveError) else f"{type(leaf).__name__}: {text}"

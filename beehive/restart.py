@@ -15,7 +15,7 @@ class Policy(Struct, frozen=True):
     longest_pause: float = 30.0
 
 
-class Again(Struct, frozen=True):
+class Restart(Struct, frozen=True):
     """The decision to restart the module after this many seconds."""
 
     after: float
@@ -27,7 +27,7 @@ class GiveUp(Struct, frozen=True):
     reason: str
 
 
-def decide(policy: Policy, failures: Sequence[float], now: float) -> Again | GiveUp:
+def decide(policy: Policy, failures: Sequence[float], now: float) -> Restart | GiveUp:
     """Decide what follows a failure. `failures` holds the times of all failures, including this one.
 
     The result is `GiveUp` if more than `policy.most` of them fall within the last `policy.period` seconds. Otherwise
@@ -36,4 +36,4 @@ def decide(policy: Policy, failures: Sequence[float], now: float) -> Again | Giv
     recent = sum(1 for when in failures if now - when < policy.period)
     if recent > policy.most:
         return GiveUp(f"it failed {recent} times within {policy.period:g} s")
-    return Again(min(policy.longest_pause, policy.first_pause * 2.0 ** max(0, recent - 1)))
+    return Restart(min(policy.longest_pause, policy.first_pause * 2.0 ** max(0, recent - 1)))

@@ -50,7 +50,7 @@ def routes(declarations: Iterable[Declaration]) -> Routes:
     return Routes(owners, subscribers)
 
 
-def complaints(declarations: Iterable[Declaration], absent: Kinds = ()) -> list[str]:
+def routing_errors(declarations: Iterable[Declaration], absent: Kinds = ()) -> list[str]:
     """Return an error message for each reason why these modules cannot run together.
 
     `absent` lists the message types of modules that were deliberately left out of this process.

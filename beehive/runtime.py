@@ -25,14 +25,14 @@ from beehive.gc_scheduler import GcScheduler
 from beehive.journal import Journal, write_durably
 from beehive.log import set_up
 from beehive.module import Module, ModuleSpec
-from beehive.router import Declaration, Kinds, complaints
+from beehive.router import Declaration, Kinds, routing_errors
 from beehive.sd_notify import service_manager
-from beehive.signals import LastResort, StopOnSignal
+from beehive.signals import ForcedExit, StopOnSignal
 from beehive.supervisor import Supervisor
 from beehive.tracing import Tracing
 from beehive.watchdog import Watchdog
 
-_EDGE_LOOKS_EVERY = 30.0
+_EDGE_WATCHDOG_FACTOR = 30.0
 """The watchdog's interval on the edge, in multiples of `blockedAfter`. A small host should wake rarely, and its event
 loop serves only one connection, so a stall may be noticed later.
 """
@@ -91,7 +91,7 @@ class Process:
     ) -> None:
         self.settings: Config = settings["runtime"]
         self.mode = mode
-        self._looks_every = _EDGE_LOOKS_EVERY * self.settings.blocked_after if mode == "edge" else None
+        self._watchdog_interval = _EDGE_WATCHDOG_FACTOR * self.settings.blocked_after if mode == "edge" else None
         self.data = Path(self.settings.data)
         makers = {
             spec.name: functools.partial(
@@ -100,9 +100,9 @@ class Process:
             for spec in specs
         }
         declared = declarations(specs, {name: make() for name, make in makers.items()})
-        wrong = complaints(declared, absent)
-        if wrong:
-            raise RuntimeFailedError("\n".join(wrong))
+        problems = routing_errors(declared, absent)
+        if problems:
+            raise RuntimeFailedError("\n".join(problems))
         self.bus = Bus(declared, {spec.name: spec.inbox for spec in specs})
         self.supervisor = Supervisor(self.bus, world)
         self.tracing = Tracing(self.bus)
@@ -116,9 +116,9 @@ class Process:
         Files().directory(self.data)
         with StopOnSignal(loop, stop), contextlib.ExitStack() as closing:
             manager = service_manager(os.environ)
-            self.supervisor.when_ready = functools.partial(manager.say, "READY=1")
+            self.supervisor.when_ready = functools.partial(manager.notify, "READY=1")
             watchdog = Watchdog(
-                self.supervisor, loop, self.settings.blocked_after, every=self._looks_every, manager=manager
+                self.supervisor, loop, self.settings.blocked_after, every=self._watchdog_interval, manager=manager
             )
             closing.callback(watchdog.close)
             if self.mode == "cloud":
@@ -164,12 +164,12 @@ def run(
         finally:
             last.begin(sys.exception(), process.supervisor.left_behind)
 
-    last = LastResort(patience)
+    last = ForcedExit(patience)
     try:
         with asyncio.Runner(loop_factory=_loop_factory(mode)) as runner:
             runner.run(live())
     finally:
-        last.called_off()
+        last.cancel()
 
 
 def _make_usable(data: Path, registry: Sequence[ModuleSpec], source: configuration.Source) -> None:

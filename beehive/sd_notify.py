@@ -16,10 +16,10 @@ class ServiceManager:
 
     def __init__(self, address: str = "", watchdog: float = 0.0) -> None:
         self._address = f"\0{address[1:]}" if address.startswith("@") else address
-        self.every = watchdog / 2
+        self.keepalive_interval = watchdog / 2
         """Seconds between keep-alives, which is half of the unit's `WatchdogSec`; 0 if it asked for none."""
 
-    def say(self, *words: str) -> None:
+    def notify(self, *assignments: str) -> None:
         """Send assignments such as `READY=1`. This never blocks and never raises."""
         if not self._address:
             return
@@ -27,7 +27,7 @@ class ServiceManager:
             contextlib.suppress(OSError),
             socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC) as channel,
         ):
-            channel.sendto("\n".join(words).encode(), self._address)
+            channel.sendto("\n".join(assignments).encode(), self._address)
 
 
 def service_manager(environment: MutableMapping[str, str], pid: int = 0) -> ServiceManager:

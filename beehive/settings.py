@@ -95,13 +95,13 @@ class Reader:
         self.lines: dict[str, str] = {}
         """Where each setting was set, keyed by dotted path."""
 
-    def complain(self, where: str, path: str, text: str) -> None:
+    def add_problem(self, where: str, path: str, text: str) -> None:
         """Record a problem."""
         self.problems.append(Problem(where, path, text))
 
     def both_names(self, where: str, former: str, current: str, other: str) -> None:
         """Record that one source gives a setting under both its former and its current name."""
-        self.complain(where, former, f"is the former name of {current}, which is also set ({other}); remove one")
+        self.add_problem(where, former, f"is the former name of {current}, which is also set ({other}); remove one")
 
     def parse(self, text: str) -> yaml.Node | None:
         """Parse a file into a node tree. Return None if it is empty or invalid."""
@@ -109,28 +109,28 @@ class Reader:
             return yaml.compose(text, Loader=yaml.SafeLoader)
         except yaml.MarkedYAMLError as error:
             mark = error.problem_mark
-            self.complain(
+            self.add_problem(
                 f"line {mark.line + 1}" if mark else "file", "", f"not YAML: {error.problem or error.context}"
             )
         except RecursionError:
-            self.complain("file", "", "not YAML that can be read: nested too deeply")
+            self.add_problem("file", "", "not YAML: nested too deeply")
         except yaml.YAMLError as error:
-            self.complain("file", "", f"not YAML: {error}")
+            self.add_problem("file", "", f"not YAML: {error}")
         return None
 
     def mapping(self, node: yaml.Node, path: str) -> dict[str, tuple[str, yaml.Node]]:
         """Return each key's location and value node. Duplicate and non-scalar keys are recorded as problems."""
         if not isinstance(node, yaml.MappingNode):
             if not (isinstance(node, yaml.ScalarNode) and node.tag.endswith(":null")):
-                self.complain(_line(node), path, "expected settings below it, one `name: value` a line")
+                self.add_problem(_line(node), path, "expected settings below it, one `name: value` per line")
             return {}
         found: dict[str, tuple[str, yaml.Node]] = {}
         for key, value in node.value:
             if not isinstance(key, yaml.ScalarNode):
-                self.complain(_line(key), path, "a list or a mapping cannot be a name")
+                self.add_problem(_line(key), path, "a list or a mapping cannot be a name")
                 continue
             if key.value in found:
-                self.complain(
+                self.add_problem(
                     _line(key), join(path, key.value), f"is set twice, first in {found[key.value][0]}; remove one"
                 )
             found[str(key.value)] = (_line(key), value)
@@ -149,7 +149,7 @@ class Reader:
             field, full = fields.get(name), join(path, key)
             self.lines[join(path, name)] = where
             if field is None:
-                self.complain(where, full, f"no such setting{did_you_mean(name, fields)}")
+                self.add_problem(where, full, f"no such setting{did_you_mean(name, fields)}")
             elif is_struct(field.type):
                 values[name] = self.struct(below, field.type, full)
             else:
@@ -162,7 +162,7 @@ class Reader:
         try:
             value = yaml.safe_load(text)
         except _UNREADABLE as error:
-            self.complain(where, path, f"{text!r} cannot be read: {_first_line(error)}")
+            self.add_problem(where, path, f"{text!r} cannot be read: {_first_line(error)}")
             return msgspec.UNSET
         return self._leaf(value, kind, where, path)
 
@@ -170,7 +170,7 @@ class Reader:
         try:
             value = yaml.SafeLoader("").construct_object(node, deep=True)
         except _UNREADABLE as error:
-            self.complain(where, path, f"cannot be read: {_first_line(error)}")
+            self.add_problem(where, path, f"cannot be read: {_first_line(error)}")
             return msgspec.UNSET
         return self._leaf(value, kind, where, path)
 
@@ -178,7 +178,7 @@ class Reader:
         try:
             return msgspec.convert(value, kind, dec_hook=_convert_own)
         except (msgspec.ValidationError, ValueError) as error:
-            self.complain(where, path, _explain(value, kind, error))
+            self.add_problem(where, path, _explain(value, kind, error))
             return msgspec.UNSET
 
 
@@ -212,7 +212,7 @@ def _explain(value: object, kind: Any, error: Exception) -> str:
     if get_origin(kind) is Literal:
         return f"{value!r} is not one of {', '.join(str(one) for one in get_args(kind))}"
     text = str(error).partition(" - at `$`")[0]
-    return text if "has no unit" in text or "duration" in text else f"{value!r} does not fit: {_lower(text)}"
+    return text if "has no unit" in text or "duration" in text else f"{value!r} is invalid: {_lower(text)}"
 
 
 def _lower(text: str) -> str:

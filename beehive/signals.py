@@ -48,7 +48,7 @@ class StopOnSignal:
             self._loop.call_soon_threadsafe(self._stop.set)
 
 
-class LastResort:
+class ForcedExit:
     """Exits with code 70 if a task or thread is still running some time after the modules have stopped."""
 
     def __init__(self, patience: float = 5.0) -> None:
@@ -61,7 +61,7 @@ class LastResort:
         self._timer.daemon = True
         self._timer.start()
 
-    def called_off(self) -> None:
+    def cancel(self) -> None:
         """Cancel the timer, because everything has stopped."""
         if self._timer:
             self._timer.cancel()

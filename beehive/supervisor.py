@@ -69,7 +69,7 @@ class ModuleRunner:
     def _reject_all(self) -> None:
         """Close the inbox and fail all its requests, so that no requester waits for a stopped module."""
         self.endpoint.inbox.close()
-        self.endpoint.inbox.drop_in_hand("it was stopped")
+        self.endpoint.inbox.drop_current("it was stopped")
         self.endpoint.inbox.empty("has stopped")
 
     async def _run_with_restarts(self) -> None:
@@ -83,7 +83,7 @@ class ModuleRunner:
             self.endpoint.waiting_for(f"its restart in {backoff:g} s, after: {describe(failure)}")
             del failure  # its traceback keeps the failed instance and all its data alive
             self._supervisor.observer.restarting(self.name, backoff)
-            if await self._told_to_stop_within(backoff):
+            if await self._stop_requested_within(backoff):
                 return
             self.restarts += 1
 
@@ -94,7 +94,7 @@ class ModuleRunner:
             self.module, self._first = self._first or self.make(), None
             async with deadline:
                 if self.restarts:
-                    self._end_if_hung(deadline, self.endpoint.readied, asyncio.get_running_loop().time())
+                    self._end_if_hung(deadline, self.endpoint.ready_event, asyncio.get_running_loop().time())
                 await self.module.run(self.endpoint)
         except asyncio.CancelledError as cancelled:
             task = asyncio.current_task()
@@ -105,16 +105,16 @@ class ModuleRunner:
             return self._not_ready() if isinstance(error, TimeoutError) and deadline.expired() else error
         if self.endpoint.inbox.closed:
             return None
-        return RuntimeError("it ended without being told to")
+        return RuntimeError("it returned although it was not stopped")
 
-    def _end_if_hung(self, deadline: asyncio.Timeout, readied: int, begun: float) -> None:
+    def _end_if_hung(self, deadline: asyncio.Timeout, ready_event: int, begun: float) -> None:
         """Time out a restarted instance that is not ready in time. The check is repeated while it reports progress."""
-        if self.endpoint.readied > readied or self._stopping.is_set():
+        if self.endpoint.ready_event > ready_event or self._stopping.is_set():
             return
         loop = asyncio.get_running_loop()
-        limit = max(begun, self.endpoint.last_sign) + self.start_timeout
+        limit = max(begun, self.endpoint.last_progress) + self.start_timeout
         if limit > loop.time():
-            loop.call_at(limit, self._end_if_hung, deadline, readied, begun)
+            loop.call_at(limit, self._end_if_hung, deadline, ready_event, begun)
         else:
             with contextlib.suppress(RuntimeError):  # the instance has already ended
                 deadline.reschedule(loop.time())
@@ -130,7 +130,7 @@ class ModuleRunner:
         self.failures = [when for when in self.failures if now - when < self._supervisor.policy.period] + [now]
         self.failed += 1
         text = describe(failure)
-        dropped = self.endpoint.inbox.drop_in_hand(text)
+        dropped = self.endpoint.inbox.drop_current(text)
         fatal = _fatal_error(failure)
         if fatal is not None and not self._stopping.is_set():
             raise fatal
@@ -142,13 +142,13 @@ class ModuleRunner:
             raise self._never_ready(text)
         decision = decide(self._supervisor.policy, self.failures, now)
         if isinstance(decision, GiveUp):
-            raise RuntimeFailedError(f"{self.name} was given up: {decision.reason}; the last time: {text}")
+            raise RuntimeFailedError(f"{self.name} is no longer restarted: {decision.reason}; last error: {text}")
         return decision.after
 
     def _never_ready(self, why: str) -> RuntimeFailedError:
         return RuntimeFailedError(f"{self.name} failed before the process was ready: {why}")
 
-    async def _told_to_stop_within(self, seconds: float) -> bool:
+    async def _stop_requested_within(self, seconds: float) -> bool:
         """Sleep for `seconds`, and return True early if the module is told to stop."""
         try:
             async with asyncio.timeout(seconds):
@@ -162,7 +162,7 @@ class ModuleRunner:
         loop = asyncio.get_running_loop()
         begun = loop.time()
         while not self.endpoint.is_ready.is_set():
-            limit = max(begun, self.endpoint.last_sign) + self.start_timeout
+            limit = max(begun, self.endpoint.last_progress) + self.start_timeout
             if limit <= loop.time():
                 limited, missing = f"{self.start_timeout:g} s", self.endpoint.waits_for
                 raise RuntimeFailedError(f"{self.name} was not ready after {limited}; it waits for {missing}")
@@ -199,7 +199,7 @@ class Supervisor:
         self.world = world
         self.policy = policy or Policy()
         self.observer = observer or LogObserver()
-        self.keepers: list[ModuleRunner] = []
+        self.runners: list[ModuleRunner] = []
         self.left_behind: list[str] = []
         """The modules whose tasks did not end, even when cancelled."""
         self.was_ready = False
@@ -217,25 +217,25 @@ class Supervisor:
         early: bool = False,
     ) -> None:
         """Append a module to the start order."""
-        keeper = ModuleRunner(Endpoint(name, self.bus, self.world), make, self)
-        keeper.start_timeout, keeper.stop_timeout, keeper.early = start_timeout, stop_timeout, early
-        self.keepers.append(keeper)
+        runner = ModuleRunner(Endpoint(name, self.bus, self.world), make, self)
+        runner.start_timeout, runner.stop_timeout, runner.early = start_timeout, stop_timeout, early
+        self.runners.append(runner)
 
     def waits(self) -> dict[str, str]:
         """Return what each module is waiting for; the text is empty for a module that is ready."""
-        return {keeper.name: keeper.endpoint.waits_for for keeper in self.keepers}
+        return {runner.name: runner.endpoint.waits_for for runner in self.runners}
 
     async def run(self, stop: asyncio.Event) -> None:
         """Run until `stop` is set. If a module fails permanently, stop all others and raise RuntimeFailedError."""
         stopping = asyncio.get_running_loop().create_task(stop.wait())
         try:
-            for keeper in self.keepers:
-                keeper.claim()
+            for runner in self.runners:
+                runner.claim()
             await self._start(stopping)
-            self.was_ready = all(keeper.endpoint.is_ready.is_set() for keeper in self.keepers)
+            self.was_ready = all(runner.endpoint.is_ready.is_set() for runner in self.runners)
             if self.was_ready:
                 self.when_ready()
-            tasks = [keeper.task for keeper in self.keepers if keeper.task]
+            tasks = [runner.task for runner in self.runners if runner.task]
             await asyncio.wait((stopping, *tasks), return_when=asyncio.FIRST_COMPLETED)
         finally:
             stopping.cancel()
@@ -245,11 +245,11 @@ class Supervisor:
     async def _start(self, stopping: "asyncio.Task[bool]") -> None:
         """Start the modules one by one. Return early on shutdown, or if a started module fails permanently."""
         ends: list[asyncio.Task[Any]] = [stopping]
-        ends += [keeper.start() for keeper in self.keepers if keeper is self.keepers[0] or keeper.early]
-        for keeper in self.keepers:
-            if keeper.task is None:
-                ends.append(keeper.start())
-            started = asyncio.get_running_loop().create_task(keeper.started())
+        ends += [runner.start() for runner in self.runners if runner is self.runners[0] or runner.early]
+        for runner in self.runners:
+            if runner.task is None:
+                ends.append(runner.start())
+            started = asyncio.get_running_loop().create_task(runner.started())
             await asyncio.wait((started, *ends), return_when=asyncio.FIRST_COMPLETED)
             if any(task.done() for task in ends):
                 started.cancel()
@@ -258,12 +258,12 @@ class Supervisor:
 
     async def _stop(self) -> None:
         self.bus.broadcast(Draining())
-        for keeper in reversed(self.keepers):
-            await keeper.stop()
+        for runner in reversed(self.runners):
+            await runner.stop()
 
     def _raise_what_failed(self) -> None:
         """Raise the first module's error. Others may have failed too while the process was stopping."""
-        ended = [keeper.task for keeper in self.keepers if keeper.task and keeper.task.done()]
+        ended = [runner.task for runner in self.runners if runner.task and runner.task.done()]
         for error in [task.exception() for task in ended if not task.cancelled()]:
             if error:
                 raise error

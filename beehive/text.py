@@ -4,21 +4,21 @@ from bisect import bisect_right
 from collections.abc import Callable
 
 
-def shortened(text: str, most: int, size: Callable[[str], int] = len) -> str:
+def shortened(text: str, limit: int, size: Callable[[str], int] = len) -> str:
     """Return the text with its middle replaced by an ellipsis if its `size` exceeds `most`.
 
     An error begins with what failed and ends with the cause, so a quarter of what is kept comes from the beginning and
     the rest from the end. Remove secrets first: the cut can separate a secret from the name that identifies it.
     `size` must count at least 1 for each character.
     """
-    if size(text) <= most:
+    if size(text) <= limit:
         return text
 
     def keeping(count: int) -> str:
         head = count // 4
         return f"{text[:head]}…{text[len(text) - (count - head) :]}"
 
-    count = bisect_right(range(1, min(len(text), most)), most, key=lambda count: size(keeping(count)))
+    count = bisect_right(range(1, min(len(text), limit)), limit, key=lambda count: size(keeping(count)))
     return keeping(count) if count else ""
 
 

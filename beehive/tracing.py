@@ -59,9 +59,9 @@ class TraceBuffer:
             Entry(what, self._clock(), envelope.id, envelope.cause, envelope.source, receiver, text[:_MAX_TEXT])
         )
 
-    def story(self, message_id: int) -> list[str]:
+    def format_trace(self, message_id: int) -> list[str]:
         """Return the causes and effects of one buffered message, as lines of text."""
-        return story(list(self.entries), message_id)
+        return format_trace(list(self.entries), message_id)
 
 
 class Tracing:
@@ -121,7 +121,7 @@ class _Index:
         return rendered
 
 
-def story(entries: Sequence[Entry], message_id: int) -> list[str]:
+def format_trace(entries: Sequence[Entry], message_id: int) -> list[str]:
     """Render a message with its causes and all its effects as an indented tree, with times relative to the root."""
     index = _Index(entries)
     chain = index.ancestors(message_id)
@@ -141,17 +141,17 @@ def story(entries: Sequence[Entry], message_id: int) -> list[str]:
     return lines
 
 
-def heard(entries: Sequence[Entry], most: int = 100) -> list[str]:
+def format_recent(entries: Sequence[Entry], most: int = 100) -> list[str]:
     """Return the latest messages of a trace, one per line."""
     posted = [entry for entry in entries if entry.what == "posted"][-most:]
     return [f"#{entry.id} {entry.source} -> {entry.receiver}  {entry.text}" for entry in posted]
 
 
 def _named(body: object) -> str:
-    return f"{kind(body)} {told(body)}"
+    return f"{kind(body)} {format_body(body)}"
 
 
-def told(body: object) -> str:
+def format_body(body: object) -> str:
     """Render a message or response as compact JSON, without default values and secrets, and with long lists cut."""
     return msgspec.json.encode(_slim(msgspec.to_builtins(body, builtin_types=(bytes,)))).decode()
 

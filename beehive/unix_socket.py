@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from beehive.errors import RuntimeFailedError, UnavailableError
 
-LONGEST = 256 * 1024
+MAX_RESPONSE_BYTES = 256 * 1024
 """The maximum size of a response, in bytes."""
 _SO_PEERGROUPS = 59
 _CREDENTIALS = struct.Struct("3i")
@@ -87,11 +87,11 @@ def ask(path: Path, line: bytes, timeout: float) -> tuple[bytes, Peer]:
             while not answer.endswith(b"\n"):
                 connection.settimeout(max(0.01, deadline - time.monotonic()))
                 piece = connection.recv(65536)
-                if not piece or len(answer) > LONGEST:
+                if not piece or len(answer) > MAX_RESPONSE_BYTES:
                     raise UnavailableError(f"{path} sent an incomplete response")
                 answer += piece
     except OSError as error:
-        raise UnavailableError(f"{path} gave no answer: {error.strerror or error}") from None
+        raise UnavailableError(f"{path} did not respond: {error.strerror or error}") from None
     return answer[:-1], peer
 
 
@@ -103,15 +103,15 @@ def _connected(path: Path, timeout: float) -> socket.socket:
             connection.connect(place)
     except OSError as error:
         connection.close()
-        raise UnavailableError(f"nobody answers at {path}: {error.strerror or error}") from None
+        raise UnavailableError(f"cannot connect to {path}: {error.strerror or error}") from None
     return connection
 
 
 @contextlib.contextmanager
 def _short(path: Path) -> Iterator[str]:
     """Yield a path to the socket through a descriptor of its directory, because the kernel allows only 107 bytes."""
-    folder = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+    directory = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        yield f"/proc/self/fd/{folder}/{path.name}"
+        yield f"/proc/self/fd/{directory}/{path.name}"
     finally:
-        os.close(folder)
+        os.close(directory)

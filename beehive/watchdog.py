@@ -34,11 +34,11 @@ class Ages:
         self._inboxes = inboxes
         self._samples: dict[str, list[tuple[float, int]]] = {name: [] for name in inboxes}
 
-    def mark(self, now: float) -> None:
+    def sample(self, now: float) -> None:
         """Take a sample of each inbox. At most one sample is kept per queued message."""
         for name, inbox in self._inboxes.items():
-            samples = [(when, enqueued) for when, enqueued in self._samples[name] if enqueued > inbox.gone]
-            enqueued = inbox.gone + len(inbox.queue)
+            samples = [(when, enqueued) for when, enqueued in self._samples[name] if enqueued > inbox.dequeued]
+            enqueued = inbox.dequeued + len(inbox.queue)
             if inbox.queue and (not samples or enqueued > samples[-1][1]):
                 samples.append((now, enqueued))
             self._samples[name] = samples
@@ -46,7 +46,7 @@ class Ages:
     def oldest(self, now: float) -> dict[str, float]:
         """Return the age in seconds for each inbox, or 0 for an empty one."""
         return {
-            name: next((now - when for when, enqueued in samples if enqueued > self._inboxes[name].gone), 0.0)
+            name: next((now - when for when, enqueued in samples if enqueued > self._inboxes[name].dequeued), 0.0)
             for name, samples in self._samples.items()
         }
 
@@ -96,7 +96,7 @@ class Watchdog:
         self._supervisor, self._loop = supervisor, loop
         self._manager = manager or ServiceManager()
         every = every or min(1.0, limit / _CHECKS)
-        self._limit, self._every = limit, min(every, self._manager.every or every)
+        self._limit, self._every = limit, min(every, self._manager.keepalive_interval or every)
         self._last_keepalive = self._last_reported = 0.0
         """When the last keep-alive was sent, and the due time of the timer whose stall was reported last."""
         self._report_lock = threading.Lock()
@@ -131,14 +131,17 @@ class Watchdog:
         self._set_timer(now, stalled + is_stall * self.delay)
         if is_stall:
             self._report(due, "?", f"?: {_PROCESS_PAUSED}")
-        self.ages.mark(now)
+        self.ages.sample(now)
         self._send_keepalive()
 
     def _send_keepalive(self) -> None:
         now = time.monotonic()
-        if self._manager.every and now - self._last_keepalive >= self._manager.every - self._every:
+        if (
+            self._manager.keepalive_interval
+            and now - self._last_keepalive >= self._manager.keepalive_interval - self._every
+        ):
             self._last_keepalive = now
-            self._manager.say("WATCHDOG=1")
+            self._manager.notify("WATCHDOG=1")
 
     def _watch(self) -> None:
         """Run in the thread: wake shortly after each timer is due, and again at the limit if it has not fired."""
@@ -174,7 +177,7 @@ class Watchdog:
         if not frames:
             return "?", "?"
         task = asyncio.current_task(self._loop)
-        packages = {keeper.name: _package(keeper.module) for keeper in self._supervisor.keepers if keeper.module}
+        packages = {runner.name: _package(runner.module) for runner in self._supervisor.runners if runner.module}
         name = task.get_name() if task else ""
         if name not in packages:
             found = (one for frame in frames for one, package in packages.items() if _is_in(frame, package))

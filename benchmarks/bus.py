@@ -38,25 +38,25 @@ GROUPS = (
 )
 
 GOALS = (
-    Goal("send is quicker than asyncio.Queue", "asyncio.Queue", "send -> messages", 1.7),
-    Goal("sender is quicker than asyncio.Queue", "asyncio.Queue", "sender -> batches", 2.6),
-    Goal("sender, than a Queue of envelopes", "Queue of envelopes", "sender -> batches", 3.0),
-    Goal("ask is quicker than anyio.fail_after", "Queue, anyio.fail_after", "ask, reply", 6.0),
-    Goal("ask is quicker than asyncio.timeout", "Queue, asyncio.timeout", "ask, reply", 3.0),
-    Goal("ask costs no more than no deadline", "ask, reply", "Queue, bare future", 1.15, at_least=False),
-    Goal("publish is quicker than eight Queues", "eight Queues", "publish to 8", 2.2),
+    Goal("send is faster than asyncio.Queue", "asyncio.Queue", "send -> messages", 1.7),
+    Goal("sender is faster than asyncio.Queue", "asyncio.Queue", "sender -> batches", 2.6),
+    Goal("sender is faster than a Queue of envelopes", "Queue of envelopes", "sender -> batches", 3.0),
+    Goal("ask is faster than anyio.fail_after", "Queue, anyio.fail_after", "ask, reply", 6.0),
+    Goal("ask is faster than asyncio.timeout", "Queue, asyncio.timeout", "ask, reply", 3.0),
+    Goal("ask costs no more than a bare future", "ask, reply", "Queue, bare future", 1.15, at_least=False),
+    Goal("publish is faster than eight Queues", "eight Queues", "publish to 8", 2.2),
     Goal("an idle tracer costs no more than", "send -> messages, traced", "send -> messages", 2.6, at_least=False),
 )
 
 
 def main() -> None:
     """Run the benchmark, print the results and write them to a file."""
-    figures = {name: _measure(loop) for name, loop in LOOPS.items()}
-    print(_figures(figures))
+    measurements = {name: _measure(loop) for name, loop in LOOPS.items()}
+    print(_measurements(measurements))
     print()
-    print(_ratios(figures))
+    print(_ratios(measurements))
     sizes = {
-        "bytes of a message beside its body (at most 72)": asyncio.run(bytes_per_message()),
+        "bytes of a message without its body (at most 72)": asyncio.run(bytes_per_message()),
         "bytes of an empty inbox with its endpoint (at most 2048)": asyncio.run(bytes_per_inbox()),
     }
     for text, size in sizes.items():
@@ -64,8 +64,8 @@ def main() -> None:
     ended = {name: dict(sorted(_count(loop).items())) for name, loop in LOOPS.items()}
     for name, counted in ended.items():
         print(f"{ASKS:,} asks on {name}: " + ", ".join(f"{number:,} {what}" for what, number in counted.items()))
-    path = write("bus", {"python": platform.python_version(), "rounds": ROUNDS, "microseconds": figures,
-                         "ratios": _ratio_rows(figures), "bytes": sizes, "outcomes": ended})  # fmt: skip
+    path = write("bus", {"python": platform.python_version(), "rounds": ROUNDS, "microseconds": measurements,
+                         "ratios": _ratio_rows(measurements), "bytes": sizes, "outcomes": ended})  # fmt: skip
     print(f"\nwritten: {path}", file=sys.stderr)
 
 
@@ -84,28 +84,30 @@ def _count(loop: Any) -> dict[str, int]:
     return ended
 
 
-def _figures(figures: dict[str, dict[str, list[float]]]) -> str:
+def _measurements(measurements: dict[str, dict[str, list[float]]]) -> str:
     rows = [
-        [case.name, *(str(spread(figures[loop][case.name])) for loop in LOOPS)] for group in GROUPS for case in group
+        [case.name, *(str(spread(measurements[loop][case.name])) for loop in LOOPS)]
+        for group in GROUPS
+        for case in group
     ]
     return table([f"CPU µs, median of {ROUNDS} [range]", *LOOPS], rows)
 
 
-def _ratio_rows(figures: dict[str, dict[str, list[float]]]) -> list[dict[str, Any]]:
+def _ratio_rows(measurements: dict[str, dict[str, list[float]]]) -> list[dict[str, Any]]:
     return [
-        {"goal": goal.text, "loop": loop, "bound": goal.bound, "ratio": ratio(goal, figures[loop])}
+        {"goal": goal.text, "loop": loop, "bound": goal.bound, "ratio": ratio(goal, measurements[loop])}
         for goal in GOALS
         for loop in LOOPS
     ]
 
 
-def _ratios(figures: dict[str, dict[str, list[float]]]) -> str:
+def _ratios(measurements: dict[str, dict[str, list[float]]]) -> str:
     rows = []
     for goal in GOALS:
-        found = [ratio(goal, figures[loop]) for loop in LOOPS]
-        verdict = ["yes" if goal.reached(one.median) else "NO" for one in found]
+        found = [ratio(goal, measurements[loop]) for loop in LOOPS]
+        outcome = ["yes" if goal.reached(one.median) else "NO" for one in found]
         sign = "≥" if goal.at_least else "≤"
-        rows.append([goal.text, f"{sign} {goal.bound:g}", *map(str, found), " / ".join(verdict)])
+        rows.append([goal.text, f"{sign} {goal.bound:g}", *map(str, found), " / ".join(outcome)])
     return table(["ratio", "goal", *LOOPS, "reached"], rows)
 
 

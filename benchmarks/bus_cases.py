@@ -15,7 +15,7 @@ from beehive.message import Command, Envelope, Event, Request
 from beehive.module import Endpoint
 from beehive.router import Declaration
 
-PLACES = 1024
+CAPACITY = 1024
 CALLERS = 64
 LISTENERS = 8
 BURST = 64
@@ -48,7 +48,7 @@ def pair() -> tuple[Endpoint, Endpoint, Bus]:
     """Return a sending endpoint, a receiving endpoint and their bus."""
     bus = Bus(
         (Declaration("caller", sends=(Do,), asks=(Double,)), Declaration("owner", accepts=(Do, Double))),
-        {"caller": PLACES, "owner": PLACES},
+        {"caller": CAPACITY, "owner": CAPACITY},
     )
     return Endpoint("caller", bus), Endpoint("owner", bus), bus
 
@@ -73,7 +73,7 @@ async def _take_batches(owner: Endpoint) -> int:
 
 def _all(taken: int, times: int) -> None:
     if taken != times:
-        raise AssertionError(f"{times} were said and {taken} taken")
+        raise AssertionError(f"{times} were sent and {taken} received")
 
 
 async def send_to_messages(times: int, *, traced: bool = False) -> None:
@@ -107,7 +107,7 @@ async def _from_queue(queue: "asyncio.Queue[object]", times: int) -> None:
 
 
 async def queue(times: int) -> None:
-    line: asyncio.Queue[object] = asyncio.Queue(PLACES)
+    line: asyncio.Queue[object] = asyncio.Queue(CAPACITY)
     taking = asyncio.ensure_future(_from_queue(line, times))
     for _ in range(times):
         await line.put(DO)
@@ -115,7 +115,7 @@ async def queue(times: int) -> None:
 
 
 async def queue_of_envelopes(times: int) -> None:
-    line: asyncio.Queue[object] = asyncio.Queue(PLACES)
+    line: asyncio.Queue[object] = asyncio.Queue(CAPACITY)
     taking = asyncio.ensure_future(_from_queue(line, times))
     for _ in range(times):
         await line.put(Envelope("caller", DO))
@@ -123,7 +123,7 @@ async def queue_of_envelopes(times: int) -> None:
 
 
 async def anyio_stream(times: int) -> None:
-    to, out = anyio.create_memory_object_stream[object](PLACES)
+    to, out = anyio.create_memory_object_stream[object](CAPACITY)
 
     async def take() -> int:
         taken = 0
@@ -140,7 +140,7 @@ async def anyio_stream(times: int) -> None:
 
 
 async def janus_queue(times: int) -> None:
-    line: janus.Queue[object] = janus.Queue(PLACES)
+    line: janus.Queue[object] = janus.Queue(CAPACITY)
 
     async def take() -> None:
         for _ in range(times):
@@ -185,7 +185,7 @@ def _over_a_queue(wait: Waiting | None) -> Callable[[int], Awaitable[None]]:
 
     async def run(times: int) -> None:
         loop = asyncio.get_running_loop()
-        line: asyncio.Queue[tuple[Double, asyncio.Future[int]]] = asyncio.Queue(PLACES)
+        line: asyncio.Queue[tuple[Double, asyncio.Future[int]]] = asyncio.Queue(CAPACITY)
 
         async def answer() -> None:
             while True:
@@ -232,7 +232,7 @@ async def publish_to_eight(times: int) -> None:
     names = [f"listener-{n}" for n in range(LISTENERS)]
     bus = Bus(
         (Declaration("caller", sends=(Done,)), *(Declaration(name, accepts=(Done,)) for name in names)),
-        dict.fromkeys(("caller", *names), PLACES),
+        dict.fromkeys(("caller", *names), CAPACITY),
     )
     caller, listeners = Endpoint("caller", bus), [Endpoint(name, bus) for name in names]
     taking = [asyncio.ensure_future(_take(listener)) for listener in listeners]
@@ -248,7 +248,7 @@ async def publish_to_eight(times: int) -> None:
 
 
 async def eight_queues(times: int) -> None:
-    lines: list[asyncio.Queue[object]] = [asyncio.Queue(PLACES) for _ in range(LISTENERS)]
+    lines: list[asyncio.Queue[object]] = [asyncio.Queue(CAPACITY) for _ in range(LISTENERS)]
     whole = times // BURST * BURST
     taking = [asyncio.ensure_future(_from_queue(line, whole)) for line in lines]
     for _ in range(times // BURST):

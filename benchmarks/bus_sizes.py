@@ -12,7 +12,7 @@ from beehive.errors import PeerFailedError, RequestTimeoutError
 from beehive.inbox import fail
 from beehive.module import Endpoint
 from beehive.router import Declaration
-from benchmarks.bus_cases import CALLERS, DO, PLACES, Do, Double, pair
+from benchmarks.bus_cases import CALLERS, CAPACITY, DO, Do, Double, pair
 
 
 def _allocated(make: Callable[[], object]) -> int:
@@ -34,16 +34,16 @@ async def bytes_per_message() -> float:
     await caller.send(DO)
     for _ in owner.inbox.take():
         pass
-    owner.inbox.open_gate()
+    owner.inbox.enable_fast_path()
 
     def fill() -> None:
-        for _ in range(PLACES):
+        for _ in range(CAPACITY):
             caller.send(DO).__await__()
 
     size = _allocated(fill)
-    if len(owner.inbox.queue) != PLACES:
+    if len(owner.inbox.queue) != CAPACITY:
         raise AssertionError("the inbox is not full")
-    return size / PLACES
+    return size / CAPACITY
 
 
 async def bytes_per_inbox() -> float:
@@ -53,7 +53,7 @@ async def bytes_per_inbox() -> float:
         Declaration("owner", accepts=(Do, Double)),
         *(Declaration(f"caller-{n}", sends=(Do,), asks=(Double,)) for n in range(many)),
     )
-    places = dict.fromkeys((one.name for one in declared), PLACES)
+    places = dict.fromkeys((one.name for one in declared), CAPACITY)
 
     def make() -> object:
         bus = Bus(declared, places)
@@ -101,7 +101,7 @@ async def outcomes(times: int) -> Counter[str]:
     answering = asyncio.ensure_future(answer())
     async with asyncio.timeout(600):
         await asyncio.gather(*(call() for _ in range(CALLERS)))
-        while len(bus.questions):  # noqa: ASYNC110
+        while len(bus.pending_requests):  # noqa: ASYNC110
             await asyncio.sleep(0.01)
     owner.inbox.close()
     await answering

@@ -111,7 +111,7 @@ def job_cases() -> list[Case]:
     """Return the cases that decode, convert and review the largest job."""
     item = job()
     text, decoder = json.dumps(item).encode(), msgspec.json.Decoder(NodeUpgradeJob)
-    told = convert_object(Raw(text), V1ALPHA1)
+    as_v1alpha1 = convert_object(Raw(text), V1ALPHA1)
     edited = copy.deepcopy(converted(item, V1ALPHA1))
     edited["status"]["status"][7] |= {"state": "completed", "history": {"result": "upgrade_success"}}
     changed = Raw(json.dumps(edited).encode())
@@ -122,7 +122,7 @@ def job_cases() -> list[Case]:
         case("the largest job", lambda: decoder.decode(text)),
         case("json.loads of it", lambda: json.loads(text)),
         case("convert to v1alpha1", lambda: convert_object(Raw(text), V1ALPHA1)),
-        case("convert to v1alpha2", lambda: convert_object(told, V1ALPHA2)),
+        case("convert to v1alpha2", lambda: convert_object(as_v1alpha1, V1ALPHA2)),
         case("convert to v1alpha2, one entry changed", lambda: convert_object(changed, V1ALPHA2)),
         case("review of 5,000 nodes", lambda: evaluate(decode_review("application/json", body))),  # type: ignore[arg-type]
     ]
@@ -131,25 +131,29 @@ def job_cases() -> list[Case]:
 def main() -> None:
     """Run the benchmark, print the results and write them to a file."""
     listed, size = nodes_cases()
-    figures: dict[str, list[float]] = {}
+    measurements: dict[str, list[float]] = {}
     for group in (listed, job_cases()):
-        figures |= interleaved(group, ROUNDS, asyncio.new_event_loop)
+        measurements |= interleaved(group, ROUNDS, asyncio.new_event_loop)
     print(f"list of 5,000 Nodes: {size / 1e6:.1f} MB")
-    print(table(["CPU µs, median of 5 [range]", "", "at most", "reached"], [_row(*one) for one in figures.items()]))
-    quicker = spread([b / a for a, b in zip(figures["5,000 Nodes"], figures["json.loads of them"], strict=True)])
-    print(f"\njson.loads takes {quicker} times as long as we for the Nodes")
-    path = write("decode", {"python": platform.python_version(), "bytes": size, "microseconds": figures})
+    print(
+        table(["CPU µs, median of 5 [range]", "", "at most", "reached"], [_row(*one) for one in measurements.items()])
+    )
+    speedup = spread(
+        [b / a for a, b in zip(measurements["5,000 Nodes"], measurements["json.loads of them"], strict=True)]
+    )
+    print(f"\njson.loads takes {speedup} times as long as Beehive's decoder for the Nodes")
+    path = write("decode", {"python": platform.python_version(), "bytes": size, "microseconds": measurements})
     print(f"written: {path}", file=sys.stderr)
 
 
 def _row(name: str, took: list[float]) -> list[str]:
-    most = LIMITS.get(name)
+    limit = LIMITS.get(name)
     found = spread(took)
     return [
         name,
         str(found),
-        f"{most:.0f}" if most else "",
-        "" if most is None else "yes" if found.median <= most else "NO",
+        f"{limit:.0f}" if limit else "",
+        "" if limit is None else "yes" if found.median <= limit else "NO",
     ]
 
 

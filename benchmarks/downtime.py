@@ -74,9 +74,9 @@ def measure(cluster: Cluster) -> dict[str, list[float]]:
 def main() -> None:
     """Measure, and print the table."""
     with tempfile.TemporaryDirectory(prefix="beehive-bench-") as name:
-        folder = Path(name)
-        (folder / "hosts").mkdir()
-        cluster = Cluster(folder, Forge(folder / "hosts"))
+        directory = Path(name)
+        (directory / "hosts").mkdir()
+        cluster = Cluster(directory, Forge(directory / "hosts"))
         try:
             cluster.start()
             seconds = measure(cluster)

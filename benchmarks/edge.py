@@ -41,23 +41,23 @@ class Result(Struct):
     """One row of the results table."""
 
     what: str
-    figure: float
+    measurement: float
     unit: str
     goal: float
     note: str = ""
 
 
 @asynccontextmanager
-async def agent(command: Sequence[str], folder: Path, server: str) -> AsyncIterator[tuple[int, Path]]:
+async def agent(command: Sequence[str], directory: Path, server: str) -> AsyncIterator[tuple[int, Path]]:
     """Start an agent and yield its process ID and socket path."""
-    place = folder / "control.sock"
-    file = folder / "edge.yaml"
+    place = directory / "control.sock"
+    file = directory / "edge.yaml"
     file.write_text(
-        f"runtime: {{data: {folder}, admin: {{port: 0}}}}\n"
-        f"edgehub: {{servers: ['{server}'], identity: {folder / 'pki'}}}\n"
-        f"upgrader: {{root: {folder}, serviceManager: process}}\n"
+        f"runtime: {{data: {directory}, admin: {{port: 0}}}}\n"
+        f"edgehub: {{servers: ['{server}'], identity: {directory / 'pki'}}}\n"
+        f"upgrader: {{root: {directory}, serviceManager: process}}\n"
     )
-    with (folder / "agent.log").open("ab") as log:
+    with (directory / "agent.log").open("ab") as log:
         process = await asyncio.create_subprocess_exec(
             *command, "--mode", "edge", "--config", str(file), stdout=log, stderr=log, stdin=subprocess.DEVNULL
         )
@@ -68,7 +68,7 @@ async def agent(command: Sequence[str], folder: Path, server: str) -> AsyncItera
         await process.wait()
 
 
-async def until_it_answers(place: Path) -> None:
+async def until_it_responds(place: Path) -> None:
     """Wait until the agent responds on its socket, which means that its last module is ready."""
     deadline = time.monotonic() + 30
     while True:
@@ -82,13 +82,13 @@ async def until_it_answers(place: Path) -> None:
             return
 
 
-async def ready_times(command: Sequence[str], folder: Path, server: str) -> tuple[list[float], list[float]]:
+async def ready_times(command: Sequence[str], directory: Path, server: str) -> tuple[list[float], list[float]]:
     """Return the wall and CPU seconds from exec to the first response. The first, cold-cache round is dropped."""
     took, worked = [], []
     for _ in range(ROUNDS + 1):
         began = time.monotonic()
-        async with agent(command, folder, server) as (pid, place):
-            await until_it_answers(place)
+        async with agent(command, directory, server) as (pid, place):
+            await until_it_responds(place)
             took.append(time.monotonic() - began)
             worked.append(cpu_seconds(pid))
     return took[1:], worked[1:]
@@ -100,10 +100,10 @@ def cpu_seconds(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-async def at_rest(command: Sequence[str], folder: Path, server: str) -> tuple[float, float]:
+async def at_rest(command: Sequence[str], directory: Path, server: str) -> tuple[float, float]:
     """Return a connected agent's resident megabytes and its thread wake-ups per 5 s."""
-    async with agent(command, folder, server) as (pid, place):
-        await until_it_answers(place)
+    async with agent(command, directory, server) as (pid, place):
+        await until_it_responds(place)
         # polls another process
         while not ((link := (await asyncio.to_thread(call, place, Status())).link) and link.connected):  # noqa: ASYNC110
             await asyncio.sleep(0.1)
@@ -128,9 +128,9 @@ def _number(status: Path, name: str) -> int:
     return int(line.split()[1])
 
 
-async def upgrade_cost(folder: Path) -> tuple[float, float]:
+async def upgrade_cost(directory: Path) -> tuple[float, float]:
     """Return an upgrade's seconds without the soak and the target's stop and start, and that stop and start time."""
-    host = EdgeHost(folder / "host", soak=SOAK)
+    host = EdgeHost(directory / "host", soak=SOAK)
     host.offer(program(NEW))
     host.start()
     try:
@@ -150,37 +150,37 @@ async def upgrade_cost(folder: Path) -> tuple[float, float]:
         await asyncio.to_thread(host.end)
 
 
-def one_dir_build(dist: Path, folder: Path) -> tuple[str, ...]:
+def one_dir_build(dist: Path, directory: Path) -> tuple[str, ...]:
     """Unpack the newest tarball from `make dist` and return its command, or an empty tuple if there is none."""
     made = sorted(dist.glob("beehive-*.tar.gz"), key=lambda path: path.stat().st_mtime)
     if not made:
         return ()
     with tarfile.open(made[-1]) as archive:
-        archive.extractall(folder, filter="fully_trusted")
-    programs = [path for path in folder.rglob("beehive") if path.is_file() and not path.is_symlink()]
+        archive.extractall(directory, filter="fully_trusted")
+    programs = [path for path in directory.rglob("beehive") if path.is_file() and not path.is_symlink()]
     return (str(min(programs, key=lambda path: len(path.parts))),)
 
 
-async def measured(folder: Path, dist: Path) -> list[Result]:
+async def measured(directory: Path, dist: Path) -> list[Result]:
     """Run all measurements."""
-    cost, own = await upgrade_cost(folder)
-    results = [Result("an upgrade beside stop, start, soak", cost, "s", 2, f"own stop and start {own:.2f} s")]
+    cost, own = await upgrade_cost(directory)
+    results = [Result("upgrade overhead beyond stop, start and soak", cost, "s", 2, f"own stop and start {own:.2f} s")]
     ways: dict[str, tuple[str, ...]] = {"venv": (str(Path(sys.executable).with_name("beehive")),)}
-    built = one_dir_build(dist, folder / "build")
+    built = one_dir_build(dist, directory / "build")
     if built:
         ways["one-dir build"] = built
     goals = {"venv": 0.8, "one-dir build": 0.6}
     for way, command in ways.items():
-        place = folder / way
+        place = directory / way
         place.mkdir()
         async with hub(place) as cloud:
             await cloud.lead()
             await cloud.join("edge-7", place / "pki")
             times, worked = await ready_times(command, place, cloud.server)
-            spread = f"{min(times):.2f} to {max(times):.2f}, {statistics.median(worked):.2f} s of a processor"
+            spread = f"{min(times):.2f} to {max(times):.2f}, {statistics.median(worked):.2f} s of CPU"
             results.append(Result(f"ready, {way}", statistics.median(times), "s", goals[way], spread))
             memory, wakes = await at_rest(command, place, cloud.server)
-            results.append(Result(f"resident at rest, {way}", memory, "MB", 50, "connected"))
+            results.append(Result(f"idle RSS, {way}", memory, "MB", 50, "connected"))
             results.append(Result(f"wake-ups in 5 s, {way}", wakes, "", 1, f"connected, over {IDLE:g} s"))
     return results
 
@@ -188,11 +188,11 @@ async def measured(folder: Path, dist: Path) -> list[Result]:
 def main() -> None:
     """Run the benchmark as `python -m benchmarks.edge [DIST]`."""
     dist = Path(sys.argv[1]) if len(sys.argv) > 1 else TOP / "dist"
-    with tempfile.TemporaryDirectory(prefix="beehive-bench-") as folder:
-        results = asyncio.run(measured(Path(folder), dist))
+    with tempfile.TemporaryDirectory(prefix="beehive-bench-") as directory:
+        results = asyncio.run(measured(Path(directory), dist))
     rows = [
-        (one.what, f"{one.figure:.2f} {one.unit}".strip(), f"≤ {one.goal:g} {one.unit}".strip(), one.note,
-         "" if one.figure <= one.goal else "MISSED")
+        (one.what, f"{one.measurement:.2f} {one.unit}".strip(), f"≤ {one.goal:g} {one.unit}".strip(), one.note,
+         "" if one.measurement <= one.goal else "MISSED")
         for one in results
     ]  # fmt: skip
     print(table(("what", "figure", "goal", "", ""), rows))

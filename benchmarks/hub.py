@@ -97,22 +97,22 @@ async def report(server: Server, nodes: list[WSTransport], reports: list[bytes],
     before, all_of_them = server.cpu(), server.received + len(nodes) * REPORTS
     waiting = asyncio.create_task(server.does(f"received {all_of_them}"))
     for _ in range(REPORTS // at_once):
-        for transport, said in zip(nodes, reports, strict=True):
-            _say(transport, said, at_once)
+        for transport, output in zip(nodes, reports, strict=True):
+            _print_line(transport, output, at_once)
         await asyncio.sleep(0)
     await waiting
     return server.cpu() - before
 
 
-def _say(transport: WSTransport, said: bytes, times: int) -> None:
+def _print_line(transport: WSTransport, output: bytes, times: int) -> None:
     """Send each report as its own frame and TLS record, corked so that the senders' speed is not the limit."""
     if times == 1:
-        transport.send(WSMsgType.TEXT, said)
+        transport.send(WSMsgType.TEXT, output)
         return
     link = transport.underlying_transport.get_extra_info("socket")
     link.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
     for _ in range(times):
-        transport.send(WSMsgType.TEXT, said)
+        transport.send(WSMsgType.TEXT, output)
     link.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
 
 
@@ -120,7 +120,7 @@ class Trial:
     """One server with all nodes connected, and its lowest measurements so far."""
 
     def __init__(self, kind: str, fleet: Fleet, directory: Path) -> None:
-        self.figures: dict[str, float] = {}
+        self.measurements: dict[str, float] = {}
         self._server, self._fleet, self._count = Server(kind, directory), fleet, len(fleet.names)
         self._nodes: list[WSTransport] = []
 
@@ -135,7 +135,7 @@ class Trial:
     async def try_push(self) -> None:
         cpu, wall = await push(self._server)
         self._found(PUSH, cpu / self._count * 1e6)
-        self._found("push + answer to all, wall s", wall)
+        self._found("push and response, all nodes, wall s", wall)
 
     async def try_reports(self) -> None:
         for name, at_once in ((REPORT, 1), (FLOOD, REPORTS)):
@@ -147,8 +147,8 @@ class Trial:
             transport.disconnect(False)
         self._server.end()
 
-    def _found(self, name: str, figure: float) -> None:
-        self.figures[name] = min(figure, self.figures.get(name, figure))
+    def _found(self, name: str, measurement: float) -> None:
+        self.measurements[name] = min(measurement, self.measurements.get(name, measurement))
 
 
 async def measure(fleet: Fleet, directory: Path) -> dict[str, dict[str, float]]:
@@ -159,7 +159,7 @@ async def measure(fleet: Fleet, directory: Path) -> dict[str, dict[str, float]]:
             await step(trial)
     for trial in trials.values():
         trial.end()
-    return {kind: trial.figures for kind, trial in trials.items()}
+    return {kind: trial.measurements for kind, trial in trials.items()}
 
 
 async def storm(kind: str, fleet: Fleet, directory: Path) -> dict[str, float]:
@@ -190,11 +190,14 @@ async def storm(kind: str, fleet: Fleet, directory: Path) -> dict[str, float]:
     begin = tls if kind == "bare TLS" else upgrade
     transports = await asyncio.gather(*(begin(index) for index in range(count)))
     await server.does(f"connected {count}")
-    figures = {"all back, s": time.perf_counter() - wall, "accept, CPU ms": (server.cpu() - before) / count * 1e3}
+    measurements = {
+        "all reconnected, s": time.perf_counter() - wall,
+        "accept, CPU ms": (server.cpu() - before) / count * 1e3,
+    }
     for transport in transports:
         transport.abort()
     server.end()
-    return figures
+    return measurements
 
 
 def _parsed() -> argparse.Namespace:
@@ -254,7 +257,7 @@ def main() -> None:
         print(f"{name}: {found:.1f}, goal ≤ {bound:g}: {'reached' if found <= bound else 'NOT REACHED'}")
     for name in (PUSH, REPORT, FLOOD):
         row = result["nodes"][name]
-        print(f"{name}: {row[LIMIT].median:.1f} without us, {row['hub'].median - row[LIMIT].median:.1f} are ours")
+        print(f"{name}: {row[LIMIT].median:.1f} in the library, {row['hub'].median - row[LIMIT].median:.1f} in the hub")
     for peer, factor in result["push, peer / hub"].items():
         goal = f", goal ≥ 2: {'reached' if factor.median >= 2 else 'NOT REACHED'}" if peer in PEERS else ""
         print(f"push + answer, {peer} / hub: {factor}{goal}")

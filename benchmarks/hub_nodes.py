@@ -16,7 +16,7 @@ from beehive.api.nodeupgradejob import ActionResult
 from beehive.messages import wire
 from beehive.messages.tasks import TaskReport
 from benchmarks.hub_servers import Keys
-from benchmarks.hub_words import TASK
+from benchmarks.hub_task import TASK
 from modules.cloudhub import pki
 
 

@@ -18,7 +18,7 @@ from typing import Any
 from aiohttp import web
 from websockets.asyncio.server import ServerConnection, serve
 
-from benchmarks.hub_words import TASK
+from benchmarks.hub_task import TASK
 
 RESOURCE = "operations.kubeedge.io/v1alpha2/nodeupgradejob"
 _TEXTS = ("job", "uid", "action", "code", "reason", "from_version", "to_version")
@@ -56,7 +56,7 @@ class Session:
 
     node: str
     connection: Any
-    heard_at: float
+    received_at: float
 
 
 def node_of(certificate: dict[str, Any]) -> str:
@@ -73,15 +73,15 @@ def read(text: str, node: str) -> Report:
         raise ValueError("not a report")
     if len(parts) != 6 or parts[5] != node:
         raise ValueError("about another node")
-    said = message["beehive"]
-    if said["job"] != parts[3] or not all(isinstance(said[key], str) for key in _TEXTS):
+    output = message["beehive"]
+    if output["job"] != parts[3] or not all(isinstance(output[key], str) for key in _TEXTS):
         raise ValueError("malformed")
-    if not isinstance(said["attempt"], int) or not isinstance(said["revision"], int) or said["revision"] < 0:
+    if not isinstance(output["attempt"], int) or not isinstance(output["revision"], int) or output["revision"] < 0:
         raise ValueError("malformed")
-    results = [Result(one["action"], one["status"], one["time"]) for one in said["results"]]
-    texts = {key: said[key] for key in _TEXTS}
-    numbers = {key: said[key] for key in ("attempt", "revision")}
-    return Report(**texts, **numbers, final=bool(said["final"]), results=results)
+    results = [Result(one["action"], one["status"], one["time"]) for one in output["results"]]
+    texts = {key: output[key] for key in _TEXTS}
+    numbers = {key: output[key] for key in ("attempt", "revision")}
+    return Report(**texts, **numbers, final=bool(output["final"]), results=results)
 
 
 def check(node: str) -> str:
@@ -126,9 +126,9 @@ class Plain:
         if self.sessions.get(session.node) is session:
             del self.sessions[session.node]
 
-    async def heard(self, session: Session, text: str) -> None:
+    async def on_message(self, session: Session, text: str) -> None:
         """Decode a message from a node and queue the report."""
-        session.heard_at = time.monotonic()
+        session.received_at = time.monotonic()
         await self._reports.put((session.node, read(text, session.node)))
 
     async def consume(self) -> None:
@@ -151,7 +151,7 @@ class Websockets(Plain):
         session = self.begin(websocket.transport.get_extra_info("peercert"), websocket)
         async for message in websocket:
             assert isinstance(message, str)
-            await self.heard(session, message)
+            await self.on_message(session, message)
         self.end(session)
 
     async def push(self) -> None:
@@ -177,7 +177,7 @@ class Aiohttp(Plain):
         assert request.transport is not None
         session = self.begin(request.transport.get_extra_info("peercert"), websocket)
         async for message in websocket:
-            await self.heard(session, message.data)
+            await self.on_message(session, message.data)
         self.end(session)
         return websocket
 

@@ -39,7 +39,7 @@ from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.router import Declaration
 from benchmarks.hub_plain import Aiohttp, Websockets
-from benchmarks.hub_words import TASK
+from benchmarks.hub_task import TASK
 from modules.cloudhub import tls
 from modules.cloudhub.config import Config, Https, Websocket
 from modules.cloudhub.module import CloudHub
@@ -69,7 +69,7 @@ class Server(Protocol):
         """Send a task to every node."""
 
 
-class Ours:
+class Beehive:
     """CloudHub on a bus, with one other module that consumes its messages."""
 
     port = nodes = received = 0
@@ -83,11 +83,11 @@ class Ours:
         still = Duration(3600)  # the simulated nodes send no keepalives
         config = Config(websocket=Websocket(**here), https=Https(**here), keepalive=still)  # type: ignore[arg-type]
         self.hub = CloudHub(config, Environment(), Journal(directory / "journal"))
-        said = (NodeMessage, NodeOnline, NodeOffline, GetSecret, PutSecret, ListNodes, Lagged)
+        output = (NodeMessage, NodeOnline, NodeOffline, GetSecret, PutSecret, ListNodes, Lagged)
         sends = (SendToNode, PostResult, LeadershipChanged, SecretChanged, Draining)
         declared = (
             Declaration("cloudhub", self.hub.accepts, self.hub.sends, self.hub.asks),
-            Declaration("others", said, sends, (ListOnline,)),
+            Declaration("others", output, sends, (ListOnline,)),
         )
         self._bus = bus = Bus(declared, {"cloudhub": 1024, "others": 8192})
         self._others, self._end = Endpoint("others", bus), Endpoint("cloudhub", bus)
@@ -124,7 +124,7 @@ class Ours:
             await self._others.send(SendToNode(node=node, body=TASK))
 
 
-class Least:
+class BareLibrary:
     """picows, configured as in CloudHub, but without decoding, authentication or a bus.
 
     It measures the cost of TLS, the event loop and the kernel. Any cost above that is CloudHub's own.
@@ -144,13 +144,13 @@ class Least:
         self.port = self._server.sockets[0].getsockname()[1]
 
     async def push(self) -> None:
-        said = wire.to_edge(TASK, "edge-1", TASK.uid, 0.0)
+        output = wire.to_edge(TASK, "edge-1", TASK.uid, 0.0)
         for transport in list(self._open):
-            transport.send(WSMsgType.TEXT, said)
+            transport.send(WSMsgType.TEXT, output)
 
 
 class _Counting(WSListener):
-    def __init__(self, least: Least) -> None:
+    def __init__(self, least: BareLibrary) -> None:
         super().__init__()
         self._least = least
 
@@ -192,9 +192,9 @@ class Bare(asyncio.Protocol):
 def made(kind: str, directory: Path) -> Any:
     keys = msgspec.msgpack.decode((directory / "keys").read_bytes(), type=Keys)
     if kind == "hub":
-        return Ours(keys, directory / f"{kind}")
+        return Beehive(keys, directory / f"{kind}")
     context = tls.context(Authority(keys.ca), keys.server, ssl.CERT_REQUIRED)
-    return {"websockets": Websockets, "aiohttp": Aiohttp, "picows alone": Least, "bare TLS": Bare}[
+    return {"websockets": Websockets, "aiohttp": Aiohttp, "picows alone": BareLibrary, "bare TLS": Bare}[
         kind.removesuffix(ON_UVLOOP)
     ](context)
 
@@ -209,8 +209,8 @@ async def _lines() -> AsyncIterator[Callable[[], Awaitable[bytes]]]:
     transport.close()
 
 
-async def _until(figure: Callable[[], int], wanted: int) -> None:
-    while figure() < wanted:  # noqa: ASYNC110 - polling needs no changes to the servers under test
+async def _until(measurement: Callable[[], int], wanted: int) -> None:
+    while measurement() < wanted:  # noqa: ASYNC110 - polling needs no changes to the servers under test
         await asyncio.sleep(0.005)
 
 
@@ -218,15 +218,15 @@ async def _serve(server: Any) -> None:
     async with asyncio.TaskGroup() as group, _lines() as line:
         await server.run(group)
         print(server.port, flush=True)
-        while words := (await line()).split():
+        while arguments := (await line()).split():
             before = server.received
-            if words[0] == b"connected":
-                await _until(lambda: server.nodes, int(words[1]))
-            elif words[0] == b"push":
+            if arguments[0] == b"connected":
+                await _until(lambda: server.nodes, int(arguments[1]))
+            elif arguments[0] == b"push":
                 await server.push()
                 await _until(lambda: server.received, before + server.nodes)
             else:
-                await _until(lambda: server.received, int(words[1]))
+                await _until(lambda: server.received, int(arguments[1]))
             print(server.received, flush=True)
         raise SystemExit(0)
 

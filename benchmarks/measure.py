@@ -37,21 +37,21 @@ class Spread(NamedTuple):
         return f"{self.median:.2f} [{self.low:.2f}..{self.high:.2f}]"
 
 
-def spread(figures: Sequence[float]) -> Spread:
+def spread(measurements: Sequence[float]) -> Spread:
     """Return the median and range of at least one value."""
-    return Spread(statistics.median(figures), min(figures), max(figures))
+    return Spread(statistics.median(measurements), min(measurements), max(measurements))
 
 
 def interleaved(cases: Sequence[Case], rounds: int, loop: LoopFactory) -> dict[str, list[float]]:
     """Return each case's CPU microseconds per operation in each round. The order of cases rotates every round."""
-    figures: dict[str, list[float]] = {case.name: [] for case in cases}
+    measurements: dict[str, list[float]] = {case.name: [] for case in cases}
     for case in cases:
         _once(case, max(1, case.times // 10), loop)
     for turn in range(rounds):
         for index in range(len(cases)):
             case = cases[(index + turn) % len(cases)]
-            figures[case.name].append(_once(case, case.times, loop))
-    return figures
+            measurements[case.name].append(_once(case, case.times, loop))
+    return measurements
 
 
 def _once(case: Case, times: int, loop: LoopFactory) -> float:
@@ -79,9 +79,9 @@ class Goal(NamedTuple):
         return ratio >= self.bound if self.at_least else ratio <= self.bound
 
 
-def ratio(goal: Goal, figures: dict[str, list[float]]) -> Spread:
+def ratio(goal: Goal, measurements: dict[str, list[float]]) -> Spread:
     """Return the median and range of the goal's per-round ratios."""
-    return spread([a / b for a, b in zip(figures[goal.over], figures[goal.under], strict=True)])
+    return spread([a / b for a, b in zip(measurements[goal.over], measurements[goal.under], strict=True)])
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

@@ -49,7 +49,7 @@ _WATCHED = 5000
 """The fleet size from which event loop stalls are detected. Detection counts as controller CPU time."""
 _BLOCKED, _STARVED = "event loop is blocked", "without a CPU"
 _REQUESTS = re.compile(r"apiserver_request_total\{(.*)\} (\S+)")
-FIRST, LAST, ENDED = "first told, s", "last told, s", "Completed beyond the work of a node, s"
+FIRST, LAST, ENDED = "first dispatch, s", "last dispatch, s", "Completed, minus one node's work, s"
 CPU, RSS, STALLS = "controller CPU per node, ms", "controller RSS at most, MB", "loop stalls over 90 ms"
 GOALS: dict[int, dict[str, float]] = {
     1000: {FIRST: 0.3, LAST: 3, ENDED: 5, CPU: 2.5, RSS: 200},
@@ -62,7 +62,7 @@ _FLAT = 1.5
 class Wave(NamedTuple):
     """The results of one round."""
 
-    figures: dict[str, float]
+    measurements: dict[str, float]
     calls: Counter[str]
     stalls: list[str]
 
@@ -77,27 +77,27 @@ def main(counts: Iterable[int], rounds: int, webhooks: bool = False) -> None:
         show(count, waves)
     if 1000 in found and 5000 in found:
         pairs = zip(found[5000], found[1000], strict=True)
-        grown = spread([large.figures[CPU] / small.figures[CPU] for large, small in pairs])
-        print(f"CPU per node, 5,000 nodes over 1,000: {grown}  {_verdict(grown.median, _FLAT)}")
+        grown = spread([large.measurements[CPU] / small.measurements[CPU] for large, small in pairs])
+        print(f"CPU per node, 5,000 nodes over 1,000: {grown}  {_outcome(grown.median, _FLAT)}")
     plain = {count: [one._asdict() for one in waves] for count, waves in found.items()}
     print(f"written: {write('wave', plain)}", file=sys.stderr)
 
 
-def _verdict(figure: float, most: float) -> str:
-    return f"≤ {most:g}: {'reached' if figure <= most else 'NOT REACHED'}"
+def _outcome(measurement: float, limit: float) -> str:
+    return f"≤ {limit:g}: {'reached' if measurement <= limit else 'NOT REACHED'}"
 
 
 def show(count: int, waves: list[Wave]) -> None:
     """Print the medians and ranges with their targets, the last round's API calls, and every stall."""
     rows = []
-    for name in waves[0].figures:
-        found, most = spread([one.figures[name] for one in waves]), GOALS.get(count, {}).get(name)
-        goal = "" if most is None else _verdict(found.high if name == STALLS else found.median, most)
+    for name in waves[0].measurements:
+        found, limit = spread([one.measurements[name] for one in waves]), GOALS.get(count, {}).get(name)
+        goal = "" if limit is None else _outcome(found.high if name == STALLS else found.median, limit)
         rows.append((name, str(found), goal))
     print(table((f"{count:,} nodes", f"{len(waves)} rounds", "goal"), rows))
     calls = (f"{n:,} {what}" for what, n in sorted(waves[-1].calls.items()))
-    stood = (f"the loop stood still: {stall}" for one in waves for stall in one.stalls)
-    print(f"\nAPI calls: {', '.join(calls)}", *stood, "", sep="\n", flush=True)
+    stalled = (f"the event loop was blocked: {stall}" for one in waves for stall in one.stalls)
+    print(f"\nAPI calls: {', '.join(calls)}", *stalled, "", sep="\n", flush=True)
 
 
 def measured(count: int, webhooks: bool = False) -> Wave:
@@ -119,7 +119,7 @@ def measured(count: int, webhooks: bool = False) -> Wave:
         cloud.wait_until_ready()
         found = wave(field, cloud)
         cloud.end()
-        found.figures.update(asyncio.run(floor(server, field.nodes)))
+        found.measurements.update(asyncio.run(floor(server, field.nodes)))
         return found
     finally:
         field.end()
@@ -141,14 +141,14 @@ def wave(field: Field, cloud: Cloud) -> Wave:
         sizes = until_completed(lines, set(jobs))
         ended = time.monotonic() - begun
         made = until_quiet(field) - calls
-        spent, stood, saw = cpu_of(cloud) - cpu, stalls(cloud)[before:], edges.saw()
+        spent, stalled, saw = cpu_of(cloud) - cpu, stalls(cloud)[before:], edges.saw()
     assert sorted(node for node, _, _ in saw.runs) == sorted(field.nodes), "every node ran once"
-    told = [one.at - begun for one in saw.starts()]
-    figures = {
-        FIRST: min(told),
-        "of that the call that creates the job, s": created / len(jobs),
-        "first told with the bench's handshake, s": min(told) + begun - dialled,
-        LAST: max(told),
+    start_times = [one.at - begun for one in saw.starts()]
+    measurements = {
+        FIRST: min(start_times),
+        "of which the create call, s": created / len(jobs),
+        "first dispatch with the benchmark's handshake, s": min(start_times) + begun - dialled,
+        LAST: max(start_times),
         ENDED: ended - WORK,
         CPU: 1000 * spent / count,
         RSS: peak_of(cloud) / 1e6,
@@ -160,9 +160,9 @@ def wave(field: Field, cloud: Cloud) -> Wave:
         "largest job object, KB": max(sizes) / 1000,
     }
     if count >= _WATCHED:
-        figures[STALLS] = sum(_STARVED not in one for one in stood)
-        figures["the same, for want of a CPU"] = sum(_STARVED in one for one in stood)
-    return Wave(figures, made, stood)
+        measurements[STALLS] = sum(_STARVED not in one for one in stalled)
+        measurements["of which due to CPU starvation"] = sum(_STARVED in one for one in stalled)
+    return Wave(measurements, made, stalled)
 
 
 def create(server: ApiServer, jobs: Mapping[str, Sequence[str]]) -> float:
@@ -175,8 +175,8 @@ def create(server: ApiServer, jobs: Mapping[str, Sequence[str]]) -> float:
             job = job_for(name, nodes, concurrency=len(nodes), failureTolerate="100%", timeoutSeconds=1800)
             line.request("POST", JOBS, json.dumps(job), headers)
             answer = line.getresponse()
-            said = answer.read()
-            assert answer.status == 201, said
+            output = answer.read()
+            assert answer.status == 201, output
     return begun
 
 
@@ -210,7 +210,7 @@ def until_quiet(field: Field) -> Counter[str]:
         if all(now[what] == before[what] for what in ("PATCH nodes", "POST events")) and not field.held_nodes():
             return now
         before = now
-    raise AssertionError(f"no rest after ten minutes; {len(field.held_nodes())} nodes are still cordoned")
+    raise AssertionError(f"still active after ten minutes; {len(field.held_nodes())} nodes are still cordoned")
 
 
 # ---- counting ----------------------------------------------------------------------------------------------------

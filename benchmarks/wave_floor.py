@@ -16,7 +16,7 @@ from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollout import JOBS
 from tests.support.servers.apiserver import ApiServer
 
-_AT_ONCE = 64
+_MAX_IN_FLIGHT = 64
 _NODES = "/api/v1/nodes/"
 
 
@@ -24,7 +24,7 @@ class Bare:
     """A minimal aiohttp client with at most 64 concurrent requests."""
 
     def __init__(self, session: aiohttp.ClientSession) -> None:
-        self._session, self._lane = session, asyncio.Semaphore(_AT_ONCE)
+        self._session, self._slots = session, asyncio.Semaphore(_MAX_IN_FLIGHT)
 
     async def create(self, path: str, body: object) -> None:
         await self._call("POST", path, body, "application/json")
@@ -37,15 +37,15 @@ class Bare:
 
     async def _call(self, method: str, path: str, body: object, kind: str) -> None:
         headers = {"Content-Type": kind}
-        async with self._lane, self._session.request(method, path, data=json.dumps(body), headers=headers) as answer:
-            said = await answer.read()
-            assert answer.status < 300, said
+        async with self._slots, self._session.request(method, path, data=json.dumps(body), headers=headers) as answer:
+            output = await answer.read()
+            assert answer.status < 300, output
 
 
 async def floor(server: ApiServer, nodes: Sequence[str]) -> dict[str, float]:
     """Time two patches and two Events per Node, and the writes before the first dispatch. No cloud may be running."""
     headers = {"Authorization": f"Bearer {server.admin_token}"}
-    connector = aiohttp.TCPConnector(ssl=server.tls(), limit=_AT_ONCE)
+    connector = aiohttp.TCPConnector(ssl=server.tls(), limit=_MAX_IN_FLIGHT)
     async with aiohttp.ClientSession(server.url, headers=headers, connector=connector) as session:
         bare, begun, cpu = Bare(session), time.monotonic(), time.process_time()
         for flag in (True, False):
@@ -53,13 +53,13 @@ async def floor(server: ApiServer, nodes: Sequence[str]) -> dict[str, float]:
         patched = time.monotonic() - begun
         events = (_event(one, turn) for one in nodes for turn in range(2))
         await asyncio.gather(*(bare.create("/api/v1/namespaces/default/events", one) for one in events))
-        figures = {
+        measurements = {
             "floor: Node patches, s": patched,
             "floor: with Events, s": time.monotonic() - begun,
             "floor: client CPU per node, ms": 1000 * (time.process_time() - cpu) / len(nodes),
         }
         tries = [await _before_the_first(bare, turn, nodes[:MOST_NODES]) for turn in range(3)]
-        return {**figures, "floor: writes before the first is told, s": statistics.median(tries)}
+        return {**measurements, "floor: writes before the first dispatch, s": statistics.median(tries)}
 
 
 async def _before_the_first(bare: Bare, turn: int, nodes: Sequence[str]) -> float:
@@ -71,12 +71,12 @@ async def _before_the_first(bare: Bare, turn: int, nodes: Sequence[str]) -> floa
         NodeUpgradeJobSpec(version=NEW, concurrency=len(nodes)), JobStatus(phase=INIT, pending=len(nodes))
     )
     marked = [{**one, "phase": "InProgress", "historicVersion": OLD} for one in pending[: ahead or None]]
-    marks = [{"op": "replace", "path": f"/status/nodeStatus/{at}", "value": one} for at, one in enumerate(marked)]
+    assignments = [{"op": "replace", "path": f"/status/nodeStatus/{at}", "value": one} for at, one in enumerate(marked)]
     await bare.create(JOBS, {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec})
     begun = time.monotonic()
     await bare.add(job, "/metadata/finalizers", [FINALIZER])
     await bare.add(f"{job}/status", "/status", {"phase": "Init", "nodeStatus": pending})
-    await bare.patch(f"{job}/status", marks)
+    await bare.patch(f"{job}/status", assignments)
     await bare.add(_NODES + nodes[turn], "/spec/unschedulable", True)
     return time.monotonic() - begun
 

@@ -42,8 +42,8 @@ async def ask(port: int, ca: str) -> list[float]:
         writer.write(head.encode() + payload)
         answer = await reader.readuntil(b"\r\n\r\n")
         length = int(answer.lower().partition(b"content-length: ")[2].split(b"\r\n")[0])
-        told = json.loads(await reader.readexactly(length))
-        assert told["response"]["allowed"]
+        review = json.loads(await reader.readexactly(length))
+        assert review["response"]["allowed"]
         return time.perf_counter() - began
 
     took: list[float] = []
@@ -54,7 +54,7 @@ async def ask(port: int, ca: str) -> list[float]:
     return took
 
 
-async def nobody(request: object, timeout: float) -> object:
+async def empty_cluster(request: object, timeout: float) -> object:
     """Respond like an informer with no Nodes and no jobs."""
     return Nodes(()) if type(request).__name__ == "ListNodes" else Jobs(())
 
@@ -63,7 +63,7 @@ async def serve() -> None:
     """Run the webhook in this process and the client in a subprocess."""
     ca = make_ca(time.time())
     server = context(make_server(ca, ("127.0.0.1",), time.time(), 3600))
-    answer: Callable[[object, float], Awaitable[object]] = nobody
+    answer: Callable[[object, float], Awaitable[object]] = empty_cluster
     listening, webhook = bind_port("127.0.0.1", 0), Webhook(Environment(), server, ClusterPoller(answer))
     serving = asyncio.create_task(webhook.serve(listening))
     await webhook.until_started()
@@ -73,12 +73,12 @@ async def serve() -> None:
         stdout=asyncio.subprocess.PIPE, cwd=Path(__file__).parents[1],
     )  # fmt: skip
     began = time.process_time()
-    told, _ = await asker.communicate()
+    output, _ = await asker.communicate()
     spent = (time.process_time() - began) / AT_ONCE / TURNS
     stalls.cancel()
     webhook.stop()
     await serving
-    _print(sorted(json.loads(told)), max(STALLS), spent)
+    _print(sorted(json.loads(output)), max(STALLS), spent)
 
 
 STALLS: list[float] = []
@@ -98,8 +98,8 @@ def _print(took: list[float], stall: float, spent: float) -> None:
     print(
         f"{AT_ONCE} reviews of 100 nodes at once, {TURNS} times: p50 {p50 * 1e3:.0f} ms, p99 {p99 * 1e3:.0f} ms (≤ 250)"
     )
-    print(f"CPU of the webhook, connections and the watcher included: {spent * 1e3:.2f} ms a review")
-    print(f"longest time that the loop was held: {stall * 1e3:.0f} ms (≤ 50)")
+    print(f"CPU of the webhook, connections and the watcher included: {spent * 1e3:.2f} ms per review")
+    print(f"longest stall of the event loop: {stall * 1e3:.0f} ms (≤ 50)")
     write("webhook", {"p50": p50, "p99": p99, "stall": stall, "seconds": took})
 
 

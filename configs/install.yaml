@@ -1,7 +1,7 @@
-# All of Beehive's cloud side, made from configs/helm/beehive by `make manifests`; change that, not this.
+# Beehive's cloud components. `make manifests` generates this file from configs/helm/beehive; do not edit it.
 #   kubectl get namespace kubeedge || kubectl create namespace kubeedge
 #   kubectl apply --server-side -f configs/install.yaml
-# Put your image and the names by which edge hosts reach the hub in place first; the chart has more to choose from.
+# First set your image and the names by which edge hosts reach the hub. The chart offers more options.
 # The namespace is not in this file, so that `kubectl delete -f` does not remove KubeEdge's CloudCore with it.
 ---
 # Source: beehive/crds/nodeupgradejobs.yaml
@@ -1190,7 +1190,7 @@ spec:
       app.kubernetes.io/component: cloud
   policyTypes: [Ingress]
   ingress:
-    # Edge hosts and the API server come from outside the Pod network: nothing to select them by.
+    # Edge hosts and the API server come from outside the Pod network, so no selector can match them.
     - ports: [{ port: 10000 }, { port: 10002 }, { port: 9443 }]
     - ports: [{ port: 10350 }]
       from:
@@ -1256,7 +1256,7 @@ data:
       logFormat: json
 ---
 # Source: beehive/templates/rbac.yaml
-# Filled by etcdmanager; made here, so that it needs no right to create any other.
+# etcdmanager writes to this ConfigMap. It is created here, so that the process needs no permission to create any.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -1264,8 +1264,8 @@ metadata:
   namespace: kubeedge
 ---
 # Source: beehive/templates/operators.yaml
-# What people may do. Reading comes with the cluster's `view` (and so with `edit` and `admin`); changing the fleet with
-# neither: bind `beehive-operator` to who may, or one of these to a group.
+# Roles for users. Read access is aggregated into the cluster's `view` role, and so into `edit` and `admin`. None of them
+# may change jobs: bind `beehive-operator` to the users or groups that should.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -1295,10 +1295,10 @@ rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs]
     verbs: [get, list, watch, create, update, patch, delete]
-  - apiGroups: [""] # beehive job plan and validate look at the nodes
+  - apiGroups: [""] # beehive job plan and validate read the Nodes
     resources: [nodes]
     verbs: [get, list, watch]
-  - apiGroups: [""] # a job's Events lie in `default`
+  - apiGroups: [""] # a job's Events are in `default`
     resources: [events]
     verbs: [get, list, watch]
   - apiGroups: [""] # beehive etcd status
@@ -1327,14 +1327,14 @@ rules:
   - apiGroups: [coordination.k8s.io] # whether a kubelet maintains a Node that does not show its new version
     resources: [leases]
     verbs: [get]
-  - apiGroups: [""] # Events about Nodes and jobs, which have no namespace, lie in `default`
+  - apiGroups: [""] # Events about Nodes and jobs, which have no namespace, are in `default`
     resources: [events]
     verbs: [create, patch]
-  - apiGroups: [admissionregistration.k8s.io] # keeps our own webhooks' certificate authority right
+  - apiGroups: [admissionregistration.k8s.io] # updates the caBundle of Beehive's webhooks
     resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
     resourceNames: [beehive]
     verbs: [get, patch]
-  - apiGroups: [apiextensions.k8s.io] # and that of the conversion between v1alpha1 and v1alpha2
+  - apiGroups: [apiextensions.k8s.io] # updates the caBundle of the CRD's conversion webhook
     resources: [customresourcedefinitions]
     resourceNames: [nodeupgradejobs.operations.kubeedge.io]
     verbs: [get, patch]
@@ -1363,13 +1363,13 @@ rules:
   - apiGroups: [""] # certificate authority, hub certificate, join tokens
     resources: [secrets]
     verbs: [get, list, watch, create, patch]
-  - apiGroups: [""] # the label by which the hub's Service finds the Pod that leads
+  - apiGroups: [""] # the label by which the hub's Service selects the leader
     resources: [pods]
     verbs: [list, patch]
-  - apiGroups: [coordination.k8s.io] # who leads
+  - apiGroups: [coordination.k8s.io] # leader election
     resources: [leases]
     verbs: [get, create, update]
-  - apiGroups: [""] # the verdict on the etcd members, which `beehive etcd status` reads
+  - apiGroups: [""] # the report on the etcd members, which `beehive etcd status` reads
     resources: [configmaps]
     resourceNames: [beehive-etcd]
     verbs: [get, patch]
@@ -1390,7 +1390,7 @@ subjects:
     namespace: kubeedge
 ---
 # Source: beehive/templates/services.yaml
-# Edge hosts: only the Pod that leads is behind it, by the label that it gives itself.
+# For edge hosts. It selects only the leader, by a label that the leader sets on its Pod.
 apiVersion: v1
 kind: Service
 metadata:
@@ -1417,7 +1417,7 @@ spec:
       targetPort: https
 ---
 # Source: beehive/templates/services.yaml
-# Prometheus: every Pod by itself.
+# For Prometheus, which scrapes each Pod separately.
 apiVersion: v1
 kind: Service
 metadata:
@@ -1470,7 +1470,7 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
 spec:
   replicas: 2
-  # One after the other, and never none.
+  # Replace one Pod at a time, and always keep one available.
   strategy: { type: RollingUpdate, rollingUpdate: { maxUnavailable: 0, maxSurge: 1 } }
   selector:
     matchLabels:
@@ -1488,7 +1488,7 @@ spec:
     spec:
       serviceAccountName: beehive
       terminationGracePeriodSeconds: 60
-      enableServiceLinks: false # a Service of the namespace must not set BEEHIVE_… by its name
+      enableServiceLinks: false # a Service's variables must not be mistaken for BEEHIVE_… settings
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -1501,7 +1501,7 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [--mode, cloud, --config, /etc/beehive/cloud.yaml]
           env:
-            - name: BEEHIVE_INFORMER_POD # its label beehive/role says whether it leads
+            - name: BEEHIVE_INFORMER_POD # its label beehive/role shows whether it is the leader
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - { name: TMPDIR, value: /var/lib/beehive } # the root file system is read-only
           ports:

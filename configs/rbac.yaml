@@ -1,4 +1,4 @@
-# What the cloud side may do, and nothing more. Apply it with: kubectl apply -f configs/rbac.yaml
+# The minimal permissions of the cloud process. Apply them with: kubectl apply -f configs/rbac.yaml
 # Never pass this file to `kubectl delete`: it contains the namespace, in which KubeEdge's CloudCore may run.
 apiVersion: v1
 kind: Namespace
@@ -31,14 +31,14 @@ rules:
   - apiGroups: [coordination.k8s.io] # whether a kubelet maintains a Node that does not show its new version
     resources: [leases]
     verbs: [get]
-  - apiGroups: [""] # Events about Nodes and jobs, which have no namespace, lie in `default`
+  - apiGroups: [""] # Events about Nodes and jobs, which have no namespace, are in `default`
     resources: [events]
     verbs: [create, patch]
-  - apiGroups: [admissionregistration.k8s.io] # keeps our own webhooks' certificate authority right
+  - apiGroups: [admissionregistration.k8s.io] # updates the caBundle of Beehive's webhooks
     resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
     resourceNames: [beehive]
     verbs: [get, patch]
-  - apiGroups: [apiextensions.k8s.io] # and that of the conversion between v1alpha1 and v1alpha2
+  - apiGroups: [apiextensions.k8s.io] # updates the caBundle of the CRD's conversion webhook
     resources: [customresourcedefinitions]
     resourceNames: [nodeupgradejobs.operations.kubeedge.io]
     verbs: [get, patch]
@@ -65,18 +65,18 @@ rules:
   - apiGroups: [""] # certificate authority, hub certificate, join tokens
     resources: [secrets]
     verbs: [get, list, watch, create, patch]
-  - apiGroups: [""] # the label by which the hub's Service finds the Pod that leads
+  - apiGroups: [""] # the label by which the hub's Service selects the leader
     resources: [pods]
     verbs: [list, patch]
-  - apiGroups: [coordination.k8s.io] # who leads
+  - apiGroups: [coordination.k8s.io] # leader election
     resources: [leases]
     verbs: [get, create, update]
-  - apiGroups: [""] # the verdict on the etcd members, which `beehive etcd status` reads
+  - apiGroups: [""] # the report on the etcd members, which `beehive etcd status` reads
     resources: [configmaps]
     resourceNames: [beehive-etcd]
     verbs: [get, patch]
 ---
-# Filled by etcdmanager; made here, so that it needs no right to create any other.
+# etcdmanager writes to this ConfigMap. It is created here, so that the process needs no permission to create any.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,5 @@
-# PyInstaller: one directory for all of Beehive, or, with ONE_FILE, the host's tool alone in one file (`keadm`).
-# Run by shipping/build.py, which sets SOURCE and puts our code, as a wheel holds it, on PYTHONPATH.
+# PyInstaller: builds all of Beehive as one directory or, with ONE_FILE, only keadm as a single file.
+# Run by shipping/build.py, which sets SOURCE and puts the wheel's contents on PYTHONPATH.
 import os
 from pathlib import Path
 
@@ -24,7 +24,7 @@ analysis = Analysis(  # noqa: F821
     excludes=["tkinter", "pip", "setuptools", "pkg_resources", "lib2to3", "idlelib", "curses", "pydantic", "pydantic_core",
               "readline", *(("beehive_cli.root", "beehive_cli.edge", "modules.registry") if one_file else ())],
 )  # fmt: skip
-# What pip notes beside a package names the folders of this machine.
+# pip's installation records contain paths of the build machine.
 notes = ("RECORD", "INSTALLER", "REQUESTED", "direct_url.json")
 analysis.datas = [one for one in analysis.datas if Path(one[0]).name not in notes or ".dist-info" not in one[0]]
 pyz = PYZ(analysis.pure)  # noqa: F821

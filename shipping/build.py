@@ -29,17 +29,17 @@ _PIP = ("-m", "pip", "install", "-q", "--no-compile", "--disable-pip-version-che
 
 
 def main(arguments: Sequence[str]) -> int:
-    parser = argparse.ArgumentParser(prog="shipping/build.py", description="Build what is shipped.")
+    parser = argparse.ArgumentParser(prog="shipping/build.py", description="Build the release artefacts.")
     parser.add_argument("--out", type=Path, default=SOURCE / "dist", help="directory for the result")
-    parser.add_argument("--one-file", action="store_true", help="build the tool alone, as one file named keadm")
-    parser.add_argument("--work", type=Path, default=SOURCE / "build", help="directory for what is made on the way")
-    parser.add_argument("--tools", type=Path, help="directory for the locked packages; default: that of --work")
+    parser.add_argument("--one-file", action="store_true", help="build only keadm, as a single file")
+    parser.add_argument("--work", type=Path, default=SOURCE / "build", help="directory for intermediate files")
+    parser.add_argument("--tools", type=Path, help="directory for the locked packages; default: the same as --work")
     options = parser.parse_args(arguments)
     out, work = options.out.resolve(), options.work.resolve()
-    for folder in (out, work):
-        folder.mkdir(parents=True, exist_ok=True)
+    for directory in (out, work):
+        directory.mkdir(parents=True, exist_ok=True)
     os.umask(0o022)
-    with _alone(work):
+    with _build_keadm(work):
         python = environment((options.tools or work).resolve())
         bundle = freeze(python, "keadm" if options.one_file else "beehive", work)
         if options.one_file:
@@ -56,16 +56,16 @@ def environment(tools: Path) -> Path:
     """Return the Python of a virtual environment with exactly the locked packages, rebuilt when a lock file changes."""
     locks = [SOURCE / "requirements.lock", SOURCE / "shipping" / "requirements.lock"]
     key = hashlib.sha256(b"".join(lock.read_bytes() for lock in locks) + sys.version.encode()).hexdigest()[:12]
-    folder = tools / f"python-{key}"
-    python = folder / "bin" / "python"
+    directory = tools / f"python-{key}"
+    python = directory / "bin" / "python"
     tools.mkdir(parents=True, exist_ok=True)
-    with _alone(tools, "python"):
-        if not (folder / ".complete").exists():
-            shutil.rmtree(folder, ignore_errors=True)
-            venv.create(folder, with_pip=True)
+    with _build_keadm(tools, "python"):
+        if not (directory / ".complete").exists():
+            shutil.rmtree(directory, ignore_errors=True)
+            venv.create(directory, with_pip=True)
             for lock in locks:
                 run([python, *_PIP, "--no-deps", "--require-hashes", "-r", lock])
-            (folder / ".complete").touch()
+            (directory / ".complete").touch()
     return python
 
 
@@ -88,9 +88,9 @@ def freeze(python: Path, name: str, work: Path) -> Path:
 
 
 @contextmanager
-def _alone(folder: Path, what: str = "build") -> Iterator[None]:
+def _build_keadm(directory: Path, what: str = "build") -> Iterator[None]:
     """Hold an exclusive file lock in this directory, so that concurrent builds take turns."""
-    with (folder / f".{what}.lock").open("w") as lock:
+    with (directory / f".{what}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 

@@ -27,11 +27,13 @@ _EXCEPTED = re.compile(r"\S+ WITH (GCC-exception-3\.1|Bootloader-exception)(?![\
 def inventory(version: str, packages: Sequence[dict[str, Any]]) -> dict[str, Any]:
     """Return the SBOM, which is deterministic. Raises SystemExit naming any packages that may not be shipped."""
     shipped = sorted((one for one in packages if one["name"].lower() not in NOT_SHIPPED), key=lambda one: one["name"])
-    wrong = [
-        f"{one['name']} ({licence(one) or 'no licence told'})" for one in shipped if not may_be_shipped(licence(one))
+    forbidden = [
+        f"{one['name']} ({licence(one) or 'no licence declared'})"
+        for one in shipped
+        if not may_be_shipped(licence(one))
     ]
-    if wrong:
-        sys.exit(f"These may not be shipped: {', '.join(wrong)}.")
+    if forbidden:
+        sys.exit(f"The licences of these packages do not allow shipping: {', '.join(forbidden)}.")
     tools = {one["name"].lower(): one["version"] for one in packages}
     parts = [_component(one) for one in [*shipped, *_not_of_pypi(tools.get("pyinstaller", ""))]]
     serial = uuid.uuid5(uuid.NAMESPACE_URL, repr((version, parts)))
@@ -55,15 +57,19 @@ def _not_of_pypi(bootloader: str) -> list[dict[str, Any]]:
 
 def licence(package: dict[str, Any]) -> str:
     """Return a package's licence as an SPDX expression from its metadata or licence text, or else as it states it."""
-    told = str(package["license"]).strip()
+    declared = str(package["license"]).strip()
     for classifier in package["classifiers"]:
         kind, _, name = str(classifier).rpartition(" :: ")
-        if kind.startswith("License") and name in _OF_CLASSIFIER and (not told or " " in told or "\n" in told):
+        if (
+            kind.startswith("License")
+            and name in _OF_CLASSIFIER
+            and (not declared or " " in declared or "\n" in declared)
+        ):
             return _OF_CLASSIFIER[name]
-    if told:
-        return told.splitlines()[0]
+    if declared:
+        return declared.splitlines()[0]
     heads = [" ".join(text.split())[:200] for text in package["texts"]]
-    return next((spdx for head in heads for words, spdx in _OF_TEXT if words in head), "")
+    return next((spdx for head in heads for phrase, spdx in _OF_TEXT if phrase in head), "")
 
 
 def may_be_shipped(expression: str) -> bool:
@@ -76,5 +82,5 @@ def _component(package: dict[str, Any]) -> dict[str, Any]:
     name, version = package["name"], package["version"]
     reference = f"pkg:{package.get('kind', 'pypi')}/{name.lower().replace('_', '-')}{version and f'@{version}'}"
     about = {"type": "library", "bom-ref": reference, "name": name, "version": version, "purl": reference}
-    told = {"licenses": [{"expression": licence(package)}]}
-    return {**{key: value for key, value in about.items() if value}, **told}
+    declared = {"licenses": [{"expression": licence(package)}]}
+    return {**{key: value for key, value in about.items() if value}, **declared}

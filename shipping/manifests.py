@@ -13,10 +13,10 @@ KUBERNETES = "1.34.4"
 """The Kubernetes version to render for. The chart declares which versions it supports."""
 
 _HEAD = """\
-# All of Beehive's cloud side, made from configs/helm/beehive by `make manifests`; change that, not this.
+# Beehive's cloud components. `make manifests` generates this file from configs/helm/beehive; do not edit it.
 #   kubectl get namespace kubeedge || kubectl create namespace kubeedge
 #   kubectl apply --server-side -f configs/install.yaml
-# Put your image and the names by which edge hosts reach the hub in place first; the chart has more to choose from.
+# First set your image and the names by which edge hosts reach the hub. The chart offers more options.
 # The namespace is not in this file, so that `kubectl delete -f` does not remove KubeEdge's CloudCore with it.
 """
 
@@ -41,7 +41,7 @@ def install(helm: Path) -> str:
 
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="shipping/manifests.py", description="Write configs/install.yaml.")
-    parser.add_argument("--helm", type=Path, required=True, help="the helm to use")
+    parser.add_argument("--helm", type=Path, required=True, help="path of the helm executable")
     INSTALL.write_text(install(parser.parse_args(arguments).helm), encoding="utf-8")
     return 0
 

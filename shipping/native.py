@@ -28,9 +28,9 @@ _KNOWN = {
 def libraries(bundle: Path) -> list[dict[str, Any]]:
     """Return one SBOM entry per project with libraries in the bundle. Raises SystemExit naming unknown libraries."""
     found = sorted({path.name for path in bundle.rglob("lib*.so*")})
-    strange = [name for name in found if _stem(name) not in _KNOWN]
-    if strange:
-        sys.exit(f"{', '.join(strange)}: what is it, and may it be shipped? Say so in shipping/native.py.")
+    unknown = [name for name in found if _stem(name) not in _KNOWN]
+    if unknown:
+        sys.exit(f"{', '.join(unknown)}: unknown native library; add its project and licence to shipping/native.py.")
     projects: dict[str, dict[str, Any]] = {}
     for name in found:
         project, licence = _KNOWN[_stem(name)]
@@ -48,20 +48,20 @@ def _stem(name: str) -> str:
 def _version(name: str) -> str:
     """Return a library's upstream version according to dpkg, or an empty string if it is unknown."""
     query = shutil.which("dpkg-query")
-    for place in _places(name) if query else ():
-        owner = _said(query or "", "-S", str(place)).partition(": ")[0]
+    for location in _paths(name) if query else ():
+        owner = _output(query or "", "-S", str(location)).partition(": ")[0]
         if owner:
-            return _said(query or "", "-W", "-f", "${source:Upstream-Version}", owner.split(",")[0])
+            return _output(query or "", "-W", "-f", "${source:Upstream-Version}", owner.split(",")[0])
     return ""
 
 
-def _places(name: str) -> Iterator[Path]:
-    for folder in ("/usr/lib", "/lib"):
-        for place in sorted(Path(folder).glob(f"*-linux-gnu/{name}")):
-            yield place
-            yield place.resolve()
+def _paths(name: str) -> Iterator[Path]:
+    for directory in ("/usr/lib", "/lib"):
+        for location in sorted(Path(directory).glob(f"*-linux-gnu/{name}")):
+            yield location
+            yield location.resolve()
 
 
-def _said(*command: str) -> str:
+def _output(*command: str) -> str:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     return done.stdout.strip() if done.returncode == 0 else ""

@@ -64,7 +64,7 @@ def artefact(version: str, machine: str, program: str = "beehive") -> str:
 
 _PACKAGES = """
 import json, importlib.metadata as metadata
-def told(one):
+def describe(one):
     head = one.metadata
     files = head.get_all("License-File") or []
     return {
@@ -72,14 +72,14 @@ def told(one):
         "license": head.get("License-Expression") or head.get("License") or "",
         "texts": [one.read_text(f"licenses/{name}") or one.read_text(name) or "" for name in files],
     }
-print(json.dumps([told(one) for one in metadata.distributions()]))
+print(json.dumps([describe(one) for one in metadata.distributions()]))
 """
 
 
-def glibc_floor(folder: Path) -> str:
+def glibc_floor(directory: Path) -> str:
     """Return the highest glibc version that any file in the bundle requires."""
     found = {(2, 17)}
-    for path in folder.rglob("*"):
+    for path in directory.rglob("*"):
         if path.is_file() and not path.is_symlink():
             content = path.read_bytes()
             if content.startswith(b"\x7fELF"):

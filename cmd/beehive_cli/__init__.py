@@ -26,7 +26,7 @@ def main() -> None:
     if mode:
         arguments = ["--mode", mode, *arguments]
     if name.startswith("kubectl_complete-"):
-        from beehive_cli.completing import kubectl  # noqa: PLC0415
+        from beehive_cli.kubectl_completion import kubectl  # noqa: PLC0415
 
         sys.exit(kubectl(name, arguments))
     if name == "kubectl-nuj":
@@ -44,9 +44,9 @@ def started_as_python() -> bool:
     from beehive_cli import frozen  # noqa: PLC0415
 
     frozen.clean()
-    asked = frozen.module_asked(sys.argv[1:])
-    if asked is None:
+    requested = frozen.requested_module(sys.argv[1:])
+    if requested is None:
         return False
-    sys.argv[1:] = asked[1]
-    frozen.run_module(asked[0])
+    sys.argv[1:] = requested[1]
+    frozen.run_module(requested[0])
     return True

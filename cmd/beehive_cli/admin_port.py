@@ -10,7 +10,7 @@ from beehive.config import Source, load, where
 from beehive.errors import ConfigError
 from modules.upgrader.config import Config, Target
 
-PORT_BESIDE_EDGECORE = 10360
+ALTERNATE_PORT = 10360
 _SETTING = "runtime.admin.port"
 _EDGECORE_DEFAULT = 10350
 
@@ -36,7 +36,7 @@ def avoiding_edgecore(source: Source) -> Source:
     }
     if runtime.AdminConfig().port not in claimed:
         return source
-    return replace(source, flags={**source.flags, _SETTING: str(PORT_BESIDE_EDGECORE)})
+    return replace(source, flags={**source.flags, _SETTING: str(ALTERNATE_PORT)})
 
 
 def _claimed_port(path: Path, *, is_edgecore: bool) -> int | None:

@@ -4,46 +4,47 @@ import hashlib
 
 import click
 
-from beehive_cli.token import at_the_desk, on_cluster
+from beehive_cli.token import cloud_config_option, with_pki_admin
 
 
 @click.group()
 def ca() -> None:
-    """See and replace the certificate authority of the hub."""
+    """Show or replace the hub's certificate authority (CA)."""
 
 
 @ca.command()
-@on_cluster
+@cloud_config_option
 def show(file: str | None) -> None:
-    """Print the digest of the CA, and of earlier ones that are still believed."""
-    found = at_the_desk(file, lambda desk: desk.authority())
+    """Print the digests of the current CA and of earlier ones that are still trusted."""
+    found = with_pki_admin(file, lambda admin: admin.authority())
     click.echo(f"{'SHA-256':<64}  ROLE")
     click.echo(f"{hashlib.sha256(found.ca.certificate).hexdigest()}  signs")
     for one in found.trusted:
-        click.echo(f"{hashlib.sha256(one).hexdigest()}  believed until: beehive ca retire")
+        click.echo(f"{hashlib.sha256(one).hexdigest()}  trusted until: beehive ca retire")
 
 
 @ca.command()
-@on_cluster
+@cloud_config_option
 def rotate(file: str | None) -> None:
-    """Make a new CA. Nobody is locked out: the old one is believed until it is retired.
+    """Create a new CA. The old one stays trusted until it is retired, so no host is locked out.
 
-    Hosts whose agent is connected get a certificate of the new CA within ten minutes; others renew when they are back.
-    Join tokens that were made before are of no more use.
+    Connected hosts get a certificate from the new CA within ten minutes, and the others when they reconnect.
+    Existing join tokens become invalid.
     """
-    made = at_the_desk(file, lambda desk: desk.rotate())
+    created = with_pki_admin(file, lambda admin: admin.rotate())
     click.echo(
-        f"The CA is {hashlib.sha256(made.ca.certificate).hexdigest()} now. When all hosts are back: beehive ca retire"
+        f"The new CA is {hashlib.sha256(created.ca.certificate).hexdigest()}. "
+        "When all hosts have reconnected, run: beehive ca retire"
     )
 
 
 @ca.command()
-@on_cluster
+@cloud_config_option
 @click.confirmation_option(
-    prompt="Hosts that still have a certificate of the old CA must join again. Connected ones should have a new one "
-    "ten minutes after the rotation; `beehive edge status` on a host says if it could not renew. Go on?"
+    prompt="Hosts that still have a certificate from the old CA must join again. Connected ones should have a new one "
+    "ten minutes after the rotation; `beehive edge status` on a host shows a failed renewal. Continue?"
 )
 def retire(file: str | None) -> None:
-    """Believe the earlier CAs no more; every session begins anew."""
-    at_the_desk(file, lambda desk: desk.retire())
-    click.echo("Only certificates of the present CA are believed.")
+    """Stop trusting the earlier CAs. All hosts reconnect."""
+    with_pki_admin(file, lambda admin: admin.retire())
+    click.echo("Only certificates from the current CA are trusted now.")

@@ -14,7 +14,7 @@ from beehive.runtime import sections
 from beehive_cli import edge_local
 from beehive_cli.job_options import lines, now, show
 from beehive_cli.serve import read
-from beehive_cli.token import at_the_desk, on_cluster
+from beehive_cli.token import cloud_config_option, with_pki_admin
 from modules.console.screen import columns
 from modules.console.table import table
 from modules.console.times import until
@@ -23,7 +23,7 @@ from modules.registry import MODULES
 
 @click.group()
 def edge() -> None:
-    """Join this host to a cloud, see it, speak for it; or, in the cloud, turn a host away."""
+    """Join, inspect and control this edge host, or revoke a host's certificates."""
 
 
 @edge.command()
@@ -36,78 +36,78 @@ def edge() -> None:
     "--config",
     "file",
     metavar="FILE",
-    help="The agent's configuration: where the identity lies, and by which proxy the cloud is reached.",
+    help="The agent's configuration file, which sets the identity directory and the proxy.",
 )
 def join(url: str, token_file: Path | None, node: str, file: str | None) -> None:
-    """Get this host's identity from the cloud. Then start the agent: beehive --mode edge"""
-    from modules.edgehub.join import join as joined  # noqa: PLC0415 - only this command needs certificates
+    """Get this host's certificate from the cloud. Then start the agent: beehive --mode edge"""
+    from modules.edgehub.join import join as join_cloud  # noqa: PLC0415 - only this command needs certificates
 
     settings = load(sections(MODULES), read(file, {}))["edgehub"]
     directory = Path(settings.identity)
-    asyncio.run(joined(url, _token(token_file), node, directory, proxy=settings.proxy, ca_file=settings.ca_file))
+    asyncio.run(join_cloud(url, _token(token_file), node, directory, proxy=settings.proxy, ca_file=settings.ca_file))
     click.echo(f"{node} has joined {url}; its identity is in {directory}. Now start the agent: beehive --mode edge")
 
 
 @edge.command()
-@on_cluster
+@cloud_config_option
 @click.argument("node")
-@click.option("--reason", default="", metavar="TEXT", help="Is told to the node and stands in the log.")
+@click.option("--reason", default="", metavar="TEXT", help="A reason that is sent to the node and logged.")
 def revoke(file: str | None, node: str, reason: str) -> None:
-    """Refuse the certificates that NODE has now, within two seconds. With a new token it may join again."""
-    at_the_desk(file, lambda desk: desk.revoke_node(node, reason))
-    click.echo(f"The certificates that {node} has are refused. To let it in again: beehive token create --node {node}")
+    """Revoke NODE's current certificates within two seconds. It can rejoin with a new token."""
+    with_pki_admin(file, lambda admin: admin.revoke_node(node, reason))
+    click.echo(f"The certificates of {node} are revoked. To let it rejoin: beehive token create --node {node}")
 
 
 @edge.command()
-@on_cluster
-@click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="For programs.")
+@cloud_config_option
+@click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
 def revoked(file: str | None, output: str | None) -> None:
-    """List the nodes whose certificates are refused."""
-    found = at_the_desk(file, lambda desk: desk.revoked())
+    """List the nodes whose certificates are revoked."""
+    found = with_pki_admin(file, lambda admin: admin.revoked())
     if output:
         show([{"node": one.node, "before": rfc3339(one.before), "reason": one.reason} for one in found], output)
         return
     if not found:
-        click.echo("No certificates are refused. To refuse one: beehive edge revoke NODE")
+        click.echo("No certificates are revoked. To revoke one: beehive edge revoke NODE")
         return
     rows = [(one.node, until(one.before, now()), one.reason) for one in found]
-    lines(table([("NODE", "GIVEN BEFORE", "REASON"), *rows], screen=columns()))
+    lines(table([("NODE", "ISSUED BEFORE", "REASON"), *rows], screen=columns()))
 
 
 @edge.command()
-@edge_local.on_this_host
-@edge_local.by_socket
-@click.option("-o", "--output", type=click.Choice(["json"]), help="For programs.")
+@edge_local.agent_config_option
+@edge_local.socket_option
+@click.option("-o", "--output", type=click.Choice(["json"]), help="Print machine-readable output.")
 def status(file: str | None, socket: Path | None, output: str | None) -> None:
-    """See what this host runs, whether the cloud is reached, and what is under way; also while the agent is down."""
+    """Show this host's version, connection and current upgrade, even if the agent is down."""
     edge_local.status(file, socket, output)
 
 
 @edge.command()
-@edge_local.on_this_host
-@edge_local.by_socket
+@edge_local.agent_config_option
+@edge_local.socket_option
 @click.argument("job", default="")
 def confirm(file: str | None, socket: Path | None, job: str) -> None:
-    """Say yes to the upgrade that waits for this host's owner; with JOB, to that one only."""
+    """Confirm the upgrade that is waiting on this host. With JOB, confirm only that job's."""
     edge_local.decide(file, socket, confirmed=True, job=job, reason="")
 
 
 @edge.command()
-@edge_local.on_this_host
-@edge_local.by_socket
+@edge_local.agent_config_option
+@edge_local.socket_option
 @click.argument("job", default="")
-@click.option("--reason", default="", metavar="TEXT", help="Is told to who made the job.")
+@click.option("--reason", default="", metavar="TEXT", help="A reason that appears in the job's status.")
 def reject(file: str | None, socket: Path | None, job: str, reason: str) -> None:
-    """Say no to the upgrade that waits for this host's owner; that is final."""
+    """Reject the upgrade that is waiting on this host. This cannot be undone."""
     edge_local.decide(file, socket, confirmed=False, job=job, reason=reason)
 
 
 @edge.command()
-@edge_local.on_this_host
-@edge_local.by_socket
-@click.option("--lines", "count", default=100, show_default=True, type=click.IntRange(1, 1000), help="Of each program.")
+@edge_local.agent_config_option
+@edge_local.socket_option
+@click.option("--lines", "count", default=100, show_default=True, type=click.IntRange(1, 1000), help="Lines per log.")
 def logs(file: str | None, socket: Path | None, count: int) -> None:
-    """See what the last upgrade's tool and the program of this host wrote last."""
+    """Print the latest log lines of keadm and of the upgraded service."""
     edge_local.logs(file, socket, count)
 
 
@@ -117,9 +117,11 @@ def _token(file: Path | None) -> str:
         try:
             return file.read_text(encoding="utf-8").strip()
         except UnicodeDecodeError:
-            raise RejectedError(f"{file} holds no join token: it is not text. Make one: beehive token create") from None
+            raise RejectedError(
+                f"{file} is not a text file with a join token. Create one: beehive token create"
+            ) from None
     if "BEEHIVE_JOIN_TOKEN" in os.environ:
         return os.environ["BEEHIVE_JOIN_TOKEN"].strip()
     raise RejectedError(
-        "A join token is needed: --token-file FILE, or $BEEHIVE_JOIN_TOKEN. Make one: beehive token create"
+        "A join token is needed: --token-file FILE, or $BEEHIVE_JOIN_TOKEN. Create one: beehive token create"
     )

@@ -24,20 +24,20 @@ from modules.registry import MODULES
 
 _SETTINGS = Path("/etc/beehive/edge.yaml")
 
-on_this_host: Callable[[Any], Any] = click.option(
+agent_config_option: Callable[[Any], Any] = click.option(
     "--config", "file", metavar="FILE",
-    help=f"The agent's configuration: it says where this host keeps its things. Default: {_SETTINGS}, if it is there.",
+    help=f"The agent's configuration file. Default: {_SETTINGS}, if it exists.",
 )  # fmt: skip
-by_socket: Callable[[Any], Any] = click.option(
+socket_option: Callable[[Any], Any] = click.option(
     "--socket", metavar="FILE", type=click.Path(path_type=Path),
-    help="The agent's socket (control.socket), for who may not read its configuration.",
+    help="The agent's socket (control.socket), for users who cannot read its configuration.",
 )  # fmt: skip
 
 
 class AgentAddress(NamedTuple):
     """The socket of this host's agent, and the settings that locate its data."""
 
-    place: Path
+    socket: Path
     settings: dict[str, Any] | None
     """None if only the socket was given."""
 
@@ -49,9 +49,9 @@ class AgentAddress(NamedTuple):
         settings = load(sections(MODULES), read(found, {}))
         return cls(control.socket_path(settings["control"], Path(settings["runtime"].data)), settings)
 
-    def ask(self, question: ControlRequest) -> ControlResponse:
+    def ask(self, request: ControlRequest) -> ControlResponse:
         """Send a request to the agent. Raise UnavailableError if no agent is running."""
-        return call(self.place, question)
+        return call(self.socket, request)
 
     def journal(self, module: str) -> Journal:
         """Return the journal of one of the agent's modules."""
@@ -63,36 +63,40 @@ def status(file: str | None, socket: Path | None, output: str | None) -> None:
     """Print the host's status from the agent or, if it is not running, from its records on disk."""
     from modules.console.host import NAME, Seen, lines  # noqa: PLC0415 - only this command needs it
 
-    desk, now = AgentAddress.of(file, socket), time.time()
+    agent, now = AgentAddress.of(file, socket), time.time()
     try:
-        answer = desk.ask(Status())
+        response = agent.ask(Status())
     except UnavailableError as error:
-        answer = _from_disk(desk, error, now)
-    if answer.problem and not (answer.node or answer.attempts or answer.link):
-        raise RejectedError(answer.problem)
-    seen = Seen(
-        agent=answer.version, trouble=answer.problem, node=answer.node, attempts=answer.attempts, link=answer.link
+        response = _from_disk(agent, error, now)
+    if response.problem and not (response.node or response.attempts or response.link):
+        raise RejectedError(response.problem)
+    status_view = Seen(
+        agent=response.version,
+        trouble=response.problem,
+        node=response.node,
+        attempts=response.attempts,
+        link=response.link,
     )
     if output == "json":
-        click.echo(msgspec.json.format(msgspec.json.encode(seen), indent=2).decode())
+        click.echo(msgspec.json.format(msgspec.json.encode(status_view), indent=2).decode())
         return
-    for line in folded(lines(seen, now), columns(), NAME):
+    for line in folded(lines(status_view, now), columns(), NAME):
         click.echo(line)
 
 
 def decide(file: str | None, socket: Path | None, *, confirmed: bool, job: str, reason: str) -> None:
     """Confirm or reject an upgrade. If no agent is running, store the decision for its next start."""
-    desk = AgentAddress.of(file, socket)
+    agent = AgentAddress.of(file, socket)
     try:
-        answer = desk.ask(Decide(confirmed=confirmed, job=job, reason=reason))
-        decided, note = answer.decided or ConfirmationResult(problem=answer.problem), ""
+        response = agent.ask(Decide(confirmed=confirmed, job=job, reason=reason))
+        decided, note = response.decided or ConfirmationResult(problem=response.problem), ""
     except UnavailableError:
-        if desk.settings is None:
+        if agent.settings is None:
             raise
         decided = upgrader.decide_on(
-            desk.settings["upgrader"], GiveConfirmation(confirmed=confirmed, job=job, reason=reason)
+            agent.settings["upgrader"], GiveConfirmation(confirmed=confirmed, job=job, reason=reason)
         )
-        note = " The agent does not run now; it acts when it does."
+        note = " The agent is not running; this takes effect when it starts."
     if decided.problem:
         raise RejectedError(decided.problem)
     click.echo(f"{'Confirmed' if confirmed else 'Rejected'}: job {decided.job}, to {decided.version}.{note}")
@@ -100,27 +104,27 @@ def decide(file: str | None, socket: Path | None, *, confirmed: bool, job: str, 
 
 def logs(file: str | None, socket: Path | None, count: int) -> None:
     """Print the latest log lines of keadm and of the upgraded service."""
-    desk = AgentAddress.of(file, socket)
+    agent = AgentAddress.of(file, socket)
     try:
-        answer = desk.ask(Logs(lines=count))
+        response = agent.ask(Logs(lines=count))
     except UnavailableError:
-        if desk.settings is None:
+        if agent.settings is None:
             raise
-        answer = ControlResponse(lines=upgrader.logs_on(desk.settings["upgrader"], count).lines)
-    if answer.problem:
-        raise RejectedError(answer.problem)
-    for line in answer.lines:
+        response = ControlResponse(lines=upgrader.logs_on(agent.settings["upgrader"], count).lines)
+    if response.problem:
+        raise RejectedError(response.problem)
+    for line in response.lines:
         click.echo(line)
-    if not answer.lines:
-        click.echo("No upgrade was tried on this host, and its program wrote nothing.", err=True)
+    if not response.lines:
+        click.echo("No upgrade was attempted on this host, and its service has logged nothing.", err=True)
 
 
-def _from_disk(desk: AgentAddress, why: UnavailableError, now: float) -> ControlResponse:
-    if desk.settings is None:
-        raise why
+def _from_disk(agent: AgentAddress, error: UnavailableError, now: float) -> ControlResponse:
+    if agent.settings is None:
+        raise error
     return ControlResponse(
-        problem=why.reason,
-        node=upgrader.state_on(desk.settings["upgrader"], now),
-        attempts=taskmanager.summarize_in(desk.journal("taskmanager"), Environment()),
-        link=edgehub.link_in(desk.settings["edgehub"], desk.journal("edgehub")),
+        problem=error.reason,
+        node=upgrader.state_on(agent.settings["upgrader"], now),
+        attempts=taskmanager.summarize_in(agent.journal("taskmanager"), Environment()),
+        link=edgehub.link_in(agent.settings["edgehub"], agent.journal("edgehub")),
     )

@@ -25,7 +25,7 @@ _CODES: dict[type[BeehiveError], int] = {
 """Exit codes by error type. Any other BeehiveError exits with EXIT_FAILED (docs/cli.md)."""
 
 
-def carried_out(command: click.Command, arguments: Sequence[str], name: str) -> int:
+def run_command(command: click.Command, arguments: Sequence[str], name: str) -> int:
     """Run the command under the program name `name` and return its exit code. Print errors without a traceback."""
     try:
         code = command.main(list(arguments), prog_name=name, standalone_mode=False)
@@ -38,12 +38,12 @@ def carried_out(command: click.Command, arguments: Sequence[str], name: str) -> 
         click.echo(str(error), err=True)
         return next((code for kind, code in _CODES.items() if isinstance(error, kind)), EXIT_FAILED)
     except OSError as error:
-        click.echo(f"{error.filename or 'This machine'}: {error.strerror}.", err=True)
+        click.echo(f"{error.filename or 'System error'}: {error.strerror}.", err=True)
         return EXIT_RUNTIME
     except Exception as error:
-        place = traceback.extract_tb(error.__traceback__)[-1]
+        location = traceback.extract_tb(error.__traceback__)[-1]
         click.echo(
-            f"A fault of Beehive itself, at {place.filename}:{place.lineno}: {error!r:.300}. Report it.", err=True
+            f"Internal error at {location.filename}:{location.lineno}: {error!r:.300}. Please report it.", err=True
         )
         return EXIT_RUNTIME
     return code if isinstance(code, int) else EXIT_OK

@@ -18,14 +18,14 @@ from modules.registry import MODULES
 
 @click.group()
 def etcd() -> None:
-    """See who votes in etcd, and whether a node may go down."""
+    """Show the etcd members and whether a node may go down."""
 
 
 @etcd.command()
-@click.option("--config", "file", metavar="FILE", help="The cloud's configuration: it says which cluster.")
-@click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="For programs.")
+@click.option("--config", "file", metavar="FILE", help="The cloud's configuration file, which selects the cluster.")
+@click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
 def status(file: str | None, output: str | None) -> int:
-    """Print the members as the cloud last saw them; exit code 1 when not all is well."""
+    """Print the cloud's latest report on the members. Exit with 1 if it is unhealthy or stale."""
     settings = load(sections(MODULES), read(file, {}))
     report = asyncio.run(fetch(settings["informer"], settings["etcdmanager"].report))
     now = Environment().now()

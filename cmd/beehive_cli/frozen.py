@@ -9,13 +9,13 @@ _OWN = ("beehive_cli", "modules.upgrader.tool", "modules.demo.apiserver")
 _SUPERVISOR = "modules.upgrader.host.process_supervisor"
 
 
-def module_asked(arguments: Sequence[str]) -> tuple[str, list[str]] | None:
+def requested_module(arguments: Sequence[str]) -> tuple[str, list[str]] | None:
     """Return the Beehive module and arguments for `-m NAME …` or `-I -S …/process_supervisor.py …`, otherwise None."""
     if len(arguments) >= 2 and arguments[0] == "-m" and arguments[1] in _OWN:
         return arguments[1], list(arguments[2:])
     if len(arguments) >= 3 and list(arguments[:2]) == ["-I", "-S"]:
-        place = PurePath(arguments[2]).with_suffix("").parts
-        if place[-4:] == tuple(_SUPERVISOR.split(".")):
+        location = PurePath(arguments[2]).with_suffix("").parts
+        if location[-4:] == tuple(_SUPERVISOR.split(".")):
             return _SUPERVISOR, list(arguments[3:])
     return None
 

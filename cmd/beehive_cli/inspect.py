@@ -19,10 +19,10 @@ from modules.registry import MODULES
 
 
 @click.command()
-@click.option("--mermaid", "diagram", is_flag=True, help="As a Mermaid diagram.")
-@click.option("--mode", type=click.Choice(["cloud", "edge"]), help="One mode only.")
+@click.option("--mermaid", "diagram", is_flag=True, help="Print a Mermaid diagram.")
+@click.option("--mode", type=click.Choice(["cloud", "edge"]), help="Show only this mode.")
 def routes(diagram: bool, mode: str | None) -> None:
-    """Print which module says what to which."""
+    """Print which messages each module sends to which."""
     for one in [mode] if mode else ["cloud", "edge"]:
         click.echo(mermaid(MODULES, one) if diagram else table(MODULES, one))
 
@@ -55,19 +55,19 @@ def _one(file: str | None, option: str | None) -> str | None:
 @config.command()
 @_file
 def check(file: str | None, option: str | None) -> None:
-    """Say all that is wrong with FILE, the environment included."""
+    """Validate FILE and the environment, and list every problem."""
     file = _one(file, option)
     load(sections(MODULES), read(file, {}))
-    click.echo(f"{file or 'The configuration'} is good.")
+    click.echo(f"{file or 'The configuration'} is valid.")
 
 
 @config.command()
 @_file
 @click.option("-o", "--output", type=click.Choice(["yaml", "json"]), default="yaml", show_default=True)
 def show(file: str | None, option: str | None, output: str) -> None:
-    """Print every setting as it is in force: FILE, the environment, the defaults."""
+    """Print the effective settings from FILE, the environment and the defaults."""
     settings = load(sections(MODULES), read(_one(file, option), {}))
-    plain = {name: msgspec.to_builtins(section, enc_hook=_spoken) for name, section in settings.items()}
+    plain = {name: msgspec.to_builtins(section, enc_hook=_encode_duration) for name, section in settings.items()}
     for section in ("edgehub", "upgrader"):
         plain[section]["proxy"] = without_credentials(plain[section]["proxy"], "***@")
     if output == "json":
@@ -87,20 +87,20 @@ def _use_former_names(plain: dict[str, Any]) -> None:
 
 
 @click.command()
-@click.option("-o", "--output", type=click.Choice(["json"]), help="For programs.")
+@click.option("-o", "--output", type=click.Choice(["json"]), help="Print machine-readable output.")
 def version(output: str | None) -> None:
-    """Print what runs here."""
-    told = {"version": version_of("beehive"), "python": platform.python_version(), "platform": platform.platform()}
+    """Print the versions of Beehive and Python."""
+    fields = {"version": version_of("beehive"), "python": platform.python_version(), "platform": platform.platform()}
     if output:
-        click.echo(msgspec.json.encode(told).decode())
+        click.echo(msgspec.json.encode(fields).decode())
     else:
-        click.echo(f"beehive {told['version']} (Python {told['python']}, {told['platform']})")
+        click.echo(f"beehive {fields['version']} (Python {fields['python']}, {fields['platform']})")
 
 
 @click.command()
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 def completion(shell: str) -> None:
-    """Print the script that lets a shell complete commands, options, and the names of jobs.
+    """Print a shell completion script for commands, options and job names.
 
     \b
     bash:  beehive completion bash > ~/.local/share/bash-completion/completions/beehive
@@ -109,12 +109,14 @@ def completion(shell: str) -> None:
     """
     from click.shell_completion import get_completion_class  # noqa: PLC0415
 
-    made = get_completion_class(shell)
-    assert made is not None
-    click.echo(made(click.get_current_context().find_root().command, {}, "beehive", "_BEEHIVE_COMPLETE").source())
+    completion_class = get_completion_class(shell)
+    assert completion_class is not None
+    click.echo(
+        completion_class(click.get_current_context().find_root().command, {}, "beehive", "_BEEHIVE_COMPLETE").source()
+    )
 
 
-def _spoken(value: object) -> object:
+def _encode_duration(value: object) -> object:
     """Encode a Duration as it is written in a configuration file."""
     if isinstance(value, Duration):
         return value.spoken()

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from beehive.errors import EXIT_FAILED
 
-_OWNER = ("confirm", "reject")
-_OURS = {"--reason": "--reason", "--settings": "--config"}
+_CTL_COMMANDS = ("confirm", "reject")
+_CTL_OPTIONS = {"--reason": "--reason", "--settings": "--config"}
 _ON_EDGE = ("backup", "upgrade", "rollback", "recover")
 _TRIED = "_BEEHIVE_KEADM_TRIED"
 """The variable that lists the programs already tried, so that two installations or a shim cannot loop."""
@@ -33,33 +33,33 @@ def _is_implemented(arguments: Sequence[str]) -> bool:
     command, subject, *_ = (*arguments, "", "")
     if command in ("", "-h", "--help"):
         return True
-    subjects = _OWNER if command == "ctl" else ("edge",) if command in _ON_EDGE else ()
+    subjects = _CTL_COMMANDS if command == "ctl" else ("edge",) if command in _ON_EDGE else ()
     # Options may precede the subject, as in `upgrade --force edge`.
     return bool(subjects) and (
         subject in (*subjects, "", "-h", "--help")
-        or (subject.startswith("-") and any(word in subjects for word in arguments))
+        or (subject.startswith("-") and any(argument in subjects for argument in arguments))
     )
 
 
 def run(arguments: Sequence[str]) -> int:
     """Run keadm and return its exit code. `ctl confirm` and `ctl reject` are handled by `beehive edge`."""
-    owner = _as_edge(arguments)
-    if owner:
-        return _to_the_agent(owner)
+    edge_arguments = _as_edge(arguments)
+    if edge_arguments:
+        return _run_edge_command(edge_arguments)
     from modules.upgrader.tool import main  # noqa: PLC0415
 
     return main(list(arguments))
 
 
-def _to_the_agent(words: Sequence[str]) -> int:
+def _run_edge_command(arguments: Sequence[str]) -> int:
     try:
         from beehive_cli.edge import edge  # noqa: PLC0415 - a late import keeps keadm's startup fast
     except ModuleNotFoundError:  # the standalone keadm omits this module (shipping/beehive.spec)
-        sys.stderr.write(f"This keadm is the tool alone. Where Beehive's agent runs: beehive edge {words[0]}\n")
+        sys.stderr.write(f"The standalone keadm cannot reach Beehive's agent. Run: beehive edge {arguments[0]}\n")
         return EXIT_FAILED
-    from beehive_cli.errors import carried_out  # noqa: PLC0415
+    from beehive_cli.errors import run_command  # noqa: PLC0415
 
-    return carried_out(edge, words, "beehive edge")
+    return run_command(edge, arguments, "beehive edge")
 
 
 def _as_edge(arguments: Sequence[str]) -> list[str]:
@@ -67,9 +67,9 @@ def _as_edge(arguments: Sequence[str]) -> list[str]:
 
     Return an empty list for any other command.
     """
-    if len(arguments) < 2 or arguments[0] != "ctl" or arguments[1] not in _OWNER or len(arguments) % 2:
+    if len(arguments) < 2 or arguments[0] != "ctl" or arguments[1] not in _CTL_COMMANDS or len(arguments) % 2:
         return []
     pairs = list(zip(arguments[2::2], arguments[3::2], strict=True))
-    if any(name not in _OURS or (name == "--reason" and arguments[1] == "confirm") for name, _ in pairs):
+    if any(name not in _CTL_OPTIONS or (name == "--reason" and arguments[1] == "confirm") for name, _ in pairs):
         return []
-    return [arguments[1], *(word for name, value in pairs for word in (_OURS[name], value))]
+    return [arguments[1], *(argument for name, value in pairs for argument in (_CTL_OPTIONS[name], value))]

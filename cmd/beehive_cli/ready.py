@@ -13,10 +13,10 @@ from modules.registry import MODULES
 
 
 @click.command()
-@click.option("--config", "file", metavar="FILE", help="The configuration of the process: it says which port.")
-@click.option("--live", is_flag=True, help="Ask only whether it lives.")
+@click.option("--config", "file", metavar="FILE", help="The process's configuration file, which sets the admin port.")
+@click.option("--live", is_flag=True, help="Check liveness instead of readiness.")
 def ready(file: str | None, live: bool) -> None:
-    """Ask the process on this machine whether it can do its work: exit code 0 if so, else 1 and what it waits for."""
+    """Check whether the local process is ready. If not, print what it waits for and exit with 1."""
     runtime = load(sections(MODULES), read(file, {}))["runtime"]
     admin = runtime.admin
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(admin.address, admin.address)  # noqa: S104 - nothing is bound
@@ -24,13 +24,13 @@ def ready(file: str | None, live: bool) -> None:
     try:
         connection = http.client.HTTPConnection(host, port, timeout=8)
         connection.request("GET", "/livez" if live else "/readyz?verbose")
-        answer = connection.getresponse()
-        said = answer.read(65536).decode("utf-8", "replace")
+        response = connection.getresponse()
+        body = response.read(65536).decode("utf-8", "replace")
     except (OSError, http.client.HTTPException) as error:
-        raise RejectedError(f"Nobody answers on port {port} of {host}: {error}. Is the process running?") from None
-    click.echo(said, nl=False, err=answer.status != 200)
-    if answer.status != 200:
-        raise RejectedError(f"It is not {'alive' if live else 'ready'}.")
+        raise RejectedError(f"Cannot connect to port {port} of {host}: {error}. Is the process running?") from None
+    click.echo(body, nl=False, err=response.status != 200)
+    if response.status != 200:
+        raise RejectedError(f"The process is not {'alive' if live else 'ready'}.")
 
 
 def _assigned_port(file: Path) -> int:

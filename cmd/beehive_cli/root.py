@@ -8,21 +8,21 @@ from typing import Any, NoReturn
 
 import click
 
-from beehive_cli.errors import carried_out
+from beehive_cli.errors import run_command
 
 COMMANDS = {
-    "demo": ("demo", "Upgrade five hosts on this machine: no cluster, no root."),
-    "job": ("job", "Upgrade nodes: make jobs, watch them, stop them."),
-    "token": ("token", "Make the tokens by which edge hosts join."),
-    "edge": ("edge", "Join this host to a cloud; or, in the cloud, turn a host away."),
-    "etcd": ("etcd", "See who votes in etcd, and whether a node may go down."),
-    "ca": ("ca", "See and replace the certificate authority of the hub."),
-    "routes": ("inspect", "Print which module says what to which."),
+    "demo": ("demo", "Upgrade five simulated hosts on this machine, without a cluster or root."),
+    "job": ("job", "Create, watch and stop node upgrade jobs."),
+    "token": ("token", "Manage the tokens with which edge hosts join."),
+    "edge": ("edge", "Join, inspect and control this edge host, or revoke a host's certificates."),
+    "etcd": ("etcd", "Show the etcd members and whether a node may go down."),
+    "ca": ("ca", "Show or replace the hub's certificate authority (CA)."),
+    "routes": ("inspect", "Print which messages each module sends to which."),
     "crd": ("inspect", "Print the CustomResourceDefinition to install."),
     "config": ("inspect", "Check or show the configuration."),
-    "version": ("inspect", "Print what runs here."),
-    "completion": ("inspect", "Print the script by which bash, zsh or fish complete."),
-    "ready": ("ready", "Ask the process on this machine whether it can do its work."),
+    "version": ("inspect", "Print the versions of Beehive and Python."),
+    "completion": ("inspect", "Print a completion script for bash, zsh or fish."),
+    "ready": ("ready", "Check whether the local process is ready."),
     "keadm": ("root", "Back up, upgrade or roll back this host, as `keadm` does."),
 }
 """Each command's Python module and help line. A module is imported only when its command is used."""
@@ -51,18 +51,18 @@ class Commands(click.Group):
             formatter.write_dl([(name, line) for name, (_, line) in COMMANDS.items()])
 
 
-def _nearest(word: str, known: Sequence[str]) -> str:
-    near = difflib.get_close_matches(word, known, n=1)
-    return f". Did you mean {near[0]}?" if near else f". There is {', '.join(known)}."
+def _nearest(argument: str, known: Sequence[str]) -> str:
+    near = difflib.get_close_matches(argument, known, n=1)
+    return f". Did you mean {near[0]}?" if near else f". Choose from {', '.join(known)}."
 
 
 def _one_of(known: Callable[[], Sequence[str]], what: str) -> Callable[..., Any]:
     """Return a click callback that rejects unknown values and suggests the closest match."""
 
     def check(_: click.Context, __: click.Parameter, value: str | None) -> str | None:
-        for word in value.split(",") if value is not None else ():
-            if word not in known():
-                raise click.BadParameter(f'"{word}" is not a {what}{_nearest(word, known())}')
+        for argument in value.split(",") if value is not None else ():
+            if argument not in known():
+                raise click.BadParameter(f'"{argument}" is not a {what}{_nearest(argument, known())}')
         return value
 
     return check
@@ -78,30 +78,30 @@ def _module_names() -> list[str]:
     cls=Commands,
     invoke_without_command=True,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
-    epilog="Exit codes: 0 ok, 1 failed, 2 usage, 3 busy, 70 gave up at run time, 78 configuration.",
+    epilog="Exit codes: 0 ok, 1 failed, 2 usage, 3 busy, 70 runtime failure, 78 invalid configuration.",
 )
 @click.option("--mode", metavar="cloud|edge", callback=_one_of(lambda: ["cloud", "edge"], "mode"),
-              help="Serve: the cloud side beside the API server, or the agent on an edge host.")  # fmt: skip
-@click.option("--config", "file", metavar="FILE", help="YAML configuration; without it, the defaults.")
+              help="Run the cloud controller, or the agent on an edge host.")  # fmt: skip
+@click.option("--config", "file", metavar="FILE", help="YAML configuration file. Without it, the defaults apply.")
 @click.option("--modules", metavar="A,B", callback=_one_of(_module_names, "module"),
               help="Run these modules only.")  # fmt: skip
 @click.option("--set", "settings", metavar="PATH=VALUE", multiple=True,
               help="Override one setting, such as cloudhub.websocket.port=10000; can be repeated.")  # fmt: skip
 @click.option("--log-format", metavar="text|json", callback=_one_of(lambda: ["text", "json"], "log format"),
-              help="How log lines are written.")  # fmt: skip
-@click.option("--trace", is_flag=True, help="Keep a bounded record of all messages between modules.")
+              help="The format of log lines.")  # fmt: skip
+@click.option("--trace", is_flag=True, help="Record the most recent messages between modules.")
 @click.version_option(package_name="beehive", message="%(version)s")
 @click.pass_context
 def beehive(
     context: click.Context, mode: str | None, file: str | None, modules: str | None, settings: tuple[str, ...],
     log_format: str | None, trace: bool,
 ) -> None:  # fmt: skip
-    """Upgrade thousands of edge nodes from one Kubernetes object, and see the truth about etcd members.
+    """Upgrade thousands of edge nodes from one Kubernetes object, and monitor etcd members.
 
     \b
-    beehive demo                            see it work, here and now
-    beehive --mode cloud --config FILE      run beside the API server
-    beehive --mode edge --config FILE       run on an edge host
+    beehive demo                            try it on this machine
+    beehive --mode cloud --config FILE      run the cloud controller
+    beehive --mode edge --config FILE       run the agent on an edge host
     """
     if context.invoked_subcommand:
         return
@@ -110,19 +110,19 @@ def beehive(
         return
     from beehive_cli.serve import serve  # noqa: PLC0415
 
-    _fit(mode, modules)
+    _check_modules(mode, modules)
     overrides = {"runtime.logFormat": log_format} if log_format else {}
     serve(mode, file, modules.split(",") if modules else [], {**overrides, **_pairs(settings)}, trace)
 
 
-def _fit(mode: str, modules: str | None) -> None:
+def _check_modules(mode: str, modules: str | None) -> None:
     """Raise UsageError for modules of the other mode. A process with no modules would report itself ready."""
     from modules.registry import MODULES  # noqa: PLC0415
 
     known = [spec.name for spec in MODULES if getattr(spec, mode)]
-    if strangers := [name for name in (modules.split(",") if modules else ()) if name not in known]:
-        verb = "is no module" if len(strangers) == 1 else "are no modules"
-        raise click.UsageError(f"{', '.join(strangers)} {verb} of mode {mode}; there are {', '.join(known)}.")
+    if unknown := [name for name in (modules.split(",") if modules else ()) if name not in known]:
+        verb = "is not a module" if len(unknown) == 1 else "are not modules"
+        raise click.UsageError(f"{', '.join(unknown)} {verb} of mode {mode}; choose from {', '.join(known)}.")
 
 
 def _pairs(settings: Sequence[str]) -> dict[str, str]:
@@ -146,4 +146,4 @@ def keadm(arguments: tuple[str, ...]) -> NoReturn:
 
 def run(arguments: Sequence[str]) -> int:
     """Run `beehive` with these arguments and return its exit code."""
-    return carried_out(beehive, arguments, "beehive")
+    return run_command(beehive, arguments, "beehive")

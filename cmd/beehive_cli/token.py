@@ -19,13 +19,13 @@ from modules.registry import MODULES
 T = TypeVar("T")
 
 
-def at_the_desk(file: str | None, do: Callable[[PkiAdmin], Awaitable[T]]) -> T:
+def with_pki_admin(file: str | None, do: Callable[[PkiAdmin], Awaitable[T]]) -> T:
     """Run `do` with a PkiAdmin for the cluster in the cloud's configuration, and return its result."""
     settings = load(sections(MODULES), read(file, {}))
 
     async def go() -> T:
-        async with open_desk(settings["informer"], settings["cloudhub"], Environment()) as desk:
-            return await do(desk)
+        async with open_desk(settings["informer"], settings["cloudhub"], Environment()) as admin:
+            return await do(admin)
 
     return asyncio.run(go())
 
@@ -37,39 +37,39 @@ def _duration(_: click.Context, __: click.Parameter, value: str) -> float:
         raise click.BadParameter(str(error)) from None
 
 
-on_cluster: Callable[[Any], Any] = click.option(
-    "--config", "file", metavar="FILE", help="The cloud's configuration: it says which cluster."
+cloud_config_option: Callable[[Any], Any] = click.option(
+    "--config", "file", metavar="FILE", help="The cloud's configuration file, which selects the cluster."
 )
 
 
 @click.group()
 def token() -> None:
-    """Make the tokens by which edge hosts join."""
+    """Manage the tokens with which edge hosts join."""
 
 
 @token.command()
-@on_cluster
+@cloud_config_option
 @click.option("--node", default="", metavar="NAME", help="Only this node may use it.")
-@click.option("--uses", default=1, type=click.IntRange(0), show_default=True, help="How many nodes; 0 for any number.")
-@click.option("--ttl", default="24h", callback=_duration, show_default=True, help="How long it is good.")
+@click.option("--uses", default=1, type=click.IntRange(0), show_default=True, help="Number of nodes; 0 for no limit.")
+@click.option("--ttl", default="24h", callback=_duration, show_default=True, help="How long it is valid.")
 def create(file: str | None, node: str, uses: int, ttl: float) -> None:
-    """Print a new token. It is shown once and kept nowhere: beehive token create > join.token"""
-    click.echo(at_the_desk(file, lambda desk: desk.create(node, uses, ttl)))
+    """Print a new token. It is shown once and is not stored: beehive token create > join.token"""
+    click.echo(with_pki_admin(file, lambda admin: admin.create(node, uses, ttl)))
 
 
 @token.command("list")
-@on_cluster
-@click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="For programs.")
+@cloud_config_option
+@click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
 def list_(file: str | None, output: str | None) -> None:
-    """List the tokens that are known, without the tokens themselves."""
-    known = at_the_desk(file, lambda desk: desk.all())
+    """List the tokens, without their secret values."""
+    known = with_pki_admin(file, lambda admin: admin.all())
     if output:
-        told = [{"id": one.id, "node": one.node, "used": len(one.used) if one.uses else None, "uses": one.uses,
+        fields = [{"id": one.id, "node": one.node, "used": len(one.used) if one.uses else None, "uses": one.uses,
                  "expires": rfc3339(one.expires)} for one in known]  # fmt: skip
-        show(told, output)
+        show(fields, output)
         return
     if not known:
-        click.echo("No tokens. Make one: beehive token create", err=True)
+        click.echo("No tokens. Create one: beehive token create", err=True)
         return
     rows = [(one.id, one.node or "any", f"{len(one.used)}/{one.uses}" if one.uses else "any", until(one.expires, now()))
             for one in known]  # fmt: skip
@@ -77,9 +77,9 @@ def list_(file: str | None, output: str | None) -> None:
 
 
 @token.command()
-@on_cluster
+@cloud_config_option
 @click.argument("token_id", metavar="ID")
 def revoke(file: str | None, token_id: str) -> None:
-    """Refuse this token from now on."""
-    at_the_desk(file, lambda desk: desk.revoke(token_id))
-    click.echo(f"Nobody joins with token {token_id} any more.")
+    """Revoke a token."""
+    with_pki_admin(file, lambda admin: admin.revoke(token_id))
+    click.echo(f"Token {token_id} is revoked.")

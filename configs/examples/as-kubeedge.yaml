@@ -1,4 +1,4 @@
-# As KubeEdge's documentation and its Go clients write it: it applies unchanged.
+# A job in the form that KubeEdge's documentation and Go clients use. It applies unchanged.
 apiVersion: operations.kubeedge.io/v1alpha2
 kind: NodeUpgradeJob
 metadata:

@@ -1,4 +1,4 @@
-# A careful rollout over a region: a few nodes at a time, pinned bytes, checked hosts, owners asked, and an early stop.
+# A careful regional rollout: a few nodes at a time, pinned digests, host checks, confirmation and an early stop.
 apiVersion: operations.kubeedge.io/v1alpha2
 kind: NodeUpgradeJob
 metadata:

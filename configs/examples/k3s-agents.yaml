@@ -1,4 +1,4 @@
-# K3s agents: their versions have a build part; the image is tagged v1.30.4-k3s1, for a tag knows no plus sign.
+# K3s versions have build metadata. The image is tagged v1.30.4-k3s1, because a tag cannot contain a plus sign.
 apiVersion: operations.kubeedge.io/v1alpha2
 kind: NodeUpgradeJob
 metadata:

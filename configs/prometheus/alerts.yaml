@@ -1,5 +1,5 @@
-# Alerts on Beehive's own metrics (docs/metrics.md says what each is; docs/operations.md what to do about each alert).
-# promtool check rules configs/prometheus/alerts.yaml; the job of the scrape is expected to be `beehive`.
+# Alerts on Beehive's own metrics (see docs/metrics.md). docs/operations.md has a runbook for each alert.
+# The scrape job must be named `beehive`. To validate: promtool check rules configs/prometheus/alerts.yaml
 groups:
 - name: beehive
   rules:
@@ -8,24 +8,24 @@ groups:
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: No process of Beehive's cloud side can be scraped.
-      action: "kubectl -n kubeedge get pods -l app.kubernetes.io/name=beehive. Upgrades stand still; nodes in flight finish by themselves."
+      summary: "No Beehive cloud process can be scraped."
+      action: "Run kubectl -n kubeedge get pods -l app.kubernetes.io/name=beehive. No new upgrades start; those in progress finish on their own."
       runbook: docs/operations.md#beehiveabsent
   - alert: BeehiveNobodyLeads
     expr: sum(beehive_lease_held) < 1
     for: 2m
     labels: {severity: critical}
     annotations:
-      summary: No process holds the Lease, so no node is started and edge hosts are turned away.
-      action: "kubectl -n kubeedge get lease beehive -o yaml, and the log of the Pods: rights (configs/rbac.yaml), API server, clocks."
+      summary: "No process holds the Lease, so no upgrades start and edge hosts cannot connect."
+      action: "Run kubectl -n kubeedge get lease beehive -o yaml and read the Pods' logs. Check RBAC (configs/rbac.yaml), the API server and the clocks."
       runbook: docs/operations.md#beehivenobodyleads
   - alert: BeehiveTwoLead
     expr: sum(beehive_lease_held) > 1
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: More than one process says that it leads.
-      action: "Two installations share a cluster but not a Lease: compare informer.namespace and informer.lease.name. Stop one."
+      summary: "More than one process reports that it is the leader."
+      action: "Two installations share a cluster but not a Lease. Compare informer.namespace and informer.lease.name, and stop one of them."
       runbook: docs/operations.md#beehivetwolead
   - alert: BeehiveAnotherController
     expr: max(beehive_jobs_contested) > 0
@@ -33,61 +33,61 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: Another controller writes the status of Beehive's jobs.
-      action: "/readyz?verbose and the Event AnotherController on the job name it. Switch it off: docs/beside-kubeedge.md."
+      action: "/readyz?verbose and the job's AnotherController Event name the controller. Disable it; see docs/beside-kubeedge.md."
       runbook: docs/operations.md#beehiveanothercontroller
   - alert: BeehiveModuleNotReady
     expr: beehive_module_ready == 0
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: "Module {{ $labels.module }} on {{ $labels.instance }} cannot do its work."
-      action: "GET /readyz?verbose on its admin port says what it waits for."
+      summary: "Module {{ $labels.module }} on {{ $labels.instance }} is not ready."
+      action: "GET /readyz?verbose on its admin port shows what it is waiting for."
       runbook: docs/operations.md#beehivemodulenotready
   - alert: BeehiveModuleFails
     expr: increase(beehive_module_failures_total[15m]) > 2
     labels: {severity: warning}
     annotations:
-      summary: "Module {{ $labels.module }} on {{ $labels.instance }} fails again and again and is restarted."
-      action: "The log says why, at level debug with the place. Report it; too many failures end the process with code 70."
+      summary: "Module {{ $labels.module }} on {{ $labels.instance }} fails repeatedly and is being restarted."
+      action: "The log shows the cause, and the traceback at level debug. Please report it. After too many failures, the process exits with code 70."
       runbook: docs/operations.md#beehivemodulefails
   - alert: BeehiveInboxLags
     expr: beehive_inbox_oldest_seconds > 30
     for: 2m
     labels: {severity: warning}
     annotations:
-      summary: "A message to module {{ $labels.module }} on {{ $labels.instance }} waits for {{ $value | humanizeDuration }}."
-      action: "The module waits for a server, or the process has too little CPU: /readyz?verbose, and container_cpu_cfs_throttled_seconds_total."
+      summary: "A message to module {{ $labels.module }} on {{ $labels.instance }} has been queued for {{ $value | humanizeDuration }}."
+      action: "The module is waiting for a server, or the process has too little CPU. Check /readyz?verbose and container_cpu_cfs_throttled_seconds_total."
       runbook: docs/operations.md#beehiveinboxlags
   - alert: BeehiveLoopStands
     expr: increase(beehive_loop_stalled_seconds_total[10m]) > 10
     labels: {severity: warning}
     annotations:
-      summary: "The event loop of {{ $labels.instance }} stood still for {{ $value | humanizeDuration }} of ten minutes."
-      action: "Give the process more CPU; if it has enough, report it with the log."
+      summary: "The event loop of {{ $labels.instance }} was blocked for {{ $value | humanizeDuration }} in the last ten minutes."
+      action: "Give the process more CPU. If it has enough, report the problem with the log."
       runbook: docs/operations.md#beehiveloopstands
   - alert: BeehiveReconcileErrors
     expr: sum by (kind) (increase(beehive_reconcile_errors_total[10m])) > 5
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: "Looks at jobs come to nothing: {{ $labels.kind }}."
-      action: "plan: a defect, the log has the incident. refused: the API server does not take the status. unanswered, unread: it does not answer."
+      summary: "Job reconciliation fails with errors of kind {{ $labels.kind }}."
+      action: "plan: a bug, with an incident ID in the log. refused: the API server rejects the status. unanswered, unread: it does not respond."
       runbook: docs/operations.md#beehivereconcileerrors
   - alert: BeehiveApiCallsFail
     expr: sum by (instance) (rate(beehive_api_calls_total{code=~"5..|429|403|401|none"}[10m])) * 600 > 50
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: "kube-apiserver refuses or does not answer {{ $labels.instance }}."
-      action: "beehive_api_calls_total by code: 401 and 403 are rights (configs/rbac.yaml), 429 its limits, 5xx and none its health or the network."
+      summary: "Requests from {{ $labels.instance }} to kube-apiserver fail."
+      action: "Check beehive_api_calls_total by code: 401 and 403 mean credentials or RBAC (configs/rbac.yaml), 429 rate limits, and 5xx or none the server or the network."
       runbook: docs/operations.md#beehiveapicallsfail
   - alert: BeehiveCertificateEnds
     expr: min by (instance, certificate) (beehive_certificate_expiry_seconds) < 14 * 86400
     for: 1h
     labels: {severity: warning}
     annotations:
-      summary: "Certificate {{ $labels.certificate }} of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}, and was not renewed."
-      action: "hub, node and webhook renew themselves: the log says what keeps them from it. hub_ca: beehive ca rotate. webhook_ca: docs/operations.md."
+      summary: "Certificate {{ $labels.certificate }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }} and has not been renewed."
+      action: "hub, node and webhook are renewed automatically, and the log shows why that failed. For hub_ca, run beehive ca rotate. For webhook_ca, see docs/operations.md."
       runbook: docs/operations.md#beehivecertificateends
 - name: beehive-jobs
   rules:
@@ -102,8 +102,8 @@ groups:
     expr: max(delta(beehive_jobs{phase="Failure"}[10m])) > 0
     labels: {severity: warning}
     annotations:
-      summary: A job has ended as Failure.
-      action: "beehive job list, then beehive job describe NAME: it says which nodes failed and why."
+      summary: "A job has failed."
+      action: "Run beehive job list. beehive job describe NAME then shows which nodes failed and why."
       runbook: docs/operations.md#beehivejobfailed
   - alert: BeehiveBudgetAlmostSpent
     expr: min by (nodeupgradejob) (beehive_job_budget_left) == 0 and max by (nodeupgradejob) (beehive_job_budget_spent) > 0
@@ -111,14 +111,14 @@ groups:
     labels: {severity: info}
     annotations:
       summary: "One more failed node stops job {{ $labels.nodeupgradejob }}."
-      action: "beehive job describe {{ $labels.nodeupgradejob }} says which failed and why; beehive job suspend {{ $labels.nodeupgradejob }} gives time to look."
+      action: "beehive job describe {{ $labels.nodeupgradejob }} shows which nodes failed and why. beehive job suspend {{ $labels.nodeupgradejob }} gives you time to investigate."
       runbook: docs/operations.md#beehivebudgetalmostspent
   - alert: BeehiveDispatchUnanswered
     expr: max(beehive_dispatch_unanswered_seconds) > 240
     labels: {severity: warning}
     annotations:
-      summary: "A node was told to start {{ $value | humanizeDuration }} ago and has not said a word."
-      action: "beehive job describe NAME --all names it: is its agent up, and is it connected? It counts as failed at its deadline."
+      summary: "A node was assigned {{ $value | humanizeDuration }} ago and has sent no report."
+      action: "beehive job describe NAME --all shows the node. Check that its agent is running and connected. It counts as failed at its deadline."
       runbook: docs/operations.md#beehivedispatchunanswered
   - alert: BeehiveJobStands
     expr: >-
@@ -128,8 +128,8 @@ groups:
     for: 1h
     labels: {severity: info}
     annotations:
-      summary: Nodes wait to be upgraded, and none has been in flight for an hour.
-      action: "beehive job describe NAME says what they wait for: offline nodes, another job, the etcd quorum."
+      summary: "Nodes are pending, but no upgrade has been in progress for an hour."
+      action: "beehive job describe NAME shows what they are waiting for, such as offline nodes, another job or the etcd quorum."
       runbook: docs/operations.md#beehivejobstands
 - name: beehive-hub
   rules:
@@ -138,15 +138,15 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: Three in ten nodes that were connected ten minutes ago are not.
-      action: "Did the hub's Service or a firewall change (ports 10000, 10002)? beehive_handshakes_refused_total says whether they are turned away."
+      summary: "The number of connected nodes has dropped by more than 30% in ten minutes."
+      action: "Check for changes to the hub's Service or a firewall (ports 10000 and 10002). beehive_handshakes_refused_total shows whether the hub rejects them."
       runbook: docs/operations.md#beehivenodesgone
   - alert: BeehiveHandshakesRefused
     expr: sum by (instance, reason) (rate(beehive_handshakes_refused_total{reason!="standby"}[10m])) * 600 > 20
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.instance }} turns connections away: {{ $labels.reason }}."
-      action: "The log names the peers. A host whose certificate has expired joins again; an unknown one does not belong here."
+      summary: "{{ $labels.instance }} is rejecting connections: {{ $labels.reason }}."
+      action: "The log names the peers. Rejoin a host whose certificate has expired, and investigate unknown hosts."
       runbook: docs/operations.md#beehivehandshakesrefused
   - alert: BeehiveDuplicateIdentity
     expr: max(beehive_duplicate_identities) > 0
@@ -159,8 +159,8 @@ groups:
     expr: max(min_over_time(beehive_reports_pending[10m])) > 0
     labels: {severity: warning}
     annotations:
-      summary: "Reports of nodes are not written into the status of their jobs for ten minutes."
-      action: "The API server does not take them: beehive_reconcile_errors_total by kind, and the log. Nothing is lost: nodes repeat them."
+      summary: "Node reports have been waiting to be written to job statuses for ten minutes."
+      action: "Status writes are failing. Check beehive_reconcile_errors_total by kind, and the log. No report is lost, because nodes resend them."
       runbook: docs/operations.md#beehivereportspending
 - name: beehive-etcd
   rules:
@@ -170,20 +170,20 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: etcd has no quorum.
-      action: "beehive etcd status names the members that are silent. Bring one back; do not remove members now."
+      action: "beehive etcd status shows the unresponsive members. Restore one of them, and do not remove members now."
       runbook: docs/operations.md#beehiveetcdwithoutquorum
   - alert: BeehiveEtcdNoMemberToSpare
     expr: beehive_etcd_voters_living == on (instance) beehive_etcd_voters_needed and on (instance) beehive_etcd_voters > 2
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: One more silent voter, and etcd loses its quorum.
-      action: "beehive etcd status; upgrades of critical nodes wait by themselves."
+      summary: "etcd loses its quorum if one more voter fails."
+      action: "Run beehive etcd status. Upgrades of critical nodes wait automatically."
       runbook: docs/operations.md#beehiveetcdnomembertospare
   - alert: BeehiveEtcdBlind
     expr: time() - beehive_etcd_last_success_timestamp_seconds > 120
     labels: {severity: warning}
     annotations:
-      summary: The etcd members have not been seen for two minutes; what Nodes say about voters is old.
+      summary: "The etcd members have not been probed for two minutes, so the Nodes' conditions are stale."
       action: "Check the endpoints and the client certificate in the etcdmanager settings. The log and /readyz?verbose show the last error."
       runbook: docs/operations.md#beehiveetcdblind

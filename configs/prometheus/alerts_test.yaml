@@ -3,7 +3,7 @@ rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
 - interval: 1m
-  name: nobody can be scraped
+  name: no process can be scraped
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1 1 0x20'}
   alert_rule_test:
@@ -13,11 +13,11 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical}
       exp_annotations:
-        summary: No process of Beehive's cloud side can be scraped.
-        action: "kubectl -n kubeedge get pods -l app.kubernetes.io/name=beehive. Upgrades stand still; nodes in flight finish by themselves."
+        summary: No Beehive cloud process can be scraped.
+        action: "Run kubectl -n kubeedge get pods -l app.kubernetes.io/name=beehive. No new upgrades start; those in progress finish on their own."
         runbook: docs/operations.md#beehiveabsent
 - interval: 1m
-  name: one of two leads, then none, then both
+  name: one leader, then none, then two
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}
   - {series: 'beehive_lease_held{instance="a"}', values: '1x9 0x9 1x9'}
@@ -95,7 +95,7 @@ tests:
   - {expr: 'count(ALERTS{alertname="BeehiveJobStands",alertstate="firing"}) or vector(0)', eval_time: 70m, exp_samples: [{labels: '{}', value: 0}]}
   - {expr: 'count(ALERTS{alertname="BeehiveJobStands",alertstate="firing"})', eval_time: 90m, exp_samples: [{labels: '{}', value: 1}]}
 - interval: 1m
-  name: one job that goes badly
+  name: one failing job
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}
   - {series: 'beehive_job_budget_left{nodeupgradejob="north",instance="a"}', values: '1x9 0x20'}
@@ -115,7 +115,7 @@ tests:
     - {labels: '{alertname="BeehiveRollbackFailed"}', value: 1}
     - {labels: '{alertname="BeehiveDispatchUnanswered"}', value: 1}
 - interval: 1m
-  name: a job without any tolerance is not complained of, whatever failed in others
+  name: a job without tolerance does not alert on failures in other jobs
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}
   - {series: 'beehive_job_budget_left{nodeupgradejob="strict",instance="a"}', values: '0x30'}

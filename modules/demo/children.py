@@ -41,20 +41,20 @@ class Child:
     def must_run(self) -> None:
         """Raise RuntimeFailedError with the end of the log if the process has exited."""
         if not self.runs():
-            raise RuntimeFailedError(f"{self.name} ended with code {self._process.returncode}:\n{tail(self.log)}")
+            raise RuntimeFailedError(f"{self.name} exited with code {self._process.returncode}:\n{tail(self.log)}")
 
     def kill(self) -> None:
         """Kill the process with SIGKILL, which simulates a power loss."""
         self._process.kill()
         self._process.wait()
 
-    def end(self, patience: float = 15.0) -> None:
-        """Send SIGTERM, then SIGKILL if the process has not exited within `patience` seconds."""
+    def end(self, timeout: float = 15.0) -> None:
+        """Send SIGTERM, then SIGKILL if the process has not exited within `timeout` seconds."""
         if not self.runs():
             return
         self._process.terminate()
         with contextlib.suppress(subprocess.TimeoutExpired):
-            self._process.wait(patience)
+            self._process.wait(timeout)
         if self.runs():
             self.kill()
 
@@ -70,14 +70,14 @@ def command(*arguments: str, environment: Mapping[str, str] | None = None) -> st
     return done.stdout
 
 
-def wait_until(look: Callable[[], T], seconds: float, what: str, *children: Child) -> T:
-    """Poll `look` until it returns a true value. Raise RuntimeFailedError on timeout or if a child exits."""
+def wait_until(condition: Callable[[], T], seconds: float, what: str, *children: Child) -> T:
+    """Poll `condition` until it returns a true value. Raise RuntimeFailedError on timeout or if a child exits."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         for child in children:
             child.must_run()
         with contextlib.suppress(OSError, httpx.HTTPError):
-            found = look()
+            found = condition()
             if found:
                 return found
         time.sleep(0.05)

@@ -37,9 +37,14 @@ class Cluster:
         trusting = ssl.create_default_context(cafile=str(self.ca))
         self._client = httpx.Client(headers=headers, verify=trusting, timeout=10, trust_env=False)
         self.api = self._start_api()
-        self.url = wait_until(self._address, 20, "The start of the API server", self.api)
-        self._write("kubeconfig", json.dumps(self._kubeconfig()))
-        self.cloud = Cloud(directory / "cloud", self._informer(), **sections)
+        try:
+            self.url = wait_until(self._address, 20, "The start of the API server", self.api)
+            self._write("kubeconfig", json.dumps(self._kubeconfig()))
+            self.cloud = Cloud(directory / "cloud", self._informer(), **sections)
+        except BaseException:  # The caller gets no object whose `end` it could call.
+            self.api.end()
+            self._client.close()
+            raise
 
     def _start_api(self) -> Child:
         arguments = (
@@ -87,10 +92,10 @@ class Cluster:
 
     def _call(self, method: str, path: str, body: object = None, kind: str = "application/json") -> bytes:
         content = None if body is None else json.dumps(body)
-        answer = self._client.request(method, self.url + path, content=content, headers={"Content-Type": kind})
-        if answer.status_code >= 400:
-            raise RuntimeFailedError(f"The API server refuses {method} {path}: {answer.text}")
-        return answer.content
+        response = self._client.request(method, self.url + path, content=content, headers={"Content-Type": kind})
+        if response.status_code >= 400:
+            raise RuntimeFailedError(f"The API server rejected {method} {path}: {response.text}")
+        return response.content
 
     def _address(self) -> str:
         log = self.api.log.read_text(encoding="utf-8")

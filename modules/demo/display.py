@@ -20,28 +20,28 @@ Notes = Mapping[str, str]
 """What the demo did to each host, by host name."""
 
 
-class Show(Protocol):
+class Display(Protocol):
     """A display of the job from its creation to its end."""
 
-    def __enter__(self) -> "Show": ...
+    def __enter__(self) -> "Display": ...
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None: ...
 
-    def look(self, job: NodeUpgradeJob, seconds: float) -> None:
+    def update(self, job: NodeUpgradeJob, seconds: float) -> None:
         """Show the job's current state."""
 
 
 def rows(job: NodeUpgradeJob, running: Running, notes: Notes) -> list[Row]:
     """Return one row per entry, appending the demo's note about the host to its message."""
     return [
-        row(entry, running(entry.node_name), _why(entry, notes.get(entry.node_name, "")))
+        row(entry, running(entry.node_name), _message(entry, notes.get(entry.node_name, "")))
         for entry in job.status.node_status or ()
     ]
 
 
-def _why(entry: NodeEntry, note: str) -> str:
+def _message(entry: NodeEntry, note: str) -> str:
     return "; ".join(part for part in (sentence(entry), note) if part)
 
 
@@ -59,7 +59,7 @@ class LiveTable:
     def __exit__(self, *_: object) -> None:
         self._live.stop()
 
-    def look(self, job: NodeUpgradeJob, seconds: float) -> None:
+    def update(self, job: NodeUpgradeJob, seconds: float) -> None:
         width = self._live.console.width
         table = [[line] for line in lines(rows(job, self._running, self._notes), width)]
         bar = Text(fitted(job.status, self._tolerated, seconds, width)[:width], style="yellow")
@@ -71,7 +71,7 @@ class Lines:
 
     def __init__(self, notes: Notes) -> None:
         self._notes = notes
-        self._said: dict[str, str] = {}
+        self._printed: dict[str, str] = {}
 
     def __enter__(self) -> "Lines":
         return self
@@ -79,15 +79,14 @@ class Lines:
     def __exit__(self, *_: object) -> None:
         """Do nothing, as there is no terminal state to restore."""
 
-    def look(self, job: NodeUpgradeJob, seconds: float) -> None:
+    def update(self, job: NodeUpgradeJob, seconds: float) -> None:
         for entry in job.status.node_status or ():
             flow = entry.action_flow or ()
             step = f" after {flow[-1].action}" if flow else ""
-            line = (
-                f"{entry.node_name}  {entry.phase}{step}  {_why(entry, self._notes.get(entry.node_name, ''))}".rstrip()
-            )
-            if self._said.get(entry.node_name) != line:
-                self._said[entry.node_name] = line
+            message = _message(entry, self._notes.get(entry.node_name, ""))
+            line = f"{entry.node_name}  {entry.phase}{step}  {message}".rstrip()
+            if self._printed.get(entry.node_name) != line:
+                self._printed[entry.node_name] = line
                 print(f"{seconds:5.1f}s  {line}", file=sys.stderr, flush=True)
 
 

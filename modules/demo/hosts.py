@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 from pathlib import Path
 from typing import Any
 
@@ -16,9 +17,33 @@ from modules.demo.children import COMMAND, Child, command
 from modules.demo.cloud import Cloud
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host as UpgraderHost
+from modules.upgrader.host.process_supervisor import start_ticks
 
 EXECUTABLE = "usr/local/bin/edgecore"
 STATE = "var/lib/kubeedge"
+_PROGRAM = """#!/bin/sh
+# A stand-in for EdgeCore: it prints its version, logs each start and runs until SIGTERM.
+if [ "$1" = --version ]; then echo {version}; exit 0; fi
+state=$2
+echo "{version} pid $$ at $(date +%s)" >> "$state/starts.log"
+read -r schema < "$state/schema"
+if [ "$schema" -gt {schema} ]; then
+    sleep 0.2
+    echo "cannot open database: schema $schema" >&2
+    exit 1
+fi
+trap 'exit 0' TERM
+while :; do sleep 1 & wait $!; done
+"""
+
+
+def program(version: str, newest_schema: int) -> bytes:
+    """Return the stand-in for EdgeCore. It takes `--state DIRECTORY` and fails on a schema above `newest_schema`.
+
+    It is a POSIX shell script, because a host queries a new binary's version as an unprivileged user, who may be unable
+    to read this installation's Python.
+    """
+    return _PROGRAM.format(version=version, schema=newest_schema).encode()
 
 
 class Host:
@@ -61,7 +86,7 @@ class Host:
 
     def start_program(self) -> None:
         """Start the program, as the service manager does at boot."""
-        host = self._as_upgrader_sees_it()
+        host = self._upgrader_host()
         host.services.start(host.service)
 
     def join(self, token_file: Path) -> None:
@@ -89,9 +114,7 @@ class Host:
         """Stop the agent, the program, and keadm if it is still running."""
         if self.agent:
             self.agent.end()
-        for pid in self.processes():
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+        self._kill_services()
 
     def boot(self) -> None:
         """Simulate a boot by starting the program, if possible, and the agent."""
@@ -103,24 +126,41 @@ class Host:
         """Simulate a power loss by killing the agent, keadm, the program and their supervisors."""
         if self.agent:
             self.agent.kill()
-        for pid in self.processes():
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+        self._kill_services()
 
     def processes(self) -> list[int]:
-        """Return the IDs of the processes whose command line contains this host's directory."""
-        marked = str(self.directory).encode()
-        found = []
-        for entry in Path("/proc").iterdir():
-            if entry.name.isdigit() and int(entry.name) != os.getpid():
-                with contextlib.suppress(OSError):
-                    if marked in (entry / "cmdline").read_bytes():
-                        found.append(int(entry.name))
-        return found
+        """Return the IDs of the processes that this host's service manager started, with their descendants."""
+        return _session_members(self._sessions())
+
+    def _sessions(self) -> set[int]:
+        """Return the sessions of the supervisors and services in the service manager's state files.
+
+        Each supervisor starts a session of its own. The recorded start time shows whether an ID has been reused.
+        """
+        sessions = set()
+        for file in self._upgrader_host().layout.running.glob("*.json"):
+            with contextlib.suppress(OSError, ValueError):
+                state = json.loads(file.read_bytes())
+                for pid, ticks in ((state["keeper"], state["keeper_ticks"]), (state.get("pid"), state.get("ticks"))):
+                    if pid and ticks and start_ticks(pid) == ticks:
+                        sessions.add(os.getsid(pid))
+        return sessions
+
+    def _kill_services(self) -> None:
+        """Kill the host's services. Repeat until none is left, because one may have been starting another."""
+        sessions: set[int] = set()
+        for _ in range(100):
+            sessions |= self._sessions()
+            if not (pids := _session_members(sessions)):
+                return
+            for pid in pids:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            time.sleep(0.05)
 
     # ---- observed state ---------------------------------------------------------------------------------------------
 
-    def answers(self) -> str:
+    def reported_version(self) -> str:
         """Return the program's `--version` output, or an empty string if that fails."""
         executable = self.directory / EXECUTABLE
         with contextlib.suppress(OSError, subprocess.SubprocessError):
@@ -150,12 +190,12 @@ class Host:
 
     def runs(self) -> bool:
         """Return whether the service manager reports the program as active."""
-        host = self._as_upgrader_sees_it()
+        host = self._upgrader_host()
         return host.services.status(host.service).active
 
     # ---- internals --------------------------------------------------------------------------------------------------
 
-    def _as_upgrader_sees_it(self) -> UpgraderHost:
+    def _upgrader_host(self) -> UpgraderHost:
         text = json.dumps({"upgrader": self.settings()["upgrader"]})
         return UpgraderHost(load({"upgrader": Config}, Source(self.name, text))["upgrader"])
 
@@ -166,3 +206,13 @@ class Host:
         path = self.directory / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text, encoding="utf-8")
+
+
+def _session_members(sessions: set[int]) -> list[int]:
+    """Return the IDs of the live processes in these sessions."""
+    found = []
+    for pid in (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit()):
+        with contextlib.suppress(OSError):
+            if os.getsid(pid) in sessions and start_ticks(pid):
+                found.append(pid)
+    return found

@@ -50,13 +50,13 @@ def tar_of(files: Files) -> bytes:
     """Return a tar layer with these files and their parent directories, owned by root and without timestamps."""
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w", format=tarfile.PAX_FORMAT) as tar:
-        folders: set[str] = set()
+        parents: set[str] = set()
         for path, (content, mode) in sorted(files.items()):
             name = path.strip("/")
-            for folder in reversed(PurePosixPath(name).parents[:-1]):
-                if str(folder) not in folders:
-                    folders.add(str(folder))
-                    tar.addfile(_entry(f"{folder}/", tarfile.DIRTYPE, 0o755))
+            for parent in reversed(PurePosixPath(name).parents[:-1]):
+                if str(parent) not in parents:
+                    parents.add(str(parent))
+                    tar.addfile(_entry(f"{parent}/", tarfile.DIRTYPE, 0o755))
             data = content.read_bytes() if isinstance(content, Path) else content
             entry = _entry(name, tarfile.REGTYPE, mode)
             entry.size = len(data)
@@ -94,6 +94,6 @@ def _name_it(directory: Path, name: str, index: dict[str, Any]) -> None:
 
 def _write(file: Path, data: bytes) -> None:
     """Write a file atomically, because a host may read the layout at the same time."""
-    beside = file.with_name(f".{file.name}.new")
-    beside.write_bytes(data)
-    beside.replace(file)
+    temporary = file.with_name(f".{file.name}.new")
+    temporary.write_bytes(data)
+    temporary.replace(file)

@@ -16,83 +16,83 @@ from modules.console.screen import columns
 from modules.console.table import beside, folded
 from modules.console.view import summary
 from modules.demo.cluster import running
-from modules.demo.display import Lines, LiveTable, Show, ended, rows, wants_terminal
-from modules.demo.runner import JOB, Played, Stage
-from modules.demo.scenarios import NEW, OLD, SCENES, Scene
+from modules.demo.display import Display, Lines, LiveTable, ended, rows, wants_terminal
+from modules.demo.runner import JOB, Outcome, ScenarioRunner
+from modules.demo.scenarios import NEW, OLD, SCENARIOS, Scenario
 
 _UNCUT = 1000
 """The line width without a terminal, which is large enough that no message is wrapped."""
 
 
-def run(scene_name: str, *, as_json: bool, keep: bool) -> int:
+def run(scenario_name: str, *, as_json: bool, keep: bool) -> int:
     """Run a scenario and print the result. Return 0 if it ended as expected, otherwise 1."""
-    scene = SCENES[scene_name]
+    scenario = SCENARIOS[scenario_name]
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _stop)
     # A process that a script starts in the background inherits SIGINT as ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     with _directory() as directory, running(directory) as cluster:
-        stage = Stage(scene, directory, cluster)
+        runner = ScenarioRunner(scenario, directory, cluster)
         try:
-            _say(_opening(scene), quiet=as_json)
-            stage.set_up()
-            with _show(scene, stage, as_json) as show:
-                played = stage.play(show.look)
-            good = not played.wrong()
-            _tell(scene_name, played, stage, as_json)
+            _print(_heading(scenario), quiet=as_json)
+            runner.set_up()
+            with _display(scenario, runner, as_json) as display:
+                outcome = runner.run(display.update)
+            good = not outcome.deviations()
+            _print_result(scenario_name, outcome, runner, as_json)
             if keep:
                 _keep_running(directory)
         finally:
-            stage.end()
+            runner.end()
     return 0 if good else 1
 
 
-def _opening(scene: Scene) -> str:
-    told = (
-        f" Beehive demo: 1 cluster (embedded), {len(scene.hosts)} edge hosts, {OLD} → {NEW}, "
-        f"{scene.concurrency} at a time, tolerance {scene.tolerate}", f" ({scene.title})", "",
+def _heading(scenario: Scenario) -> str:
+    text_lines = (
+        f" Beehive demo: 1 cluster (embedded), {len(scenario.hosts)} edge hosts, {OLD} → {NEW}, "
+        f"{scenario.concurrency} at a time, tolerance {scenario.tolerate}", f" ({scenario.title})", "",
     )  # fmt: skip
-    return "\n".join(folded(told, columns()))
+    return "\n".join(folded(text_lines, columns()))
 
 
-def _say(text: str, *, quiet: bool) -> None:
+def _print(text: str, *, quiet: bool) -> None:
     print(text, file=sys.stderr if quiet else sys.stdout, flush=True)
 
 
-def _show(scene: Scene, stage: Stage, as_json: bool) -> Show:
+def _display(scenario: Scenario, runner: ScenarioRunner, as_json: bool) -> Display:
     if as_json or not wants_terminal():
-        return Lines(stage.notes)
-    tolerated = int(Fraction(scene.tolerate.removesuffix("%")) * len(scene.hosts) / 100)
-    return LiveTable(tolerated, lambda name: stage.hosts[name].answers(), stage.notes)
+        return Lines(runner.notes)
+    tolerated = int(Fraction(scenario.tolerate.removesuffix("%")) * len(scenario.hosts) / 100)
+    return LiveTable(tolerated, lambda name: runner.hosts[name].reported_version(), runner.notes)
 
 
-def _tell(name: str, played: Played, stage: Stage, as_json: bool) -> None:
+def _print_result(name: str, outcome: Outcome, runner: ScenarioRunner, as_json: bool) -> None:
     if as_json:
-        print(json.dumps({"scene": name, **played.told()}), flush=True)
+        print(json.dumps({"scene": name, **outcome.as_json()}), flush=True)
         return
     console = Console(highlight=False, soft_wrap=True, markup=False)
-    table = rows(played.job, lambda name: stage.hosts[name].answers(), stage.notes)
-    for line in ended(played.job, table, columns() or _UNCUT):
+    table = rows(outcome.job, lambda name: runner.hosts[name].reported_version(), runner.notes)
+    for line in ended(outcome.job, table, columns() or _UNCUT):
         console.print(line)
-    told = ["", summary(played.job, played.seconds), *_verdict(played.wrong())]
-    for text in folded(told, columns()):
+    text_lines = ["", summary(outcome.job, outcome.seconds), *_conclusion(outcome.deviations())]
+    for text in folded(text_lines, columns()):
         console.print(text)
-    if not played.wrong():
-        ways = [(f"--scenario {scene}", SCENES[scene].title) for scene in _others(name)]
-        for option, what in (*ways, ("--keep", "leave it running, with a kubeconfig for kubectl")):
-            for text in beside(f"   beehive demo {option:<16}  ", what, columns() or _UNCUT):
+    if not outcome.deviations():
+        suggestions = [(f"--scenario {scenario}", SCENARIOS[scenario].title) for scenario in _next_scenarios(name)]
+        for option, what in (*suggestions, ("--keep", "leave it running, with a kubeconfig for kubectl")):
+            for text in beside(f"   beehive demo {option:<19}  ", what, columns() or _UNCUT):
                 console.print(text)
 
 
-def _verdict(wrong: list[str]) -> list[str]:
-    if wrong:
-        return [f" It did not end as told: {'; '.join(wrong)}. That is a defect. Please report it."]
-    return [" It ended as told, and every host runs a complete version. Try next:"]
+def _conclusion(deviations: list[str]) -> list[str]:
+    if deviations:
+        return [f" The result is not as expected: {'; '.join(deviations)}. Please report this as a bug."]
+    return [" The result is as expected, and every host runs a complete version. Try next:"]
 
 
-def _others(name: str) -> list[str]:
+def _next_scenarios(name: str) -> list[str]:
     """Return the two scenarios that follow this one."""
-    names = [*SCENES, *SCENES]
+    names = [*SCENARIOS, *SCENARIOS]
     after = names.index(name) + 1
     return names[after : after + 2]
 
@@ -100,8 +100,8 @@ def _others(name: str) -> list[str]:
 def _keep_running(directory: Path) -> None:
     """Keep the demo running until Ctrl-C."""
     with contextlib.suppress(KeyboardInterrupt, SystemExit):
-        print(f"\n It runs on. Look at it with: kubectl --kubeconfig {directory}/kubeconfig get nuj {JOB} -o wide")
-        print(" Ctrl-C ends it.", flush=True)
+        print(f"\n Still running. Inspect it with: kubectl --kubeconfig {directory}/kubeconfig get nuj {JOB} -o wide")
+        print(" Press Ctrl-C to stop it.", flush=True)
         signal.pause()
 
 

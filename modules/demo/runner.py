@@ -13,73 +13,73 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RuntimeFailedError
 from modules.demo.children import wait_until
 from modules.demo.cluster import Cluster
-from modules.demo.hosts import EXECUTABLE, Host
+from modules.demo.hosts import EXECUTABLE, Host, program
 from modules.demo.images import write_layout
-from modules.demo.program import program
-from modules.demo.scenarios import NEW, NEWEST_SCHEMA, OLD, Plan, Scene
+from modules.demo.scenarios import NEW, NEWEST_SCHEMA, OLD, HostPlan, Scenario
 
 JOB = "demo"
-_LIMIT = 120.0
+_TIMEOUT = 120.0
 
-Look = Callable[[NodeUpgradeJob, float], None]
+OnUpdate = Callable[[NodeUpgradeJob, float], None]
 """A callback that is called repeatedly with the job and the seconds since its creation."""
 
 
-class Played(Struct, frozen=True):
+class Outcome(Struct, frozen=True):
     """The result of a scenario."""
 
     job: NodeUpgradeJob
     seconds: float
     hosts: tuple[Host, ...]
-    scene: Scene
+    scenario: Scenario
 
-    def wrong(self) -> list[str]:
+    def deviations(self) -> list[str]:
         """Return a message for each outcome that differs from what the scenario expects."""
-        status, scene = self.job.status, self.scene
+        status, scenario = self.job.status, self.scenario
         entries = {entry.node_name: entry for entry in status.node_status or ()}
-        found = [] if status.phase == scene.phase else [f"the job is {status.phase}, not {scene.phase}"]
-        for plan in scene.hosts:
+        found = [] if status.phase == scenario.phase else [f"the job is {status.phase}, not {scenario.phase}"]
+        for plan in scenario.hosts:
             entry = entries[plan.name]
             ended = f"{entry.phase}/{entry.reason_code}" if entry.reason_code else entry.phase
             if ended not in plan.ends:
                 found.append(f"{plan.name} is {ended}, not {' or '.join(plan.ends)}")
         for host in self.hosts:
             wanted = NEW if entries[host.name].phase == api.SUCCESSFUL else OLD
-            if host.answers() != wanted or not host.runs():
-                found.append(f"{host.name} should run {wanted} and answers {host.answers() or 'nothing'}")
+            if host.reported_version() != wanted or not host.runs():
+                found.append(f"{host.name} should run {wanted} but reports {host.reported_version() or 'nothing'}")
         return found
 
-    def told(self) -> dict[str, Any]:
+    def as_json(self) -> dict[str, Any]:
         """Return the object that `--json` prints."""
         entries = {entry.node_name: entry for entry in self.job.status.node_status or ()}
         return {
             "job": self.job.metadata.name,
             "phase": self.job.status.phase,
             "seconds": round(self.seconds, 1),
-            "asTold": not self.wrong(),
+            "asTold": not self.deviations(),
             "nodes": {
                 host.name: {
                     "phase": entries[host.name].phase,
                     "reasonCode": entries[host.name].reason_code,
                     "from": OLD,
                     "to": NEW,
-                    "running": host.answers(),
+                    "running": host.reported_version(),
                 }
                 for host in self.hosts
             },
         }
 
 
-class Stage:
+class ScenarioRunner:
     """The runner of one scenario in a directory."""
 
-    def __init__(self, scene: Scene, directory: Path, cluster: Cluster) -> None:
-        self.scene, self.cluster = scene, cluster
+    def __init__(self, scenario: Scenario, directory: Path, cluster: Cluster) -> None:
+        self.scenario, self.cluster = scenario, cluster
         self._directory = directory
         self._token = directory / "join.token"
         source = {"images": {"layout": str(directory / "images"), "registry": False}}
         self.hosts = {
-            plan.name: Host(plan.name, directory / "hosts" / plan.name, cluster.cloud, source) for plan in scene.hosts
+            plan.name: Host(plan.name, directory / "hosts" / plan.name, cluster.cloud, source)
+            for plan in scenario.hosts
         }
         self.notes: dict[str, str] = {}
         """What the demo did to each host, by host name."""
@@ -90,15 +90,15 @@ class Stage:
         files = {f"/{EXECUTABLE}": new, "/usr/local/bin/keadm": (b"#!/bin/true\n", 0o755)}
         write_layout(self._directory / "images", api.DEFAULT_IMAGE, NEW, dict.fromkeys(("amd64", "arm64"), files))
         self._token.touch(mode=0o600)
-        self._token.write_text(self.cluster.cloud.join_token(len(self.scene.hosts)), encoding="utf-8")
-        with ThreadPoolExecutor(len(self.scene.hosts)) as pool:
-            list(pool.map(self._boot, self.scene.hosts))
-        online = [self.hosts[plan.name] for plan in self.scene.hosts if not plan.offline]
+        self._token.write_text(self.cluster.cloud.join_token(len(self.scenario.hosts)), encoding="utf-8")
+        with ThreadPoolExecutor(len(self.scenario.hosts)) as pool:
+            list(pool.map(self._boot, self.scenario.hosts))
+        online = [self.hosts[plan.name] for plan in self.scenario.hosts if not plan.offline]
         for host in online:
             assert host.agent is not None
             wait_until(host.is_connected, 30, f"The connection of {host.name} to the cloud", host.agent)
 
-    def _boot(self, plan: Plan) -> None:
+    def _boot(self, plan: HostPlan) -> None:
         host = self.hosts[plan.name]
         host.install(program(OLD, NEWEST_SCHEMA + 1), plan.schema)
         host.start_program()
@@ -107,41 +107,41 @@ class Stage:
         if not plan.offline:
             host.start_agent()
 
-    def play(self, look: Look) -> Played:
+    def run(self, on_update: OnUpdate) -> Outcome:
         """Create the job and poll it until it finishes. Raise RuntimeFailedError on timeout."""
         self.cluster.create_job(JOB, self._job_spec())
         begun = time.monotonic()
-        while (seconds := time.monotonic() - begun) < _LIMIT:
+        while (seconds := time.monotonic() - begun) < _TIMEOUT:
             job = self.cluster.job(JOB)
-            look(job, seconds)
+            on_update(job, seconds)
             self._act(job)
             if job.status.phase in (api.COMPLETED, api.FAILURE):
                 self._until_cordons_are_undone()
-                return Played(job, seconds, tuple(self.hosts.values()), self.scene)
+                return Outcome(job, seconds, tuple(self.hosts.values()), self.scenario)
             time.sleep(0.05)
-        raise RuntimeFailedError(f"the job did not end within {_LIMIT:g} s; the logs are in {self._directory}")
+        raise RuntimeFailedError(f"the job did not finish within {_TIMEOUT:g} s; the logs are in {self._directory}")
 
     def _job_spec(self) -> dict[str, Any]:
         return {
-            "version": NEW, "nodeNames": [plan.name for plan in self.scene.hosts],
-            "concurrency": self.scene.concurrency, "failureTolerate": self.scene.tolerate,
-            "onOffline": self.scene.on_offline,
+            "version": NEW, "nodeNames": [plan.name for plan in self.scenario.hosts],
+            "concurrency": self.scenario.concurrency, "failureTolerate": self.scenario.tolerate,
+            "onOffline": self.scenario.on_offline,
         }  # fmt: skip
 
     def _act(self, job: NodeUpgradeJob) -> None:
         """Trigger the power loss, reconnection or abort that the scenario calls for at this point."""
         status = job.status
-        for plan in self.scene.hosts:
+        for plan in self.scenario.hosts:
             host = self.hosts[plan.name]
             if plan.cut and plan.name not in self.notes and host.is_upgrading():
                 self.notes[plan.name] = "its power was cut during the upgrade"
                 host.cut_power()
                 host.boot()
             if plan.returns and plan.name not in self.notes and status.total and status.successful == status.total - 1:
-                self.notes[plan.name] = "it was away, and came back when the others were done"
+                self.notes[plan.name] = "it was offline and reconnected after the others had finished"
                 host.start_agent()
-        swapping = any(host.is_upgrading() for host in self.hosts.values())
-        if self.scene.aborted and not job.spec.abort and status.successful and swapping:
+        upgrading = any(host.is_upgrading() for host in self.hosts.values())
+        if self.scenario.aborted and not job.spec.abort and status.successful and upgrading:
             self.cluster.change_job(JOB, {"abort": True})
 
     def _until_cordons_are_undone(self) -> None:

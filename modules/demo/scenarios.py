@@ -11,7 +11,7 @@ NEWEST_SCHEMA = 8
 """The newest database schema that the new program supports."""
 
 
-class Plan(Struct, frozen=True):
+class HostPlan(Struct, frozen=True):
     """One host's role in a scenario."""
 
     name: str
@@ -25,11 +25,11 @@ class Plan(Struct, frozen=True):
     """The accepted outcomes, each as `phase` or `phase/reasonCode`."""
 
 
-class Scene(Struct, frozen=True):
+class Scenario(Struct, frozen=True):
     """A scenario's hosts, job settings and expected outcome."""
 
     title: str
-    hosts: tuple[Plan, ...]
+    hosts: tuple[HostPlan, ...]
     concurrency: int = 2
     tolerate: str = "40%"
     on_offline: str = "Skip"
@@ -39,40 +39,40 @@ class Scene(Struct, frozen=True):
     """The job's expected final phase."""
 
 
-def _host(number: int, **part: Any) -> Plan:
-    return Plan(f"edge-{number}", **part)
+def _host(number: int, **part: Any) -> HostPlan:
+    return HostPlan(f"edge-{number}", **part)
 
 
-def _bad(number: int, *ends: str) -> Plan:
+def _bad(number: int, *ends: str) -> HostPlan:
     """Return a host whose database schema is too new for the new program."""
     return _host(number, schema=NEWEST_SCHEMA + 1, ends=ends or ("Failure/RolledBack",))
 
 
 _SPENT, _ABORTED = "Skipped/BudgetExceeded", "Skipped/Aborted"
-SCENES = {
-    "rollout": Scene(
-        "a rollout with a rollback, a host that is offline, and a power cut",
+SCENARIOS = {
+    "rollout": Scenario(
+        "a rollout with a rollback, an offline host and a power cut",
         (_host(1), _bad(2), _host(3, cut=True), _host(4, offline=True, ends=("Skipped/NotConnected",)), _host(5)),
     ),
-    "upgrade": Scene("all goes well, two at a time", tuple(_host(number) for number in range(1, 5))),
-    "rollback": Scene("one host cannot run the new version, and runs the old one again", (_host(1), _bad(2), _host(3))),
-    "powercut": Scene(
-        "the power of one host is cut in the middle of its swap", (_host(1), _host(2, cut=True), _host(3))
+    "upgrade": Scenario("a successful upgrade, two hosts at a time", tuple(_host(number) for number in range(1, 5))),
+    "rollback": Scenario("one host cannot run the new version and rolls back", (_host(1), _bad(2), _host(3))),
+    "powercut": Scenario(
+        "one host loses power while its binary is replaced", (_host(1), _host(2, cut=True), _host(3))
     ),
-    "offline": Scene(
-        "one host is away; the job waits for it, and it comes back",
+    "offline": Scenario(
+        "one host is offline, and the job waits until it reconnects",
         (_host(1), _host(2, offline=True, returns=True), _host(3)),
         on_offline="Wait",
     ),
-    "budget": Scene(
+    "budget": Scenario(
         "a bad rollout that stops itself",
         (_bad(1), _bad(2), *(_bad(number, _SPENT) for number in range(3, 6))),
         concurrency=1,
         tolerate="20%",
         phase=api.FAILURE,
     ),
-    "abort": Scene(
-        "somebody aborts the job: who swaps finishes, the others are left alone",
+    "abort": Scenario(
+        "the job is aborted: running upgrades finish, and no others start",
         (
             _host(1), _host(2, ends=("Successful", _ABORTED)), _host(3, ends=("Successful", _ABORTED)),
             _host(4, ends=(_ABORTED,)), _host(5, ends=(_ABORTED,)),

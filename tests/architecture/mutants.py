@@ -54,30 +54,30 @@ def lines_of(mutant: Mutant, text: str) -> list[int]:
     return [index for index, line in enumerate(text.splitlines()) if line.strip() == mutant.old]
 
 
-def spoilt(mutant: Mutant, text: str) -> str:
+def mutated(mutant: Mutant, text: str) -> str:
     """Return the text with the mutation applied. Raise ValueError unless its line occurs exactly once."""
     lines = text.splitlines()
     found = lines_of(mutant, text)
     if len(found) != 1:
-        raise ValueError(f"the line of {mutant.name!r} stands {len(found)} times in the file")
+        raise ValueError(f"the line of {mutant.name!r} occurs {len(found)} times in the file")
     line = lines[found[0]]
     lines[found[0]] = line[: len(line) - len(line.lstrip())] + mutant.new
     return "\n".join(lines) + "\n"
 
 
-def copy_to(place: Path) -> None:
+def copy_to(directory: Path) -> None:
     """Copy the project's tracked and new files to `place`."""
     for path in tracked(*PARTS):
-        target = place / relative(path)
+        target = directory / relative(path)
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(path, target)
 
 
-def tested(place: Path, tests: Sequence[str], *options: str) -> str:
+def tested(directory: Path, tests: Sequence[str], *options: str) -> str:
     """Run the tests and return `green`, `red`, or the reason why they could not run."""
     command = [sys.executable, "-B", "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider", *options, *tests]
     try:
-        done = subprocess.run(command, cwd=place, capture_output=True, text=True, timeout=LIMIT, check=False)
+        done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=LIMIT, check=False)
     except subprocess.TimeoutExpired:
         return "red"
     if done.returncode in (0, 1):
@@ -85,48 +85,48 @@ def tested(place: Path, tests: Sequence[str], *options: str) -> str:
     return f"pytest ended with {done.returncode}: {(done.stdout + done.stderr)[-300:]}"
 
 
-def judge(mutant: Mutant, place: Path) -> str:
+def run_mutant(mutant: Mutant, directory: Path) -> str:
     """Apply the mutation, run its tests and restore the file."""
-    path = place / mutant.file
+    path = directory / mutant.file
     whole = path.read_text(encoding="utf-8")
-    path.write_text(spoilt(mutant, whole), encoding="utf-8")
+    path.write_text(mutated(mutant, whole), encoding="utf-8")
     try:
-        return tested(place, mutant.tests)
+        return tested(directory, mutant.tests)
     finally:
         path.write_text(whole, encoding="utf-8")
 
 
-def main(words: Sequence[str]) -> int:
+def main(keywords: Sequence[str]) -> int:
     """Run the selected mutants. Return 0 if the tests detected all of them."""
-    chosen = [mutant for mutant in load() if all(word in mutant.name for word in words)]
+    chosen = [mutant for mutant in load() if all(word in mutant.name for word in keywords)]
     with tempfile.TemporaryDirectory(prefix="beehive-mutants-") as directory:
-        places: queue.SimpleQueue[Path] = queue.SimpleQueue()
+        directories: queue.SimpleQueue[Path] = queue.SimpleQueue()
         for number in range(WORKERS):
-            place = Path(directory, str(number))
-            copy_to(place)
-            places.put(place)
+            directory = Path(directory, str(number))
+            copy_to(directory)
+            directories.put(directory)
         tests = sorted({test for mutant in chosen for test in mutant.tests})
         before = tested(Path(directory, "0"), tests)
         if before != "green":
-            print(f"without any fault the tests are not green: {before}")
+            print(f"the tests fail even without a mutation: {before}")
             return 1
-        return _report(chosen, places)
+        return _report(chosen, directories)
 
 
-def _report(chosen: Sequence[Mutant], places: "queue.SimpleQueue[Path]") -> int:
+def _report(chosen: Sequence[Mutant], directories: "queue.SimpleQueue[Path]") -> int:
     def work(mutant: Mutant) -> str:
-        place = places.get()
+        directory = directories.get()
         try:
-            return judge(mutant, place)
+            return run_mutant(mutant, directory)
         finally:
-            places.put(place)
+            directories.put(directory)
 
     unnoticed = 0
     with concurrent.futures.ThreadPoolExecutor(WORKERS) as pool:
-        for mutant, verdict in zip(chosen, pool.map(work, chosen), strict=True):
-            unnoticed += verdict != "red"
-            print(f"{'noticed' if verdict == 'red' else verdict:<10} {mutant.name}", flush=True)
-    print(f"{len(chosen) - unnoticed} of {len(chosen)} faults turned a test red")
+        for mutant, result in zip(chosen, pool.map(work, chosen), strict=True):
+            unnoticed += result != "red"
+            print(f"{'noticed' if result == 'red' else result:<10} {mutant.name}", flush=True)
+    print(f"{len(chosen) - unnoticed} of {len(chosen)} mutations were detected")
     return 1 if unnoticed or not chosen else 0
 
 

@@ -1,4 +1,4 @@
-"""Project-wide rules for sizes, names and locations. A failing test lists the files that break the rule."""
+"""Project-wide rules for names and locations. A failing test lists the files that break the rule."""
 
 import ast
 import re
@@ -67,16 +67,16 @@ def test_no_shell_commands() -> None:
 
 def test_import_contract_covers_all_core_files() -> None:
     contracts = tomllib.loads((TOP / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
-    listed = next(one["source_modules"] for one in contracts if one["name"].startswith("The kernel knows neither"))
+    listed = next(one["source_modules"] for one in contracts if one["name"].startswith("The core imports neither"))
     assert set(listed) == {f"beehive.{path.stem}" for path in (TOP / "beehive").glob("*.py") if path.stem != "__init__"}
 
 
 ALLOWED_BREADTH = {
     "beehive/supervisor.py": "the supervisor",
-    "modules/upgrader/tool": "the tool",
-    "cmd/beehive_cli/errors.py": "the front door: a fault of ours ends in a sentence, never in a traceback",
-    "modules/cloudhub": "seams: one request, one message of a peer",
-    "modules/demo": "the demo's own server, a seam per request",
+    "modules/upgrader/tool": "keadm",
+    "cmd/beehive_cli/errors.py": "the CLI prints a message instead of a traceback",
+    "modules/cloudhub": "error boundaries around one request or message",
+    "modules/demo": "the demo's server has an error boundary per request",
 }
 """The paths where `except Exception` is allowed. Other code uses `beehive.error_boundary`."""
 

@@ -5,10 +5,15 @@ from pathlib import Path
 import pytest
 
 from tests.architecture import mutants
-from tests.architecture.mutants import Mutant, lines_of, load, spoilt
+from tests.architecture.mutants import Mutant, lines_of, load, mutated
 from tests.support.source_tree import TOP
 
 ALL = load()
+GUARANTEES = (
+    "complete version", "reliable reports", "one upgrade per node", "concurrency limit", "failure budget",
+    "reason codes", "cordon restored", "persist before dispatch", "node identity", "input validation",
+    "error isolation",
+)  # fmt: skip
 
 
 def test_core_has_enough_mutants_and_names_are_unique() -> None:
@@ -16,9 +21,9 @@ def test_core_has_enough_mutants_and_names_are_unique() -> None:
     assert len({mutant.name for mutant in ALL}) == len(ALL)
 
 
-@pytest.mark.parametrize("promise", range(1, 12))
-def test_each_guarantee_has_a_mutant(promise: int) -> None:
-    assert any(mutant.why.startswith(f"promise {promise}: ") for mutant in ALL)
+@pytest.mark.parametrize("guarantee", GUARANTEES)
+def test_each_guarantee_has_a_mutant(guarantee: str) -> None:
+    assert any(mutant.why.startswith(f"{guarantee}: ") for mutant in ALL)
 
 
 @pytest.mark.parametrize("mutant", ALL, ids=lambda mutant: mutant.name)
@@ -27,7 +32,7 @@ def test_mutant_still_applies(mutant: Mutant) -> None:
     assert len(lines_of(mutant, text)) == 1
     assert mutant.old != mutant.new
     if mutant.file.endswith(".py"):
-        compile(spoilt(mutant, text), mutant.file, "exec")
+        compile(mutated(mutant, text), mutant.file, "exec")
     assert mutant.tests
     for test in mutant.tests:
         assert (TOP / test.partition("::")[0]).exists()
@@ -42,10 +47,10 @@ def fault(old: str, new: str, tests: str = "test_one.py") -> Mutant:
 
 
 def test_missing_or_duplicate_line_is_rejected() -> None:
-    assert spoilt(fault("return 1", "return 3"), SOURCE) == SOURCE.replace("return 1", "return 3")
+    assert mutated(fault("return 1", "return 3"), SOURCE) == SOURCE.replace("return 1", "return 3")
     for old, times in (("return 5", 0), ("return 1", 2)):
-        with pytest.raises(ValueError, match=f"stands {times} times"):
-            spoilt(fault(old, "pass"), SOURCE.replace("2", "1"))
+        with pytest.raises(ValueError, match=f"occurs {times} times"):
+            mutated(fault(old, "pass"), SOURCE.replace("2", "1"))
 
 
 @pytest.mark.long
@@ -58,10 +63,10 @@ def test_missing_or_duplicate_line_is_rejected() -> None:
     ],
 )
 def test_only_test_failure_counts_and_file_is_restored(
-    tmp_path: Path, mutant: Mutant, verdict: str, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, mutant: Mutant, result: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # for a faster start
     (tmp_path / "one.py").write_text(SOURCE)
     (tmp_path / "test_one.py").write_text(TEST)
-    assert mutants.judge(mutant, tmp_path).startswith(verdict)
+    assert mutants.run_mutant(mutant, tmp_path).startswith(result)
     assert (tmp_path / "one.py").read_text() == SOURCE

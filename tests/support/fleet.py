@@ -134,6 +134,6 @@ class Fleet:
 
 def assert_runs(host: Host, version: str, starts: list[str]) -> None:
     """Check the installed version, the running version and the history of starts against the host's own records."""
-    assert version in host.answers()
+    assert version in host.reported_version()
     assert host.runs()
     assert host.starts() == starts

@@ -13,7 +13,7 @@ etcdmanager:
   keyFile: /etc/beehive/etcd/tls.key
   learnerStallTimeout: 5m # a learner that makes no progress for longer is removed
   promotionLag: 1000 # log entries that it may lag behind and still be promoted
-  # kubeadm calls members as their Nodes:
+  # kubeadm names members after their Nodes:
   # nameAnnotation: metadata.name
-  # Only look, never write a condition, promote or remove:
+  # To report only, without writing conditions or changing members:
   # observeOnly: true

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: beehive
-description: Upgrades the agents of edge nodes from one Kubernetes object, and shows the truth about etcd members.
+description: Upgrades the agents of edge nodes from one Kubernetes object, and monitors etcd members.
 type: application
 version: 0.1.0
 appVersion: 0.1.0

@@ -1,56 +1,56 @@
 # Every value is checked against values.schema.json.
 
 image:
-  # Repository of the image that the Dockerfile's target `cloud` makes.
+  # Repository of the image built from the Dockerfile's `cloud` target.
   repository: beehive
-  # Its tag; empty: the chart's appVersion. Better: digest.
+  # Image tag. If empty, the chart's appVersion is used. Prefer a digest.
   tag: ""
-  # sha256:… of the image; wins over tag.
+  # Image digest (sha256:…). It takes precedence over the tag.
   digest: ""
   # Always, IfNotPresent or Never.
   pullPolicy: IfNotPresent
-  # Secrets of this namespace with which the image is pulled: [{ name: … }].
+  # Image pull Secrets in this namespace: [{ name: … }].
   pullSecrets: []
 
-# One leads; the others serve webhooks and are ready to take over.
+# One replica is the leader. The others serve the webhooks and can take over.
 replicas: 2
 
-# Where edge hosts connect.
+# The endpoint to which edge hosts connect.
 hub:
   # Names and addresses by which edge hosts reach the Service; they go into its certificate.
   advertise: []
   service:
     type: LoadBalancer # LoadBalancer, NodePort or ClusterIP
-    # Local: the hub sees the hosts' own addresses, by which it limits connections. Cluster: all come from a few addresses,
-    # and one stranger can take the places of all. Empty: Local for LoadBalancer; Cluster for NodePort, where with Local
-    # only the node of the leading Pod answers.
+    # With Local, the hub sees each host's own address and limits connections per address. With Cluster, hosts share a few
+    # addresses, so one client can exhaust the limit for all. If empty, LoadBalancer uses Local and NodePort uses Cluster,
+    # because with Local only the leader's node would respond.
     externalTrafficPolicy: ""
-    # What the load balancer of your cloud wants to be told.
+    # Annotations for your cloud's load balancer.
     annotations: {}
-    # Where sessions go.
+    # Port for the agents' websocket sessions.
     websocketPort: 10000
-    # Where hosts join.
+    # Port on which hosts join and renew their certificates.
     httpsPort: 10002
-    # Ports of the nodes, for NodePort; 0 lets Kubernetes choose.
+    # Node ports for the type NodePort; 0 lets Kubernetes choose.
     websocketNodePort: 0
     httpsNodePort: 0 # as above
 
 webhook:
-  # Judges jobs when they are made, and converts v1alpha1. Without it the CRD's own rules still hold.
+  # Validates jobs and converts v1alpha1. Without it, the CRD's own rules still apply.
   enabled: true
-  # Fail refuses jobs while no replica answers; Ignore lets the CRD's rules and the controller judge alone.
+  # While no replica responds, Fail rejects jobs, and Ignore leaves validation to the CRD and the controller.
   failurePolicy: Ignore
 
-# More of cloud.yaml, merged over what this chart sets; `beehive config show` lists everything.
+# Additional settings for cloud.yaml, merged over the chart's own; `beehive config show` lists everything.
 config: {}
 
-# Secrets of this namespace to mount, name -> directory, such as the etcd client certificate.
+# Secrets in this namespace to mount, as name: directory, such as the etcd client certificate.
 secretMounts: {}
 
 networkPolicy:
-  # Lets the hub, the webhook and the metrics be reached, and nothing else of the Pods.
+  # Allows ingress only to the hub, webhook and metrics ports.
   enabled: true
-  # Who may scrape /metrics: NetworkPolicy peers; empty: anybody in the cluster.
+  # NetworkPolicy peers that may scrape /metrics. If empty, any Pod in the cluster may.
   metricsFrom: []
 
 podDisruptionBudget:
@@ -60,15 +60,15 @@ podDisruptionBudget:
 metrics:
   # Both need the Prometheus operator's CRDs.
   serviceMonitor: { enabled: false, interval: 30s, labels: {} }
-  prometheusRule: { enabled: false, labels: {} } # labels: by which your Prometheus selects it
+  prometheusRule: { enabled: false, labels: {} } # your Prometheus selects it by these labels
 
 resources:
-  # What one replica is sure to get.
+  # Requests of each replica.
   requests: { cpu: 100m, memory: 128Mi }
-  # Where one replica is ended; its CPU has no limit, for a throttled leader is a slow one.
+  # Limits of each replica. There is no CPU limit, because throttling would slow down the leader.
   limits: { memory: 1Gi }
 
-# A PriorityClass, such as system-cluster-critical; empty: none.
+# A PriorityClass, such as system-cluster-critical. It may be empty.
 priorityClassName: ""
 # Labels of the nodes on which the replicas may run.
 nodeSelector: {}
@@ -83,6 +83,6 @@ env: []
 # Tolerations of the Pods. The default lets them run on control-plane nodes too.
 tolerations:
   - { key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }
-# Added to the Pods; labels that the chart sets itself are refused.
+# Added to the Pods; labels that the chart sets itself are rejected.
 podAnnotations: {}
 podLabels: {} # as above

@@ -43,8 +43,8 @@ def _parser() -> argparse.ArgumentParser:
         prog="python -m modules.demo.apiserver", description="A small Kubernetes API server in memory."
     )
     parser.add_argument("--host", default="127.0.0.1", help="address to listen on")
-    parser.add_argument("--port", type=int, default=0, help="port to listen on; 0: any free one")
-    parser.add_argument("--token-file", type=Path, help="file with the bearer token that callers must have")
+    parser.add_argument("--port", type=int, default=0, help="port to listen on; 0 chooses a free one")
+    parser.add_argument("--token-file", type=Path, help="file with the bearer token that clients must send")
     parser.add_argument(
         "--certificate", default="", help="PEM file of the certificate; without it plain HTTP is served"
     )
@@ -53,15 +53,13 @@ def _parser() -> argparse.ArgumentParser:
         "--crd",
         type=Path,
         action="append",
-        help="file of CustomResourceDefinitions, as YAML or JSON; by default our own",
+        help="file of CustomResourceDefinitions, as YAML or JSON; by default Beehive's",
     )
-    parser.add_argument(
-        "--history", type=int, default=20_000, help="changes remembered per kind; older watches get 410"
-    )
+    parser.add_argument("--history", type=int, default=20_000, help="changes kept per kind; older watches get 410")
     parser.add_argument("--bookmark-seconds", type=float, default=60.0, help="time between bookmarks of a watch")
     parser.add_argument("--namespace", action="append", default=[], help="a namespace that exists from the start")
-    parser.add_argument("--until-stdin-closes", action="store_true", help="end when standard input is closed")
-    parser.add_argument("--faults", action="store_true", help="serve /faults, by which tests spoil requests")
+    parser.add_argument("--until-stdin-closes", action="store_true", help="exit when standard input is closed")
+    parser.add_argument("--faults", action="store_true", help="serve /faults, with which tests inject faults")
     return parser
 
 
@@ -89,13 +87,13 @@ def _crds(path: Path) -> list[Mapping[str, Any]]:
         raise ValueError(f"{path}: not YAML or JSON: line {line}: {error.problem or error.context}") from None
     except (yaml.YAMLError, UnicodeDecodeError) as error:
         raise ValueError(f"{path}: not YAML or JSON: {str(error).splitlines()[0]}") from None
-    wrong = [problem for one in found or [None] if (problem := _misfit(one))]
-    if wrong:
-        raise ValueError(f"{path}: not a CustomResourceDefinition: {wrong[0]}")
+    problem = [problem for one in found or [None] if (problem := _crd_problem(one))]
+    if problem:
+        raise ValueError(f"{path}: not a CustomResourceDefinition: {problem[0]}")
     return found
 
 
-def _misfit(crd: Any) -> str:
+def _crd_problem(crd: Any) -> str:
     if not isinstance(crd, Mapping):
         return "it is empty" if crd is None else f"a mapping is expected, not {str(crd)[:40]}"
     if crd.get("kind") != "CustomResourceDefinition":
@@ -103,7 +101,7 @@ def _misfit(crd: Any) -> str:
     try:
         from_crd(crd)
     except (KeyError, TypeError, AttributeError) as error:
-        return f"{str(error)[:80]} is missing or no value that it may have"
+        return f"{str(error)[:80]} is missing or has an invalid value"
     return ""
 
 

@@ -1,6 +1,6 @@
 """The steps that turn a request body into the object to store: pruning, defaulting and validation.
 
-The functions perform no I/O. The first step that fails raises a `Refusal`.
+The functions perform no I/O. The first step that fails raises a `StatusError`.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -32,7 +32,7 @@ class Options:
 
 
 @dataclass(frozen=True)
-class Birth:
+class NewIdentity:
     """The server-generated values for a new object."""
 
     uid: str
@@ -53,16 +53,16 @@ class Write(NamedTuple):
     """True for a PUT, where a UID in the body is a precondition."""
 
 
-def created(write: Write, body: Any, birth: Birth, rules: Rules) -> Object:
+def created(write: Write, body: Any, identity: NewIdentity, rules: Rules) -> Object:
     """Return the new object to store, without its resourceVersion."""
     kind = write.kind
     value = _shaped(kind, _typed(kind, body), shaping.NOTHING, write.options)
-    given = metadata.check_place(kind, value.get("metadata") or {}, write.namespace)
-    value = {**value, "metadata": metadata.born(kind, given, birth.uid, birth.now, birth.suffix)}
+    given = metadata.check_namespace(kind, value.get("metadata") or {}, write.namespace)
+    value = {**value, "metadata": metadata.for_creation(kind, given, identity.uid, identity.now, identity.suffix)}
     if kind.has_status and not kind.status_on_create:
         value.pop("status", None)
     made: Object = shaping.default(builtin.prepared(kind, value), kind.whole)
-    _refuse(kind, made, _causes(kind, made, shaping.NOTHING, rules))
+    _reject(kind, made, _causes(kind, made, shaping.NOTHING, rules))
     return made
 
 
@@ -70,23 +70,25 @@ def updated(write: Write, body: Any, old: Object, rules: Rules) -> Object:
     """Return the updated object, still with the old resourceVersion. Return ``old`` itself if nothing changes."""
     kind, stored = write.kind, old["metadata"]
     value = _shaped(kind, shaping.graft(_typed(kind, body), old), old, write.options)
-    given = metadata.check_place(kind, value.get("metadata") or {}, write.namespace)
+    given = metadata.check_namespace(kind, value.get("metadata") or {}, write.namespace)
     _check_identity(write, given, stored)
     free = write.subresource == "" or kind.metadata_by_status
     if free:
-        _refuse(kind, old, metadata.change_causes(given, stored))
+        _reject(kind, old, metadata.change_causes(given, stored))
     value = {**value, "metadata": metadata.kept(given, stored) if free else stored}
     value = _only(write.subresource, kind, value, old)
     filled: Object = shaping.graft(shaping.default(builtin.prepared(kind, value), kind.whole, old), old)
     if filled is old:
         return old
     changed = _with_generation(kind, filled, old)
-    _refuse(kind, changed, _causes(kind, changed, old, rules))
+    _reject(kind, changed, _causes(kind, changed, old, rules))
     return changed
 
 
-def _unreadable(kind: Kind, why: str) -> status.Refusal:
-    return status.bad_request(f'{kind.kind} in version "{kind.version}" cannot be handled as a {kind.kind}: {why}')
+def _unreadable(kind: Kind, explanation: str) -> status.StatusError:
+    return status.bad_request(
+        f'{kind.kind} in version "{kind.version}" cannot be handled as a {kind.kind}: {explanation}'
+    )
 
 
 def _typed(kind: Kind, body: Any) -> Object:
@@ -97,14 +99,14 @@ def _typed(kind: Kind, body: Any) -> Object:
     if kind.custom and not found_kind:
         raise status.bad_request("Object 'Kind' is missing in the request body")
     if found_version not in {None, "", kind.api_version}:
-        told = f"the API version in the data ({found_version}) does not match the expected API version"
-        raise status.bad_request(f"{told} ({kind.api_version})")
+        rendered = f"the API version in the data ({found_version}) does not match the expected API version"
+        raise status.bad_request(f"{rendered} ({kind.api_version})")
     if found_kind not in {None, "", kind.kind}:
         raise _another_kind(kind, found_kind, body)
     return {**body, "apiVersion": kind.api_version, "kind": kind.kind}
 
 
-def _another_kind(kind: Kind, found: Any, body: Object) -> status.Refusal:
+def _another_kind(kind: Kind, found: Any, body: Object) -> status.StatusError:
     if not kind.custom:
         return status.bad_request(f"the kind in the data ({found}) does not match the expected kind ({kind.kind})")
     metadata = body.get("metadata")
@@ -118,11 +120,11 @@ def _shaped(kind: Kind, value: Object, old: Any, options: Options) -> Object:
     unknown: list[str] = []
     note: Callable[[str], None] = unknown.append
     shaped = shaping.prune(value, kind.whole, old, unknown=note)
-    told = [f'unknown field "{path}"' for path in unknown]
-    if told and options.validation == STRICT:
-        raise _unreadable(kind, f"strict decoding error: {', '.join(told)}")
+    rendered = [f'unknown field "{path}"' for path in unknown]
+    if rendered and options.validation == STRICT:
+        raise _unreadable(kind, f"strict decoding error: {', '.join(rendered)}")
     if options.validation == WARN:
-        options.warnings.extend(told)
+        options.warnings.extend(rendered)
     for cause in schema.causes(shaped, _typed_at_once(kind), old):
         if cause.reason == "FieldValueTypeInvalid":
             raise _unreadable(kind, cause.message)
@@ -137,12 +139,12 @@ def _typed_at_once(kind: Kind) -> Mapping[str, Any]:
 def _check_identity(write: Write, given: Object, old: Object) -> None:
     kind, name = write.kind, old["name"]
     if given.get("name", name) != name:
-        told = f"the name of the object ({given['name']}) does not match the name on the URL ({name})"
-        raise status.bad_request(told)
+        rendered = f"the name of the object ({given['name']}) does not match the name on the URL ({name})"
+        raise status.bad_request(rendered)
     uid = given.get("uid")
     if write.replaces and uid and uid != old["uid"]:
-        why = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {old['uid']}"
-        raise status.conflict(kind, name, why)
+        explanation = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {old['uid']}"
+        raise status.conflict(kind, name, explanation)
     version = given.get("resourceVersion")
     if not version and not kind.blind_update:
         cause = Cause(
@@ -187,7 +189,7 @@ def _causes(kind: Kind, value: Object, old: Any, rules: Rules) -> Iterator[Cause
         yield from rules.causes(value, kind.whole, old)
 
 
-def _refuse(kind: Kind, value: Object, causes: Iterator[Cause]) -> None:
+def _reject(kind: Kind, value: Object, causes: Iterator[Cause]) -> None:
     found = list(causes)
     if found:
         raise status.invalid(kind, value["metadata"].get("name", ""), found)

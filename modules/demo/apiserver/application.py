@@ -21,14 +21,14 @@ from modules.demo.apiserver.listing import Listing, Page, parse_version
 from modules.demo.apiserver.patching import APPLY_PATCH, patch_types
 from modules.demo.apiserver.resources import Resources
 from modules.demo.apiserver.selectors import Selection
-from modules.demo.apiserver.status import Refusal
+from modules.demo.apiserver.status import StatusError
 from modules.demo.apiserver.store import Store, Target
 from modules.demo.apiserver.validation_rules import Rules
 from modules.demo.apiserver.watching import Watch, Watcher
 
 BODY_LIMIT: Final = 3 * 1024 * 1024
 """The size limit of a request body in bytes, as in kube-apiserver."""
-_LONGEST_WATCH: Final = 3600
+_MAX_WATCH_SECONDS: Final = 3600
 _OPEN_PATHS: Final = frozenset({"/healthz", "/livez", "/readyz", "/version"})
 _AGGREGATED: Final = "as=APIGroupDiscoveryList"
 
@@ -78,16 +78,16 @@ class Application:
             "/openapi/v3": lambda _: _json(openapi.index(self._kinds)),
             "/openapi/v3/{prefix:path}": self._openapi,
         }
-        routes = [Route(path, self._guarded(answer), methods=["GET"]) for path, answer in fixed.items()]
+        routes = [Route(path, self._guarded(handler), methods=["GET"]) for path, handler in fixed.items()]
         every = ["GET", "POST", "PUT", "PATCH", "DELETE"]
         routes += [
             Route(path, self._guarded(self._resource), methods=every)
             for path in ("/api/{rest:path}", "/apis/{rest:path}")
         ]
         routes.append(Route("/{rest:path}", self._guarded(_nothing), methods=every))
-        return Starlette(routes=routes, exception_handlers={Refusal: _refused, Exception: _failed})
+        return Starlette(routes=routes, exception_handlers={StatusError: _error_response, Exception: _failed})
 
-    def _guarded(self, answer: Callable[[Request], Any]) -> Callable[[Request], Awaitable[Response]]:
+    def _guarded(self, handler: Callable[[Request], Any]) -> Callable[[Request], Awaitable[Response]]:
         """Wrap the handler ``answer`` with the bearer token check."""
 
         async def guarded(request: Request) -> Response:
@@ -96,8 +96,8 @@ class Application:
             if not known and request.url.path not in _OPEN_PATHS:
                 raise status.unauthorized()
             try:
-                answered = answer(request)
-                return await answered if isinstance(answered, Awaitable) else answered  # type: ignore[no-any-return]
+                result = handler(request)
+                return await result if isinstance(result, Awaitable) else result  # type: ignore[no-any-return]
             except RecursionError as error:
                 raise status.bad_request("the object provided is nested too deep") from error
 
@@ -171,7 +171,7 @@ class Application:
             since=since,
             bookmarks=query.flag("allowWatchBookmarks"),
             initial_bookmark=initial,
-            seconds=query.number("timeoutSeconds") or _LONGEST_WATCH,
+            seconds=query.number("timeoutSeconds") or _MAX_WATCH_SECONDS,
         )
         watcher = Watcher(watch, self.store, self._now, self._bookmark_every, self.closing)
         return StreamingResponse(watcher.lines(), media_type="application/json")
@@ -196,8 +196,10 @@ class Application:
         if media not in accepted:
             raise status.unsupported_media_type(accepted)
         if media == APPLY_PATCH and not query.text("fieldManager"):
-            told = 'PatchOptions.meta.k8s.io "" is invalid: fieldManager: Required value: is required for apply patch'
-            raise Refusal(422, "Invalid", told, {})
+            rendered = (
+                'PatchOptions.meta.k8s.io "" is invalid: fieldManager: Required value: is required for apply patch'
+            )
+            raise StatusError(422, "Invalid", rendered, {})
         patch = call.decoded(await _body(request), media, accepted)
         stored, made = self._resources.patch(target, media, patch, options)
         return self._one(target, stored, form, 201 if made else 200, options)
@@ -261,12 +263,16 @@ def _nothing(_: Request) -> Response:
     raise status.no_such_path()
 
 
-async def _refused(_: Request, error: Exception) -> Response:  # Starlette would run a synchronous handler in a thread.
-    assert isinstance(error, Refusal)
+async def _error_response(
+    _: Request, error: Exception
+) -> Response:  # Starlette would run a synchronous handler in a thread.
+    assert isinstance(error, StatusError)
     return Response(msgspec.json.encode(error.body()), error.code, dict(error.headers), "application/json")
 
 
 def _failed(_: Request, error: Exception) -> Response:
     """Respond with 500 to an unexpected exception. Starlette then re-raises it, and uvicorn logs it."""
-    told = f"Internal error occurred: {type(error).__name__}"
-    return Response(msgspec.json.encode(Refusal(500, "InternalError", told, {}).body()), 500, None, "application/json")
+    rendered = f"Internal error occurred: {type(error).__name__}"
+    return Response(
+        msgspec.json.encode(StatusError(500, "InternalError", rendered, {}).body()), 500, None, "application/json"
+    )

@@ -170,14 +170,14 @@ def _is_base64(text: str) -> bool:
 def causes(kind: Kind, value: Object) -> Iterator[Cause]:
     """Yield the kind-specific validation errors that the schema does not cover."""
     if kind is EVENTS:
-        yield from _wrong_event(value)
+        yield from _event_causes(value)
     elif kind is LEASES:
-        yield from _wrong_lease(value.get("spec") or {})
+        yield from _lease_causes(value.get("spec") or {})
     elif kind is PODS and not (value.get("spec") or {}).get("containers"):
         yield Cause("FieldValueRequired", "Required value", "spec.containers")
 
 
-def _wrong_event(value: Object) -> Iterator[Cause]:
+def _event_causes(value: Object) -> Iterator[Cause]:
     about = (value.get("involvedObject") or {}).get("namespace", "")
     lives = value["metadata"].get("namespace", "")
     fits = lives in {"default", "kube-system"} if not about else about == lives
@@ -187,10 +187,10 @@ def _wrong_event(value: Object) -> Iterator[Cause]:
         )
 
 
-def _wrong_lease(spec: Object) -> Iterator[Cause]:
-    for name, least, word in (
+def _lease_causes(spec: Object) -> Iterator[Cause]:
+    for name, minimum, comparison in (
         ("leaseDurationSeconds", 1, "greater than 0"),
         ("leaseTransitions", 0, "greater than or equal to 0"),
     ):
-        if isinstance(spec.get(name), int) and spec[name] < least:
-            yield Cause("FieldValueInvalid", f"Invalid value: {spec[name]}: must be {word}", f"spec.{name}")
+        if isinstance(spec.get(name), int) and spec[name] < minimum:
+            yield Cause("FieldValueInvalid", f"Invalid value: {spec[name]}: must be {comparison}", f"spec.{name}")

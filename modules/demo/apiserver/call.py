@@ -61,10 +61,10 @@ class Query:
     def options(self) -> Options:
         """Return the write options. Raise 422 for an unsupported value."""
         validation = self.text("fieldValidation") or WARN
-        wrong = self.text("dryRun") not in {"", "All"} or validation not in {STRICT, WARN, "Ignore"}
-        if wrong:
-            told = f'Unsupported value: "{self.text("dryRun") or validation}"'
-            raise status.Refusal(422, "Invalid", f' "" is invalid: {told}', {})
+        problem = self.text("dryRun") not in {"", "All"} or validation not in {STRICT, WARN, "Ignore"}
+        if problem:
+            rendered = f'Unsupported value: "{self.text("dryRun") or validation}"'
+            raise status.StatusError(422, "Invalid", f' "" is invalid: {rendered}', {})
         return Options(validation, self.text("dryRun") == "All")
 
 

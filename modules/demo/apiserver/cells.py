@@ -34,7 +34,7 @@ def steps(path: str) -> tuple[re.Match[str], ...]:
     while path:
         step = _STEP.match(path)
         if step is None:
-            raise ValueError(f"the embedded API server does not cover this JSONPath of a column: {path!r}")
+            raise ValueError(f"the embedded API server does not support this JSONPath of a column: {path!r}")
         found.append(step)
         path = path[step.end() :]
     return tuple(found)
@@ -111,8 +111,8 @@ def _two(much: int, unit: str, rest: int, smaller: str) -> str:
 def _node_status(node: Mapping[str, Any]) -> str:
     conditions = (node.get("status") or {}).get("conditions") or ()
     ready = next((one.get("status") for one in conditions if one.get("type") == "Ready"), None)
-    told = {"True": "Ready", None: "Unknown"}.get(ready, "NotReady")
-    return f"{told},SchedulingDisabled" if (node.get("spec") or {}).get("unschedulable") else told
+    rendered = {"True": "Ready", None: "Unknown"}.get(ready, "NotReady")
+    return f"{rendered},SchedulingDisabled" if (node.get("spec") or {}).get("unschedulable") else rendered
 
 
 def _node_roles(node: Mapping[str, Any]) -> str:

@@ -85,10 +85,10 @@ def _aggregated_group(key: tuple[str, str], kinds: Sequence[Kind]) -> Object:
 
 
 def _aggregated(kind: Kind) -> Object:
-    told = {"group": kind.group, "version": kind.version, "kind": kind.kind}
+    rendered = {"group": kind.group, "version": kind.version, "kind": kind.kind}
     entry: Object = {
         "resource": kind.plural,
-        "responseKind": told,
+        "responseKind": rendered,
         "scope": "Namespaced" if kind.namespaced else "Cluster",
         "singularResource": kind.singular,
         "verbs": list(_VERBS),
@@ -96,5 +96,5 @@ def _aggregated(kind: Kind) -> Object:
         "categories": list(kind.categories),
     }
     if kind.has_status:
-        entry["subresources"] = [{"subresource": "status", "responseKind": told, "verbs": list(_STATUS_VERBS)}]
+        entry["subresources"] = [{"subresource": "status", "responseKind": rendered, "verbs": list(_STATUS_VERBS)}]
     return {key: value for key, value in entry.items() if value != []}

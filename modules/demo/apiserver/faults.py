@@ -14,7 +14,7 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
-from modules.demo.apiserver.status import Refusal
+from modules.demo.apiserver.status import StatusError
 
 _REASONS = {409: "Conflict", 410: "Expired", 429: "TooManyRequests", 500: "InternalError", 503: "ServiceUnavailable"}
 _PATH = "/faults"
@@ -63,14 +63,14 @@ class Faults:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve ``/faults``, or pass the request on with the next matching fault applied."""
         if scope["type"] == "http" and scope["path"] == _PATH:
-            answer = await self._control(Request(scope, receive))
-            await answer(scope, receive, send)
+            response = await self._control(Request(scope, receive))
+            await response(scope, receive, send)
             return
         fault = self._next(scope["method"], f"{scope['path']}?{scope['query_string'].decode()}")
         if fault is None:
             await self._app(scope, receive, send)
         else:
-            await self._spoil(fault, scope, receive, send)
+            await self._inject(fault, scope, receive, send)
 
     async def _control(self, request: Request) -> Response:
         if request.method == "POST":
@@ -95,21 +95,21 @@ class Faults:
             return fault
         return None
 
-    async def _spoil(self, fault: Fault, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _inject(self, fault: Fault, scope: Scope, receive: Receive, send: Send) -> None:
         if fault.delay:
             await asyncio.sleep(fault.delay)
         if fault.drop == "request":
             scope["state"]["abort"]()
         elif fault.status:
-            await _refusal(fault.status)(scope, receive, send)
+            await _status_error(fault.status)(scope, receive, send)
         else:
             await self._app(scope, receive, _Cutter(fault, scope, send))
 
 
-def _refusal(code: int) -> Response:
+def _status_error(code: int) -> Response:
     details = {"retryAfterSeconds": 1} if code in {429, 503} else {}
-    refusal = Refusal(code, _REASONS.get(code, ""), f"injected fault {code}", details)
-    return Response(msgspec.json.encode(refusal.body()), code, refusal.headers, "application/json")
+    status_error = StatusError(code, _REASONS.get(code, ""), f"injected fault {code}", details)
+    return Response(msgspec.json.encode(status_error.body()), code, status_error.headers, "application/json")
 
 
 class _Cutter:

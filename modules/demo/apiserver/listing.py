@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from modules.demo.apiserver.history import Stored
 from modules.demo.apiserver.selectors import Selection
-from modules.demo.apiserver.status import Refusal, bad_request, expired, too_new, too_old
+from modules.demo.apiserver.status import StatusError, bad_request, expired, too_new, too_old
 from modules.demo.apiserver.store import Store, Table
 
 _SNAPSHOTS: Final = 64
@@ -45,11 +45,11 @@ class Listing:
 
     def first(self, table: Table, namespace: str, selection: Selection, version: str, match: str, limit: int) -> Page:
         """Return the first page. Raise 504 for a future version, and 410 for an exact version that is not current."""
-        asked = parse_version(version)
-        if asked > self._store.version:
-            raise too_new(asked, self._store.version)
-        if match == "Exact" and asked != self._store.version:
-            raise too_old(asked, self._store.version)
+        requested = parse_version(version)
+        if requested > self._store.version:
+            raise too_new(requested, self._store.version)
+        if match == "Exact" and requested != self._store.version:
+            raise too_old(requested, self._store.version)
         chosen = table.under(namespace)
         if not selection.everything:
             chosen = [stored for stored in chosen if selection.matches(stored.value)]
@@ -85,9 +85,9 @@ def _decoded(token: str) -> str:
     try:
         text = base64.b64decode(token, altchars=b"-_", validate=True).decode()
     except (binascii.Error, ValueError) as error:
-        raise bad_request("continue key is not valid: it is no base64") from error
+        raise bad_request("continue key is not valid: it is not base64") from error
     if not text.startswith("rest:"):
-        raise bad_request("continue key is not valid: it was not made here")
+        raise bad_request("continue key is not valid: this server did not issue it")
     return text.removeprefix("rest:")
 
 
@@ -96,5 +96,5 @@ def parse_version(text: str) -> int:
     if not text:
         return 0
     if not (text.isascii() and text.isdigit()) or len(text) > 19:
-        raise Refusal(400, "BadRequest", f'Invalid value: "{text}": resourceVersion must be an unsigned integer')
+        raise StatusError(400, "BadRequest", f'Invalid value: "{text}": resourceVersion must be an unsigned integer')
     return int(text)

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from modules.demo.apiserver.kinds import Kind
-from modules.demo.apiserver.status import Cause, Refusal, bad_request
+from modules.demo.apiserver.status import Cause, StatusError, bad_request
 
 Object = dict[str, Any]
 
@@ -28,20 +28,20 @@ _FROM_OLD: Final = (
 )
 
 
-def born(kind: Kind, metadata: Object, uid: str, now: str, suffix: str) -> Object:
+def for_creation(kind: Kind, metadata: Object, uid: str, now: str, suffix: str) -> Object:
     """Return a new object's metadata. ``suffix`` completes a generated name, and ``now`` is RFC 3339 in UTC."""
     if metadata.get("resourceVersion"):
-        raise Refusal(500, "", "resourceVersion should not be set on objects to be created")
-    born = {
+        raise StatusError(500, "", "resourceVersion should not be set on objects to be created")
+    for_creation = {
         key: value
         for key, value in metadata.items()
         if key not in {*_FROM_OLD, "resourceVersion", "managedFields", "selfLink"}
     }
     if prefix := metadata.get("generateName"):
-        born["generateName"] = prefix
-        born["name"] = metadata.get("name") or prefix[: 63 - len(suffix)] + suffix
-    born |= {"uid": uid, "creationTimestamp": now}
-    return {**born, "generation": 1} if kind.custom else born
+        for_creation["generateName"] = prefix
+        for_creation["name"] = metadata.get("name") or prefix[: 63 - len(suffix)] + suffix
+    for_creation |= {"uid": uid, "creationTimestamp": now}
+    return {**for_creation, "generation": 1} if kind.custom else for_creation
 
 
 def kept(metadata: Object, old: Object) -> Object:
@@ -51,7 +51,7 @@ def kept(metadata: Object, old: Object) -> Object:
     return {**free, **fixed, "resourceVersion": old["resourceVersion"]}
 
 
-def check_place(kind: Kind, metadata: Object, namespace: str) -> Object:
+def check_namespace(kind: Kind, metadata: Object, namespace: str) -> Object:
     """Return ``metadata`` with the namespace from the request's path. Raise 400 if it names a different one."""
     named = metadata.get("namespace", "")
     if kind.namespaced and named not in {"", namespace}:
@@ -68,7 +68,7 @@ def causes(metadata: Mapping[str, Any]) -> Iterator[Cause]:
     elif len(name) > 253 or not _SUBDOMAIN.fullmatch(name):
         yield Cause("FieldValueInvalid", f'Invalid value: "{name}": {_NAME_RULE}', "metadata.name")
     for key, value in (metadata.get("labels") or {}).items():
-        yield from _wrong_key(key, "metadata.labels")
+        yield from _key_causes(key, "metadata.labels")
         if len(value) > 63 or not _LABEL_VALUE.fullmatch(value):
             yield Cause(
                 "FieldValueInvalid",
@@ -77,21 +77,21 @@ def causes(metadata: Mapping[str, Any]) -> Iterator[Cause]:
             )
     annotations = metadata.get("annotations") or {}
     for key in annotations:
-        yield from _wrong_key(key.lower(), "metadata.annotations")
+        yield from _key_causes(key.lower(), "metadata.annotations")
     if sum(len(key.encode()) + len(value.encode()) for key, value in annotations.items()) > ANNOTATIONS_LIMIT:
         yield Cause(
             "FieldValueTooLong", f"Too long: may not be more than {ANNOTATIONS_LIMIT} bytes", "metadata.annotations"
         )
     for finalizer in metadata.get("finalizers") or ():
-        yield from _wrong_key(finalizer, "metadata.finalizers")
+        yield from _key_causes(finalizer, "metadata.finalizers")
 
 
-def _wrong_key(key: str, path: str) -> Iterator[Cause]:
+def _key_causes(key: str, path: str) -> Iterator[Cause]:
     prefix, slash, name = key.rpartition("/")
     prefix_ok = not slash or (len(prefix) <= 253 and bool(_SUBDOMAIN.fullmatch(prefix)))
     if not (prefix_ok and len(name) <= 63 and _NAME_PART.fullmatch(name)):
-        told = f'Invalid value: "{key}": name part must consist of alphanumeric characters, "-", "_" or "."'
-        yield Cause("FieldValueInvalid", told, path)
+        rendered = f'Invalid value: "{key}": name part must consist of alphanumeric characters, "-", "_" or "."'
+        yield Cause("FieldValueInvalid", rendered, path)
 
 
 def change_causes(given: Mapping[str, Any], old: Mapping[str, Any]) -> Iterator[Cause]:
@@ -104,5 +104,5 @@ def change_causes(given: Mapping[str, Any], old: Mapping[str, Any]) -> Iterator[
     before = set(old.get("finalizers") or ())
     added = [one for one in given.get("finalizers") or () if one not in before]
     if added and "deletionTimestamp" in old:
-        why = f"no new finalizers can be added if the object is being deleted, found new finalizers {added}"
-        yield Cause("FieldValueForbidden", f"Forbidden: {why}", "metadata.finalizers")
+        explanation = f"no new finalizers can be added if the object is being deleted, found new finalizers {added}"
+        yield Cause("FieldValueForbidden", f"Forbidden: {explanation}", "metadata.finalizers")

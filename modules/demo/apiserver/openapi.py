@@ -71,11 +71,11 @@ def _paths(kind: Kind) -> Object:
 
 def _operation(kind: Kind, action: str, read: bool = False) -> Object:
     reference = {"$ref": f"#/components/schemas/{_name(kind)}"}
-    answer = {"200": {"description": "OK", "content": {"application/json": {"schema": reference}}}}
-    told: Object = {"responses": answer, "x-kubernetes-action": action, _GVK: _identity(kind)}
+    response = {"200": {"description": "OK", "content": {"application/json": {"schema": reference}}}}
+    rendered: Object = {"responses": response, "x-kubernetes-action": action, _GVK: _identity(kind)}
     if not read:
-        told["parameters"] = _PARAMETERS
+        rendered["parameters"] = _PARAMETERS
     if action == "patch":
         media = ("application/json-patch+json", "application/merge-patch+json", "application/apply-patch+yaml")
-        told["requestBody"] = {"content": {one: {"schema": {"type": "object"}} for one in media}, "required": True}
-    return told
+        rendered["requestBody"] = {"content": {one: {"schema": {"type": "object"}} for one in media}, "required": True}
+    return rendered

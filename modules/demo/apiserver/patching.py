@@ -38,6 +38,6 @@ def patched(kind: Kind, old: Any, media: str, patch: Any) -> Any:
 
 def _short_enough(patch: Any) -> Any:
     if isinstance(patch, list) and len(patch) > patch_json.MAX_OPERATIONS:
-        told = f"The allowed maximum operations in a JSON patch is {patch_json.MAX_OPERATIONS}, got {len(patch)}"
-        raise status.Refusal(413, "RequestEntityTooLarge", f"Request entity too large: {told}", {})
+        rendered = f"The allowed maximum operations in a JSON patch is {patch_json.MAX_OPERATIONS}, got {len(patch)}"
+        raise status.StatusError(413, "RequestEntityTooLarge", f"Request entity too large: {rendered}", {})
     return patch

@@ -10,7 +10,7 @@ import msgspec
 from modules.demo.apiserver.cells import cell
 from modules.demo.apiserver.history import Stored
 from modules.demo.apiserver.kinds import Kind
-from modules.demo.apiserver.status import Refusal
+from modules.demo.apiserver.status import StatusError
 
 Object = dict[str, Any]
 PLAIN, TABLE, PARTIAL = "", "Table", "PartialObjectMetadata"
@@ -32,8 +32,8 @@ def form(accept: str, include: str) -> Form:
         shape = options.get("as", PLAIN).removesuffix("List")
         if media in {"application/json", "application/*", "*/*"} and _served(shape, options):
             return Form(shape, include or "Metadata")
-    told = "only the following media types are accepted: application/json"
-    raise Refusal(406, "NotAcceptable", told, {})
+    rendered = "only the following media types are accepted: application/json"
+    raise StatusError(406, "NotAcceptable", rendered, {})
 
 
 def _served(shape: str, options: Mapping[str, str]) -> bool:
@@ -78,8 +78,8 @@ def event(kind: Kind, name: str, stored: Stored, wanted: Form, now: datetime) ->
 def _table(kind: Kind, items: Sequence[Stored], wanted: Form, now: datetime, metadata: Object) -> Object:
     columns = [_definition(column) for column in kind.columns]
     if not kind.columns or kind.columns[0].name != "Name":
-        told = {"name": "Name", "type": "string", "format": "name", "description": "", "priority": 0}
-        columns.insert(0, told)
+        rendered = {"name": "Name", "type": "string", "format": "name", "description": "", "priority": 0}
+        columns.insert(0, rendered)
     row = _row_maker(kind, wanted, now)
     rows = [row(stored.value) for stored in items]
     return {
@@ -92,8 +92,8 @@ def _table(kind: Kind, items: Sequence[Stored], wanted: Form, now: datetime, met
 
 
 def _definition(column: Any) -> Object:
-    told = {"name": column.name, "type": column.type, "format": column.format}
-    return {**told, "description": column.description, "priority": column.priority}
+    rendered = {"name": column.name, "type": column.type, "format": column.format}
+    return {**rendered, "description": column.description, "priority": column.priority}
 
 
 def _row_maker(kind: Kind, wanted: Form, now: datetime) -> Callable[[Object], Object]:

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from modules.demo.apiserver import admission, builtin, status
-from modules.demo.apiserver.admission import Birth, Options, Write
+from modules.demo.apiserver.admission import NewIdentity, Options, Write
 from modules.demo.apiserver.history import Stored
 from modules.demo.apiserver.kinds import Kind
 from modules.demo.apiserver.patching import APPLY_PATCH, patched
@@ -46,8 +46,8 @@ class Resources:
         if kind.namespaced:
             self._check_namespace(kind, target.namespace)
         suffix = "".join(random.choices(_SUFFIX_LETTERS, k=5))
-        birth = Birth(str(uuid.uuid4()), rfc3339(self._now()), suffix)
-        value = admission.created(Write(kind, target.namespace, options), body, birth, self._rules)
+        identity = NewIdentity(str(uuid.uuid4()), rfc3339(self._now()), suffix)
+        value = admission.created(Write(kind, target.namespace, options), body, identity, self._rules)
         made = target._replace(name=value["metadata"]["name"])
         if made.key in target.table.objects:
             raise status.already_exists(kind, made.name)
@@ -57,8 +57,8 @@ class Resources:
         spaces = self._store.tables[builtin.NAMESPACES.prefix, builtin.NAMESPACES.plural]
         found = self.get(Target(spaces, "", namespace))
         if "deletionTimestamp" in found.value["metadata"]:
-            why = f"unable to create new content in namespace {namespace} because it is being terminated"
-            raise status.forbidden(kind, "", why)
+            explanation = f"unable to create new content in namespace {namespace} because it is being terminated"
+            raise status.forbidden(kind, "", explanation)
 
     def replace(self, target: Target, body: Any, options: Options) -> tuple[Stored, bool]:
         """Handle a PUT. Return the object and whether it was created."""
@@ -121,10 +121,12 @@ def _named(body: Any, name: str) -> Any:
 def _check_preconditions(target: Target, wanted: Any, metadata: Object) -> None:
     given = wanted.get("preconditions") if isinstance(wanted, dict) else None
     for name, label in (("uid", "UID"), ("resourceVersion", "ResourceVersion")):
-        asked = given.get(name) if isinstance(given, dict) else None
-        if asked and asked != metadata[name]:
-            why = f"Precondition failed: {label} in precondition: {asked}, {label} in object meta: {metadata[name]}"
-            raise status.conflict(target.table.kind, target.name, why)
+        requested = given.get(name) if isinstance(given, dict) else None
+        if requested and requested != metadata[name]:
+            explanation = (
+                f"Precondition failed: {label} in precondition: {requested}, {label} in object meta: {metadata[name]}"
+            )
+            raise status.conflict(target.table.kind, target.name, explanation)
 
 
 def _marked(kind: Kind, value: Object, now: str) -> Object:

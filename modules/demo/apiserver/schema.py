@@ -25,9 +25,9 @@ def causes(value: Any, schema: Schema, old: Any = NOTHING, path: str = "") -> It
         return
     if value is None and schema.get("nullable"):
         return
-    wrong = _wrong_type(value, schema, path)
-    if wrong:
-        yield wrong
+    problem = _type_cause(value, schema, path)
+    if problem:
+        yield problem
         return
     yield from _of_any(value, schema, path)
     if isinstance(value, str):
@@ -52,7 +52,7 @@ def type_name(value: Any) -> str:
     return next((name for name, types in _TYPES.items() if isinstance(value, types)), "null")
 
 
-def _wrong_type(value: Any, schema: Schema, path: str) -> Cause | None:
+def _type_cause(value: Any, schema: Schema, path: str) -> Cause | None:
     if schema.get("x-kubernetes-int-or-string"):
         wanted = "integer,string"
         fits = isinstance(value, int | str) and not isinstance(value, bool)
@@ -71,8 +71,8 @@ def _wrong_type(value: Any, schema: Schema, path: str) -> Cause | None:
 def _of_any(value: Any, schema: Schema, path: str) -> Iterator[Cause]:
     allowed = schema.get("enum")
     if allowed is not None and not any(same(value, one) for one in allowed):
-        told = ", ".join(quoted(one) for one in allowed)
-        yield Cause("FieldValueNotSupported", f"Unsupported value: {quoted(value)}: supported values: {told}", path)
+        rendered = ", ".join(quoted(one) for one in allowed)
+        yield Cause("FieldValueNotSupported", f"Unsupported value: {quoted(value)}: supported values: {rendered}", path)
     for part in schema.get("allOf", ()):
         yield from causes(value, part, path=path)
     branches = schema.get("anyOf")
@@ -90,38 +90,38 @@ def _fits(value: Any, schema: Schema) -> bool:
 
 
 def _of_string(value: str, schema: Schema, path: str) -> Iterator[Cause]:
-    longest, shortest = schema.get("maxLength"), schema.get("minLength")
-    if longest is not None and len(value) > longest:
-        yield Cause("FieldValueTooLong", f"Too long: may not be more than {longest} bytes", path)
-    if shortest is not None and len(value) < shortest:
-        yield _invalid(value, path, f"{path} in body should be at least {shortest} chars long")
+    max_length, min_length = schema.get("maxLength"), schema.get("minLength")
+    if max_length is not None and len(value) > max_length:
+        yield Cause("FieldValueTooLong", f"Too long: may not be more than {max_length} bytes", path)
+    if min_length is not None and len(value) < min_length:
+        yield _invalid(value, path, f"{path} in body should be at least {min_length} chars long")
     pattern = schema.get("pattern")
     if pattern and not _compiled(pattern).search(value):
         yield _invalid(value, path, f"{path} in body should match '{pattern}'")
     if schema.get("format") == "date-time" and not _is_time(value):
-        told = f'Invalid value: "{value}": {path} in body must be of type date-time: "{value}"'
-        yield Cause("FieldValueTypeInvalid", told, path)
+        rendered = f'Invalid value: "{value}": {path} in body must be of type date-time: "{value}"'
+        yield Cause("FieldValueTypeInvalid", rendered, path)
 
 
 def _of_number(value: float, schema: Schema, path: str) -> Iterator[Cause]:
-    least, most, step = schema.get("minimum"), schema.get("maximum"), schema.get("multipleOf")
+    minimum, maximum, step = schema.get("minimum"), schema.get("maximum"), schema.get("multipleOf")
     over, under = ("greater than", "less than")
-    if least is not None and (value <= least if schema.get("exclusiveMinimum") else value < least):
-        word = over if schema.get("exclusiveMinimum") else f"{over} or equal to"
-        yield _invalid(value, path, f"{path} in body should be {word} {least}")
-    if most is not None and (value >= most if schema.get("exclusiveMaximum") else value > most):
-        word = under if schema.get("exclusiveMaximum") else f"{under} or equal to"
-        yield _invalid(value, path, f"{path} in body should be {word} {most}")
+    if minimum is not None and (value <= minimum if schema.get("exclusiveMinimum") else value < minimum):
+        comparison = over if schema.get("exclusiveMinimum") else f"{over} or equal to"
+        yield _invalid(value, path, f"{path} in body should be {comparison} {minimum}")
+    if maximum is not None and (value >= maximum if schema.get("exclusiveMaximum") else value > maximum):
+        comparison = under if schema.get("exclusiveMaximum") else f"{under} or equal to"
+        yield _invalid(value, path, f"{path} in body should be {comparison} {maximum}")
     if step and value % step:
         yield _invalid(value, path, f"{path} in body should be a multiple of {step}")
 
 
 def _of_list(value: list[Any], schema: Schema, old: Any, path: str) -> Iterator[Cause]:
-    most, least = schema.get("maxItems"), schema.get("minItems")
-    if most is not None and len(value) > most:
-        yield Cause("FieldValueTooMany", f"Too many: {len(value)}: must have at most {most} items", path)
-    if least is not None and len(value) < least:
-        yield _invalid(value, path, f"{path} in body should have at least {least} items")
+    maximum, minimum = schema.get("maxItems"), schema.get("minItems")
+    if maximum is not None and len(value) > maximum:
+        yield Cause("FieldValueTooMany", f"Too many: {len(value)}: must have at most {maximum} items", path)
+    if minimum is not None and len(value) < minimum:
+        yield _invalid(value, path, f"{path} in body should have at least {minimum} items")
     yield from _duplicates(value, schema, path)
     for i, item in enumerate(value):
         yield from causes(item, schema.get("items", {}), at(old, i), f"{path}[{i}]")
@@ -144,11 +144,11 @@ def _of_object(value: dict[str, Any], schema: Schema, old: Any, path: str) -> It
     for name in schema.get("required", ()):
         if name not in value:
             yield Cause("FieldValueRequired", "Required value", join(path, name))
-    most, least = schema.get("maxProperties"), schema.get("minProperties")
-    if most is not None and len(value) > most:
-        yield Cause("FieldValueTooMany", f"Too many: {len(value)}: must have at most {most} items", path)
-    if least is not None and len(value) < least:
-        yield _invalid(value, path, f"{path} in body should have at least {least} properties")
+    maximum, minimum = schema.get("maxProperties"), schema.get("minProperties")
+    if maximum is not None and len(value) > maximum:
+        yield Cause("FieldValueTooMany", f"Too many: {len(value)}: must have at most {maximum} items", path)
+    if minimum is not None and len(value) < minimum:
+        yield _invalid(value, path, f"{path} in body should have at least {minimum} properties")
     properties, others = schema.get("properties", {}), schema.get("additionalProperties")
     for key, child in value.items():
         child_schema = properties.get(key, others)

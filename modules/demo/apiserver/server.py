@@ -14,7 +14,7 @@ from modules.demo.apiserver import builtin, faults
 from modules.demo.apiserver.application import Application
 from modules.demo.apiserver.kinds import from_crd
 
-_TICK, _LOOK = 1.0, 0.002
+_TICK, _POLL_INTERVAL = 1.0, 0.002
 
 
 def _utc_now() -> datetime:
@@ -76,7 +76,7 @@ class _Uvicorn(uvicorn.Server):
             connection.shutdown()
         end = asyncio.get_running_loop().time() + _TICK
         while (state.connections or state.tasks) and asyncio.get_running_loop().time() < end:  # noqa: ASYNC110
-            await asyncio.sleep(_LOOK)
+            await asyncio.sleep(_POLL_INTERVAL)
         if state.connections or state.tasks:
             await super().shutdown(sockets)
 

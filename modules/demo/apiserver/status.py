@@ -18,7 +18,7 @@ class Cause(NamedTuple):
     """The field's path, such as ``spec.nodeNames[3]``."""
 
 
-class Refusal(Exception):  # noqa: N818 - an API response, not an internal error
+class StatusError(Exception):
     """An exception that is sent to the client as a failure ``Status``."""
 
     def __init__(self, code: int, reason: str, message: str, details: Mapping[str, Any] | None = None) -> None:
@@ -50,85 +50,87 @@ def named(kind: Kind, name: str) -> Object:
     return {key: value for key, value in details.items() if value}
 
 
-def bad_request(message: str) -> Refusal:
+def bad_request(message: str) -> StatusError:
     """Build a 400 for a malformed request."""
-    return Refusal(400, "BadRequest", message)
+    return StatusError(400, "BadRequest", message)
 
 
-def not_found(kind: Kind, name: str) -> Refusal:
+def not_found(kind: Kind, name: str) -> StatusError:
     """Build a 404 for an object that does not exist."""
-    return Refusal(404, "NotFound", f'{kind.resource} "{name}" not found', named(kind, name))
+    return StatusError(404, "NotFound", f'{kind.resource} "{name}" not found', named(kind, name))
 
 
-def no_such_path() -> Refusal:
+def no_such_path() -> StatusError:
     """Build a 404 for a path that is not served."""
-    return Refusal(404, "NotFound", "the server could not find the requested resource", {})
+    return StatusError(404, "NotFound", "the server could not find the requested resource", {})
 
 
-def already_exists(kind: Kind, name: str) -> Refusal:
+def already_exists(kind: Kind, name: str) -> StatusError:
     """Build a 409 for creating an object whose name is taken."""
-    return Refusal(409, "AlreadyExists", f'{kind.resource} "{name}" already exists', named(kind, name))
+    return StatusError(409, "AlreadyExists", f'{kind.resource} "{name}" already exists', named(kind, name))
 
 
-def conflict(kind: Kind, name: str, why: str = "") -> Refusal:
+def conflict(kind: Kind, name: str, explanation: str = "") -> StatusError:
     """Build a 409 for a failed UID or resourceVersion precondition."""
-    why = why or "the object has been modified; please apply your changes to the latest version and try again"
-    message = f'Operation cannot be fulfilled on {kind.resource} "{name}": {why}'
-    return Refusal(409, "Conflict", message, named(kind, name))
+    explanation = (
+        explanation or "the object has been modified; please apply your changes to the latest version and try again"
+    )
+    message = f'Operation cannot be fulfilled on {kind.resource} "{name}": {explanation}'
+    return StatusError(409, "Conflict", message, named(kind, name))
 
 
-def forbidden(kind: Kind, name: str, why: str) -> Refusal:
+def forbidden(kind: Kind, name: str, explanation: str) -> StatusError:
     """Build a 403 for a request that is not allowed."""
-    return Refusal(403, "Forbidden", f'{kind.resource} "{name}" is forbidden: {why}', named(kind, name))
+    return StatusError(403, "Forbidden", f'{kind.resource} "{name}" is forbidden: {explanation}', named(kind, name))
 
 
-def invalid(kind: Kind, name: str, causes: Sequence[Cause]) -> Refusal:
+def invalid(kind: Kind, name: str, causes: Sequence[Cause]) -> StatusError:
     """Build a 422 that lists every violation of the schema or its rules."""
-    told = [f"{cause.field}: {cause.message}" for cause in causes]
-    listed = told[0] if len(told) == 1 else f"[{', '.join(told)}]"
+    rendered = [f"{cause.field}: {cause.message}" for cause in causes]
+    listed = rendered[0] if len(rendered) == 1 else f"[{', '.join(rendered)}]"
     details = {"name": name, "group": kind.group, "kind": kind.kind, "causes": [cause._asdict() for cause in causes]}
     message = f'{kind.qualified} "{name}" is invalid: {listed}'
-    return Refusal(422, "Invalid", message, {key: value for key, value in details.items() if value})
+    return StatusError(422, "Invalid", message, {key: value for key, value in details.items() if value})
 
 
-def patch_failed() -> Refusal:
+def patch_failed() -> StatusError:
     """Build a 422 for a JSON Patch operation that cannot be applied. It has a fixed message and no details."""
-    return Refusal(422, "Invalid", "the server rejected our request due to an error in our request", {})
+    return StatusError(422, "Invalid", "the server rejected our request due to an error in our request", {})
 
 
-def expired(message: str) -> Refusal:
+def expired(message: str) -> StatusError:
     """Build a 410 for history that has been discarded. The client must list again."""
-    return Refusal(410, "Expired", message)
+    return StatusError(410, "Expired", message)
 
 
-def too_old(asked: int, oldest: int) -> Refusal:
+def too_old(requested: int, oldest: int) -> StatusError:
     """Build a 410 for a watch or list at an expired resourceVersion."""
-    return expired(f"too old resource version: {asked} ({oldest})")
+    return expired(f"too old resource version: {requested} ({oldest})")
 
 
-def too_new(asked: int, current: int) -> Refusal:
+def too_new(requested: int, current: int) -> StatusError:
     """Build a 504 for a resourceVersion that this server has not reached."""
-    message = f"Timeout: Too large resource version: {asked}, current: {current}"
+    message = f"Timeout: Too large resource version: {requested}, current: {current}"
     cause = {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}
-    return Refusal(504, "Timeout", message, {"causes": [cause], "retryAfterSeconds": 1})
+    return StatusError(504, "Timeout", message, {"causes": [cause], "retryAfterSeconds": 1})
 
 
-def unsupported_media_type(accepted: Sequence[str]) -> Refusal:
+def unsupported_media_type(accepted: Sequence[str]) -> StatusError:
     """Build a 415 for a media type that the resource does not accept."""
-    told = f"the body of the request was in an unknown format - accepted media types include: {', '.join(accepted)}"
-    return Refusal(415, "UnsupportedMediaType", told, {})
+    rendered = f"the body of the request was in an unknown format - accepted media types include: {', '.join(accepted)}"
+    return StatusError(415, "UnsupportedMediaType", rendered, {})
 
 
-def method_not_allowed() -> Refusal:
+def method_not_allowed() -> StatusError:
     """Build a 405 for a method that the path does not support."""
-    return Refusal(405, "MethodNotAllowed", "the server does not allow this method on the requested resource", {})
+    return StatusError(405, "MethodNotAllowed", "the server does not allow this method on the requested resource", {})
 
 
-def unauthorized() -> Refusal:
+def unauthorized() -> StatusError:
     """Build a 401 for a missing or wrong bearer token."""
-    return Refusal(401, "Unauthorized", "Unauthorized")
+    return StatusError(401, "Unauthorized", "Unauthorized")
 
 
-def too_large(limit: int) -> Refusal:
+def too_large(limit: int) -> StatusError:
     """Build a 413 for a body that is longer than ``limit`` bytes."""
-    return Refusal(413, "RequestEntityTooLarge", f"Request entity too large: limit is {limit}", {})
+    return StatusError(413, "RequestEntityTooLarge", f"Request entity too large: limit is {limit}", {})

@@ -4,7 +4,7 @@ from typing import Any, Final, NamedTuple
 
 from modules.demo.apiserver.history import Change, History, Stored
 from modules.demo.apiserver.kinds import Kind
-from modules.demo.apiserver.status import Refusal
+from modules.demo.apiserver.status import StatusError
 
 Object = dict[str, Any]
 Key = tuple[str, str]
@@ -56,7 +56,7 @@ class Store:
         before = target.table.objects.get(target.key)
         after = self._next(value)
         if len(after.json) > OBJECT_LIMIT:
-            raise Refusal(500, "", "etcdserver: request is too large")
+            raise StatusError(500, "", "etcdserver: request is too large")
         self.version = after.version
         target.table.objects[target.key] = after
         target.table.history.record(Change(after.version, before, after))

@@ -11,7 +11,7 @@ from modules.demo.apiserver import render
 from modules.demo.apiserver.history import Change, Stored
 from modules.demo.apiserver.render import Form
 from modules.demo.apiserver.selectors import Selection
-from modules.demo.apiserver.status import Refusal
+from modules.demo.apiserver.status import StatusError
 from modules.demo.apiserver.store import Store, Table, at_version
 
 INITIAL_EVENTS_END: Final = "k8s.io/initial-events-end"
@@ -51,16 +51,16 @@ class Watcher:
     async def lines(self) -> AsyncIterator[bytes]:
         """Yield the events as JSON lines until the timeout, the server's shutdown or an ERROR event."""
         history = self._watch.table.history
-        news = history.listen()
+        wakeup = history.listen()
         try:
             for line in self._initial():
                 yield line
-            async for line in self._following(news):
+            async for line in self._following(wakeup):
                 yield line
-        except Refusal as refusal:
-            yield b'{"type":"ERROR","object":' + msgspec.json.encode(refusal.body()) + b"}\n"
+        except StatusError as status_error:
+            yield b'{"type":"ERROR","object":' + msgspec.json.encode(status_error.body()) + b"}\n"
         finally:
-            history.leave(news)
+            history.leave(wakeup)
 
     def _initial(self) -> Iterator[bytes]:
         if self._watch.since is not None:
@@ -73,29 +73,29 @@ class Watcher:
         if self._watch.initial_bookmark:
             yield self._bookmark({INITIAL_EVENTS_END: "true"})
 
-    async def _following(self, news: asyncio.Event) -> AsyncIterator[bytes]:
+    async def _following(self, wakeup: asyncio.Event) -> AsyncIterator[bytes]:
         loop = asyncio.get_running_loop()
         end = loop.time() + self._watch.seconds
-        mark = self._next_mark(loop.time(), end)
+        bookmark_at = self._next_bookmark(loop.time(), end)
         while not self._closing.is_set():
-            news.clear()
+            wakeup.clear()
             changes = self._watch.table.history.since(self._seen)
-            if lines := b"".join(self._told(changes)):
+            if lines := b"".join(self._event_for(changes)):
                 yield lines
             now = loop.time()
-            if now >= mark and self._watch.bookmarks:
+            if now >= bookmark_at and self._watch.bookmarks:
                 self._seen = max(self._seen, self._store.version)
                 yield self._bookmark({})
-                mark = self._next_mark(now, end)
+                bookmark_at = self._next_bookmark(now, end)
             if now >= end:
                 return
-            await _wait(news, min(mark, end) - now if self._watch.bookmarks else end - now)
+            await _wait(wakeup, min(bookmark_at, end) - now if self._watch.bookmarks else end - now)
 
-    def _next_mark(self, now: float, end: float) -> float:
+    def _next_bookmark(self, now: float, end: float) -> float:
         last = end - _BEFORE_THE_END
         return min(now + self._every, last) if now < last else end + 1
 
-    def _told(self, changes: list[Change]) -> Iterator[bytes]:
+    def _event_for(self, changes: list[Change]) -> Iterator[bytes]:
         for change in changes:
             self._seen = change.version
             namespace = change.after.value["metadata"].get("namespace", "")
@@ -130,9 +130,9 @@ def _shown(name: str, change: Change) -> Stored:
     return change.after
 
 
-async def _wait(news: asyncio.Event, seconds: float) -> None:
+async def _wait(wakeup: asyncio.Event, seconds: float) -> None:
     try:
         async with asyncio.timeout(max(seconds, 0)):
-            await news.wait()
+            await wakeup.wait()
     except TimeoutError:
         return

@@ -61,7 +61,7 @@ TOLD = {
     "powercut": ("Completed", {f"edge-{number}": "Successful" for number in range(1, 4)}),
     "offline": ("Completed", {f"edge-{number}": "Successful" for number in range(1, 4)}),
 }
-NOTES = {"powercut": "its power was cut", "offline": "it was away, and came back when the others were done"}
+NOTES = {"powercut": "its power was cut", "offline": "it was offline and reconnected after the others had finished"}
 
 
 @pytest.mark.exhaustive
@@ -86,7 +86,7 @@ def test_a_bad_rollout_stops_itself(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr
     assert "Job demo is Failure (BudgetExceeded)." in done.stdout
     assert "2 rolled back, 3 skipped" in done.stdout
-    assert "It ended as told, and every host runs a complete version. Try next:" in done.stdout
+    assert "The result is as expected, and every host runs a complete version. Try next:" in done.stdout
     assert "beehive demo --scenario abort" in done.stdout
     assert left_behind(tmp_path) == []
 

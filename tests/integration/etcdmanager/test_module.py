@@ -35,7 +35,7 @@ async def judged(peers: Peers, node: str, reason: str) -> str:
 
 async def stale(peers: Peers) -> str:
     """Wait for the next evaluation which says that the cluster is unreachable."""
-    while "nobody" not in (reason := (await peers.heard(QuorumEvaluated)).reason):
+    while "has been unreachable" not in (reason := (await peers.heard(QuorumEvaluated)).reason):
         pass
     return reason
 
@@ -93,5 +93,5 @@ async def test_conditions_become_unknown_without_quorum_or_reachable_member(
         assert await judged(peers, "server-1", "LeaderMissing") == "no majority of the etcd voters agrees on a leader"
         etcd_cluster.members[0].process.kill()
         while set(side.reasons().values()) != {"ObserverStale"}:
-            assert "the etcd cluster has" in await stale(peers)
+            assert "the etcd cluster has been unreachable" in await stale(peers)
         assert "connection refused" in peers.module.waits_for

@@ -182,7 +182,7 @@ def test_ca_is_rotated_while_cloud_runs(operator: Operator) -> None:
     digest = identity.read(operator.directory / "op-f" / "pki").ca
     assert f"{digest}  signs" in operator.does("ca", "show")
     operator.does("ca", "rotate")
-    assert f"{digest}  believed until" in operator.does("ca", "show")
+    assert f"{digest}  trusted until" in operator.does("ca", "show")
 
     def tells_of_the_new_one() -> bool:
         with operator.connects("op-f") as other:

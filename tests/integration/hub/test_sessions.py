@@ -233,7 +233,7 @@ async def test_full_inbox_pauses_socket_without_loss(tmp_path: Path) -> None:
         await cloud.join("edge-a", tmp_path / "a")
         inbox = cloud.peers.endpoint.inbox
         capacity, inbox.capacity = inbox.capacity, 0
-        inbox.open_gate()
+        inbox.enable_fast_path()
         websocket = await raw(cloud.server, tmp_path / "a")
         for revision in range(1, 201):
             await websocket.send(wire.to_cloud(report(revision), "edge-a", f"m-{revision}", 1.0).decode())

@@ -69,7 +69,7 @@ def test_helm_installs_upgrades_and_removes_chart_with_monitoring(release: Relea
     metrics = {"serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
                "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}}}  # fmt: skip
     said = release.install({"metrics": metrics, "hub": {"advertise": ["hub.example"]}})
-    assert "2 replicas, one leads" in said
+    assert "2 replicas, of which one is the leader" in said
     assert "hub.advertise is empty" not in said
 
     monitor, service = release.get("servicemonitor"), release.get("service", "beehive-metrics")
@@ -245,7 +245,7 @@ def test_deployment_runs_job_as_its_service_account(
     wait_until(lambda: behind_the_hub() == ["pod/beehive-2"], 30, "the second has taken its place, alone")
     server.kubectl("wait", "--for=condition=Complete", "nuj/north", "--timeout=90s")
     assert host.starts() == [OLD, NEW]
-    assert NEW in host.answers()
+    assert NEW in host.reported_version()
     assert "denied" not in second.process.log.read_text(), "the shipped rights are enough"
     assert "forbidden" not in second.process.log.read_text()
     refused = server.kubectl_result("apply", "-f", "-", stdin=json.dumps({**head, "metadata": {"name": "two"}, "spec": {

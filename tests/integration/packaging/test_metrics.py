@@ -22,8 +22,8 @@ from beehive.metrics import KERNEL
 from beehive.module_metrics import Metric
 from modules.console.docgen import declared, names
 from modules.demo.cluster import running
-from modules.demo.runner import Stage
-from modules.demo.scenarios import NEWEST_SCHEMA, Plan, Scene
+from modules.demo.runner import ScenarioRunner
+from modules.demo.scenarios import NEWEST_SCHEMA, HostPlan, Scenario
 from modules.registry import MODULES
 from tests import TOP
 from tests.support.servers.etcd import EtcdCluster
@@ -31,7 +31,9 @@ from tests.support.servers.processes import Daemon, wait_until, with_free_ports
 
 ALERTS = TOP / "configs" / "prometheus" / "alerts.yaml"
 DASHBOARD = json.loads((TOP / "configs" / "grafana" / "beehive.json").read_text(encoding="utf-8"))
-SCENE = Scene("one goes well, one is rolled back", (Plan("edge-1"), Plan("edge-2", schema=NEWEST_SCHEMA + 1)))
+SCENARIO = Scenario(
+    "one goes well, one is rolled back", (HostPlan("edge-1"), HostPlan("edge-2", schema=NEWEST_SCHEMA + 1))
+)
 
 
 class Prometheus:
@@ -69,7 +71,7 @@ def admin(data: Path) -> str:
 
 
 @pytest.fixture(scope="module")
-def stage(tmp_path_factory: pytest.TempPathFactory, _programs: None) -> Iterator[Stage]:
+def runner(tmp_path_factory: pytest.TempPathFactory, _programs: None) -> Iterator[ScenarioRunner]:
     """The embedded API server, a cloud with a real etcd, and two connected hosts."""
     folder = tmp_path_factory.mktemp("metrics")
     etcd = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "cluster", size=1)
@@ -80,28 +82,28 @@ def stage(tmp_path_factory: pytest.TempPathFactory, _programs: None) -> Iterator
     }  # fmt: skip
     try:
         with running(folder, etcdmanager=section) as cluster:
-            stage = Stage(SCENE, folder, cluster)
+            runner = ScenarioRunner(SCENARIO, folder, cluster)
             try:
-                stage.set_up()
-                yield stage
+                runner.set_up()
+                yield runner
             finally:
-                stage.end()
+                runner.end()
     finally:
         etcd.remove()
 
 
 @pytest.fixture(scope="module")
-def prometheus(stage: Stage, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
+def prometheus(runner: ScenarioRunner, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
     """A Prometheus that has scraped the scenario from start to end."""
     folder = tmp_path_factory.mktemp("prometheus")
-    edge = stage.hosts["edge-1"].directory / "var/lib/beehive"
-    targets = {"beehive": admin(stage.cluster.cloud.directory / "data"), "beehive-edge": admin(edge)}
+    edge = runner.hosts["edge-1"].directory / "var/lib/beehive"
+    targets = {"beehive": admin(runner.cluster.cloud.directory / "data"), "beehive-edge": admin(edge)}
     server = with_free_ports(lambda ports: Prometheus(folder, ports[0], targets), 1)
     try:
         wait_until(lambda: server.query("beehive_lease_held == 1"), 20, "a scrape")
-        stage.play(lambda job, seconds: None)
+        runner.run(lambda job, seconds: None)
         suspended = {"version": "v1.24.0", "nodeNames": ["edge-1"], "suspend": True}
-        stage.cluster.create_job("waits", suspended)
+        runner.cluster.create_job("waits", suspended)
         wait_until(lambda: server.query('beehive_nodes{reason="RolledBack"} == 1'), 20, "the outcome is scraped")
         wait_until(lambda: server.query('beehive_job_budget_left{nodeupgradejob="waits"}'), 20, "an open job")
         yield server
@@ -156,10 +158,10 @@ def test_metric_values_match_scenario(prometheus: Prometheus) -> None:
     assert value('count(beehive_build_info{job="beehive",version!="unknown"})') == 1
 
 
-def test_rejected_connections_are_counted_by_reason(prometheus: Prometheus, stage: Stage) -> None:
+def test_rejected_connections_are_counted_by_reason(prometheus: Prometheus, runner: ScenarioRunner) -> None:
     trusting = ssl.create_default_context()
     trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
-    address = ("127.0.0.1", stage.cluster.cloud.websocket_port)
+    address = ("127.0.0.1", runner.cluster.cloud.websocket_port)
 
     def knock(reason: str, greeting: bytes = b"") -> float:
         with socket.create_connection(address, timeout=10) as plain, contextlib.suppress(OSError):
@@ -263,14 +265,14 @@ def test_every_alert_is_tested_by_promtool(tmp_path: Path) -> None:
     names_ = [rule["alert"] for group in yaml.safe_load(ALERTS.read_text())["groups"] for rule in group["rules"]]
     prefixed = text.replace("Beehive(NobodyLeads|TwoLead)", "BeehiveNobodyLeads BeehiveTwoLead")
     assert [name for name in names_ if name not in prefixed] == []
-    for threshold, wrong in (
+    for threshold, deviations in (
         ("> 30\n", "> 3000\n"),
         ("< 14 * 86400", "< 1"),
         ('reason="RollbackFailed"', 'reason="x"'),
     ):
-        broken = ALERTS.read_text().replace(threshold, wrong)
+        broken = ALERTS.read_text().replace(threshold, deviations)
         assert broken != ALERTS.read_text()
         (tmp_path / "alerts.yaml").write_text(broken)
         (tmp_path / "alerts_test.yaml").write_text(text)
         spoilt = subprocess.run(["promtool", "test", "rules", "alerts_test.yaml"], cwd=tmp_path, capture_output=True)  # noqa: PLW1510
-        assert spoilt.returncode != 0, f"the tests would notice {wrong}"
+        assert spoilt.returncode != 0, f"the tests would notice {deviations}"

@@ -13,8 +13,8 @@ import pytest
 
 from modules.demo.children import COMMAND, command, wait_until
 from modules.demo.cluster import NAMESPACE, Cluster, running
-from modules.demo.runner import Stage
-from modules.demo.scenarios import SCENES
+from modules.demo.runner import ScenarioRunner
+from modules.demo.scenarios import SCENARIOS
 from tests.support.servers.spilled import secrets, spilled
 
 
@@ -40,13 +40,13 @@ def played(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, Clu
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("BEEHIVE_RUNTIME_LOGLEVEL", "debug")
         with running(folder) as cluster:
-            stage = Stage(SCENES["rollback"], folder, cluster)
+            runner = ScenarioRunner(SCENARIOS["rollback"], folder, cluster)
             try:
-                stage.set_up()
-                assert stage.play(lambda job, seconds: None).wrong() == []
+                runner.set_up()
+                assert runner.run(lambda job, seconds: None).deviations() == []
                 yield folder, cluster
             finally:
-                stage.end()
+                runner.end()
 
 
 def api(cluster: Cluster, path: str) -> Any:
@@ -95,8 +95,8 @@ def test_statuses_events_and_responses_contain_no_secret(played: tuple[Path, Clu
 
 def test_wrong_token_is_rejected_without_being_echoed(played: tuple[Path, Cluster], tmp_path: Path) -> None:
     folder, cluster = played
-    wrong = (folder / "join.token").read_text().strip()[:-6] + "AAAAAA"
-    (tmp_path / "wrong.token").write_text(wrong)
+    deviations = (folder / "join.token").read_text().strip()[:-6] + "AAAAAA"
+    (tmp_path / "wrong.token").write_text(deviations)
     url = f"https://127.0.0.1:{cluster.cloud.https_port}"
     words = ("edge", "join", "--cloud", url, "--node", "edge-9", "--token-file", str(tmp_path / "wrong.token"))
     config = tmp_path / "edge.yaml"
@@ -108,8 +108,8 @@ def test_wrong_token_is_rejected_without_being_echoed(played: tuple[Path, Cluste
     log = folder / "cloud" / "cloud.log"
     wait_until(log.exists, 5, "the cloud's log")
     for said in (done.stdout, done.stderr, log.read_text()):
-        assert wrong not in said
-        assert wrong.rpartition(".")[2] not in said
+        assert deviations not in said
+        assert deviations.rpartition(".")[2] not in said
 
 
 def test_cloud_logs_at_most_three_lines_per_node(played: tuple[Path, Cluster]) -> None:

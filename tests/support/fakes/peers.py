@@ -18,7 +18,7 @@ from beehive.bus import Bus
 from beehive.environment import Environment
 from beehive.message import Command, Envelope, Event, Lagged, Message, Request
 from beehive.module import Endpoint, Module
-from beehive.router import Declaration, Kinds, complaints
+from beehive.router import Declaration, Kinds, routing_errors
 
 M = TypeVar("M", bound=Message)
 R = TypeVar("R")
@@ -110,7 +110,7 @@ async def alone(
             asks=tuple(kind for kind in said if issubclass(kind, Request)),
         ),
     )
-    wrong = [text for text in complaints(declarations, left_out) if not text.startswith("Asks form a cycle")]
+    wrong = [text for text in routing_errors(declarations, left_out) if not text.startswith("Asks form a cycle")]
     if wrong:
         raise AssertionError("; ".join(wrong))
     bus = Bus(declarations, {name: inbox, "peers": 100_000})

@@ -1,4 +1,4 @@
-"""Generate `docs/vectors.md`, which shows KubeEdge's and Beehive's result for each recorded vector.
+"""Generate `docs/kubeedge-compatibility.md`, which shows KubeEdge's and Beehive's result for each recorded vector.
 
 Beehive's results are computed by the product's own code on every run. Only the reasons for differences are written
 down, here or in the tests that examine a vector more closely.
@@ -31,27 +31,27 @@ from tests.vectors import vector
 # ---- values of single fields -------------------------------------------------------------------------------------
 
 
-def _taken(**fields: Any) -> str:
+def _result(**fields: Any) -> str:
     spec = {"version": "v1.23.1", "nodeNames": ["edge-a"], **fields}
-    return "refused" if problems(msgspec.convert(spec, NodeUpgradeJobSpec)) else "taken"
+    return "rejected" if problems(msgspec.convert(spec, NodeUpgradeJobSpec)) else "accepted"
 
 
 def versions() -> list[Row]:
-    cases = ((text, "taken" if good else "refused", _taken(version=text))
+    cases = ((text, "accepted" if good else "rejected", _result(version=text))
              for text, good in vector("rule_version_regex").items())  # fmt: skip
     return with_reasons(cases, {
         "1.0.0": "read as v1.0.0",
-        "v1.23.1+build": "K3s' versions have a build: v1.30.4+k3s1",
-        "v1.23.1-12+abc": "as git describe writes them",
+        "v1.23.1+build": "K3s versions have build metadata: v1.30.4+k3s1",
+        "v1.23.1-12+abc": "git describe produces this form",
     })  # fmt: skip
 
 
 def images() -> list[Row]:
-    cases = ((text, "taken" if good else "refused", _taken(image=text))
+    cases = ((text, "accepted" if good else "rejected", _result(image=text))
              for text, good in vector("rule_image_repo_regex").items())  # fmt: skip
     return with_reasons(cases, {
-        "": "no image means the default one, as KubeEdge's webhook has it, which does not ask its pattern then",
-        "a/B": "no registry has repositories in upper case: it would fail at every node",
+        "": "an empty image selects the default; KubeEdge's webhook also skips its pattern in that case",
+        "a/B": "repository names are lower case, so the pull would fail on every node",
         "[::1]:5000/a": "a registry may have an IPv6 address",
     })  # fmt: skip
 
@@ -79,24 +79,24 @@ def _skipped(skips: bool) -> str:
 
 
 def ends() -> list[Row]:
-    cases = ((f"{one['Fail']} of {one['Total']} failed, {one['Proc']} under way, tolerate {one['Tolerate']!r}",
+    cases = ((f"{one['Fail']} of {one['Total']} failed, {one['Proc']} in progress, tolerate {one['Tolerate']!r}",
               one["Phase"], _phase(one["Total"], one["Proc"], one["Fail"], one["Tolerate"]))
              for one in vector("rule_job_phase_from_counts"))  # fmt: skip
-    exact, bad = "counted exactly; theirs rounds to hundredths", "refused when the job is made"
+    exact, bad = "Beehive computes exactly; KubeEdge rounds to hundredths", "rejected when the job is created"
     return with_reasons(cases, {
-        "0 of 0 failed, 0 under way, tolerate ''": "a selector that matches nothing is nothing that failed; "
-                                                   "the reason says NothingSelected",
-        "1 of 10 failed, 0 under way, tolerate ''": "the documented default is 0.1; theirs reads none as 0",
-        "1 of 3 failed, 0 under way, tolerate '0.33'": exact,
-        "1 of 3 failed, 0 under way, tolerate '0.333'": exact,
-        "1 of 1000 failed, 0 under way, tolerate '0'": exact,
-        "4 of 1000 failed, 0 under way, tolerate '0'": exact,
-        "5 of 1000 failed, 0 under way, tolerate '0.005'": exact,
-        "10 of 10 failed, 0 under way, tolerate '2'": f"more than all is no share: {bad}",
-        "1 of 10 failed, 0 under way, tolerate '10%'": "a percentage is a share, too",
-        **{f"{failed} of 10 failed, 0 under way, tolerate {text!r}": f"no share: {bad}"
+        "0 of 0 failed, 0 in progress, tolerate ''": "an empty selection is not a failure; "
+                                                   "the reason is NothingSelected",
+        "1 of 10 failed, 0 in progress, tolerate ''": "the documented default is 0.1, but KubeEdge uses 0",
+        "1 of 3 failed, 0 in progress, tolerate '0.33'": exact,
+        "1 of 3 failed, 0 in progress, tolerate '0.333'": exact,
+        "1 of 1000 failed, 0 in progress, tolerate '0'": exact,
+        "4 of 1000 failed, 0 in progress, tolerate '0'": exact,
+        "5 of 1000 failed, 0 in progress, tolerate '0.005'": exact,
+        "10 of 10 failed, 0 in progress, tolerate '2'": f"a ratio cannot exceed 1: {bad}",
+        "1 of 10 failed, 0 in progress, tolerate '10%'": "percentages are accepted",
+        **{f"{failed} of 10 failed, 0 in progress, tolerate {text!r}": f"not a ratio: {bad}"
            for failed, text in ((1, "abc"), (0, "abc"), (1, "-1"))},
-        **{f"1 of 10 failed, 0 under way, tolerate {text!r}": f"{bad}; their panic leaves the job in Init for ever"
+        **{f"1 of 10 failed, 0 in progress, tolerate {text!r}": f"{bad}; KubeEdge panics and the job stays in Init"
            for text in ("NaN", "Inf")},
     })  # fmt: skip
 
@@ -105,7 +105,7 @@ def _phase(total: int, under_way: int, failed: int, tolerate: str) -> str:
     try:
         tolerance(tolerate)
     except ValueError:
-        return "refused"
+        return "rejected"
     names = [f"edge-{number}" for number in range(total)]
     phases = ["InProgress"] * under_way + ["Failure"] * failed
     phases += ["Successful"] * (total - len(phases))
@@ -140,8 +140,12 @@ def _read(theirs: dict[str, Any]) -> str:
     stored = theirs if here.endswith("2") else converted(theirs, V1ALPHA2)
     wrong = problems(msgspec.convert(stored, NodeUpgradeJob).spec)
     if wrong:
-        return f"refused: {wrong[0]}"
-    return "taken, and comes back unchanged from the other version" if back == theirs else "changed by conversion"
+        return f"rejected: {wrong[0]}"
+    return (
+        "accepted, and unchanged by a round trip through the other version"
+        if back == theirs
+        else "changed by conversion"
+    )
 
 
 # ---- reviews -----------------------------------------------------------------------------------------------------
@@ -150,22 +154,24 @@ def _read(theirs: dict[str, Any]) -> str:
 def reviews() -> list[Row]:
     """Compare the recorded reviews, sending each to Beehive's webhook of the same kind."""
     cases = vector("admission_reviews_from_real_server")
-    rows = ((name, _said(case["response"], case["http_status"]), _answer(name, case)) for name, case in cases.items())
-    schema = "the others of the schema are filled in, too; what is written stays"
+    rows = (
+        (name, _summary(case["response"], case["http_status"]), _response(name, case)) for name, case in cases.items()
+    )
+    schema = "the schema's other defaults are added too, and given values are kept"
     return with_reasons(rows, {
-        "validate_update_spec_changed": "names the fields",
+        "validate_update_spec_changed": "the message names the fields",
         "validate_update_digest_amd64_changed_via_v1alpha2_is_allowed":
-            "theirs compares in v1alpha1, which has no such field",
+            "KubeEdge compares in v1alpha1, which has no such field",
         "mutate_create_defaults": schema, "mutate_create_nothing_to_do": schema,
         "mutate_create_timeout_zero_stays_zero": schema,
-        "mutate_create_negative_concurrency_stays": schema + "; our validating webhook and the schema refuse it",
-        "mutate_wrong_type": "mutation refuses nothing; our validating webhook and the schema do",
-        "wrong_content_type_empty_200": "an empty 200 is no answer",
-        "not_json": "no review has an empty uid",
+        "mutate_create_negative_concurrency_stays": schema + "; the validating webhook and the schema reject it",
+        "mutate_wrong_type": "the validating webhook and the schema reject it instead",
+        "wrong_content_type_empty_200": "an empty 200 would hide the error",
+        "not_json": "a valid response needs the uid of the request",
     })  # fmt: skip
 
 
-def _answer(name: str, case: dict[str, Any]) -> str:
+def _response(name: str, case: dict[str, Any]) -> str:
     kind = "text/plain" if name == "wrong_content_type_empty_200" else "application/json"
     request = case["request"]
     asked = decode_review(kind, request.encode() if isinstance(request, str) else json.dumps(request).encode())
@@ -173,16 +179,16 @@ def _answer(name: str, case: dict[str, Any]) -> str:
         return f"{asked.status}: {_short(asked.body.decode().strip())}"
     answer = mutated(asked) if name.startswith("mutate") else review.evaluate(asked)
     whole = msgspec.json.decode(encode_response(answer).body, type=ReviewResponse).response
-    return _verdict(msgspec.to_builtins(whole))
+    return _describe_response(msgspec.to_builtins(whole))
 
 
-def _said(answer: Any, status: int) -> str:
-    return _verdict(answer["response"]) if answer else f"{status}, empty"
+def _summary(answer: Any, status: int) -> str:
+    return _describe_response(answer["response"]) if answer else f"{status}, empty"
 
 
-def _verdict(response: Mapping[str, Any]) -> str:
+def _describe_response(response: Mapping[str, Any]) -> str:
     if not response["allowed"]:
-        return f"refused: {_short(response['status']['message'])}"
+        return f"rejected: {_short(response['status']['message'])}"
     added = [one["path"].removeprefix("/spec/") for one in _patch(response)]
     return f"allowed; adds {', '.join(sorted(added))}" if added else "allowed"
 
@@ -208,45 +214,45 @@ def registrations() -> list[Row]:
                      if hook["clientConfig"]["service"]["path"] == path]  # fmt: skip
         (ours,) = [hook for one in shipped for hook in one["webhooks"] if one["kind"].startswith(kind)]
         cases.append((path, _registered(theirs), _registered(ours)))
-    judged = "the controller judges every job again, so a webhook that is away stops nobody"
+    judged = "the controller validates each job again, so an outage need not block requests"
     return with_reasons(cases, {
-        KUBEEDGE_VALIDATE: f"v1alpha1 is asked of in v1alpha2 form; a DELETE has nothing to refuse; {judged}",
-        KUBEEDGE_MUTATE: "the same, and an update is never rewritten (GitOps tools would fight it)",
+        KUBEEDGE_VALIDATE: f"v1alpha1 is converted first; a DELETE is never rejected; {judged}",
+        KUBEEDGE_MUTATE: "the same, and an update is never rewritten (GitOps tools would revert the change)",
     })  # fmt: skip
 
 
 def _registered(hook: Mapping[str, Any]) -> str:
     (rule,) = hook["rules"]
     policy = hook.get("failurePolicy", "Fail")
-    return f"{', '.join(rule['operations'])} of {', '.join(rule['apiVersions'])}; when away: {policy}"
+    return f"{', '.join(rule['operations'])} of {', '.join(rule['apiVersions'])}; failure policy: {policy}"
 
 
 TABLES = (
     ("Versions", "rule_version_regex", versions),
     ("Image repositories", "rule_image_repo_regex", images),
-    ("What an image's name stands for", "rule_v1alpha1_image_repo", repositories),
-    ("Which node is skipped (its version, the job's)", "rule_v1alpha1_filter_version_true_means_skip", skips),
-    ("How a job ends", "rule_job_phase_from_counts", ends),
+    ("Image name normalization", "rule_v1alpha1_image_repo", repositories),
+    ("Skipped nodes (node version, job version)", "rule_v1alpha1_filter_version_true_means_skip", skips),
+    ("Final job phase", "rule_job_phase_from_counts", ends),
     ("Objects that KubeEdge wrote", "cr_*, captured_nodeupgradejob_status_history", objects),
-    ("Reviews", "admission_reviews_from_real_server", reviews),
-    ("How the webhook is registered", "admission_webhook_configurations_registered", registrations),
-    ("Frames that a cloud sends: what an edge gets, what our cloud sends", "ws_downstream_*", down),
-    ("Frames that an edge sends, to our cloud", "ws_upstream_*, ws_ack_*, ws_error_*, ws_keepalive_*", up),
-    ("Requests of a host's tool", "http_post_*", posts),
+    ("Admission reviews", "admission_reviews_from_real_server", reviews),
+    ("Webhook registration", "admission_webhook_configurations_registered", registrations),
+    ("Frames from a KubeEdge cloud: Beehive's response or its equivalent frame", "ws_downstream_*", down),
+    ("Frames from a KubeEdge node to Beehive's cloud", "ws_upstream_*, ws_ack_*, ws_error_*, ws_keepalive_*", up),
+    ("HTTP requests from keadm", "http_post_*", posts),
 )
 
 
 def page() -> str:
     """Render the whole document."""
     text = [
-        "# What KubeEdge decides about a NodeUpgradeJob and says on its channel, and what Beehive does",
+        "# KubeEdge compatibility",
         "",
-        "Made from `tests/vectors/kubeedge` and the product's own rules by",
+        "This page compares both programs on the recorded cases in `tests/vectors/kubeedge`. It is generated by",
         "`pytest tests/unit/beehive/messages/test_kubeedge_comparison.py --rewrite`.",
-        "A row without a reason is the same on both sides.",
+        "A row without a reason behaves the same in both.",
     ]
     for title, source, rows in TABLES:
-        text += ["", f"## {title}", "", f"`{source}`", "", "| Case | KubeEdge | Beehive | Different because |",
+        text += ["", f"## {title}", "", f"`{source}`", "", "| Case | KubeEdge | Beehive | Reason for the difference |",
                  "|---|---|---|---|", *(_line(row) for row in rows())]  # fmt: skip
     return "\n".join(text) + "\n"
 

@@ -1,4 +1,4 @@
-"""The rows of `docs/vectors.md` for KubeEdge's recorded websocket frames and HTTP requests.
+"""The rows of `docs/kubeedge-compatibility.md` for KubeEdge's recorded websocket frames and HTTP requests.
 
 KubeEdge's result is read from the vector, and Beehive's is computed by the product's code. The same frames go over real
 sockets in `tests/integration/hub/test_frames.py`, and the requests in
@@ -25,17 +25,17 @@ _ACTIONS = {"Upgrade": "Upgrade", "Rollback": "RollBack"}
 def down() -> list[Row]:
     """Compare the frames from a cloud: how the agent handles each, and what Beehive's cloud sends in its place."""
     names = sorted(path.stem for path in KUBEEDGE.glob("ws_downstream_*.json"))
-    theirs = {name: _asked(vector(name)) for name in names}
-    no_job = "this node does NodeUpgradeJobs of v1alpha2 only, and says so instead of being silent"
+    theirs = {name: _describe_request(vector(name)) for name in names}
+    no_job = "the agent supports only v1alpha2 NodeUpgradeJobs, and reports a failure for other tasks"
     reasons = {name: no_job for name in names if "nodeupgradejob" not in name}
     reasons["ws_downstream_ack_mode_pod_update"] = "Beehive runs no pods"
     reasons["ws_downstream_v1alpha2_nodeupgradejob_check_full_spec"] = reasons[
         "ws_downstream_v1alpha2_nodeupgradejob_check_minimal_spec"
-    ] = "a node need not know which others there are"
+    ] = "a node does not need the list of other nodes"
     return with_reasons(((name, theirs[name], _done(name)) for name in names), reasons)
 
 
-def _asked(frame: dict[str, Any]) -> str:
+def _describe_request(frame: dict[str, Any]) -> str:
     content = frame["content"]
     if "nodeupgradejob/" in frame["route"]["resource"]:
         others = "".join(f", with its {key}" for key in ("nodeNames", "labelSelector") if key in content)
@@ -47,55 +47,57 @@ def _done(name: str) -> str:
     read = wire.from_cloud((KUBEEDGE / f"{name}.json").read_bytes())
     if isinstance(read.body, StartTask):
         spoken = json.loads(wire.to_legacy_edge(read.body, read.node, read.message_id, NOW))
-        return _asked(spoken)
+        return _describe_request(spoken)
     assert isinstance(read.body, wire.Other)
     answer = unsupported_tasks.answer(read.body, NODE, "m", NOW)
     if answer is None:
-        return "set aside, and counted"
+        return "dropped and counted"
     content = json.loads(answer)["content"]
-    said = content.get("action", content.get("Event"))
+    summary = content.get("action", content.get("Event"))
     good = content.get("succ", content.get("Action") == "Success")
-    return f"answered in its own form: {said} {'went well' if good else 'failed'}"
+    return f"answered in the same format: {summary} {'succeeded' if good else 'failed'}"
 
 
 def up() -> list[Row]:
     """Compare the frames from a node with how Beehive's cloud interprets them."""
     names = sorted(path.stem for path in KUBEEDGE.glob("ws_*.json") if "downstream" not in path.stem)
-    life = "a sign of life and nothing else: Beehive gives no such task"
-    reasons = {name: life for name in names if "v1alpha2" not in name or "configupdate" in name or "prepull" in name}
+    is_keepalive = "it counts only as a keepalive, because Beehive sends no such task"
+    reasons = {
+        name: is_keepalive for name in names if "v1alpha2" not in name or "configupdate" in name or "prepull" in name
+    }
     del reasons["ws_keepalive_edge_to_cloud"]
-    return with_reasons(((name, _said(vector(name)), _understood(name)) for name in names), reasons)
+    return with_reasons(((name, _summary(vector(name)), _understood(name)) for name in names), reasons)
 
 
-def _said(frame: dict[str, Any]) -> str:
+def _summary(frame: dict[str, Any]) -> str:
     content, operation = frame["content"], frame["route"]["operation"]
     if operation == wire.REPORT and "nodeupgradejob/" in frame["route"]["resource"]:
-        return _word(content["action"], content["succ"], (content["action"], content["succ"]) in _ENDS)
-    return "life" if operation == wire.KEEPALIVE else f"{operation} about {frame['route']['resource']}"
+        return _describe_report(content["action"], content["succ"], (content["action"], content["succ"]) in _ENDS)
+    return "keepalive" if operation == wire.KEEPALIVE else f"{operation} about {frame['route']['resource']}"
 
 
 def _understood(name: str) -> str:
     body = wire.from_edge((KUBEEDGE / f"{name}.json").read_bytes()).body
     if isinstance(body, TaskReport):
-        return _word(body.action, body.results[-1].status == "True", body.final)
+        return _describe_report(body.action, body.results[-1].status == "True", body.final)
     assert isinstance(body, wire.Other)
-    return "life"
+    return "keepalive"
 
 
-def _word(action: str, good: bool, ends: bool) -> str:
-    return f"{action} {'went well' if good else 'failed'}{'; it has ended' if ends else ''}"
+def _describe_report(action: str, good: bool, ends: bool) -> str:
+    return f"{action} {'succeeded' if good else 'failed'}{'; final' if ends else ''}"
 
 
 def posts() -> list[Row]:
     """Compare keadm's POST requests, and the responses once the report is stored."""
     names = sorted(path.stem for path in KUBEEDGE.glob("http_*.json"))
-    swapped = "KubeEdge takes each of the two for the other"
+    swapped = "KubeEdge swaps the two results"
     return with_reasons(((name, *_answers(vector(name))) for name in names), {
-        "http_post_nodeupgrade_4_anything-else": "KubeEdge takes whatever is no verdict for a success",
+        "http_post_nodeupgrade_4_anything-else": "KubeEdge treats an unknown status as a success",
         "http_post_nodeupgrade_2_upgrade_failed_rollback_success": swapped,
         "http_post_nodeupgrade_3_upgrade_failed_rollback_failed": swapped,
-        "http_post_nodeupgrade_too_large": "that is what 413 is there for; the sentence is theirs",
-        "http_post_task_status_bad_json": "the end of the sentence is our parser's",
+        "http_post_nodeupgrade_too_large": "413 is the standard status; the message is KubeEdge's",
+        "http_post_task_status_bad_json": "the end of the message comes from Beehive's parser",
     })  # fmt: skip
 
 
@@ -104,15 +106,17 @@ def _answers(recorded: dict[str, Any]) -> tuple[str, str]:
         return f"{recorded['status']} {recorded['body']}", f"413 {wire.TOO_LARGE}"
     if "request_body" in recorded:
         theirs = f"{recorded['status']} {recorded['body']}"
-        return theirs, _taken("/task/upgrade/name/job-1/node/edge-a/status", recorded["request_body"].encode())
+        return theirs, _result("/task/upgrade/name/job-1/node/edge-a/status", recorded["request_body"].encode())
     request, response = recorded["request"], recorded["response"]
     passed_on = recorded["message_forwarded_to_taskmanager"]["content"]
     action = _ACTIONS[passed_on["Event"]]
-    theirs = f"{_word(action, passed_on['Action'] == 'Success', False)}; {response['status']} {response['body']}"
-    return theirs, _taken(request["path"], json.dumps(request["body"]).encode())
+    theirs = (
+        f"{_describe_report(action, passed_on['Action'] == 'Success', False)}; {response['status']} {response['body']}"
+    )
+    return theirs, _result(request["path"], json.dumps(request["body"]).encode())
 
 
-def _taken(path: str, body: bytes) -> str:
+def _result(path: str, body: bytes) -> str:
     try:
         if path == "/nodeupgrade":
             post = wire.verdict(body, NOW)
@@ -122,4 +126,4 @@ def _taken(path: str, body: bytes) -> str:
     except RejectedError as refusal:
         return f"400 {refusal.reason}"
     last = post.report.results[-1]
-    return f"{_word(last.action, last.status == 'True', False)}; 200 ok"
+    return f"{_describe_report(last.action, last.status == 'True', False)}; 200 ok"

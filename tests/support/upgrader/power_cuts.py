@@ -113,7 +113,7 @@ def leave_copy(host: MemoryHost) -> None:
     migrate(host.layout.database, "a year ago")
 
 
-def carried_out(root: Path, plan: Plan, target: Target) -> CutHost:
+def run_command(root: Path, plan: Plan, target: Target) -> CutHost:
     """Run the attempt from its current state to its result, recording all changes."""
     host = CutHost(root, target=target)
     host.memory.running = host.installed()
@@ -238,7 +238,7 @@ def sweep(
 ) -> Sweep:
     """Cut the power at every point of the attempt, and up to `again` more times during recovery."""
     plan = prepared(place / "host", new, target, rollback=rollback, wanted=wanted, data=data, failed=failed)
-    host = carried_out(place / "host", plan, target)
+    host = run_command(place / "host", plan, target)
     assert_recorded(host)
     made = Sweep(place / "cut", plan, target)
     hosts = [host]

@@ -41,10 +41,10 @@ async def get(admin: Admin, path: str) -> tuple[int, str]:
 
 async def test_readyz_shows_wait_reasons(house: tuple[Supervisor, Admin]) -> None:
     supervisor, admin = house
-    supervisor.keepers[0].endpoint.waiting_for("the API server at https://127.0.0.1:1: connection refused")
+    supervisor.runners[0].endpoint.waiting_for("the API server at https://127.0.0.1:1: connection refused")
     said = "[-] owner waits for the API server at https://127.0.0.1:1: connection refused\nnot ready\n"
     assert await get(admin, "/readyz?verbose") == (503, said)
-    supervisor.keepers[0].endpoint.ready()
+    supervisor.runners[0].endpoint.ready()
     assert await get(admin, "/readyz") == (200, "ready\n")
     assert await get(admin, "/readyz?verbose") == (200, "[+] owner ready\nready\n")
 
@@ -60,8 +60,8 @@ async def test_verbose_readyz_shows_warnings(house: tuple[Supervisor, Admin]) ->
     class Warned:
         warning = "cloudcore also writes the status of job north"
 
-    house[0].keepers[0].module = Warned()  # type: ignore[assignment]
-    house[0].keepers[0].endpoint.ready()
+    house[0].runners[0].module = Warned()  # type: ignore[assignment]
+    house[0].runners[0].endpoint.ready()
     status, text = await get(house[1], "/readyz?verbose")
     said = "[+] owner ready\n[!] owner cloudcore also writes the status of job north\nready\n"
     assert (status, text) == (200, said)
@@ -79,7 +79,10 @@ async def test_livez_fails_while_loop_is_blocked(
 
 
 async def test_unknown_path_lists_routes(house: tuple[Supervisor, Admin]) -> None:
-    said = "there is /livez, /readyz?verbose, /metrics, and on this machine /trace, POST /trace?on|off, /story?id=N\n"
+    said = (
+        "the paths are /livez, /readyz?verbose, /metrics and, for local clients, "
+        "/trace, POST /trace?on|off, /story?id=N\n"
+    )
     assert await get(house[1], "/") == (404, said)
 
 

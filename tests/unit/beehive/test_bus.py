@@ -112,7 +112,7 @@ async def test_replies_reach_their_requesters() -> None:
     caller, owner, bus = pair()
     taking = asyncio.create_task(drain(owner))
     assert await asyncio.gather(*(caller.ask(Double(n=n)) for n in range(40))) == [2 * n for n in range(40)]
-    assert len(bus.questions) == 0
+    assert len(bus.pending_requests) == 0
     owner.inbox.close()
     assert len(await taking) == 40
 
@@ -121,13 +121,13 @@ async def test_request_times_out_at_its_deadline() -> None:
     caller, owner, bus = pair()
     loop = asyncio.get_running_loop()
     slow, quick = caller.ask(Double(n=1), timeout=7), caller.ask(Double(n=2), timeout=3)
-    with pytest.raises(RequestTimeoutError, match="owner did not answer Double from caller in time"):
+    with pytest.raises(RequestTimeoutError, match="owner did not respond to Double from caller in time"):
         await quick
     assert loop.time() == pytest.approx(3)
     with pytest.raises(RequestTimeoutError):
         await slow
     assert loop.time() == pytest.approx(7)
-    assert len(bus.questions) == 0
+    assert len(bus.pending_requests) == 0
     assert owner.inbox.statistics().depth == 2
 
 
@@ -157,7 +157,7 @@ async def test_waiting_for_space_counts_against_timeout() -> None:
     await settle()
     assert owner.inbox.statistics().waiting == 0
     assert asyncio.get_running_loop().time() == pytest.approx(2)
-    assert len(bus.questions) == 0
+    assert len(bus.pending_requests) == 0
 
 
 async def test_request_is_answered_after_waiting_for_space() -> None:
@@ -176,7 +176,7 @@ async def test_owner_failure_fails_request_immediately() -> None:
     asked = caller.ask(Double(n=1), timeout=1000)
     for _ in owner.inbox.take():
         break
-    owner.inbox.drop_in_hand("division by zero")
+    owner.inbox.drop_current("division by zero")
     with pytest.raises(PeerFailedError, match="owner failed on Double: division by zero"):
         await asked
     assert asyncio.get_running_loop().time() < 1
@@ -262,7 +262,7 @@ async def test_completed_requests_leak_no_envelopes() -> None:
     owner.inbox.close()
     await taking
     gc.collect()
-    assert len(bus.questions) == 0
+    assert len(bus.pending_requests) == 0
     assert sum(isinstance(one, Envelope) and one.source == "caller" for one in gc.get_objects()) == 0
 
 
@@ -280,7 +280,7 @@ async def test_failed_waiting_request_leaks_nothing(ends: str) -> None:
     elif ends == "failed":
         assert [envelope.body for envelope in owner.inbox.take()] == [Do(n=0)]
         next(owner.inbox.take())
-        owner.inbox.drop_in_hand("on purpose")
+        owner.inbox.drop_current("on purpose")
     elif ends == "cancelled":
         asked.cancel()
     await asyncio.wait((asked,))
@@ -290,7 +290,7 @@ async def test_failed_waiting_request_leaks_nothing(ends: str) -> None:
     owner.inbox.empty("has stopped")
     await asyncio.sleep(10)  # a request that failed early is dropped at its deadline
     assert errors_alive() == before  # pytest may keep errors from other tests alive
-    assert len(bus.questions) == 0
+    assert len(bus.pending_requests) == 0
 
 
 def errors_alive() -> int:
@@ -303,7 +303,7 @@ async def test_timer_fires_at_its_deadline() -> None:
     from beehive.environment import Environment  # noqa: PLC0415
 
     loop = asyncio.get_running_loop()
-    owner._world = Environment(now=loop.time)
+    owner._environment = Environment(now=loop.time)
     heard: list[tuple[float, object]] = []
 
     async def listen() -> None:

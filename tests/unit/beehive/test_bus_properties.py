@@ -63,7 +63,7 @@ class Talk(RuleBasedStateMachine):
         for task in (*self.sent.values(), *self.asked.values()):
             assert task.done()
             assert self._end_of(task) in ENDS
-        assert len(self.bus.questions) == 0
+        assert len(self.bus.pending_requests) == 0
         assert self.owner.inbox.statistics().waiting == 0
         assert self.heard_events + self.told_missed == self.published
 
@@ -204,7 +204,7 @@ class Talk(RuleBasedStateMachine):
     @rule()
     def fail_in_hand(self) -> None:
         async def drop() -> None:
-            dropped = self.owner.inbox.drop_in_hand("on purpose")
+            dropped = self.owner.inbox.drop_current("on purpose")
             self.open = [one for one in self.open if one is not dropped]
 
         self.run(drop())

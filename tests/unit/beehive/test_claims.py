@@ -122,8 +122,8 @@ async def test_claiming_instance_runs_first(tmp_path: Path) -> None:
 
     one = process(tmp_path, make)
     running = asyncio.ensure_future(one.run())
-    await one.supervisor.keepers[0].endpoint.is_ready.wait()
-    assert one.supervisor.keepers[0].module is made[-1]
+    await one.supervisor.runners[0].endpoint.is_ready.wait()
+    assert one.supervisor.runners[0].module is made[-1]
     assert len(made) == 2  # the first instance only supplied the declarations
     running.cancel()
     with contextlib.suppress(asyncio.CancelledError):
@@ -148,4 +148,4 @@ async def test_constructor_failure_stops_process_before_any_module_runs(tmp_path
         await asyncio.wait_for(one.run(), 5)
     if expected is RuntimeFailedError:
         assert str(caught.value) == "module-1 failed before the process was ready: OSError: no such device"
-    assert one.supervisor.keepers[0].task is None
+    assert one.supervisor.runners[0].task is None

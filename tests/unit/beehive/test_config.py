@@ -69,7 +69,7 @@ hubb:
     assert problems(text) == [
         ("line 3", "hub.websocket.port", "100000 is not a port; give 1 to 65535"),
         ("line 4", "hub.websocket.idleAfter", '"soon" is not a duration; write one like 30s, 5m or 1h'),
-        ("line 5", "hub.names", "['a', 1] does not fit: expected `str`, got `int` - at `$[1]`"),
+        ("line 5", "hub.names", "['a', 1] is invalid: expected `str`, got `int` - at `$[1]`"),
         ("line 8", "tasks.flusch", "no such setting; did you mean flush?"),
         ("line 9", "tasks.flush", "is set twice, first in line 7; remove one"),
         ("line 10", "hubb", "no such section; did you mean hub?"),
@@ -82,7 +82,7 @@ def test_error_text_lists_problems_in_file_order() -> None:
     assert str(caught.value).splitlines() == [
         "cloud.yaml has 2 problems:",
         '  line 2   tasks.flush: "1" has no unit; write 1s',
-        "  line 4   hub.open: 'maybe' does not fit: expected `bool`, got `str`",
+        "  line 4   hub.open: 'maybe' is invalid: expected `bool`, got `str`",
     ]
 
 
@@ -107,7 +107,7 @@ def test_malformed_document_is_rejected(text: str, where: str, said: str) -> Non
 
 def test_unquoted_numeric_version_is_rejected() -> None:
     assert problems("tasks: {version: 1.20}") == [
-        ("line 1", "tasks.version", "1.2 does not fit: expected `str`, got `float`")
+        ("line 1", "tasks.version", "1.2 is invalid: expected `str`, got `float`")
     ]
 
 
@@ -163,7 +163,7 @@ def test_precedence_is_flags_then_environment_then_file() -> None:
 
 def test_invalid_value_names_variable_or_flag() -> None:
     assert problems("", environment={"BEEHIVE_TASKS_FLUSH": "2"}, flags={"hub.open": "maybe", "hub.opne": "true"}) == [
-        ("--hub.open", "hub.open", "'maybe' does not fit: expected `bool`, got `str`"),
+        ("--hub.open", "hub.open", "'maybe' is invalid: expected `bool`, got `str`"),
         ("BEEHIVE_TASKS_FLUSH", "tasks.flush", '"2" has no unit; write 2s'),
         ("flag", "hub.opne", "no such setting; did you mean hub.open?"),
     ]
@@ -185,7 +185,7 @@ def test_every_setting_has_a_variable() -> None:
         ("? [a, b]\n: 1", ("line 1", "", "a list or a mapping cannot be a name")),
         ("tasks: {version: 2026-13-45}", ("line 1", "tasks.version", "cannot be read: month must be in 1..12")),
         ("hub: {websocket: {port: !!int abc}}", ("line 1", "hub.websocket.port", "cannot be read: invalid literal")),
-        ("[" * 3000, ("file", "", "not YAML that can be read: nested too deeply")),
+        ("[" * 3000, ("file", "", "not YAML: nested too deeply")),
     ],
 )
 def test_yaml_construction_errors_are_reported(text: str, said: tuple[str, str, str]) -> None:

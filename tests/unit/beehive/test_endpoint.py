@@ -87,10 +87,10 @@ async def test_batch_yields_all_messages_and_tracks_current() -> None:
         await caller.send(Do(n=n))
     batch = await anext(aiter(owner.batches()))
     assert [next(batch).body for _ in range(3)] == [Do(n=n) for n in range(3)]
-    assert in_hand(owner) == Do(n=2)
+    assert current(owner) == Do(n=2)
     assert owner.inbox.taken == 3
     assert [envelope.body for envelope in batch] == [Do(n=3), Do(n=4)]
-    assert in_hand(owner) is None
+    assert current(owner) is None
     assert owner.inbox.taken == 5
 
 
@@ -105,7 +105,7 @@ async def test_batch_skips_cancelled_requests_and_frees_space() -> None:
     assert [envelope.body for envelope in owner.inbox.take()] == [Do(n=2)]
     await waiting
     assert [envelope.body for envelope in owner.inbox.take()] == [Do(n=3)]
-    assert (owner.inbox.stale, owner.inbox.taken, owner.inbox.gone) == (1, 2, 3)
+    assert (owner.inbox.stale, owner.inbox.taken, owner.inbox.dequeued) == (1, 2, 3)
 
 
 async def test_no_current_message_while_waiting() -> None:
@@ -114,14 +114,14 @@ async def test_no_current_message_while_waiting() -> None:
     taking = asyncio.create_task(drain(owner))
     assert await caller.ask(Double(n=1)) == 2
     await settle()
-    assert in_hand(owner) is None
-    assert owner.inbox.drop_in_hand("on purpose") is None
+    assert current(owner) is None
+    assert owner.inbox.drop_current("on purpose") is None
     owner.inbox.close()
     await taking
 
 
-def in_hand(endpoint: Endpoint) -> object:
-    return endpoint.inbox.in_hand and endpoint.inbox.in_hand.body
+def current(endpoint: Endpoint) -> object:
+    return endpoint.inbox.current and endpoint.inbox.current.body
 
 
 async def test_taken_count_is_exact_within_batch() -> None:

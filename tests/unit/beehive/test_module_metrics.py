@@ -18,7 +18,7 @@ def exposed(*modules: Any) -> list[str]:
     supervisor = Supervisor(bus, Environment())
     for name, module in zip(("owner", "caller"), modules, strict=False):
         supervisor.add(name, lambda: None)  # type: ignore[arg-type, return-value]
-        supervisor.keepers[-1].module = module
+        supervisor.runners[-1].module = module
     return exposition(supervisor)[1].decode().splitlines()
 
 

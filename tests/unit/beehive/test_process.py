@@ -53,7 +53,7 @@ async def test_uncancellable_module_is_abandoned(tmp_path: Path) -> None:
         one.tell()
         assert await one.ends() == 70
         log = await one.log()
-        assert "module did not end when cancelled; ending without it of=worker" in log
+        assert "module did not stop when cancelled; exiting without it of=worker" in log
         assert "a task or thread did not stop; exiting without it" in log
 
 

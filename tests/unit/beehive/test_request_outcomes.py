@@ -64,7 +64,7 @@ async def test_every_request_has_one_outcome(capacity: int, seed: int) -> None:
     await asyncio.sleep(30)
     assert ended.total() == CALLERS * EACH
     assert set(ended) == {"answer", "no answer", "failed", "cancelled"}
-    assert len(bus.questions) == 0
+    assert len(bus.pending_requests) == 0
     assert owner.inbox.statistics().depth == 0
     assert owner.inbox.statistics().waiting == 0
     owner.inbox.close()
@@ -84,7 +84,7 @@ async def test_stalled_receiver_bounds_sender_memory() -> None:
                 ended[type(error).__name__] += 1
             assert len(owner.inbox.queue) <= 9
             assert owner.inbox.statistics().waiting <= 2 * few
-            assert len(bus.questions) <= few
+            assert len(bus.pending_requests) <= few
 
     async def publish() -> None:
         while loop.time() < 3600:
@@ -124,14 +124,14 @@ def test_million_real_time_requests_have_one_outcome_each(
 
 async def test_request_deadlines_are_checked_in_batches() -> None:
     """Scanning all requests at each deadline would take 5,000 scans of up to 5,000 requests."""
-    questions, loop, looks, many = PendingRequests(), asyncio.get_running_loop(), 0, 5_000
+    pending_requests, loop, looks, many = PendingRequests(), asyncio.get_running_loop(), 0, 5_000
     futures: list[asyncio.Future[int]] = [loop.create_future() for _ in range(many)]
     for n, future in enumerate(futures):
-        questions.waiting[future] = (10 + n * 0.0002, Envelope("caller", Double(n=n), future), "owner")
-    questions.arm(loop, 10)
-    while len(questions):
+        pending_requests.waiting[future] = (10 + n * 0.0002, Envelope("caller", Double(n=n), future), "owner")
+    pending_requests.arm(loop, 10)
+    while len(pending_requests):
         looks += 1
-        await asyncio.sleep(max(0.0, questions.due - loop.time()) + 1e-6)
+        await asyncio.sleep(max(0.0, pending_requests.due - loop.time()) + 1e-6)
     assert looks < 1000
     assert loop.time() == pytest.approx(10 + many * 0.0002, abs=0.02)
     for future in futures:

@@ -5,20 +5,20 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.backoff import doubling, full_jitter
-from beehive.restart import Again, GiveUp, Policy, decide
+from beehive.restart import GiveUp, Policy, Restart, decide
 
 
 @pytest.mark.parametrize(
     ("failures", "decision"),
     [
-        ([100.0], Again(0.5)),
-        ([99.0, 100.0], Again(1.0)),
-        ([96.0, 97.0, 98.0, 99.0, 100.0], Again(8.0)),
+        ([100.0], Restart(0.5)),
+        ([99.0, 100.0], Restart(1.0)),
+        ([96.0, 97.0, 98.0, 99.0, 100.0], Restart(8.0)),
         ([95.0, 96.0, 97.0, 98.0, 99.0, 100.0], GiveUp("it failed 6 times within 60 s")),
-        ([10.0, 20.0, 30.0, 100.0], Again(0.5)),
+        ([10.0, 20.0, 30.0, 100.0], Restart(0.5)),
     ],
 )
-def test_restart_decision_examples(failures: list[float], decision: Again | GiveUp) -> None:
+def test_restart_decision_examples(failures: list[float], decision: Restart | GiveUp) -> None:
     assert decide(Policy(), failures, now=100.0) == decision
 
 
@@ -31,7 +31,7 @@ def test_gives_up_only_after_too_many_recent_failures(most: int, ages: list[floa
     decision = decide(policy, [1000 - age for age in ages], now=1000)
     recent = sum(1000 - (1000 - age) < 60 for age in ages)
     assert isinstance(decision, GiveUp) == (recent > most)
-    if isinstance(decision, Again):
+    if isinstance(decision, Restart):
         assert policy.first_pause <= decision.after <= policy.longest_pause
 
 

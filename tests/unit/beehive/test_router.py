@@ -3,7 +3,7 @@
 import pytest
 
 from beehive.message import Command, Event, Lagged, ModuleFailed, Request
-from beehive.router import Declaration, complaints, routes
+from beehive.router import Declaration, routes, routing_errors
 
 
 class Do(Command, frozen=True, kw_only=True, tag="router.do"):
@@ -86,7 +86,7 @@ class Ask3(Request[int], frozen=True, kw_only=True, tag="router.ask3"):
     ],
 )
 def test_invalid_declarations_are_rejected(declarations: list[Declaration], said: list[str]) -> None:
-    assert complaints(declarations) == said
+    assert routing_errors(declarations) == said
 
 
 @pytest.mark.parametrize(
@@ -103,13 +103,13 @@ def test_invalid_declarations_are_rejected(declarations: list[Declaration], said
     ],
 )  # fmt: skip
 def test_valid_declarations_are_accepted(declarations: list[Declaration]) -> None:
-    assert complaints(declarations) == []
+    assert routing_errors(declarations) == []
 
 
 def test_messages_of_excluded_modules_are_allowed() -> None:
     lonely = [Declaration("a", sends=(Do,), asks=(Ask,), accepts=(Done,))]
-    assert len(complaints(lonely)) == 3
-    assert complaints(lonely, absent=(Do, Ask, Done)) == []
+    assert len(routing_errors(lonely)) == 3
+    assert routing_errors(lonely, absent=(Do, Ask, Done)) == []
 
 
 def test_table_lists_owner_and_subscribers() -> None:

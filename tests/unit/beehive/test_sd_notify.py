@@ -82,7 +82,7 @@ async def test_failed_start_sends_no_ready(channel: socket.socket, tmp_path: Pat
 
 def test_notify_variables_are_removed_from_environment() -> None:
     environment = {"NOTIFY_SOCKET": "/run/x", "WATCHDOG_USEC": "60000000", "WATCHDOG_PID": "7", "PATH": "/bin"}
-    assert service_manager(environment, pid=7).every == 30.0
+    assert service_manager(environment, pid=7).keepalive_interval == 30.0
     assert environment == {"PATH": "/bin"}
 
 
@@ -91,17 +91,17 @@ def test_notify_variables_are_removed_from_environment() -> None:
     [{}, {"WATCHDOG_USEC": "60000000", "WATCHDOG_PID": "8"}, {"WATCHDOG_USEC": "soon"}, {"WATCHDOG_USEC": ""}],
 )
 def test_foreign_or_invalid_watchdog_is_ignored(environment: dict[str, str]) -> None:
-    assert service_manager(environment, pid=7).every == 0.0
+    assert service_manager(environment, pid=7).keepalive_interval == 0.0
 
 
 @pytest.mark.parametrize("address", ["", "/nowhere/at/all", "@nobody", "/" + "x" * 200])
 def test_unreachable_notify_socket_is_ignored(address: str) -> None:
-    ServiceManager(address).say("READY=1")
+    ServiceManager(address).notify("READY=1")
 
 
 def test_abstract_socket_address(tmp_path: Path) -> None:
     name = f"beehive-{tmp_path.name}-{os.getpid()}"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listening:
         listening.bind(f"\0{name}")
-        ServiceManager(f"@{name}").say("READY=1", "STATUS=up")
+        ServiceManager(f"@{name}").notify("READY=1", "STATUS=up")
         assert listening.recv(100) == b"READY=1\nSTATUS=up"

@@ -91,7 +91,7 @@ async def test_backoff_grows_until_supervisor_gives_up() -> None:
     for _ in range(4):
         await house.caller.send(Do(n=13))
     with pytest.raises(
-        RuntimeFailedError, match="one was given up: it failed 4 times within 60 s; the last time: Zero"
+        RuntimeFailedError, match="one is no longer restarted: it failed 4 times within 60 s; last error: Zero"
     ):
         await running
     assert house.heard.pauses == [0.5, 1.0, 2.0]
@@ -219,4 +219,4 @@ async def test_module_that_returns_early_is_restarted() -> None:
     house.stop.set()
     await running
     assert Plain.diary == ["lives", "lives"]
-    assert house.heard.failures[0][1] == "it ended without being told to"
+    assert house.heard.failures[0][1] == "it returned although it was not stopped"

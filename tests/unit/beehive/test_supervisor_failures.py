@@ -67,7 +67,7 @@ async def test_failure_during_stop_fails_pending_requests() -> None:
     running = house.start()
     await settle()
     first, second = (house.caller.ask(Double(n=n), timeout=1000) for n in (1, 2))
-    house.supervisor.keepers[0].endpoint.inbox.closed = True
+    house.supervisor.runners[0].endpoint.inbox.closed = True
     house.stop.set()
     await running
     errors = await asyncio.gather(first, second, return_exceptions=True)
@@ -90,7 +90,7 @@ async def test_stop_during_backoff_cancels_restart() -> None:
     await running
     assert asyncio.get_running_loop().time() == pytest.approx(10, abs=0.1)
     assert Plain.diary == ["one starts"]
-    assert house.supervisor.keepers[0].restarts == 0
+    assert house.supervisor.runners[0].restarts == 0
 
 
 class HangsAfterAFailure(Plain):
@@ -117,7 +117,7 @@ async def test_restart_timeout_counts_as_failure() -> None:
     await settle()
     await house.caller.send(Do(n=1))
     with pytest.raises(
-        RuntimeFailedError, match=r"one was given up: it failed 3 times .*not ready after 30 s; .* a miracle"
+        RuntimeFailedError, match=r"one is no longer restarted: it failed 3 times .*not ready after 30 s; .* a miracle"
     ):
         await running
     assert lives == ["life"] * 3
@@ -151,8 +151,8 @@ async def test_ready_module_may_wait_indefinitely() -> None:
     await asyncio.sleep(1)
     await house.caller.send(Do(n=2))
     await asyncio.sleep(1000)
-    assert house.supervisor.keepers[0].failed == 1
-    assert house.supervisor.keepers[0].restarts == 1
+    assert house.supervisor.runners[0].failed == 1
+    assert house.supervisor.runners[0].restarts == 1
     house.stop.set()
     await running
 
@@ -214,7 +214,7 @@ async def test_stray_cancellation_restarts_module() -> None:
     house.stop.set()
     await running
     assert Plain.diary == ["one starts", "one starts", "one ends"]
-    assert house.supervisor.keepers[0].failed == 1
+    assert house.supervisor.runners[0].failed == 1
 
 
 class Gone(Plain):

@@ -18,7 +18,7 @@ from beehive.endpoint import Endpoint
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, RuntimeFailedError, UndeliverableError
 from beehive.message import Command, Message, Request
 from beehive.restart import Policy
-from beehive.router import Declaration, Kinds, complaints
+from beehive.router import Declaration, Kinds, routing_errors
 from beehive.supervisor import Supervisor
 from tests.support.core.supervised import Heard
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_world
@@ -124,7 +124,7 @@ class Living(RuleBasedStateMachine):
         asked: Kinds = tuple(ASK.values())
         declared = [Declaration(name, one.accepts, one.sends, one.asks) for name, one in floors.items()]
         declared.append(Declaration("caller", sends=said, asks=asked))
-        assert complaints(declared) == []
+        assert routing_errors(declared) == []
         self.bus = Bus(declared, {**dict.fromkeys(NAMES, capacity), "caller": 1})
         self.observer = Heard()
         policy = Policy(most=3, period=60)
@@ -167,7 +167,7 @@ class Living(RuleBasedStateMachine):
             assert asking.exception() or asking.result() in (n * 2, -1)
         for sending in self.sending.values():
             assert isinstance(sending.exception(), InboxFullError | UndeliverableError | None)
-        assert len(self.bus.questions) == 0
+        assert len(self.bus.pending_requests) == 0
         assert {task.get_name() for task in asyncio.all_tasks(self.loop)} == set()
 
     # ---- rules ------------------------------------------------------------------------------------------------------

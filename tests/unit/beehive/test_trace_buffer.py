@@ -11,7 +11,7 @@ from beehive.message import Command, Envelope
 from beehive.module import Endpoint
 from beehive.observe import describe
 from beehive.router import Declaration
-from beehive.tracing import TraceBuffer, told
+from beehive.tracing import TraceBuffer, format_body
 from tests.support.core.messages import Do, Done, pair, settle
 
 pytestmark = pytest.mark.virtual_time
@@ -44,8 +44,8 @@ async def test_trace_shows_causes_and_effects() -> None:
         '#1 +0.000s a -> b  Do {"type":"talk.do","n":1}',
         '  #3 +0.000s b -> c  Done {"type":"talk.done","n":1}  (not taken)',
     ]
-    assert record.story(1) == whole
-    assert record.story(3) == whole
+    assert record.format_trace(1) == whole
+    assert record.format_trace(3) == whole
     b.inbox.close()
     await relaying
 
@@ -55,17 +55,17 @@ def test_buffer_is_bounded() -> None:
     for n in range(10):
         record.posted("b", Envelope("a", Do(n=n), None, n + 1, n))
     assert len(record.entries) == 3
-    assert record.story(10)[0] == "#7 (no longer in the buffer)"
+    assert record.format_trace(10)[0] == "#7 (no longer in the buffer)"
 
 
 def test_default_fields_are_omitted() -> None:
-    assert told(Done(n=0)) == '{"type":"talk.done"}'
+    assert format_body(Done(n=0)) == '{"type":"talk.done"}'
 
 
 def test_exception_group_is_described_by_its_leaf() -> None:
     assert describe(ExceptionGroup("two", [ExceptionGroup("one", [RejectedError("no such image")])])) == "no such image"
     assert describe(KeyError("x")) == "KeyError: 'x'"
-    assert describe(ValueError()) == "ValueError: no further text"
+    assert describe(ValueError()) == "ValueError: no message"
 
 
 # ---- redaction and limits -------------------------------------------------------------------------------------------
@@ -85,14 +85,14 @@ class Keep(Command, frozen=True, kw_only=True, gc=False, tag="record.keep"):
 
 def test_bytes_and_secret_fields_are_redacted() -> None:
     kept = Keep(data={"ca.key": b"-----BEGIN"}, registry=Credentials(token="hunter2", host="registry"))
-    assert told(kept) == (
+    assert format_body(kept) == (
         '{"type":"record.keep","data":{"ca.key":"(10 bytes)"},"registry":{"token":"(redacted)","host":"registry"}}'
     )
 
 
 @pytest.mark.parametrize("name", ["token", "Password", "clientSecret", "Authorization", "privateKey", "joinTokens"])
 def test_secret_names(name: str) -> None:
-    assert "hunter2" not in told({"outer": [{name: "hunter2"}, {name: ["hunter2"]}]})
+    assert "hunter2" not in format_body({"outer": [{name: "hunter2"}, {name: ["hunter2"]}]})
 
 
 def test_large_message_is_truncated() -> None:
@@ -112,7 +112,7 @@ def chain(record: TraceBuffer, long: int, cause: int = 0) -> None:
 def test_long_causal_chain_is_truncated() -> None:
     record = TraceBuffer()
     chain(record, 10_000)
-    middle = record.story(5_000)
+    middle = record.format_trace(5_000)
     assert middle[0].startswith("#4980 ")
     assert middle[20].lstrip().startswith("#5000 ")
     assert len(middle) == 501
@@ -123,12 +123,12 @@ def test_trace_excludes_sibling_messages() -> None:
     record = TraceBuffer(clock=iter(range(100)).__next__)
     for number, cause in ((1, 0), (2, 1), (3, 1), (4, 2), (5, 3), (6, 2)):
         record.posted("b", Envelope("a", Do(n=number), None, number, cause))
-    lines = [line.partition(" a ")[0] for line in record.story(2)]
+    lines = [line.partition(" a ")[0] for line in record.format_trace(2)]
     assert lines == ["#1 +0.000s", "  #2 +1.000s", "    #4 +3.000s", "    #6 +5.000s"]
 
 
 def test_unknown_message_id() -> None:
-    assert TraceBuffer().story(7) == ["#7 (no longer in the buffer)"]
+    assert TraceBuffer().format_trace(7) == ["#7 (no longer in the buffer)"]
 
 
 async def test_lagged_gets_an_id() -> None:

@@ -57,7 +57,7 @@ async def test_background_task_does_not_inherit_current_message() -> None:
 
     async def beside() -> None:
         await asyncio.sleep(1)
-        assert middle.inbox.in_hand
+        assert middle.inbox.current
         middle.publish(Done(n=1))
 
     listening = asyncio.create_task(beside())
@@ -101,7 +101,7 @@ async def test_timer_has_no_current_message_or_cause() -> None:
         heard.append(envelope and envelope.body)
         if envelope is None:
             owner.publish(Done(n=1))
-            assert owner.inbox.drop_in_hand("the alarm's work failed") is None
+            assert owner.inbox.drop_current("the alarm's work failed") is None
         if len(heard) == 3:
             break
     assert heard == [Double(n=1), None, Double(n=2)]
@@ -132,7 +132,7 @@ async def test_dropped_message_is_no_longer_a_cause() -> None:
     await first.send(Do(n=1))
     async for _ in middle.messages():
         break
-    middle.inbox.drop_in_hand("on purpose")
+    middle.inbox.drop_current("on purpose")
     middle.publish(Done(n=1))
     assert causes(record)["Done"] == 0
 
@@ -145,7 +145,7 @@ async def test_task_trace_leads_from_start_to_final_report(world: Environment, t
     for command in ("host a v1.23.0", "start cloud", "start a", "job north v1.24.0 a", "until north ended"):
         await teller.tell(command)
     start = next(entry.id for entry in record.entries if entry.text.startswith("StartTask"))
-    story = "\n".join(record.story(start))
+    story = "\n".join(record.format_trace(start))
     for step in ("Check", "BackUp", "Upgrade"):
         assert f'"attempt":1,"step":"{step}","ok":true' in story
     assert '"final":true' in story

@@ -103,7 +103,7 @@ async def test_blocking_module_and_location_are_reported(hold: Hold) -> None:
     supervisor.add("holder", lambda: Holder(hold, blocks.named))
     stop = asyncio.Event()
     running = asyncio.create_task(supervisor.run(stop))
-    await supervisor.keepers[0].endpoint.is_ready.wait()
+    await supervisor.runners[0].endpoint.is_ready.wait()
     watchdog = Noting(supervisor, asyncio.get_running_loop(), limit=0.1)
     await Endpoint("caller", bus).send(Do(n=1))
     async with asyncio.timeout(30):
@@ -221,9 +221,9 @@ async def test_age_counts_from_first_sample_with_message() -> None:
     inbox = Inbox("one", 100)
     ages = Ages({"one": inbox})
     put(inbox)
-    ages.mark(10)
+    ages.sample(10)
     put(inbox)
-    ages.mark(20)
+    ages.sample(20)
     assert ages.oldest(25) == {"one": 15}
     take(inbox)
     assert ages.oldest(25) == {"one": 5}
@@ -236,13 +236,13 @@ async def test_stalled_inbox_adds_no_duplicate_samples() -> None:
     ages = Ages({"one": inbox})
     put(inbox, 3)
     for now in range(1000):
-        ages.mark(now)
+        ages.sample(now)
     put(inbox, 1)
     for now in range(1000, 2000):
-        ages.mark(now)
+        ages.sample(now)
     assert ages._samples["one"] == [(0, 3), (1000, 4)]
     take(inbox, 4)
-    ages.mark(2000)
+    ages.sample(2000)
     assert ages._samples["one"] == []
 
 
@@ -265,7 +265,7 @@ def test_age_is_underestimated_by_at_most_sample_interval(
         elif what == "wait":
             now += many
         else:
-            ages.mark(now)
+            ages.sample(now)
             longest_gap, marked = max(longest_gap, now - marked), now
         truth = now - born[0] if born else 0.0
         seen = ages.oldest(now)["one"]

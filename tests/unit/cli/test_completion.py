@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive_cli.completing import kubectl
+from beehive_cli.kubectl_completion import kubectl
 
 
 @pytest.mark.parametrize(

@@ -25,11 +25,11 @@ from tests import TOP
     ("arguments", "said"),
     [
         (["--mode", "clod"], '"clod" is not a mode. Did you mean cloud?'),
-        (["--mode", "both"], '"both" is not a mode. There is cloud, edge.'),
+        (["--mode", "both"], '"both" is not a mode. Choose from cloud, edge.'),
         (["--mode", "cloud", "--modules", "informer,cloudhubb"], '"cloudhubb" is not a module. Did you mean cloudhub?'),
         (
             ["--mode", "edge", "--modules", "etcdmanager"],
-            "etcdmanager is no module of mode edge; there are upgrader, taskmanager, edgehub, control.",
+            "etcdmanager is not a module of mode edge; choose from upgrader, taskmanager, edgehub, control.",
         ),
         (["--mode", "cloud", "--modules", ""], '"" is not a module.'),
         (["--mdoe", "cloud"], "--mode"),
@@ -65,7 +65,7 @@ def test_internal_error_is_one_line_with_location(
     monkeypatch.setattr("beehive_cli.root.beehive.main", trip)
     assert run(["crd"]) == EXIT_RUNTIME
     shown = capsys.readouterr().err
-    assert shown.startswith("A fault of Beehive itself, at ")
+    assert shown.startswith("Internal error at ")
     assert "KeyError('a bug')" in shown
     assert len(shown.splitlines()) == 1
 
@@ -121,7 +121,7 @@ def test_binary_token_file_is_rejected(tmp_path: Path, capsys: pytest.CaptureFix
     file = tmp_path / "token"
     file.write_bytes(b"\xff\xfe\x00")
     assert run(["edge", "join", "--cloud", "https://127.0.0.1:1", "--token-file", str(file)]) == EXIT_FAILED
-    assert "it is not text" in capsys.readouterr().err
+    assert "is not a text file" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("command", [["--mode", "edge", "--config"], ["config", "check"], ["config", "show"]])
@@ -133,7 +133,7 @@ def test_unreadable_config_file_is_named(command: list[str], capsys: pytest.Capt
 @pytest.mark.parametrize("name", ["cloud.yaml", "edge.yaml"])
 def test_shipped_configs_are_valid(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["config", "check", str(TOP / "configs" / name)]) == EXIT_OK
-    assert "is good" in capsys.readouterr().out
+    assert "is valid" in capsys.readouterr().out
 
 
 def test_config_show_output_is_valid_config(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -188,7 +188,7 @@ def test_decision_is_stored_without_agent(
     assert (keadm if how == "keadm" else run)(arguments) == EXIT_OK
     shown = capsys.readouterr().out
     assert "job north, to v1.23.0" in shown
-    assert "The agent does not run now" in shown
+    assert "The agent is not running" in shown
     word_said = load_decision(host.layout, UID, 1)
     assert word_said is not None
     assert word_said.confirmed is confirmed
@@ -211,7 +211,7 @@ def test_status_without_agent_reads_records(tmp_path: Path, capsys: pytest.Captu
     assert run(["edge", "status", "--config", str(file)]) == EXIT_OK
     shown = capsys.readouterr().out
     first, *rest = shown.splitlines()
-    assert first.startswith(f"agent       does not run    nobody answers at {tmp_path}/control.sock")
+    assert first.startswith(f"agent       does not run    cannot connect to {tmp_path}/control.sock")
     assert "what follows is from its records on disk" in first
     assert any(line.startswith("upgrade     waiting for you: job north wants v1.23.0 (asked ") for line in rest)
     assert "beehive edge confirm north" in shown
@@ -223,7 +223,7 @@ def test_status_without_agent_reads_records(tmp_path: Path, capsys: pytest.Captu
 def test_socket_option_without_agent_fails(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for command in ("status", "confirm", "reject", "logs"):
         assert run(["edge", command, "--socket", str(tmp_path / "nobody")]) == EXIT_RUNTIME
-        assert capsys.readouterr().err.startswith(f"nobody answers at {tmp_path}/nobody: ")
+        assert capsys.readouterr().err.startswith(f"cannot connect to {tmp_path}/nobody: ")
 
 
 def test_crd_output_matches_committed_file(capsys: pytest.CaptureFixture[str]) -> None:
@@ -299,7 +299,7 @@ def test_config_commands_accept_config_option(tmp_path: Path, capsys: pytest.Cap
     file.write_text("runtime: {logLevel: info}\n")
     for words in (["--config", str(file)], [str(file)]):
         assert run(["config", "check", *words]) == EXIT_OK
-        assert capsys.readouterr().out == f"{file} is good.\n"
+        assert capsys.readouterr().out == f"{file} is valid.\n"
     assert run(["config", "show", "--config", str(file), "-o", "json"]) == EXIT_OK
     assert json.loads(capsys.readouterr().out)["runtime"]["logLevel"] == "info"
     assert run(["config", "check", str(file), "--config", str(file)]) == EXIT_USAGE

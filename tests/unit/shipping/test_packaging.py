@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
-from beehive_cli.frozen import clean, module_asked
+from beehive_cli.frozen import clean, requested_module
 from modules.upgrader.host import process_supervisor
 from shipping.inventory import inventory, licence, may_be_shipped
 from shipping.native import libraries
@@ -39,7 +39,7 @@ from tests import TOP
     ],
 )
 def test_frozen_executable_runs_only_beehive_modules(arguments: list[str], means: object) -> None:
-    assert module_asked(arguments) == means
+    assert requested_module(arguments) == means
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ def test_only_compatible_licences_may_be_shipped(expression: str, may: bool) -> 
 
 
 def test_forbidden_licence_fails_the_build() -> None:
-    with pytest.raises(SystemExit, match=r"These may not be shipped: evil \(AGPL-3\.0\), mute \(no licence told\)"):
+    with pytest.raises(SystemExit, match=r"do not allow shipping: evil \(AGPL-3\.0\), mute \(no licence declared\)"):
         inventory("1", [package("evil", "AGPL-3.0"), package("fine", "MIT"), package("mute")])
 
 
@@ -114,7 +114,7 @@ def test_system_libraries_are_identified_or_fail_the_build(tmp_path: Path) -> No
         "zlib": "Zlib",
     }  # fmt: skip
     (tmp_path / "libreadline.so.8").touch()
-    with pytest.raises(SystemExit, match=r"^libreadline\.so\.8: what is it, and may it be shipped\?"):
+    with pytest.raises(SystemExit, match=r"^libreadline\.so\.8: unknown native library"):
         libraries(tmp_path)
 
 

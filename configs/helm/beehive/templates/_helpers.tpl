@@ -36,7 +36,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- with $affinity }}{{ toYaml . }}{{ end -}}
 {{- end -}}
 
-{{- /* cloud.yaml: what the chart knows, and what .Values.config says over it. */ -}}
+{{- /* cloud.yaml: the chart's own settings, overridden by .Values.config. */ -}}
 {{- define "beehive.config" -}}
 {{- $register := dict -}}
 {{- if .Values.webhook.enabled -}}
@@ -51,7 +51,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- toYaml (mergeOverwrite $known (deepCopy .Values.config)) -}}
 {{- end -}}
 
-{{- /* The shipped manifests are the one source; only the namespace and the labels are of the release. */ -}}
+{{- /* The shipped manifests are the single source; only the namespace and labels come from the release. */ -}}
 {{- define "beehive.shipped" -}}
 {{- .text | replace "namespace: kubeedge" (printf "namespace: %s" .root.Release.Namespace) -}}
 {{- end -}}

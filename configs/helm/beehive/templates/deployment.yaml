@@ -6,7 +6,7 @@ metadata:
   labels: {{- include "beehive.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
-  # One after the other, and never none.
+  # Replace one Pod at a time, and always keep one available.
   strategy: { type: RollingUpdate, rollingUpdate: { maxUnavailable: 0, maxSurge: 1 } }
   selector:
     matchLabels: {{- include "beehive.selector" . | nindent 6 }}
@@ -21,7 +21,7 @@ spec:
     spec:
       serviceAccountName: beehive
       terminationGracePeriodSeconds: 60
-      enableServiceLinks: false # a Service of the namespace must not set BEEHIVE_… by its name
+      enableServiceLinks: false # a Service's variables must not be mistaken for BEEHIVE_… settings
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -40,7 +40,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [--mode, cloud, --config, /etc/beehive/cloud.yaml]
           env:
-            - name: BEEHIVE_INFORMER_POD # its label beehive/role says whether it leads
+            - name: BEEHIVE_INFORMER_POD # its label beehive/role shows whether it is the leader
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - { name: TMPDIR, value: /var/lib/beehive } # the root file system is read-only
             {{- with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}

@@ -10,7 +10,7 @@ spec:
     matchLabels: {{- include "beehive.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    # Edge hosts and the API server come from outside the Pod network: nothing to select them by.
+    # Edge hosts and the API server come from outside the Pod network, so no selector can match them.
     - ports: [{ port: 10000 }, { port: 10002 }, { port: 9443 }]
     - ports: [{ port: 10350 }]
       from:

@@ -1,5 +1,5 @@
-# What people may do. Reading comes with the cluster's `view` (and so with `edit` and `admin`); changing the fleet with
-# neither: bind `beehive-operator` to who may, or one of these to a group.
+# Roles for users. Read access is aggregated into the cluster's `view` role, and so into `edit` and `admin`. None of them
+# may change jobs: bind `beehive-operator` to the users or groups that should.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -21,10 +21,10 @@ rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs]
     verbs: [get, list, watch, create, update, patch, delete]
-  - apiGroups: [""] # beehive job plan and validate look at the nodes
+  - apiGroups: [""] # beehive job plan and validate read the Nodes
     resources: [nodes]
     verbs: [get, list, watch]
-  - apiGroups: [""] # a job's Events lie in `default`
+  - apiGroups: [""] # a job's Events are in `default`
     resources: [events]
     verbs: [get, list, watch]
   - apiGroups: [""] # beehive etcd status

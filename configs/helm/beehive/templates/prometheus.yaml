@@ -9,7 +9,7 @@ metadata:
     {{- include "beehive.labels" . | nindent 4 }}
     {{- with .Values.metrics.serviceMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-  # The alerts and the dashboard know the scrape as `beehive`; without this it has the name of the Service.
+  # The alerts and the dashboard expect the scrape job `beehive`, which would otherwise have the Service's name.
   jobLabel: app.kubernetes.io/name
   selector:
     matchLabels:

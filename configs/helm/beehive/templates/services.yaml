@@ -1,4 +1,4 @@
-# Edge hosts: only the Pod that leads is behind it, by the label that it gives itself.
+# For edge hosts. It selects only the leader, by a label that the leader sets on its Pod.
 apiVersion: v1
 kind: Service
 metadata:
@@ -30,7 +30,7 @@ spec:
       nodePort: {{ .Values.hub.service.httpsNodePort }}
       {{- end }}
 ---
-# Prometheus: every Pod by itself.
+# For Prometheus, which scrapes each Pod separately.
 apiVersion: v1
 kind: Service
 metadata:

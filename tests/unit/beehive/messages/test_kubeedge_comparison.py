@@ -1,4 +1,4 @@
-"""`docs/vectors.md` compares KubeEdge and Beehive on every recorded vector, and explains each difference."""
+"""`docs/kubeedge-compatibility.md` covers every recorded vector and explains each difference."""
 
 from collections.abc import Callable
 
@@ -8,7 +8,7 @@ from tests import TOP
 from tests.support.kubeedge_comparison.document import TABLES, objects, page
 from tests.support.kubeedge_comparison.rows import Row
 
-DOCUMENT = TOP / "docs" / "vectors.md"
+DOCUMENT = TOP / "docs" / "kubeedge-compatibility.md"
 
 
 @pytest.mark.parametrize("rows", [rows for _, _, rows in TABLES], ids=lambda rows: rows.__name__)
@@ -16,7 +16,7 @@ def test_exactly_the_differences_have_a_reason(rows: Callable[[], list[Row]]) ->
     for row in rows():
         if rows is objects:
             assert row.theirs.startswith("wrote")
-            assert row.ours == "taken, and comes back unchanged from the other version", row
+            assert row.ours == "accepted, and unchanged by a round trip through the other version", row
         else:
             assert bool(row.why) is (row.ours != row.theirs), row
 
@@ -25,5 +25,5 @@ def test_vectors_page_is_up_to_date(request: pytest.FixtureRequest) -> None:
     if request.config.getoption("--rewrite"):
         DOCUMENT.write_text(page(), encoding="utf-8")
     assert DOCUMENT.read_text(encoding="utf-8") == page(), (
-        "pytest tests/unit/beehive/messages/test_kubeedge_comparison.py --rewrite, and look"
+        "pytest tests/unit/beehive/messages/test_kubeedge_comparison.py --rewrite, and review the change"
     )

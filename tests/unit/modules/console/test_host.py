@@ -83,7 +83,7 @@ def test_problems_are_shown_in_their_rows() -> None:
 
 
 def test_first_line_reports_missing_agent() -> None:
-    text = shown(agent="", trouble="nobody answers at /x")
+    text = shown(agent="", trouble="cannot connect to /x")
     assert text.startswith(
-        "agent       does not run    nobody answers at /x; what follows is from its records on disk\n"
+        "agent       does not run    cannot connect to /x; what follows is from its records on disk\n"
     )

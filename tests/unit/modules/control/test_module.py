@@ -299,5 +299,5 @@ async def test_long_socket_path_works(tmp_path: Path) -> None:
 
 def test_missing_socket_raises_unavailable(tmp_path: Path) -> None:
     for place in (tmp_path / "nothing", tmp_path / "no" / "folder", tmp_path):
-        with pytest.raises(UnavailableError, match=f"nobody answers at {place}"):
+        with pytest.raises(UnavailableError, match=f"cannot connect to {place}"):
             ask(place, b"{}", 1.0)

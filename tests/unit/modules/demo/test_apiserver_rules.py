@@ -11,7 +11,7 @@ from modules.demo.apiserver import cells, shaping
 from modules.demo.apiserver.equality import same
 from modules.demo.apiserver.history import Change, History, Stored
 from modules.demo.apiserver.schema import causes
-from modules.demo.apiserver.status import Refusal
+from modules.demo.apiserver.status import StatusError
 from modules.demo.apiserver.validation_rules import Rules
 from tests.support.contracts.rollout import CRD
 
@@ -171,7 +171,7 @@ def test_history_returns_all_changes_or_410(length: int, changes: int, since: in
         history.record(Change(version, None, Stored(version, {})))
     expected = list(range(since + 1, changes + 1))
     if len(expected) > length:
-        with pytest.raises(Refusal) as refused:
+        with pytest.raises(StatusError) as refused:
             history.since(since)
         assert refused.value.code == 410
     else:

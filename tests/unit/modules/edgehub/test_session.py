@@ -249,7 +249,7 @@ async def test_backpressure_pauses_reading_without_disconnecting(tmp_path: Path,
         await asyncio.sleep(1)
         inbox = host.endpoint.inbox
         capacity, inbox.capacity = inbox.capacity, 0
-        inbox.open_gate()
+        inbox.enable_fast_path()
         for attempt in range(3):
             task = StartTask(job="job-1", uid=UID, attempt=attempt, spec=TASK.spec, lease_seconds=1.0)
             link.say(wire.to_edge(task, "edge-a", f"m-{attempt}", 1.0))

@@ -140,7 +140,7 @@ async def supervised(host):
         endpoint = Endpoint("test", bus, world)
         spec = TaskSpec(version=NEW, image=IMAGE, require_confirmation=True)
         await endpoint.send(StartTask(job="north", uid="6b1f2c34", attempt=1, spec=spec, lease_seconds=600.0))
-        yield endpoint, {keeper.name: keeper for keeper in supervisor.keepers}
+        yield endpoint, {keeper.name: keeper for keeper in supervisor.runners}
         stop.set()
 
 
@@ -166,21 +166,21 @@ def bug(*_, **__):
 @pytest.mark.long
 async def test_a_bug_in_a_step_fails_the_attempt_and_no_module(host, monkeypatch):
     monkeypatch.setattr(confirmation, "wait_for", bug)
-    async with supervised(host) as (endpoint, keepers):
+    async with supervised(host) as (endpoint, runners):
         final = await until(endpoint, lambda report: report.final)
         assert final.code == "WaitingConfirmationFailed"
         assert "ZeroDivisionError" in final.reason
-        assert [keeper.failed for keeper in keepers.values()] == [0, 0]
+        assert [keeper.failed for keeper in runners.values()] == [0, 0]
 
 
 @pytest.mark.long
 async def test_confirmation_wait_survives_upgrader_restart(host, monkeypatch):
     monkeypatch.setattr(status, "host_state", bug)
-    async with supervised(host) as (endpoint, keepers):
+    async with supervised(host) as (endpoint, runners):
         while not (waiting := confirmation.waiting(host.layout)):  # noqa: ASYNC110
             await asyncio.sleep(0.02)
         asked = endpoint.ask(GetHostState())
-        while not keepers["upgrader"].restarts:  # noqa: ASYNC110
+        while not runners["upgrader"].restarts:  # noqa: ASYNC110
             await asyncio.sleep(0.02)
         asked.cancel()
         confirmation.save_decision(host.host.files, host.layout, waiting, confirmed=False)

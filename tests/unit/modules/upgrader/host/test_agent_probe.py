@@ -95,7 +95,7 @@ def test_response_from_another_pid_is_rejected(speaking: Callable[..., Path]) ->
 def test_probe_waits_for_the_socket_until_the_timeout(tmp_path: Path) -> None:
     place = tmp_path / "control.sock"
     began = time.monotonic()
-    with pytest.raises(RejectedError, match="nobody answers"):
+    with pytest.raises(RejectedError, match="cannot connect"):
         agent_version(place, os.getpid(), 0.3)
     assert time.monotonic() - began < 3
     late = threading.Timer(0.3, lambda: made.append(Speaking(place, honest)))
@@ -141,7 +141,7 @@ def test_verify_fails_if_the_agent_hangs_during_the_soak(tmp_path: Path, speakin
 
 
 def test_verify_fails_if_the_socket_never_opens(tmp_path: Path) -> None:
-    with pytest.raises(RejectedError, match="nobody answers"):
+    with pytest.raises(RejectedError, match="cannot connect"):
         verify(host(tmp_path), "v0.2.0")
 
 
