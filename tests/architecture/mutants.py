@@ -102,9 +102,9 @@ def main(keywords: Sequence[str]) -> int:
     with tempfile.TemporaryDirectory(prefix="beehive-mutants-") as directory:
         directories: queue.SimpleQueue[Path] = queue.SimpleQueue()
         for number in range(WORKERS):
-            directory = Path(directory, str(number))
-            copy_to(directory)
-            directories.put(directory)
+            copy = Path(directory, str(number))
+            copy_to(copy)
+            directories.put(copy)
         tests = sorted({test for mutant in chosen for test in mutant.tests})
         before = tested(Path(directory, "0"), tests)
         if before != "green":
