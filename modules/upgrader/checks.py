@@ -40,9 +40,9 @@ def check_tool(tool: str, more: Iterable[str] = ()) -> CheckFailure | None:
     )
 
 
-def check_version(installed: str, wanted: str, *, allow_downgrade: bool) -> CheckFailure | None:
-    """Fail the check if the wanted version is already installed, or would be a downgrade that is not allowed."""
-    if same(installed, wanted):
+def check_version(installed: str, wanted: str, *, allow_downgrade: bool, running: bool = True) -> CheckFailure | None:
+    """Fail the check if the wanted version is already running, or would be a downgrade that is not allowed."""
+    if running and same(installed, wanted):
         return CheckFailure("AlreadyAtVersion", f"already at {installed}")
     if is_newer(installed, wanted) and not allow_downgrade:
         return CheckFailure("Newer", f"{installed} is installed, newer than {wanted}; allowDowngrade is false")

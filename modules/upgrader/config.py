@@ -1,11 +1,63 @@
 """The `upgrader` settings: the host's paths and its administrator's policy. keadm reads the same section."""
 
+from collections.abc import Iterator
 from typing import Any, ClassVar, Literal
+from urllib.parse import urlsplit
 
 import msgspec
 from msgspec import Struct
 
 from beehive.config import Duration, Settings, Source, text_of
+
+
+class Probe(Struct, frozen=True, kw_only=True, rename="camel"):
+    """A health check of the target. Exactly one of `http`, `tcp`, `command` and `defaults` is set."""
+
+    name: str = ""
+    """The name in messages. If empty, it is derived from the address or the command."""
+    http: str = ""
+    """A URL that must answer a GET with a status from 200 to 399. Certificates are not verified."""
+    tcp: str = ""
+    """A `host:port` that must accept a connection."""
+    command: tuple[str, ...] = ()
+    """A command that must exit with code 0, as a list of arguments. It runs as root, without a shell."""
+    defaults: bool = False
+    """Stands for the target's default probes, so that a list can add to them."""
+    timeout: Duration = Duration(3)
+    """How long one run of the probe may take."""
+
+    def problem(self) -> str:
+        """Return what is wrong with this probe, or an empty string."""
+        if sum(map(bool, (self.http, self.tcp, self.command, self.defaults))) != 1:
+            return "needs exactly one of http, tcp, command and defaults"
+        if self.timeout <= 0:
+            return "needs a timeout above zero, such as 3s"
+        try:
+            address = urlsplit(self.http or f"//{self.tcp}")
+            scheme, host, port = address.scheme, address.hostname, address.port
+        except ValueError:
+            scheme, host, port = "", None, None
+        if self.http and not (scheme in ("http", "https") and host):
+            return "has an invalid URL; write one like http://127.0.0.1:10248/healthz"
+        return "has an invalid address; write one like 127.0.0.1:10250" if self.tcp and not (host and port) else ""
+
+
+class Probing(Struct, frozen=True, kw_only=True, rename="camel"):
+    """When a probe that passed before the upgrade causes a rollback."""
+
+    timeout: Duration = Duration(90)
+    """How long after the start each probe may take to pass. The soak begins when all have passed."""
+    period: Duration = Duration(2)
+    """The interval between two runs of a probe during the soak."""
+    failure_threshold: int = 3
+    """How many times in a row a probe must fail during the soak."""
+
+    def problems(self) -> Iterator[tuple[str, str]]:
+        """Yield the settings that are out of range."""
+        if self.period <= 0:
+            yield "period", "must be above zero, such as 2s"
+        if self.failure_threshold < 1:
+            yield "failureThreshold", "must be at least 1"
 
 
 class Target(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -27,7 +79,8 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     image_path: str = "/usr/local/bin/edgecore"
     """The path of the program in the image, or of its directory if `link` is set."""
     config: str = "/etc/kubeedge/config/edgecore.yaml"
-    """The program's configuration file. It is backed up, and only a rollback restores it. Empty if there is none."""
+    """The program's configuration file. It is backed up, and only a rollback restores it. Empty if there is none.
+    EdgeCore's `--config` in its unit replaces the default."""
     database: str = "/var/lib/kubeedge/edgecore.db"
     """The program's database (SQLite or any other file). It is backed up, and only a rollback restores it. Empty if
     there is none."""
@@ -42,6 +95,15 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     executable."""
     format: Literal["elf", "any"] = "elf"
     """`elf` requires an executable for this machine's architecture; `any` also accepts scripts."""
+    probes: tuple[Probe, ...] | None = None
+    """Health checks, each with one of `http`, `tcp` and `command`. If unset, EdgeCore's `/healthz` and its connection
+    to CloudCore are checked, or a kubelet's `/healthz`. `[]` turns probes off."""
+
+    def problems(self) -> Iterator[tuple[str, str]]:
+        """Yield the invalid probes."""
+        for number, probe in enumerate(self.probes or (), 1):
+            if problem := probe.problem():
+                yield "probes", f"probe {number} {problem}"
 
 
 class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -162,12 +224,15 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """Where keadm reports its result."""
     limits: Limits = Limits()
     """The thresholds of the Check step."""
+    probing: Probing = Probing()
+    """The limits for `target.probes`."""
     soak: Duration = Duration(30)
-    """How long the new version must stay up without a restart."""
+    """How long the new version must stay up without a restart, and keep passing its probes."""
     start_timeout: Duration = Duration(30)
-    """How long a service may take to start."""
+    """How long a started service may take to execute its program. For readiness, the unit's `TimeoutStartSec` applies,
+    bounded by the job's timeout."""
     stop_timeout: Duration = Duration(90)
-    """How long a service may take to stop before it is killed."""
+    """How long a service may take to stop before it is killed, unless its unit raises `TimeoutStopSec`."""
     version_timeout: Duration = Duration(10)
     """How long a program may take to print its version, if it has to be run for that."""
 

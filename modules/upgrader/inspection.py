@@ -2,27 +2,60 @@
 
 import contextlib
 
+from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
-from beehive.messages.host import ObservedState
+from beehive.messages.host import AttemptResult, ObservedState
 from modules.upgrader.host.backup import backup_digests
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, current_holder
 from modules.upgrader.host.names import attempt_key
-from modules.upgrader.tool.record import Record, load_record
+from modules.upgrader.tool import planning
+from modules.upgrader.tool.record import Record, load_record, open_records
+from modules.upgrader.tool.request import load_request
 
 
-def observe(host: Host, uid: str, attempt: int, now: float) -> ObservedState:
+def observe(host: Host, uid: str, attempt: int, version: str, now: float) -> ObservedState:
     """Return the observed state of an attempt. Blocks while it queries the binary and the service manager."""
     record = record_of(host, uid, attempt)
+    result = result_of(host, uid, attempt)
     return ObservedState(
         installed=host.installed_or_none(),
         healthy=is_healthy(host),
         complete=is_complete(host, record),
         unit_runs=unit_runs(host, uid, attempt),
-        verdict=record.result if record else None,
-        undecided=record is not None and record.result is None,
+        verdict=result,
+        undecided=result is None
+        and bool(open_records(host.layout) or record or lost_from(host, uid, attempt, version)),
         busy_with=busy_with(current_holder(host.layout.lock), uid, attempt, now),
     )
+
+
+def result_of(host: Host, uid: str, attempt: int) -> AttemptResult | None:
+    """Return the attempt's result. A success no longer counts once its rollback has been requested."""
+    record = record_of(host, uid, attempt)
+    if record is None or record.result is None:
+        return None
+    return None if planning.is_revert_pending(load_request(host.layout, uid, attempt), record) else record.result
+
+
+def begun_from(host: Host, uid: str, attempt: int) -> str:
+    """Return the version from which keadm has already begun this attempt, or an empty string if it has not."""
+    if record := record_of(host, uid, attempt):
+        return record.plan.from_version
+    request = load_request(host.layout, uid, attempt)
+    begun = request and (unit_runs(host, uid, attempt) or planning.has_lost_record(host, request))
+    return request.from_version if request and begun else ""
+
+
+def lost_from(host: Host, uid: str, attempt: int, version: str) -> str:
+    """Return the version from which an attempt began whose record is lost, or an empty string if it is not lost.
+
+    Without the request, the sign is that the host is at the target version while its latest backup is of another.
+    """
+    if request := load_request(host.layout, uid, attempt):
+        return request.from_version if planning.has_lost_record(host, request) else ""
+    backup = planning.latest_backup(host) if planning.is_unverified(host, version) else ""
+    return "" if same(backup, version) else backup
 
 
 def record_of(host: Host, uid: str, attempt: int) -> Record | None:

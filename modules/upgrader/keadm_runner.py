@@ -1,22 +1,24 @@
 """Starts Beehive's keadm for an attempt in a separate unit, and polls its record until it holds a result."""
 
+import contextlib
 from collections.abc import Callable
 
 import anyio
 import anyio.to_thread
 
 from beehive.api.version import same
-from beehive.errors import EXIT_BUSY, UnavailableError
+from beehive.errors import EXIT_BUSY, RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult, RunStep, WatchStep
 from modules.upgrader import inspection, staging
+from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
 from modules.upgrader.host.service import Status, ended
-from modules.upgrader.redaction import with_last_log_line
+from modules.upgrader.redaction import describe_error, with_last_log_line
 from modules.upgrader.tool.planning import last_backup, repair_command, restart_command
-from modules.upgrader.tool.record import Record, load_record
-from modules.upgrader.tool.request import Request, settings_of, write_request
+from modules.upgrader.tool.record import Record, load_record, open_records
+from modules.upgrader.tool.request import Request, load_request, settings_of, write_request
 from modules.upgrader.tool.result import ROLLBACK_FAILED, ROLLED_BACK, with_repair_advice
 
 _POLL = 0.1
@@ -48,9 +50,8 @@ class KeadmRunner:
 
     async def upgrade(self) -> AttemptResult:
         """Run or resume the upgrade and return keadm's result. Raises Busy, UnavailableError or RejectedError."""
-        record = self._record()
-        if record and record.result:
-            return record.result
+        if result := self._result():
+            return result
         if not (await self._status()).active:
             skipped = await anyio.to_thread.run_sync(self._request_upgrade)
             if skipped:
@@ -58,10 +59,11 @@ class KeadmRunner:
         return await self._await_result()
 
     async def roll_back(self) -> AttemptResult:
-        """Return the attempt's recorded result if there is one. Otherwise roll back and return that result."""
-        record = self._record()
-        if record and record.result:
-            return record.result
+        """Roll back, unless the attempt has a result. With the task's `revert`, a success is rolled back as well."""
+        if self._task.revert and (refusal := await anyio.to_thread.run_sync(self._request_revert)):
+            return refusal
+        if result := self._result():
+            return result
         if not (await self._status()).active:
             await self._wait_for_lock()
             done = await anyio.to_thread.run_sync(self._request_rollback)
@@ -83,48 +85,86 @@ class KeadmRunner:
 
     def _request_upgrade(self) -> AttemptResult | None:
         """Write the request and start the unit. Return a result instead if the upgrade is unnecessary or impossible."""
-        record = self._record()
-        if record is None:
-            installed = self._host.installed_or_none()
-            if same(installed, self._version) and inspection.is_healthy(self._host):
-                return AttemptResult("Upgrade", True, "", "", "", installed)
-            extracted = staging.load_extracted(self._host.layout, self._version)
-            is_staged = extracted is not None or not needs_image(self._host, self._task.spec.upgrade_tool)
-            if not is_staged or not installed:
-                missing = (
-                    "the installed program reports no version"
-                    if is_staged
-                    else "the staged program is missing or damaged"
-                )
-                reason = f"{missing} (run the check again); nothing was changed"
-                return AttemptResult("RollBack", True, ROLLED_BACK, reason, installed, installed)
-            self._write(installed, extracted.program if extracted else "", undo=False)
-        else:
-            self._write(record.plan.from_version, record.plan.new_digest, undo=False)
+        if self._resume(undo=False):
+            return None
+        current = self._host.current_or_none()
+        if current.running and same(current.version, self._version) and not open_records(self._host.layout):
+            return AttemptResult("Upgrade", True, "", "", "", current.version)
+        try:
+            self._write(*self._origin_and_digest(current.version), undo=False)
+        except (RejectedError, OSError) as error:
+            reason = f"{describe_error(error)}; nothing was changed"
+            return AttemptResult("RollBack", True, ROLLED_BACK, reason, current.version, current.version)
         self._start()
         return None
 
+    def _origin_and_digest(self, current: str) -> tuple[str, str]:
+        """Return the version to start from and the staged program's digest. Raises RejectedError if one is missing."""
+        if self._task.spec.rollback:
+            load_backup(self._host.layout, self._version)
+            return current or self._version, ""
+        extracted = staging.load_extracted(self._host.layout, self._version)
+        if extracted is None and needs_image(self._host, self._task.spec.upgrade_tool):
+            raise RejectedError("the staged program is missing or damaged (run the check again)")
+        if not current:
+            raise RejectedError("the installed program reports no version (run the check again)")
+        return current, extracted.program if extracted else ""
+
     def _request_rollback(self) -> AttemptResult | None:
-        record = self._record()
+        if self._resume(undo=True):
+            return None
         installed = self._host.installed_or_none()
-        if record is None:
-            if installed and not same(installed, self._version) and self._is_intact(record):
-                return AttemptResult("RollBack", True, ROLLED_BACK, "nothing was changed", installed, installed)
-            self._write(last_backup(self._host, self._version), "", undo=True)
-        else:
-            self._write(record.plan.from_version, record.plan.new_digest, undo=True)
+        untouched = installed and not same(installed, self._version) and self._is_intact(None)
+        if untouched or self._task.spec.rollback:
+            return AttemptResult("RollBack", True, ROLLED_BACK, "nothing was changed", installed, installed)
+        self._write(last_backup(self._host, self._version), "", undo=True)
         self._start()
         return None
+
+    def _request_revert(self) -> AttemptResult | None:
+        """Persist the request to roll back a success. Return a result instead if nothing shows what to restore."""
+        record, request = self._record(), self._request()
+        if (request and request.revert) or (record and record.result and record.result.step != "Upgrade"):
+            return None
+        origin = record.plan.from_version if record else request.from_version if request else ""
+        installed = self._host.installed_or_none()
+        if not origin and installed and not same(installed, self._version):
+            reason = f"the host is at {installed} and has no record of this attempt; nothing was changed"
+            return AttemptResult("RollBack", False, ROLLBACK_FAILED, reason, "", installed)
+        self._write(origin or last_backup(self._host, self._version), "", undo=True)
+        if record and record.reported:  # keadm may still be trying to post the success, for up to a minute.
+            with contextlib.suppress(UnavailableError):
+                self._host.services.stop(self._unit)
+        return None
+
+    def _resume(self, *, undo: bool) -> bool:
+        """Start keadm again if it has begun this attempt or is to revert it, and return whether that is so."""
+        record, request = self._record(), self._request()
+        if record:
+            with contextlib.suppress(OSError):  # On a full disk, the earlier request still lets keadm continue.
+                self._write(record.plan.from_version, record.plan.new_digest, undo=undo)
+        elif not (request and request.revert):
+            origin = inspection.lost_from(self._host, self._task.uid, self._task.attempt, self._version)
+            if not origin:
+                return False
+            if request is None:  # keadm draws the same conclusion from the request, and rolls back.
+                self._write(origin, "", undo=False)
+        self._start()
+        return True
 
     def _is_intact(self, record: Record | None) -> bool:
         return inspection.is_complete(self._host, record) and inspection.is_healthy(self._host)
 
     def _write(self, from_version: str, digest: str, *, undo: bool) -> None:
+        revert = self._task.revert or bool((earlier := self._request()) and earlier.revert)
         request = Request(
             job=self._task.job,
             uid=self._task.uid,
             attempt=self._task.attempt,
-            undo=undo,
+            undo=undo or revert,
+            revert=revert,
+            from_backup=self._task.spec.rollback,
+            timeout=self._task.spec.timeout_seconds,
             from_version=from_version,
             to_version=self._version,
             digest=digest,
@@ -160,16 +200,15 @@ class KeadmRunner:
         starts = 1
         while True:
             for _ in range(_POLLS_PER_STATUS):
-                record = self._record()
-                if record and record.result:
-                    return record.result, Status()
+                if result := self._result():
+                    return result, Status()
                 await anyio.sleep(_POLL)
             status = await self._status()
             if status.active:
                 continue
-            record = self._record()  # keadm may have written the result just before it exited.
-            if record and record.result:
-                return record.result, status
+            if result := self._result():  # keadm may have written the result just before it exited.
+                return result, status
+            record = self._record()
             if status.exit_code == EXIT_BUSY and await self._is_held(changed=changed or record is not None):
                 continue
             if starts == _MAX_STARTS:
@@ -192,11 +231,8 @@ class KeadmRunner:
 
     def _request_undo(self) -> None:
         """Start keadm to roll back, as `beehive-recover` does under systemd. Nothing else would restore the host."""
-        record = self._record()
-        if record is None or record.result:
-            return
-        self._write(record.plan.from_version, record.plan.new_digest, undo=True)
-        self._start()
+        if self._result() is None:
+            self._resume(undo=True)
 
     async def _result_or_failure(self, result: AttemptResult | None, status: Status) -> AttemptResult:
         if result:
@@ -217,7 +253,7 @@ class KeadmRunner:
             else f"{ended(status)}, {_MAX_STARTS} times"
         )
         reason = with_last_log_line(f"keadm {how}", log)
-        if record is None and self._is_intact(None):
+        if record is None and not same(installed, self._version) and self._is_intact(None):
             return AttemptResult("RollBack", True, ROLLED_BACK, reason, installed, installed)
         if record:  # Any other manual command would also have to finish the started attempt first.
             repair = f"{KEADM_COMMAND} recover edge"
@@ -229,6 +265,12 @@ class KeadmRunner:
         return AttemptResult(
             "RollBack", False, ROLLBACK_FAILED, explained, record.plan.from_version if record else "", installed
         )
+
+    def _result(self) -> AttemptResult | None:
+        return inspection.result_of(self._host, self._task.uid, self._task.attempt)
+
+    def _request(self) -> Request | None:
+        return load_request(self._host.layout, self._task.uid, self._task.attempt)
 
     async def _status(self) -> Status:
         return await anyio.to_thread.run_sync(self._host.services.status, self._unit)

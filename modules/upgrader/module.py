@@ -55,9 +55,9 @@ class Upgrader:
                         self._begin(group, endpoint, steps, task)
                     case StopStep() as stop:
                         self._stop(stop)
-                    case Inspect(uid=uid, attempt=attempt):
-                        now = self._environment.now()
-                        group.start_soon(_reply, endpoint, envelope, inspection.observe, self._host, uid, attempt, now)
+                    case Inspect(uid=uid, attempt=attempt, version=version):
+                        arguments = (self._host, uid, attempt, version, self._environment.now())
+                        group.start_soon(_reply, endpoint, envelope, inspection.observe, *arguments)
                     case GetHostState():
                         group.start_soon(
                             _reply, endpoint, envelope, status.host_state, self._host, self._environment.now()
@@ -74,7 +74,9 @@ class Upgrader:
         if current is None:
             self._task, self._scope = task, anyio.CancelScope()
             group.start_soon(self._steps, endpoint, steps, task, self._scope)
-        elif (current.uid, current.attempt, current.step) == (task.uid, task.attempt, task.step):
+        elif (current.uid, current.attempt, current.step) == (task.uid, task.attempt, task.step) and (
+            current.revert or not task.revert
+        ):
             return
         elif task.step == ROLL_BACK:
             self._next = task

@@ -97,6 +97,8 @@ def _last(host: Host) -> LastAttempt | None:
 def _result(record: Record) -> str:
     assert record.result
     if record.result.step == "Upgrade":
-        return "upgrade_success"
+        return "rollback_success" if record.plan.as_upgrade else "upgrade_success"
+    if record.plan.as_upgrade:
+        return "rollback_failed"
     how = "success" if record.result.ok else "failed"
     return f"rollback_{how}" if record.plan.event == "Rollback" else f"upgrade_failed_rollback_{how}"

@@ -22,15 +22,18 @@ from beehive.text import shortened
 from modules.upgrader import checks, confirmation, inspection, staging
 from modules.upgrader.checks import CheckFailure
 from modules.upgrader.download import Download
-from modules.upgrader.host import resources
+from modules.upgrader.host import preflight, resources
+from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, current_holder, held
 from modules.upgrader.host.names import attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
 from modules.upgrader.keadm_runner import KeadmRunner, needs_image
 from modules.upgrader.redaction import MAX_REASON, sanitised
+from modules.upgrader.tool.providers import check_provider
 from modules.upgrader.tool.prune import prune_staged, sweep
-from modules.upgrader.tool.result import ROLLBACK_FAILED
+from modules.upgrader.tool.record import open_records
+from modules.upgrader.tool.result import ROLLBACK_FAILED, ignored_probes
 
 Task: TypeAlias = RunStep | WatchStep
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP)
@@ -108,26 +111,64 @@ class Steps:
     # ---- Check ----------------------------------------------------------------------------------------------------
 
     async def _check(self, task: Task) -> Outcome:
-        spec, version = task.spec, checked_version(task.spec.version)
+        spec, version, host = task.spec, checked_version(task.spec.version), self._host
+        await anyio.to_thread.run_sync(host.refresh)
+        if begun := await self._already_begun(task):
+            return begun
         await self._wait_for_keadm_exit()
         await anyio.to_thread.run_sync(self._check_free, task)
-        await anyio.to_thread.run_sync(self._host.check_unit)
-        installed = await anyio.to_thread.run_sync(self._host.installed)
-        failure = (
-            checks.check_tool(spec.upgrade_tool, self._host.config.providers)
-            or checks.check_version(installed, version, allow_downgrade=spec.allow_downgrade)
-            or checks.check_items(spec.check_items)
-        )
+        current, failure = await anyio.to_thread.run_sync(self._check_version, task)
+        failure = failure or checks.check_items(spec.check_items)
         if failure is None:
-            await anyio.to_thread.run_sync(self._clean_up, task, installed)
+            await anyio.to_thread.run_sync(self._clean_up, task, current or version)
             failure = checks.check_load(
-                await anyio.to_thread.run_sync(self._measure, spec.check_items), self._host.config.limits
+                await anyio.to_thread.run_sync(self._measure, spec.check_items), host.config.limits
             )
-        if failure is None and needs_image(self._host, spec.upgrade_tool):
+        if failure is None and spec.rollback:
+            failure = await anyio.to_thread.run_sync(self._check_backup, version)
+        elif failure is None:
             failure = await self._stage(task, version)
         if failure:
-            return Outcome(False, failure.code, failure.reason, installed, version)
-        return Outcome(from_version=installed, to_version=version)
+            return Outcome(False, failure.code, failure.reason, current, version)
+        return Outcome(from_version=current, to_version=version)
+
+    async def _already_begun(self, task: Task) -> Outcome | None:
+        """Pass a preparatory step of an attempt that keadm has begun, so that Upgrade reports its true outcome.
+
+        The agent repeats these steps after it has lost its journal. By then the host may be at an unverified version.
+        """
+        origin = await anyio.to_thread.run_sync(inspection.begun_from, self._host, task.uid, task.attempt)
+        return Outcome(from_version=origin, to_version=checked_version(task.spec.version)) if origin else None
+
+    def _check_version(self, task: Task) -> tuple[str, CheckFailure | None]:
+        """Return the version that counts on this host, and the reason not to change it, if there is one."""
+        spec, host = task.spec, self._host
+        if spec.rollback:  # The current version may be broken, or not run at all.
+            current, failure = host.current_or_none(), None
+        else:
+            preflight.check_service(host)
+            current, failure = host.current(), checks.check_tool(spec.upgrade_tool, host.config.providers)
+        if failure or not current.version:
+            return current.version, failure
+        downgrade = spec.allow_downgrade or spec.rollback
+        skip = checks.check_version(current.version, spec.version, allow_downgrade=downgrade, running=current.running)
+        if skip:
+            self._check_decided()
+        return current.version, skip
+
+    def _check_decided(self) -> None:
+        """Raise Busy if another attempt has no result, since it may still roll back, and make sure that it resumes."""
+        for record in open_records(self._host.layout).values():
+            from modules.upgrader.tool.recovery import launch_keadm  # noqa: PLC0415 - loads all of keadm
+
+            launch_keadm(self._host, record)
+            plan = record.plan
+            raise Busy(Holder(job=plan.job, uid=plan.uid, attempt=plan.attempt, step=plan.event), self._now())
+
+    def _check_backup(self, version: str) -> CheckFailure | None:
+        """Check that the host can return to this version, and save the one that it replaces."""
+        preflight.check_rollback(self._host, load_backup(self._host.layout, version).executable.sha256)
+        return checks.check_disk_space(staging.disk_space(self._host, version, 0))
 
     async def _wait_for_keadm_exit(self) -> None:
         """Wait for a keadm that has recorded its result to exit.
@@ -166,27 +207,28 @@ class Steps:
         def report(text: str) -> None:
             self._publish(StepProgress(uid=task.uid, attempt=task.attempt, step=task.step, text=sanitised(text)))
 
-        download = Download(self._host, task.spec.timeout_seconds, report)
-        staged = await download.run(staging.image_request(task.spec.image, version, task.spec.digests))
-        if isinstance(staged, CheckFailure):
-            return staged
-        if task.spec.upgrade_tool == checks.IMAGE_KEADM and not staged.keadm:
-            raise RejectedError(f"upgradeTool is {checks.IMAGE_KEADM}, and the image has no {staging.KEADM_IN_IMAGE}")
+        host, spec = self._host, task.spec
+        await anyio.to_thread.run_sync(preflight.check_replaceable, host)
+        if needs_image(host, spec.upgrade_tool):
+            download = Download(host, spec.timeout_seconds, report)
+            staged = await download.run(staging.image_request(spec.image, version, spec.digests))
+            if isinstance(staged, CheckFailure):
+                return staged
+        await anyio.to_thread.run_sync(check_provider, host, spec.upgrade_tool, version)
         return None
 
     # ---- WaitingConfirmation --------------------------------------------------------------------------------------
 
     async def _wait(self, task: Task) -> Outcome:
-        if not task.spec.require_confirmation:
+        if not task.spec.require_confirmation or await self._already_begun(task):
             return Outcome()
         host, layout = self._host, self._host.layout
         version = checked_version(task.spec.version)
         waiting = Waiting(job=task.job, uid=task.uid, attempt=task.attempt, version=version, since=self._now())
         confirmation.wait_for(host.files, layout, waiting)
         while (decision := confirmation.load_decision(layout, task.uid, task.attempt)) is None:
-            with anyio.move_on_after(
-                _CONFIRMATION_POLL
-            ):  # Poll as well, because another process may write the decision.
+            # Poll as well, because another process may write the decision.
+            with anyio.move_on_after(_CONFIRMATION_POLL):
                 await self._decided.wait()
             self._decided = anyio.Event()
         confirmation.stop_waiting(host.files, layout)
@@ -212,13 +254,17 @@ class Steps:
     # ---- BackUp ---------------------------------------------------------------------------------------------------
 
     async def _back_up(self, task: Task) -> Outcome:
+        if task.spec.rollback:  # keadm saves the replaced version itself, once the service is stopped.
+            return Outcome(to_version=checked_version(task.spec.version))
+        if begun := await self._already_begun(task):
+            return begun
         return await anyio.to_thread.run_sync(self._back_up_now, task)
 
     def _back_up_now(self, task: Task) -> Outcome:
         host = self._host
         host.files.directory(host.layout.etc)
         with held(host.layout.lock, self._holder(task)):
-            installed = host.installed()
+            installed = host.current().version
             made = host.back_up(installed)
         return Outcome(True, "", f"backed up {made.summary()}", installed, checked_version(task.spec.version))
 
@@ -236,22 +282,22 @@ class Steps:
     # ---- Upgrade, RollBack ----------------------------------------------------------------------------------------
 
     async def _upgrade(self, task: Task) -> Outcome:
-        return self._with_down_time(
-            task, _outcome_of(UPGRADE, await KeadmRunner(self._host, task, self._now).upgrade())
-        )
+        return self._with_details(task, _outcome_of(UPGRADE, await KeadmRunner(self._host, task, self._now).upgrade()))
 
     async def _roll_back(self, task: Task) -> Outcome:
-        return self._with_down_time(
+        return self._with_details(
             task, _outcome_of(ROLL_BACK, await KeadmRunner(self._host, task, self._now).roll_back())
         )
 
-    def _with_down_time(self, task: Task, outcome: Outcome) -> Outcome:
+    def _with_details(self, task: Task, outcome: Outcome) -> Outcome:
+        """Append the ignored probes and the downtime to the reason."""
         record = inspection.record_of(self._host, task.uid, task.attempt)
         # A service that is still down has no final downtime.
         if outcome.code == ROLLBACK_FAILED or not (record and record.down):
             return outcome
         down = f"{self._host.service.name} was down for {record.down:.1f} s"
-        why = shortened(sanitised(outcome.reason), MAX_REASON - len(down) - 2)
+        why = "; ".join(filter(None, (outcome.reason, ignored_probes(record))))
+        why = shortened(sanitised(why), MAX_REASON - len(down) - 2)
         return replace(outcome, reason=f"{why}; {down}" if why else down)
 
 

@@ -80,11 +80,13 @@ def make_backup(
     *,
     replaced: bool = False,
     path: Path | None = None,
+    source: Path | None = None,
 ) -> Backup:
     """Back up the installed version under a temporary name and rename it, so a crash leaves no partial backup.
 
-    `path` overrides the version's default directory and must be inside the backup directory. Raises RejectedError for
-    a damaged database or missing binary, UnavailableError or OSError.
+    `path` overrides the version's default directory and must be inside the backup directory. `source` is the running
+    program, if it is no longer the installed file. Raises RejectedError for a damaged database or missing binary,
+    UnavailableError or OSError.
     """
     path = path or layout.backup(version)
     temporary = path.with_name(f".{path.name}.new")
@@ -92,7 +94,7 @@ def make_backup(
     files.remove_tree(temporary)
     files.make_directory(temporary)
     try:
-        saved = [_save(files, layout, temporary, role) for role in _roles(layout)]
+        saved = [_save(files, layout, temporary, role, source) for role in _roles(layout)]
         saved += [_save_unit(files, layout, temporary, origin) for origin in unit.files]
         number = next_number(layout.backups.glob(f"[!.]*/{MANIFEST}"))
         backup = Backup(version, tuple(saved), unit.enablement, number, replaced)
@@ -216,9 +218,13 @@ def _roles(layout: Layout) -> list[tuple[Role, Path]]:
     return [(role, path) for role, path in roles if path]
 
 
-def _save(files: Files, layout: Layout, directory: Path, what: tuple[Role, Path]) -> SavedFile:
+def _save(files: Files, layout: Layout, directory: Path, what: tuple[Role, Path], source: Path | None) -> SavedFile:
     role, path = what
     origin = f"/{path.relative_to(layout.root)}"
+    if role == "executable" and source:
+        copy, like = directory / layout.program, path if path.is_file() else source
+        files.copy(source, copy, like)
+        return SavedFile(role, copy.name, origin, copy.stat().st_size, digest_of(copy), _access(like))
     if not path.is_file():
         if role == "executable":
             raise RejectedError(f"There is no program at {path}")

@@ -41,6 +41,10 @@ class Files(files.Files):
         """Create a symlink. It is durable once its directory is synced."""
         path.symlink_to(target)
 
+    def hard_link(self, source: Path, path: Path) -> None:
+        """Give a file a second name. It is durable once its directory is synced."""
+        path.hardlink_to(source)
+
     def adopt(self, path: Path, like: Path) -> None:
         """Apply the mode, owner and extended attributes of `like` to a directory."""
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)

@@ -3,20 +3,24 @@
 import contextlib
 import os
 import sys
-from pathlib import Path, PurePosixPath
+from collections.abc import Callable
+from pathlib import Path
 
-from msgspec.structs import replace
+from msgspec import Struct
 
 import modules
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.config import Config
+from modules.upgrader.host import discovery
 from modules.upgrader.host.agent_probe import agent_version
 from modules.upgrader.host.backup import Backup, make_backup
 from modules.upgrader.host.files import Files
-from modules.upgrader.host.layout import EXECUTABLE, Layout
+from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
-from modules.upgrader.host.process import ProcessServices
+from modules.upgrader.host.probes import Prober, ProbeSpec
+from modules.upgrader.host.process import ProcessServices, uptime
+from modules.upgrader.host.process_supervisor import start_ticks
 from modules.upgrader.host.service import Service, ServiceManager, Status
 from modules.upgrader.host.systemd import SystemdServices
 from modules.upgrader.host.target import program_of
@@ -25,14 +29,26 @@ from modules.upgrader.host.version_probe import runs_from, version_of, version_o
 _TOOL_RESTARTS = 3
 
 
+class Current(Struct, frozen=True):
+    """The version that counts on a host. A file on disk is not a running version."""
+
+    version: str
+    running: bool
+
+
 class Host:
     """The host being upgraded: its paths, files, installed binary and services."""
 
     def __init__(self, config: Config, *, files: Files | None = None, services: ServiceManager | None = None) -> None:
         self.services = services or _services(config, Layout(config))
-        self.config = config = _with_executable(config, self.services)
-        self.layout = Layout(config)
         self.files = files or Files()
+        self._settings = config
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Read the target's paths from the host's own configuration again, which may have been edited."""
+        self.config = config = discovery.resolved(self._settings, self.services)
+        self.layout = Layout(config)
         self.program = program_of(self.files, self.layout)
         self.service = Service(config.target.service, _start_command(config, self.layout))
 
@@ -46,9 +62,64 @@ class Host:
         return Service(f"beehive-tool@{key}", argv, _TOOL_RESTARTS, () if self.config.tool else (("PYTHONPATH", path),))
 
     def back_up(self, version: str, *, replaced: bool = False, path: Path | None = None) -> Backup:
-        """Back up the installed version and its unit files. Raises RejectedError, UnavailableError or OSError."""
-        unit = self.services.unit(self.service)
-        return make_backup(self.files, self.layout, version, unit, replaced=replaced, path=path)
+        """Back up the current version and its unit files. Raises RejectedError, UnavailableError or OSError."""
+        unit, source = self.services.unit(self.service), self.replaced_executable(self._status())
+        return make_backup(self.files, self.layout, version, unit, replaced=replaced, path=path, source=source)
+
+    def current(self) -> Current:
+        """Return the version that the service runs, or that of its file if it is down. Raises RejectedError."""
+        status = self._status()
+        if source := self.replaced_executable(status):
+            return Current(version_of(source, self.config.version_timeout), running=True)
+        installed = self.installed()
+        if not (status.active and self.runs_program(status)):
+            return Current(installed, running=False)
+        if self.layout.runs_from and not same(running := self.running(status), installed):
+            raise RejectedError(
+                f"{self.service.name} runs {running}, but {self.layout.executable} is {installed}; restart the service "
+                "or put the running version back"
+            )
+        crash_loop = status.restarts > 0 and self.age(status) < self.config.soak
+        return Current(installed, running=not crash_loop)
+
+    def current_or_none(self) -> Current:
+        """Like `current`, but return an empty version if it cannot be determined."""
+        try:
+            return self.current()
+        except RejectedError:
+            return Current("", running=False)
+
+    def current_digest(self) -> str:
+        """Return the digest of the program that `current` describes."""
+        source = self.replaced_executable(self._status())
+        return self.program.digest_of(source) if source else self.program.digest()
+
+    def replaced_executable(self, status: Status) -> Path | None:
+        """Return the path of the running program if its file was replaced or renamed without a restart."""
+        if not status.pid or self.layout.link or self.config.target.format != "elf" or self.runs_program(status):
+            return None
+        source, installed = Path(f"/proc/{status.pid}/exe"), self.layout.executable.resolve()
+        with contextlib.suppress(OSError):
+            running = source.readlink()  # The kernel appends " (deleted)" to the name of a replaced file.
+            if running.parent == installed.parent and running.name.startswith(installed.name):
+                return source
+        return None
+
+    def age(self, status: Status) -> float:
+        """Return the seconds since the service's process started, or 0 if it has none."""
+        ticks = start_ticks(status.pid)
+        return uptime() - ticks / os.sysconf("SC_CLK_TCK") if ticks else 0.0
+
+    def probes(self, status: Status) -> tuple[ProbeSpec, ...]:
+        """Return the target's probes, with defaults for this run of the service."""
+        argv: list[str] = []
+        with contextlib.suppress(OSError):
+            argv = os.fsdecode(Path(f"/proc/{status.pid}/cmdline").read_bytes()).split("\0")
+        return discovery.probes_of(self.config, argv)
+
+    def prober(self, status: Status) -> Callable[[ProbeSpec], None]:
+        """Return a function that runs a probe against this run of the service, and raises UnavailableError."""
+        return Prober(self.age(status))
 
     def installed(self) -> str:
         """Return the version of the installed binary. Raises RejectedError if it cannot be determined."""
@@ -72,10 +143,7 @@ class Host:
 
     def running_or_none(self) -> str:
         """Briefly describe what the service runs. Return an empty string if it is stopped or its state is unknown."""
-        try:
-            status = self.services.status(self.service)
-        except UnavailableError:
-            return ""
+        status = self._status()
         if not (status.active and status.pid):
             return ""
         try:
@@ -94,29 +162,15 @@ class Host:
         except RejectedError:
             return False
 
-    def check_unit(self) -> None:
-        """Raise RejectedError if the service's unit starts a binary other than the one an upgrade would replace."""
-        starts = self.services.unit(self.service).starts
-        if starts and self.layout.below(starts).resolve() != self.layout.executable.resolve():
-            raise RejectedError(
-                f"{self.service.name}.service starts {starts}, not {self.layout.executable}; "
-                "set upgrader.target.executable, or restart the agent if that changed"
-            )
-
     def runs_program(self, status: Status) -> bool:
         """Return whether the service's process runs the installed file, or one that matches `runsFrom`."""
         return runs_from(status.pid, self.config.target, self.layout.executable, self.layout.runs_from)
 
-
-def _with_executable(config: Config, services: ServiceManager) -> Config:
-    """Fill in an unset `target.executable` with the binary that the service's unit starts."""
-    if config.target.executable:
-        return config
-    with contextlib.suppress(UnavailableError):
-        starts = services.unit(Service(config.target.service)).starts
-        if PurePosixPath(starts).name == PurePosixPath(EXECUTABLE).name:  # Ignore wrappers such as a shell.
-            return replace(config, target=replace(config.target, executable=starts))
-    return config
+    def _status(self) -> Status:
+        try:
+            return self.services.status(self.service)
+        except UnavailableError:
+            return Status()
 
 
 def _services(config: Config, layout: Layout) -> ServiceManager:

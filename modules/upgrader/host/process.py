@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
@@ -119,6 +120,13 @@ class ProcessServices:
     def unit(self, service: Service) -> Unit:
         del service
         return Unit()
+
+    def dependents(self, service: Service) -> tuple[str, ...]:
+        del service
+        return ()
+
+    def launch_units(self, names: Sequence[str]) -> None:
+        """Do nothing, as this manager has no dependencies between services."""
 
     def reload(self) -> None:
         """Do nothing, as this manager has no unit files."""

@@ -1,9 +1,17 @@
 """The service manager interface. `systemd.py` and `process.py` implement it and share one contract test."""
 
 import signal as signals
+from collections.abc import Sequence
 from typing import Protocol
 
 from msgspec import Struct
+
+COMMAND_ENVIRONMENT = {
+    "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+    "LANG": "C.UTF-8",
+    "HOME": "/root",
+}
+"""The environment of the commands that the host's administrator configures: providers and probes."""
 
 
 class Service(Struct, frozen=True):
@@ -17,6 +25,10 @@ class Service(Struct, frozen=True):
     """The maximum number of restarts after a failure. Only the process manager uses it; systemd reads the unit."""
     environment: tuple[tuple[str, str], ...] = ()
     """Variables that the process manager adds to the inherited environment."""
+    limit: float = 0.0
+    """The bound in seconds on the unit's own start and stop timeouts, which may be infinite. 0 allows no extra time."""
+    limit_name: str = ""
+    """What sets `limit`, for the error message."""
 
 
 class Status(Struct, frozen=True):
@@ -35,6 +47,8 @@ class Status(Struct, frozen=True):
     """Seconds from the start of the process to its exit."""
     run: str = ""
     """An identifier of the latest start in this boot, whoever caused it. Empty if none is known."""
+    starting: bool = False
+    """Whether a start is queued or in progress, as during the boot."""
 
 
 class Unit(Struct, frozen=True):
@@ -46,6 +60,10 @@ class Unit(Struct, frozen=True):
     """systemd's `UnitFileState`, such as `enabled`, `disabled` or `static`."""
     starts: str = ""
     """The host path of the binary that the unit starts, or empty if unknown."""
+    argv: tuple[str, ...] = ()
+    """The words of the unit's command line. An argument with spaces, such as a shell's command, is split."""
+    problem: str = ""
+    """Why the unit cannot be restarted, to follow its name, or empty if it can."""
 
 
 class ServiceManager(Protocol):
@@ -74,6 +92,12 @@ class ServiceManager(Protocol):
 
     def unit(self, service: Service) -> Unit:
         """Return the service's unit configuration, which is empty if the manager has no unit files."""
+
+    def dependents(self, service: Service) -> tuple[str, ...]:
+        """Return the names of the running units that stopping this service would stop as well."""
+
+    def launch_units(self, names: Sequence[str]) -> None:
+        """Queue a start of the units that `dependents` returned, without waiting for them."""
 
     def reload(self) -> None:
         """Reload all unit files."""

@@ -1,6 +1,8 @@
 """Manages services through `systemctl` and `journalctl`, which are run without a shell."""
 
 import contextlib
+import math
+import re
 import subprocess
 import time
 from collections.abc import Sequence
@@ -21,9 +23,13 @@ _LOG_LINES = 20
 _ACTIVE = ("active", "activating", "reloading", "deactivating")
 _STATUS_PROPERTIES = (
     "ActiveState,SubState,MainPID,NRestarts,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic,"
-    "ExecMainExitTimestampMonotonic,InvocationID"
+    "ExecMainExitTimestampMonotonic,InvocationID,Job"
 )
-_UNIT_PROPERTIES = "FragmentPath,DropInPaths,UnitFileState,ExecStart"
+_UNIT_PROPERTIES = "FragmentPath,DropInPaths,UnitFileState,ExecStart,LoadState,RefuseManualStart,RefuseManualStop"
+_STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
+"""The properties that list the units to which systemd propagates a stop."""
+_DEFAULT_STOP_TIMEOUT = 90.0
+_SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600}
 _EXITED = "1"  # CLD_EXITED. For CLD_KILLED and CLD_DUMPED, ExecMainStatus is a signal number.
 _KILLED = ("2", "3")
 _BOOTED = Path("/run/systemd/system")
@@ -43,9 +49,15 @@ class SystemdServices:
 
     def start(self, service: Service) -> None:
         self.forget(service)  # A unit that has hit its start limit cannot start until it is reset.
+        limit, name = max((self._start_timeout + _MARGIN, "upgrader.startTimeout"), (service.limit, service.limit_name))
+        deadline = time.monotonic() + limit
         try:
-            self._run_with_retry(service, self._start, self._start_timeout + _MARGIN)
+            self._run_with_retry(service, self._start, limit)
         except UnavailableError as error:
+            if time.monotonic() >= deadline:
+                raise UnavailableError(f"{_unit(service)} timed out: not ready after {limit:g} s ({name})") from error
+            if timed_out := self._start_timed_out(service):
+                raise UnavailableError(timed_out) from error
             if not self._ended_at_once(service):
                 raise UnavailableError(self._why(service, error.reason)) from error
 
@@ -57,6 +69,8 @@ class SystemdServices:
         try:
             self._run_with_retry(service, ("systemctl", "stop"), self._stop_timeout)
         except UnavailableError:
+            with contextlib.suppress(UnavailableError):
+                self._wait_for_slow_stop(service)
             with contextlib.suppress(UnavailableError):
                 _run(("systemctl", "kill", "--signal=SIGKILL", _unit(service)), _COMMAND_TIMEOUT)
         deadline = time.monotonic() + _MARGIN
@@ -87,6 +101,23 @@ class SystemdServices:
     def unit(self, service: Service) -> Unit:
         return read_unit(_show(_UNIT_PROPERTIES, service))
 
+    def dependents(self, service: Service) -> tuple[str, ...]:
+        running: list[str] = []
+        seen, names = {_unit(service)}, [_unit(service)]
+        while names:  # The stop also propagates through units that are not running.
+            command = ("systemctl", "show", f"--property=Id,ActiveState,{','.join(_STOPPED_WITH)}", "--", *names)
+            units = [_properties(text) for text in _query(command).split("\n\n")]
+            running += [unit["Id"] for unit in units if unit.get("ActiveState") in _ACTIVE and "Id" in unit]
+            found = {_unquoted(name) for unit in units for key in _STOPPED_WITH for name in unit.get(key, "").split()}
+            names = sorted(found - seen)
+            seen |= found
+        return tuple(name for name in running if name != _unit(service))
+
+    def launch_units(self, names: Sequence[str]) -> None:
+        with contextlib.suppress(UnavailableError):  # A unit may have hit its start limit while the service was down.
+            _run(("systemctl", "reset-failed", "--", *names), _COMMAND_TIMEOUT)
+        _run(("systemctl", "start", "--no-block", "--", *names), _COMMAND_TIMEOUT)
+
     def reload(self) -> None:
         _run(("systemctl", "daemon-reload"), _RELOAD_TIMEOUT)
 
@@ -108,6 +139,22 @@ class SystemdServices:
             if status.exit_code is not None or status.signal or left <= 0:
                 raise
             _run((*command, _unit(service)), left)
+
+    def _start_timed_out(self, service: Service) -> str:
+        """Describe a start that exceeded the unit's own timeout, or return an empty string."""
+        with contextlib.suppress(UnavailableError):
+            shown = _properties(_show("Result,TimeoutStartUSec", service))
+            if shown.get("Result") == "timeout":
+                text = f"{_unit(service)} timed out: not ready after {shown.get('TimeoutStartUSec')} (TimeoutStartSec)"
+                return with_last_log_line(text, self.log_tail(service, _LOG_LINES))
+        return ""
+
+    def _wait_for_slow_stop(self, service: Service) -> None:
+        """Keep waiting for a stop if the unit has raised `TimeoutStopSec`, at which systemd kills it by itself."""
+        allowed = _seconds(self._shown(service, "TimeoutStopUSec"))
+        left = min(allowed + _MARGIN, service.limit) - self._stop_timeout
+        if allowed > _DEFAULT_STOP_TIMEOUT and left > 0:
+            _run(("systemctl", "stop", _unit(service)), left)
 
     def _ended_at_once(self, service: Service) -> bool:
         """Return whether the binary was executed and has already exited, which callers learn from the status."""
@@ -153,7 +200,8 @@ def read_status(text: str) -> Status:
     began, end = _number(shown, "ExecMainStartTimestampMonotonic"), _number(shown, "ExecMainExitTimestampMonotonic")
     active = shown.get("ActiveState") in _ACTIVE
     # The last exit is also known during the delay before a restart, which has two substates since systemd 254.
-    ended = not active or shown.get("SubState", "").startswith("auto-restart")
+    restarting = shown.get("SubState", "").startswith("auto-restart")
+    ended = not active or restarting
     return Status(
         active=active,
         pid=_number(shown, "MainPID") if active else 0,
@@ -162,6 +210,7 @@ def read_status(text: str) -> Status:
         signal=status if ended and code in _KILLED else 0,
         lasted=(end - began) / 1_000_000 if 0 < began <= end else None,
         run=shown.get("InvocationID", ""),
+        starting=shown.get("Job", "").partition(" ")[0] not in ("", "0") and not restarting,
     )
 
 
@@ -173,17 +222,49 @@ def read_unit(text: str) -> Unit:
     files = [shown.get("FragmentPath", ""), *shown.get("DropInPaths", "").split()]
     # ExecStart={ path=/usr/bin/edgecore ; argv[]=/usr/bin/edgecore --config … ; … }
     started = shown.get("ExecStart", "").partition("path=")[2].partition(" ;")[0]
+    words = shown.get("ExecStart", "").partition("argv[]=")[2].partition(" ; ignore_errors=")[0].split()
     return Unit(
-        tuple(file for file in files if file and not file.startswith("/run/")), shown.get("UnitFileState", ""), started
+        files=tuple(file for file in files if file and not file.startswith("/run/")),
+        enablement=shown.get("UnitFileState", ""),
+        starts=started,
+        argv=tuple(word.strip("\"';") for word in words),
+        problem=_unit_problem(shown),
     )
 
 
+def _unit_problem(shown: dict[str, str]) -> str:
+    state = shown.get("LoadState", "loaded")
+    if state == "not-found":
+        return "does not exist; set upgrader.target.service"
+    if state != "loaded":
+        return f"cannot be started, because its unit is {state}; see systemctl status"
+    refusals = [name for name in ("RefuseManualStart", "RefuseManualStop") if shown.get(name) == "yes"]
+    return f"cannot be restarted, because its unit sets {refusals[0]}" if refusals else ""
+
+
+def _seconds(span: str) -> float:
+    """Parse a time span such as `1min 30s`. `infinity`, and anything from a day upwards, is unlimited."""
+    return sum(
+        float(number or 1) * _SECONDS.get(unit, math.inf) for number, unit in re.findall(r"([\d.]*)([a-z]+)", span)
+    )
+
+
+def _unquoted(name: str) -> str:
+    """Undo the quoting that newer versions of systemctl apply to unit names with a backslash."""
+    return name[1:-1].replace("\\\\", "\\") if name.startswith('"') else name
+
+
 def _show(names: str, service: Service) -> str:
-    """Return the named properties of a unit. Raises UnavailableError if systemd stays unresponsive."""
+    """Return the named properties of a unit."""
+    return _query(("systemctl", "show", f"--property={names}", _unit(service)))
+
+
+def _query(command: Sequence[str]) -> str:
+    """Run a command that changes nothing. Raises UnavailableError if systemd stays unresponsive."""
     end = time.monotonic() + _UNRESPONSIVE_TIMEOUT
     while True:
         try:
-            return _run(("systemctl", "show", f"--property={names}", _unit(service)), _COMMAND_TIMEOUT)
+            return _run(command, _COMMAND_TIMEOUT)
         except UnavailableError:
             if time.monotonic() > end or not _BOOTED.is_dir():
                 raise

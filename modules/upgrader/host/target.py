@@ -29,11 +29,17 @@ class Program(Protocol):
     def save(self, copy: Path) -> int:
         """Copy the installed program into a backup under construction, and return the size of the copy in bytes."""
 
-    def prepare(self, source: Path, version: str) -> None:
-        """Prepare the replacement without affecting the running service. Idempotent."""
+    def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
+        """Do the slow part of `swap` while the service still runs, without affecting it. Idempotent."""
 
-    def swap(self, source: Path, version: str, *, like_installed: bool) -> None:
-        """Replace the installed program with `source`, atomically and durably."""
+    def prepared(self, source: Path) -> str:
+        """Return the digest of the copy that `prepare` made of `source` in this process, or an empty string."""
+
+    def swap(self, source: Path, version: str, *, like_installed: bool) -> str:
+        """Replace the installed program with `source`, atomically and durably, and return the installed digest."""
+
+    def release(self) -> None:
+        """Remove what `prepare` created for an attempt that has ended."""
 
     def trust(self) -> None:
         """Mark the installed version as verified, so that keadm is started from it in future."""
@@ -59,6 +65,10 @@ class FileProgram:
     def __init__(self, files: Files, layout: Layout) -> None:
         self._files = files
         self._place = _behind(layout.executable, layout.root)
+        self._copy = self._place.with_name(f".{self._place.name}.new")
+        # A hard link to the replaced file, with which a rollback needs neither time nor free space.
+        self._previous = self._place.with_name(f".{self._place.name}.previous")
+        self._prepared: dict[Path, str] = {}
 
     def digest(self) -> str:
         return digest_of(self._place)
@@ -73,12 +83,35 @@ class FileProgram:
         self._files.copy(self._place, copy)
         return copy.stat().st_size
 
-    def prepare(self, source: Path, version: str) -> None:
-        """Do nothing, as `swap` writes the temporary file."""
-
-    def swap(self, source: Path, version: str, *, like_installed: bool) -> None:
+    def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
         del version
-        self._files.install(source, self._place, self._place if like_installed else None)
+        self.release()
+        self._files.copy(source, self._copy, self._place if like_installed else None)
+        self._prepared = {source: digest_of(self._copy)}
+        with contextlib.suppress(OSError):  # Without hard links, a rollback copies the backup.
+            self._files.hard_link(self._place, self._previous)
+
+    def prepared(self, source: Path) -> str:
+        return self._prepared.get(source, "") if self._copy.exists() else ""
+
+    def swap(self, source: Path, version: str, *, like_installed: bool) -> str:
+        del version
+        digest, self._prepared = self.prepared(source), {}
+        if digest:
+            self._files.rename(self._copy, self._place)
+        elif not like_installed and (digest := digest_of(self._previous)) and digest == digest_of(source):
+            self._files.rename(self._previous, self._place)
+        else:
+            self._files.install(source, self._place, self._place if like_installed else None)
+            return self.digest()
+        self._files.sync(self._place.parent)
+        return digest
+
+    def release(self) -> None:
+        self._prepared = {}
+        for path in (self._copy, self._previous):
+            if path.exists():
+                self._files.discard(path)
 
     def trust(self) -> None:
         """Do nothing, as keadm is not part of a single-file target."""
@@ -101,6 +134,7 @@ class TreeProgram:
         self._trees = layout.link.parent
         self._executable = layout.executable.relative_to(layout.link)
         self._tool = layout.tool_link
+        self._prepared: dict[Path, tuple[Path, str]] = {}
 
     def digest(self) -> str:
         installed = self._installed()
@@ -119,12 +153,24 @@ class TreeProgram:
         copy_tree(self._files, installed, copy)
         return size_of_tree(copy)
 
-    def prepare(self, source: Path, version: str) -> None:
-        self._prepared(source, version)
-
-    def swap(self, source: Path, version: str, *, like_installed: bool) -> None:
+    def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
         del like_installed  # A tree keeps its own modes and owners.
-        self._point(self._link, self._prepared(source, version))
+        tree = self._tree_with(source, version)
+        self._prepared = {source: (tree, digest_of_tree(tree))}
+
+    def prepared(self, source: Path) -> str:
+        tree, digest = self._prepared.get(source, (None, ""))
+        return digest if tree and tree.is_dir() else ""
+
+    def swap(self, source: Path, version: str, *, like_installed: bool) -> str:
+        if not self.prepared(source):
+            self.prepare(source, version, like_installed=like_installed)
+        tree, digest = self._prepared.pop(source)
+        self._point(self._link, tree)
+        return digest
+
+    def release(self) -> None:
+        self._prepared = {}  # `prune_others` removes the directories.
 
     def trust(self) -> None:
         installed = self._installed()
@@ -163,7 +209,7 @@ class TreeProgram:
             return None
         return tree if tree.is_dir() and not tree.is_symlink() else None
 
-    def _prepared(self, source: Path, version: str) -> Path:
+    def _tree_with(self, source: Path, version: str) -> Path:
         """Return a version directory with the same content as `source`, creating it if there is none."""
         digest = digest_of_tree(source)
         if not digest:

@@ -70,10 +70,12 @@ def _place(layout: Layout, origin: str) -> Path:
 
 
 def is_current(layout: Layout, backup: Backup, unit_files: tuple[str, ...]) -> bool:
-    """Return whether the backup matches the current configuration and unit files."""
+    """Return whether the backup has the database, and the current configuration and unit files."""
     config = backup.file("config")
     if layout.config and digest_of(layout.config) != (config.sha256 if config else ""):
         return False
+    if layout.database and layout.database.is_file() and not backup.file("database"):
+        return False  # The agent's sandbox hides some directories, such as /home.
     saved = {file.origin: file.sha256 for file in _units(backup)}
     return saved == {origin: digest_of(layout.below(origin)) for origin in unit_files}
 

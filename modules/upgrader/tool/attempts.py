@@ -11,10 +11,12 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import attempt_key, unit_key
 from modules.upgrader.tool import logfile
 from modules.upgrader.tool.executor import UpgradeExecutor
+from modules.upgrader.tool.planning import record_for
 from modules.upgrader.tool.prune import prune_versions
 from modules.upgrader.tool.record import (
     Plan,
     Record,
+    all_records,
     load_record,
     open_records,
     prune_records,
@@ -22,7 +24,7 @@ from modules.upgrader.tool.record import (
     unreported_records,
 )
 from modules.upgrader.tool.report_file import is_announced, report_of, write_report
-from modules.upgrader.tool.request import read_request
+from modules.upgrader.tool.request import Request, read_request
 
 _log = logging.getLogger("beehive.tool")
 KEPT = 20
@@ -30,7 +32,7 @@ KEPT = 20
 
 
 def finish_interrupted(host: Host, *, excluding: str = "") -> None:
-    """Finish or roll back every interrupted attempt except `but`. This must precede any new work on the host."""
+    """Finish or roll back every interrupted attempt except `excluding`. This must precede any new work on the host."""
     for key, record in (unreported_records(host.layout) | open_records(host.layout)).items():
         if key != excluding:
             own = host_of(host, record)
@@ -54,6 +56,13 @@ def run_attempt(host: Host, plan: Plan, *, undo: bool = False) -> AttemptResult:
     return finish(host, UpgradeExecutor(host, key, record or Record(plan=plan)), undo=undo and record is not None)
 
 
+def run_request(host: Host, request: Request) -> AttemptResult:
+    """Run, resume or roll back the attempt as the request says, and return its result."""
+    key = attempt_key(request.uid, request.attempt)
+    undo = request.undo and load_record(host.layout, key) is not None
+    return finish(host, UpgradeExecutor(host, key, record_for(host, request)), undo=undo)
+
+
 def finish(host: Host, executor: UpgradeExecutor, *, undo: bool = False) -> AttemptResult:
     """Run the executor, write the report file, and prune old records and versions.
 
@@ -73,7 +82,8 @@ def finish(host: Host, executor: UpgradeExecutor, *, undo: bool = False) -> Atte
         with contextlib.suppress(OSError):  # On failure, a later run writes the report again.
             save_record(host.files, host.layout, executor.key, executor.record)
     prune_records(host.files, host.layout, KEPT)
-    prune_versions(host, executor.record.plan)
+    if all(record.number <= executor.record.number for record in all_records(host.layout).values()):
+        prune_versions(host, executor.record.plan)  # An earlier attempt does not know which versions are needed now.
     return result
 
 

@@ -76,13 +76,15 @@ def body_of(node: str, plan: Plan, result: AttemptResult) -> ResultBody:
         status = "upgrade_success"
     else:
         status = f"upgrade_failed_rollback_{'success' if result.ok else 'failed'}"
-    failed = plan.to_version if plan.event == "Upgrade" else plan.from_version
+    before, target = plan.from_version, plan.to_version
+    if plan.event == "Rollback" and not plan.as_upgrade:  # It undoes the job's upgrade.
+        before, target = plan.backup, plan.from_version
     return ResultBody(
         upgrade_id=plan.job,
         history_id=f"{plan.uid}.{plan.attempt}",
         node_name=node,
-        from_version=plan.backup,
-        to_version=failed,
+        from_version=before,
+        to_version=target,
         status=status,
         reason=result.reason,
     )

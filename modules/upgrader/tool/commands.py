@@ -17,6 +17,7 @@ from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, Rejec
 from beehive.messages.host import AttemptResult, GiveConfirmation
 from modules.upgrader import checks
 from modules.upgrader.config import Config
+from modules.upgrader.host import preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, Lock, held
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
@@ -25,7 +26,7 @@ from modules.upgrader.inspection import is_healthy
 from modules.upgrader.redaction import describe_error, sanitised
 from modules.upgrader.status import decide
 from modules.upgrader.tool import dry_run, planning
-from modules.upgrader.tool.attempts import finish_interrupted, run_attempt
+from modules.upgrader.tool.attempts import finish_interrupted, run_request
 from modules.upgrader.tool.manual_rollback import replaced_backup
 from modules.upgrader.tool.prune import prune_staged
 from modules.upgrader.tool.record import Plan, load_record, save_record
@@ -33,7 +34,7 @@ from modules.upgrader.tool.reexec import is_called_by_target, run_in_unit
 from modules.upgrader.tool.report_file import report, write_report
 from modules.upgrader.tool.request import Request, read_request
 from modules.upgrader.tool.restore import describe_copy
-from modules.upgrader.tool.result import rollback_to
+from modules.upgrader.tool.result import ignored_probes, rollback_to
 
 _HOOK_TIMEOUT = 600.0
 
@@ -83,6 +84,7 @@ def rollback(arguments: argparse.Namespace, config: Config | None) -> int:
             to = arguments.historical_version or planning.last_backup(host, installed)
             plan = planning.rollback(host, str(uuid.uuid4()), installed, checked_version(to))
             _run_hook(arguments.pre_run)
+            preflight.check_rollback(host, plan.old_digest)
         except BeehiveError as error:
             write_report(
                 host.files, host.layout, report("Rollback", installed, arguments.historical_version, str(error))
@@ -101,7 +103,7 @@ def backup(arguments: argparse.Namespace, config: Config | None) -> int:
     with held(host.layout.lock, _holder("BackUp")):
         finish_interrupted(host)
         try:
-            installed = host.installed()
+            installed = host.current().version
             _run_hook(arguments.pre_run)
             made = host.back_up(installed)
         except (BeehiveError, OSError) as error:
@@ -133,12 +135,12 @@ def _print_dry_run(steps: list[str]) -> int:
 def _by_request(host: Host, request: Request) -> int:
     key = attempt_key(request.uid, request.attempt)
     record = load_record(host.layout, key)
-    if record is None or record.result is None or not record.reported:
+    if record is None or record.result is None or not record.reported or planning.is_revert_pending(request, record):
         try:
             host.files.directory(host.layout.etc)
             with held(host.layout.lock, _holder("RollBack" if request.undo else "Upgrade", request)):
                 finish_interrupted(host, excluding=key)
-                result = run_attempt(host, planning.by_request(host, request), undo=request.undo)
+                result = run_request(host, request)
         except OSError as error:
             if is_healthy(host):  # Restarting keadm would only stop the healthy service again.
                 raise
@@ -167,13 +169,15 @@ def _report_to_cloud(host: Host, key: str) -> None:
 def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, lock: Lock) -> int:
     installed = "unknown"
     try:
-        host.check_unit()
-        installed = host.installed()
-        if same(installed, version):
+        preflight.check_service(host)
+        current = host.current()
+        installed = current.version
+        if current.running and same(installed, version):
             print(f"{host.service.name} is already at {version}; nothing to do.")
             write_report(host.files, host.layout, report("Upgrade", installed, version))
             return EXIT_OK
-        _run_hook(arguments.pre_run)
+        _run_hook(arguments.pre_run)  # The hook may be what makes the program's directory writable.
+        preflight.check_replaceable(host)
         prune_staged(host, installed, version)
         digest = asyncio.run(_stage(host, version, arguments.image, arguments.image_digest))
     except (BeehiveError, OSError) as error:
@@ -196,7 +200,7 @@ async def _stage(host: Host, version: str, image: str, pin: str) -> str:
 
 
 def _confirmed(host: Host, version: str) -> bool:
-    installed = host.installed_or_none()
+    installed = host.current_or_none().version
     older = " (a downgrade)" if installed and is_newer(installed, version) else ""
     change = f"{installed or 'unknown version'} → {version}{older}"
     print(f"{host.service.name} on this host: {change}. The service will be restarted.")
@@ -217,6 +221,8 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
             f" To restore the backup's data, run: {rollback_to(plan.backup)}"
         )
     code = _print_result(result, host, more)
+    if record and record.ignored_probes:
+        print(f"Warning: {ignored_probes(record)}.", file=sys.stderr)
     return _post_run(arguments) if code == EXIT_OK else code
 
 

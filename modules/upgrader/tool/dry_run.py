@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from modules.upgrader import checks
+from modules.upgrader.host import preflight
 from modules.upgrader.host.backup import load_backup, size_of_installed
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
@@ -22,7 +23,7 @@ _MB = 1_000_000
 def backup(host: Host) -> list[str]:
     """Return the steps of a backup. Raises the same precondition errors as the real command."""
     _check_free(host)
-    installed = host.installed()
+    installed = host.current().version
     return [*_interrupted(host), f"save {installed}: {_size(host)} to {host.layout.backup(installed)}"]
 
 
@@ -32,10 +33,12 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     from modules.upgrader.images import check_digest  # noqa: PLC0415
 
     _check_free(host)
-    host.check_unit()
-    installed = host.installed()
-    if same(installed, version):
+    preflight.check_service(host)
+    current = host.current()
+    installed = current.version
+    if current.running and same(installed, version) and not open_records(host.layout):
         return [f"{host.service.name} is already at {version}: nothing to do"]
+    preflight.check_replaceable(host)
     request = staging.image_request(image, version, None)
     request = replace(request, pin=check_digest(pin) if pin else "")
     staging.check_policy(host.config.images, request)
@@ -61,6 +64,7 @@ def rollback(host: Host, to: str) -> list[str]:
     """Return the steps of a rollback. Raises the same precondition errors as the real command."""
     _check_free(host)
     saved = load_backup(host.layout, to)
+    preflight.check_rollback(host, saved.executable.sha256)
     changed = [saved.executable.origin] if host.program.digest() != saved.executable.sha256 else []
     changed += [
         file.origin
@@ -104,7 +108,11 @@ def _origin(job: str, attempt: int) -> str:
 
 def _swapped(host: Host, change: str) -> list[str]:
     name, soak = host.service.name, host.config.soak
-    return [f"stop {name}", change, f"start {name}, which must stay up for {soak:g} s without a restart"]
+    dependents = ", ".join(host.services.dependents(host.service))
+    probes = ", ".join(probe.name for probe in host.probes(host.services.status(host.service)))
+    stop = f"stop {name}" + (f", and with it {dependents}, which will be started again" if dependents else "")
+    start = f"start {name}, which must stay up for {soak:g} s without a restart"
+    return [stop, change, start + (f" and pass those of these probes that pass now: {probes}" if probes else "")]
 
 
 def _place(host: Host) -> Path:

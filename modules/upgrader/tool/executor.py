@@ -1,6 +1,7 @@
 """Executes the phases of one attempt, persisting each transition before the next phase starts."""
 
 import contextlib
+import errno
 import logging
 import time
 from collections.abc import Callable
@@ -10,29 +11,32 @@ from msgspec.structs import replace
 from beehive.api.version import same
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
+from modules.upgrader.host import preflight
 from modules.upgrader.host.backup import load_backup, precopy_program
 from modules.upgrader.host.database import copy_database
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import is_upstream_keadm, update_keadm
 from modules.upgrader.host.process import boot_id, uptime
-from modules.upgrader.host.service import Status
+from modules.upgrader.host.service import Service, Status
 from modules.upgrader.host.units import is_current
 from modules.upgrader.redaction import describe_error, sanitised
 from modules.upgrader.staging import load_extracted
-from modules.upgrader.tool.manual_rollback import replaced_backup, rollback_transition
+from modules.upgrader.tool.manual_rollback import replaced_backup, reverted, rollback_transition
 from modules.upgrader.tool.phases import TERMINAL, UNDO, Observed, Phase, Progress, after, first_rollback_phase, resume
 from modules.upgrader.tool.planning import repair_command, restart_command
-from modules.upgrader.tool.providers import is_builtin, kill_provider, replace_program
+from modules.upgrader.tool.providers import check_provider, is_builtin, kill_provider, replace_program
 from modules.upgrader.tool.record import Record, numbered, save_record
 from modules.upgrader.tool.report_file import announced
 from modules.upgrader.tool.restore import adopt_database_copy, prune_database_copies, restore
 from modules.upgrader.tool.result import result_of, rollback_reason
-from modules.upgrader.tool.verify import verify
+from modules.upgrader.tool.verify import baseline, verify
 
 _log = logging.getLogger("beehive.tool")
 _SAVE_TRIES = 20
 _SAVE_RETRY_DELAY = 0.25
+_MANUAL_LIMIT = 600.0
+"""The bound on the unit's start and stop timeouts when there is no job whose timeout applies."""
 
 
 class UpgradeExecutor:
@@ -66,11 +70,13 @@ class UpgradeExecutor:
         if self.record.result:
             return self._clean_up(self.record.result)
         self._resume(undo)
-        while self.record.phase not in TERMINAL:
+        while self.record.result is None:
             phase = self.record.phase
-            problem = self._perform(phase)
-            self._advance(phase, problem)
-        return self._end()
+            if phase in TERMINAL:
+                self._end()
+            else:
+                self._advance(phase, self._perform(phase))
+        return self._clean_up(self.record.result)
 
     # ---- Phase transitions ------------------------------------------------------------------------------------------
 
@@ -79,8 +85,23 @@ class UpgradeExecutor:
         record = self.record
         if record.phase in (Phase.START, Phase.VERIFY):
             record = replace(record, data_untouched=False)
-        save_record(self.files, self.layout, self.key, record)
+        if record.phase in UNDO | TERMINAL:
+            self._making_space(lambda: save_record(self.files, self.layout, self.key, record))
+        else:
+            save_record(self.files, self.layout, self.key, record)
         self.record = record
+
+    def _making_space(self, write: Callable[[], None]) -> None:
+        """Call `write`. If the disk is full, delete the staged version, which is no longer needed, and try again."""
+        try:
+            write()
+        except OSError as error:
+            staged = self.layout.upgrade(self.record.plan.to_version)
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not staged.exists():
+                raise
+            _log.warning("the disk is full; deleting %s", staged)
+            self.files.remove_tree(staged)
+            write()
 
     def _resume(self, undo: bool) -> None:
         if self.record.phase is Phase.SWAP and (stuck := kill_provider(self.host, self.record.plan)):
@@ -90,7 +111,7 @@ class UpgradeExecutor:
         requested = self.record.plan.event == "Rollback"
         progress = Progress(self.record.phase, starts, bool(self.record.rollback_error), requested)
         phase, reason = resume(progress, found), self.record.reason
-        if undo and not requested and phase not in UNDO:  # `undo` adds nothing to a requested rollback.
+        if undo and not requested and phase not in UNDO | TERMINAL:  # `undo` adds nothing to a requested rollback.
             phase, reason = first_rollback_phase(progress, found), reason or "a rollback was requested"
         if phase in UNDO and not reason:
             reason = rollback_reason(self.record, starts)
@@ -135,16 +156,33 @@ class UpgradeExecutor:
         following = after(phase, ok=not problem, undo_failed=bool(self.record.rollback_error))
         if self.record.plan.event == "Rollback":
             self.record, following = rollback_transition(self.record, phase, following, problem)
+        following = self._after_early_failure(phase, following, problem) if problem else following
         self._enter(phase, following, problem)
         try:
             if following not in TERMINAL:
                 self.save()
         except OSError as error:
             if following not in UNDO:
-                self._enter(
-                    following, after(following, ok=False), f"keadm's record cannot be written: {error.strerror}"
-                )
+                problem = _unwritable(error)
+                fallback = self._after_early_failure(following, after(following, ok=False), problem)
+                self._enter(following, fallback, problem)
             self._save_if_possible()
+
+    def _after_early_failure(self, phase: Phase, following: Phase, problem: str) -> Phase:
+        """Adjust the next phase after a failure that came before the program was replaced."""
+        plan = self.record.plan
+        if phase is Phase.PREPARE and (plan.event == "Upgrade" or plan.as_upgrade) and self._is_up():
+            reason = f"{problem}; nothing was changed"
+            self.record = reverted(self.record, reason) if plan.as_upgrade else replace(self.record, reason=reason)
+            return Phase.ROLLED_BACK
+        if phase in (Phase.STOP, Phase.SAVE) and self.program.digest() != plan.old_digest:
+            return Phase.UNDO_STOP  # The file on disk is not the version that was running.
+        return following
+
+    def _is_up(self) -> bool:
+        with contextlib.suppress(UnavailableError):
+            return self.host.services.status(self.host.service).active
+        return False
 
     def _enter(self, phase: Phase, following: Phase, problem: str) -> None:
         record = self.record
@@ -158,14 +196,18 @@ class UpgradeExecutor:
         with contextlib.suppress(OSError):
             self.save()
 
-    def _end(self) -> AttemptResult:
+    def _end(self) -> None:
+        """Record the result. A success that cannot be recorded becomes a rollback, as nothing could prove it later."""
         repair = ""
         if self.record.phase is Phase.ROLLBACK_FAILED:
+            self._start_dependents()
             repair = (
                 restart_command(self.host) if self._restored else repair_command(self.host, self.record.plan.backup)
             )
         result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
         self.record = replace(self.record, result=result, ended=self.now())
+        with contextlib.suppress(OSError):
+            self.program.release()
         for last in range(_SAVE_TRIES, 0, -1):
             try:
                 self.save()
@@ -174,7 +216,8 @@ class UpgradeExecutor:
                 _log.warning("the result cannot be written: %s", error)
                 if last > 1:
                     time.sleep(_SAVE_RETRY_DELAY)
-        return self._clean_up(result)
+                elif self.record.phase is Phase.DONE:
+                    self.record = replace(self.record, phase=Phase.UNDO_STOP, result=None, reason=_unwritable(error))
 
     def _clean_up(self, result: AttemptResult) -> AttemptResult:
         prune_database_copies(self.files, self.layout, self.key, self.record, restored=self._restored)
@@ -183,23 +226,39 @@ class UpgradeExecutor:
     # ---- Upgrade phases ---------------------------------------------------------------------------------------------
 
     def _prepare(self) -> None:
+        """Do everything that is slow or may fail while the service still runs."""
+        requested = self.record.plan.event == "Rollback"
+        if requested:
+            self._prepare_rollback()
+        else:
+            self._prepare_upgrade()
+        probes, ignored = baseline(self.host, wait=not requested)
+        self.record = replace(self.record, probes=probes, ignored_probes=ignored)
+
+    def _prepare_upgrade(self) -> None:
         plan = self.record.plan
-        if plan.event == "Rollback":
-            backup = load_backup(self.layout, plan.backup)
-            self.program.prepare(self.layout.backup(plan.backup) / backup.executable.name, plan.backup)
-            if not same(self.host.installed_or_none(), plan.from_version):
-                # The installed binary is broken and cannot be a fallback.
-                self.record = replace(self.record, kept=False)
-            else:
-                precopy_program(self.files, self.layout)
-            return
-        if self.program.digest() != plan.old_digest:
+        preflight.check_service(self.host)
+        if self.host.current_digest() != plan.old_digest or not same(self.host.current().version, plan.from_version):
             raise RejectedError(f"{self.layout.executable} changed after the upgrade was requested")
+        preflight.check_replaceable(self.host)
         self._check_artefact()
+        check_provider(self.host, plan.tool, plan.to_version)
         if not (plan.job and self._is_saved()):
             self.host.back_up(plan.from_version)
         if is_builtin(plan):
-            self.program.prepare(self.layout.artefact(plan.to_version), plan.to_version)
+            self.program.prepare(self.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
+
+    def _prepare_rollback(self) -> None:
+        plan = self.record.plan
+        backup = load_backup(self.layout, plan.backup)
+        preflight.check_rollback(self.host, backup.executable.sha256)
+        if self.program.digest() != backup.executable.sha256:
+            source = self.layout.backup(plan.backup) / backup.executable.name
+            self.program.prepare(source, plan.backup, like_installed=False)
+        if same(self.host.installed_or_none(), plan.from_version):
+            precopy_program(self.files, self.layout)
+        else:  # The installed binary is broken and cannot be a fallback.
+            self.record = replace(self.record, kept=False)
 
     def _is_saved(self) -> bool:
         """Return whether the job's BackUp step saved the current files. Any other backup may hold stale data."""
@@ -215,10 +274,11 @@ class UpgradeExecutor:
         if not plan.new_digest:  # The provider obtains the binary itself.
             return
         artefact = self.layout.artefact(plan.to_version)
-        if self.program.digest_of(artefact) != plan.new_digest:
+        if (self.program.prepared(artefact) or self.program.digest_of(artefact)) != plan.new_digest:
             raise RejectedError(f"{artefact} is not the program that was checked; start the upgrade again")
 
     def _stop(self) -> None:
+        self._note_dependents()
         if not self.record.stopped_at:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
         before = self.record.last_run
@@ -226,9 +286,36 @@ class UpgradeExecutor:
         if self.record.last_run not in ("", before):  # The service was started since, possibly as the new version.
             self.record = replace(self.record, data_untouched=False)
 
+    def _note_dependents(self) -> None:
+        """Persist the units that the stop will take down, because afterwards nothing shows that they were running."""
+        try:
+            found = self.host.services.dependents(self.host.service)
+        except UnavailableError as error:
+            if self.record.phase not in UNDO:
+                raise
+            _log.warning("the dependent units cannot be listed: %s", error)
+            return
+        if not set(found) <= set(self.record.dependents):
+            self.record = replace(self.record, dependents=tuple(sorted({*found, *self.record.dependents})))
+            self._save_if_possible()
+
+    def _start_dependents(self) -> None:
+        """Start the units that the stop took down. The service's own result does not depend on them."""
+        if self.record.dependents:
+            try:
+                self.host.services.launch_units(self.record.dependents)
+            except UnavailableError as error:
+                _log.warning("the dependent units cannot be started: %s", error)
+
+    def _service(self) -> Service:
+        """Return the target's service with the bound on its unit's timeouts."""
+        timeout = self.record.plan.timeout
+        name = "the job's timeoutSeconds" if timeout else "keadm's limit without a job"
+        return replace(self.host.service, limit=timeout or _MANUAL_LIMIT, limit_name=name)
+
     def _stop_service(self) -> None:
         """Stop the service and record its last run, so that any later start can be detected."""
-        services, service = self.host.services, self.host.service
+        services, service = self.host.services, self._service()
         services.stop(service)
         self.record = replace(self.record, last_run=services.status(service).run)
 
@@ -261,7 +348,7 @@ class UpgradeExecutor:
 
     def _start(self) -> None:
         self.announce()
-        services, service = self.host.services, self.host.service
+        services, service = self.host.services, self._service()
         status = services.status(service)
         if status.active and not self.host.runs_installed(status):
             self._stop_service()
@@ -271,7 +358,7 @@ class UpgradeExecutor:
     def _verify_new(self) -> None:
         if not self.record.down:
             self._note_downtime()
-        verify(self.host, self.record.plan.to_version)
+        verify(self.host, self.record.plan.to_version, self.record.probes, self._start_dependents)
         self._update_keadm()
 
     def _update_keadm(self) -> None:
@@ -305,8 +392,12 @@ class UpgradeExecutor:
 
     def _restore(self) -> None:
         self.record = adopt_database_copy(self.files, self.layout, self.key, self.record)
-        restore(self.host, self.record, self.layout.saved_database(self.key))
+        self._making_space(lambda: restore(self.host, self.record, self.layout.saved_database(self.key)))
 
     def _verify_old(self) -> None:
         self._note_downtime()
-        verify(self.host, self.record.plan.backup)
+        verify(self.host, self.record.plan.backup, self.record.probes, self._start_dependents)
+
+
+def _unwritable(error: OSError) -> str:
+    return f"keadm's record cannot be written: {error.strerror}"

@@ -1,43 +1,134 @@
-"""Builds the plan (`Plan`) of an attempt from the current state of the host."""
+"""Builds the plan and the initial record of an attempt from its request and the current state of the host."""
 
 import contextlib
 
+from msgspec.structs import replace
+
+from beehive.api.version import same
 from beehive.errors import RejectedError
+from modules.upgrader.host import preflight
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key
 from modules.upgrader.host.sequence import sort_key
-from modules.upgrader.tool.record import Plan, load_record
+from modules.upgrader.tool.manual_rollback import is_reverted, replaced_backup, reverted
+from modules.upgrader.tool.phases import Phase
+from modules.upgrader.tool.record import Plan, Record, all_records, load_record
 from modules.upgrader.tool.request import Request
 from modules.upgrader.tool.result import rollback_to
 
+_LOST = "keadm's record of the attempt was lost, so the new version is unverified"
+_REVERT = "the cloud found the Node unhealthy"
 
-def by_request(host: Host, request: Request) -> Plan:
-    """Return the plan for a request: the one in the attempt's record if it exists, otherwise a new one."""
+
+def record_for(host: Host, request: Request) -> Record:
+    """Return the record from which keadm continues for a request. Raises RejectedError if a backup is unusable."""
     record = load_record(host.layout, attempt_key(request.uid, request.attempt))
     if record:
-        return record.plan
-    if request.undo:
-        installed = host.installed_or_none() or request.to_version
-        return rollback(host, request.uid, installed, request.from_version, job=request.job, attempt=request.attempt)
+        return _reopened(host, record) if is_revert_pending(request, record) else record
+    if request.revert:
+        return _rollback_without_record(host, request, _REVERT)
+    if has_lost_record(host, request):
+        return _rollback_without_record(host, request, _LOST)
+    if not (request.undo or request.from_backup):
+        return Record(plan=_upgrade(request, host.current_digest()))
+    to = request.to_version if request.from_backup else request.from_version
+    installed = host.installed_or_none() or request.to_version
+    plan = rollback(host, request.uid, installed, to, job=request.job, attempt=request.attempt)
+    return Record(plan=replace(plan, as_upgrade=request.from_backup, timeout=request.timeout))
+
+
+def is_revert_pending(request: Request | None, record: Record | None) -> bool:
+    """Return whether the record still shows a success that the request asks to roll back."""
+    return bool(request and request.revert and record and record.result and record.result.step == "Upgrade")
+
+
+def has_lost_record(host: Host, request: Request) -> bool:
+    """Return whether keadm began this request although it has no readable record."""
+    key = attempt_key(request.uid, request.attempt)
+    if load_record(host.layout, key):
+        return False
+    replaces = not request.undo and not same(request.from_version, request.to_version)
+    return host.layout.record(key).exists() or (replaces and is_unverified(host, request.to_version))
+
+
+def is_unverified(host: Host, version: str) -> bool:
+    """Return whether the host is at this version although no attempt explains how it got there."""
+    last = next(reversed(all_records(host.layout).values()), None)
+    explained = last is not None and (last.result is None or same(last.result.to_version, version))
+    return not explained and same(host.current_or_none().version, version)
+
+
+def _upgrade(request: Request, old_digest: str) -> Plan:
     return Plan(
         job=request.job,
         uid=request.uid,
         attempt=request.attempt,
         from_version=request.from_version,
         to_version=request.to_version,
-        old_digest=host.program.digest(),
+        old_digest=old_digest,
         new_digest=request.digest,
         tool=request.tool,
         image=request.image,
         backup=request.from_version,
+        timeout=request.timeout,
     )
+
+
+def _rollback_without_record(host: Host, request: Request, reason: str) -> Record:
+    """Rebuild a record that returns the host to the version from which the request started."""
+    digest = ""
+    with contextlib.suppress(RejectedError):
+        digest = load_backup(host.layout, request.from_version).executable.sha256
+    plan = replace(_upgrade(request, digest), new_digest=request.digest or host.program.digest())
+    return _rolling_back(host, Record(plan=plan, reason=reason))
+
+
+def _reopened(host: Host, record: Record) -> Record:
+    """Turn the record of a success into that of its rollback.
+
+    One write thus withdraws the success and starts the rollback, which any release can then resume. The probes and the
+    dependent units stay those of the upgrade.
+    """
+    record = replace(record, result=None, acknowledged=False, reason=_REVERT, saved_database="", down=0.0, ended=0.0)
+    return _rolling_back(host, reverted(record, _REVERT) if record.plan.event == "Rollback" else record)
+
+
+def _rolling_back(host: Host, record: Record) -> Record:
+    """Return the record at the start of a rollback, or at a terminal phase if the host must not be touched."""
+    plan, status = record.plan, host.services.status(host.service)
+    installed = host.installed_or_none()
+    if installed and not same(installed, plan.to_version):
+        if not same(installed, plan.from_version):
+            return _refused(record, f"the host has since moved to {installed}")
+        if host.runs_installed(status):
+            return replace(record, phase=Phase.ROLLED_BACK, dependents=())
+    try:
+        path = replaced_backup(host.layout, plan) if is_reverted(plan) else None
+        backup = load_backup(host.layout, plan.backup, path)
+        preflight.check_replaceable(host)
+    except RejectedError as error:
+        return _refused(record, error.reason)
+    return Record(
+        plan=replace(plan, old_digest=backup.executable.sha256),
+        phase=Phase.UNDO_STOP,
+        reason=record.reason,
+        kept=record.kept,
+        probes=record.probes,
+        ignored_probes=record.ignored_probes,
+        dependents=record.dependents,
+    )
+
+
+def _refused(record: Record, problem: str) -> Record:
+    error = f"{problem}; nothing was changed"
+    return replace(record, phase=Phase.ROLLBACK_FAILED, rollback_error=error, dependents=())
 
 
 def manual_upgrade(host: Host, uid: str, from_version: str, to_version: str, digest: str) -> Plan:
     """Return the plan for a manual upgrade."""
-    old = host.program.digest()
+    old = host.current_digest()
     return Plan(
         uid=uid,
         from_version=from_version,
@@ -82,6 +173,12 @@ def matches_latest_backup(host: Host, installed: str) -> bool:
     """Return whether the newest backup contains exactly the installed binary."""
     found = _backups(host, replaced=False)
     return bool(found) and found[-1][1] == installed and found[-1][2] == host.program.digest()
+
+
+def latest_backup(host: Host) -> str:
+    """Return the version of the newest intact backup that no rollback made, or an empty string."""
+    found = _backups(host, replaced=False)
+    return found[-1][1] if found else ""
 
 
 def last_backup(host: Host, installed: str) -> str:

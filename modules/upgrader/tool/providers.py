@@ -9,6 +9,7 @@ import signal
 import subprocess
 import tempfile
 from collections.abc import Mapping
+from pathlib import Path
 from typing import IO
 
 from msgspec.structs import replace
@@ -22,20 +23,16 @@ from modules.upgrader.host.kill import kill_leftovers, mark
 from modules.upgrader.host.layout import KEADM as KEADM_NAME
 from modules.upgrader.host.lock import lent
 from modules.upgrader.host.names import attempt_key
-from modules.upgrader.host.service import signal_name
+from modules.upgrader.host.preflight import host_view
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT, signal_name
 from modules.upgrader.redaction import with_last_log_line
-from modules.upgrader.staging import load_extracted
+from modules.upgrader.staging import KEADM_IN_IMAGE, load_extracted
 from modules.upgrader.tool.record import Plan
 
 _KUBEEDGE = Provider(
     run=("{keadm}", "upgrade", "edge", "--force", "--toVersion", "{version}", "--image", "{image}"),
 )
 """The command line of KubeEdge's keadm. `--image` is omitted if the job names no image."""
-_ENVIRONMENT = {
-    "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-    "LANG": "C.UTF-8",
-    "HOME": "/root",
-}
 _TAIL = 16 * 1024
 
 
@@ -47,8 +44,8 @@ def is_builtin(plan: Plan) -> bool:
 def replace_program(host: Host, plan: Plan) -> Plan:
     """Install the new binary and return the plan updated with its digest. Raises RejectedError or OSError."""
     if is_builtin(plan):
-        host.program.swap(host.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
-        found, expected = host.program.digest(), "what was written; the disk is faulty"
+        found = host.program.swap(host.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
+        expected = "what was written; the disk is faulty"
     else:
         _run_provider(host, plan)
         host.files.sync_all()  # The binary must be durable before the record says it is installed.
@@ -60,14 +57,35 @@ def replace_program(host: Host, plan: Plan) -> Plan:
     return replace(plan, new_digest=found)
 
 
+def check_provider(host: Host, tool: str, version: str) -> None:
+    """Require that an external provider and the files that it needs are there. Raises RejectedError."""
+    if tool == KEADM:
+        return
+    provider = _provider(host, tool)
+    needed = [name for name in ("{keadm}", "{program}") if any(name in argument for argument in provider.run)]
+    if needed and not provider.image:
+        raise RejectedError(f"upgradeTool {tool} uses {needed[0]}, so upgrader.providers.{tool}.image must be true")
+    if "{keadm}" in needed:
+        _check_keadm(host, tool, version)
+    command = next(iter(argv_of(provider, _placeholders(host, version, ""))), "")
+    directories = ["/"] if "/" in command else COMMAND_ENVIRONMENT["PATH"].split(":")
+    candidates = [host_view(host, Path(directory, command).resolve()) for directory in directories]
+    if not any(path.is_file() and os.access(path, os.X_OK) for path in candidates):
+        raise RejectedError(f"{tool}: {command or 'its command'} cannot be run: no such executable file")
+
+
+def _provider(host: Host, tool: str) -> Provider:
+    provider = _KUBEEDGE if tool == IMAGE_KEADM else host.config.providers.get(tool)
+    if provider is None:
+        raise RejectedError(f"upgradeTool {tool!r} is no longer configured on this host")
+    return provider
+
+
 def _run_provider(host: Host, plan: Plan) -> None:
     """Run an external provider to completion. Raises RejectedError with its last line of output if it fails."""
-    provider = _KUBEEDGE if plan.tool == IMAGE_KEADM else host.config.providers.get(plan.tool)
-    if provider is None:
-        raise RejectedError(f"upgradeTool {plan.tool!r} is no longer configured on this host")
-    if provider.image:
-        _check_keadm(host, plan)
-    argv = argv_of(provider, _placeholders(host, plan))
+    check_provider(host, plan.tool, plan.to_version)
+    provider = _provider(host, plan.tool)
+    argv = argv_of(provider, _placeholders(host, plan.to_version, plan.image))
     with lent(host.layout.lock):  # KubeEdge's keadm does not run while the lock file exists.
         _run(host, plan, argv, provider.timeout)
 
@@ -94,24 +112,26 @@ def _filled(argument: str, values: Mapping[str, str]) -> str:
     return "".join(filled)
 
 
-def _placeholders(host: Host, plan: Plan) -> dict[str, str]:
+def _placeholders(host: Host, version: str, image: str) -> dict[str, str]:
     layout = host.layout
     return {
-        "version": plan.to_version,
-        "image": plan.image,
-        "keadm": str(layout.upgrade(plan.to_version) / KEADM_NAME),
-        "program": str(layout.artefact(plan.to_version)),
+        "version": version,
+        "image": image,
+        "keadm": str(layout.upgrade(version) / KEADM_NAME),
+        "program": str(layout.artefact(version)),
         "executable": str(layout.executable),
         "config": str(layout.config or ""),
         "root": str(layout.root),
     }
 
 
-def _check_keadm(host: Host, plan: Plan) -> None:
+def _check_keadm(host: Host, tool: str, version: str) -> None:
     """Verify the staged keadm's digest before it is run as root. Raises RejectedError on a mismatch."""
-    extracted = load_extracted(host.layout, plan.to_version)
-    path = host.layout.upgrade(plan.to_version) / KEADM_NAME
-    if extracted is None or not extracted.keadm or digest_of(path) != extracted.keadm:
+    extracted = load_extracted(host.layout, version)
+    path = host.layout.upgrade(version) / KEADM_NAME
+    if extracted and not extracted.keadm:
+        raise RejectedError(f"upgradeTool is {tool}, and the image has no {KEADM_IN_IMAGE}")
+    if extracted is None or digest_of(path) != extracted.keadm:
         raise RejectedError(f"{path} is not the keadm of the image that was checked; start the upgrade again")
 
 
@@ -148,7 +168,7 @@ def _run(host: Host, plan: Plan, argv: tuple[str, ...], timeout: float) -> None:
                 stdout=output,
                 stderr=subprocess.STDOUT,
                 cwd="/",
-                env=_ENVIRONMENT | mark(_key(host, plan)),
+                env=COMMAND_ENVIRONMENT | mark(_key(host, plan)),
                 process_group=0,
             )
         except OSError as error:

@@ -11,6 +11,7 @@ from beehive.messages.host import AttemptResult
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
+from modules.upgrader.host.probes import ProbeSpec
 from modules.upgrader.host.sequence import next_number
 from modules.upgrader.tool.phases import Phase
 
@@ -38,6 +39,10 @@ class Plan(Struct, frozen=True, kw_only=True):
     """The version whose backup a rollback restores."""
     reverting: bool = msgspec.field(default=False, name="turned")
     """Whether a requested rollback failed and is reverting to the version that it replaced."""
+    as_upgrade: bool = False
+    """Whether this requested rollback is a job's Upgrade step, and its success is reported as that of an upgrade."""
+    timeout: float = 0.0
+    """The job's timeout in seconds, which bounds the unit's start and stop timeouts. It is 0 for a manual attempt."""
 
     @property
     def is_posted(self) -> bool:
@@ -90,6 +95,12 @@ class Record(Struct, frozen=True, kw_only=True):
     """Whether the cloud has responded to keadm's POST of the result. Used only for attempts of a job."""
     ended: float = 0.0
     """When the result was reached, in seconds since the epoch. It is 0 while unfinished and in older records."""
+    probes: tuple[ProbeSpec, ...] = ()
+    """The probes that passed before the service was stopped. Every version that is started must pass them."""
+    ignored_probes: tuple[str, ...] = ()
+    """The names of the probes that already failed before the service was stopped."""
+    dependents: tuple[str, ...] = ()
+    """The running units that stopping the service also stopped. They are started again with it."""
 
 
 def load_record(layout: Layout, key: str) -> Record | None:

@@ -11,17 +11,16 @@ import enum
 import os
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.errors import EXIT_FAILED, EXIT_OK, BeehiveError, ConfigError, UnavailableError
+from beehive.errors import EXIT_FAILED, EXIT_OK, BeehiveError, UnavailableError
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import sweep_keadm
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.process import boot_id
 from modules.upgrader.host.service import Service, ServiceManager, Status
 from modules.upgrader.host.systemd import SystemdServices
@@ -31,9 +30,9 @@ from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.manual_rollback import given_up
 from modules.upgrader.tool.phases import MAX_INTERRUPTIONS, Phase
 from modules.upgrader.tool.providers import is_builtin
-from modules.upgrader.tool.record import Plan, Record, open_records, unacknowledged, unreported_records
+from modules.upgrader.tool.record import Record, open_records, unacknowledged, unreported_records
 from modules.upgrader.tool.reexec import request_of
-from modules.upgrader.tool.request import read_request, write_request
+from modules.upgrader.tool.request import load_request, write_request
 
 _ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})
 """The phases that need only a stopped service, and can therefore run at boot."""
@@ -98,7 +97,7 @@ def at_boot(host: Host) -> int:
     if host.layout.etc.is_dir():  # Otherwise nothing has ever run here, and the lock cannot be created.
         code = _recover_all(host, found)
     for record in found.values():
-        _launch(host, record)
+        launch_keadm(host, record)
     if not found:
         _retry_cloud_report(host)
     return code
@@ -197,6 +196,13 @@ class _StoppedServices:
         del service
         return Status()
 
+    def dependents(self, service: Service) -> tuple[str, ...]:
+        del service
+        return ()
+
+    def launch_units(self, names: Sequence[str]) -> None:
+        """Do nothing, as keadm starts them once the service runs."""
+
     def log_tail(self, service: Service, lines: int) -> list[str]:
         del service, lines
         return []
@@ -226,14 +232,12 @@ def _ignoring_order(host: Host) -> Host:
     return Host(config, files=host.files, services=services)
 
 
-def _launch(host: Host, record: Record) -> None:
+def launch_keadm(host: Host, record: Record) -> None:
     """Queue keadm's unit to start after recovery, first writing a request if the attempt was manual and has none."""
     plan, own = record.plan, host_of(host, record)
-    path = host.layout.request(unit_key(plan.uid, plan.attempt))
-    request = request_of(plan, own.config)
     try:
-        if not _is_request(path, plan):
-            write_request(host.files, host.layout, request)
+        if load_request(host.layout, plan.uid, plan.attempt) is None:
+            write_request(host.files, host.layout, request_of(plan, own.config))
         own.services.launch(own.tool_unit(plan.uid, plan.attempt))
     except (BeehiveError, OSError) as error:
         print(f"keadm cannot be restarted: {error}", file=sys.stderr)
@@ -244,14 +248,7 @@ def _retry_cloud_report(host: Host) -> None:
     with contextlib.suppress(OSError):
         pending = unacknowledged(host.layout)
         if pending and (host.layout.identity / "identity.json").exists():
-            _launch(host, pending)
-
-
-def _is_request(path: Path, plan: Plan) -> bool:
-    with contextlib.suppress(ConfigError):
-        request, _ = read_request(path)
-        return (request.uid, request.attempt) == (plan.uid, plan.attempt)
-    return False
+            launch_keadm(host, pending)
 
 
 def _marker(directory: str) -> Path:

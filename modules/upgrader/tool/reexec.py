@@ -50,6 +50,7 @@ def request_of(plan: Plan, config: Config) -> Request:
         digest="" if undo else plan.new_digest,
         tool=plan.tool,
         image=plan.image,
+        timeout=plan.timeout,
         settings=settings_of(config),
     )
 

@@ -1,11 +1,12 @@
 """The request file that the agent writes atomically and that keadm reads when its unit starts."""
 
+import contextlib
 from pathlib import Path
 
 import msgspec
 from msgspec import Struct
 
-from beehive.errors import ConfigError, Problem
+from beehive.errors import ConfigError, Problem, RejectedError
 from modules.upgrader.config import Config, from_json, to_json
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
@@ -28,6 +29,12 @@ class Request(Struct, frozen=True, kw_only=True):
     """The provider, as named by the job's `upgradeTool`."""
     image: str = ""
     """The job's image, for providers that fetch it themselves."""
+    revert: bool = False
+    """Whether to roll back even if the attempt has succeeded."""
+    from_backup: bool = False
+    """Whether `to_version` is restored from its backup instead of being installed from the staged image."""
+    timeout: float = 0.0
+    """The job's timeout in seconds."""
     settings: msgspec.Raw
     """The encoded `upgrader` settings."""
 
@@ -51,6 +58,15 @@ def read_request(path: Path) -> tuple[Request, Config]:
     except (msgspec.MsgspecError, ValueError) as error:
         problem = f"is not a valid keadm request: {error}"
     raise ConfigError(str(path), [Problem("file", "", problem)])
+
+
+def load_request(layout: Layout, uid: str, attempt: int) -> Request | None:
+    """Return the request for this attempt, or None if it is missing, unreadable or belongs to another attempt."""
+    with contextlib.suppress(ConfigError, RejectedError):
+        request, _ = read_request(layout.request(unit_key(uid, attempt)))
+        if (request.uid, request.attempt) == (uid, attempt):
+            return request
+    return None
 
 
 def settings_of(config: Config) -> msgspec.Raw:

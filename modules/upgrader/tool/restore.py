@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from beehive.api.version import same
 from beehive.environment import rfc3339
-from modules.upgrader.host.backup import load_backup, restore_ownership
+from modules.upgrader.host.backup import Backup, load_backup, restore_ownership
 from modules.upgrader.host.database import restore_database, set_aside
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.host import Host
@@ -35,30 +35,37 @@ def restore(host: Host, record: Record, saved: Path) -> None:
     program, config, tool = backup.executable, backup.file("config"), backup.file("tool")
     if host.program.digest() != program.sha256:
         host.program.swap(path / program.name, plan.backup, like_installed=False)
-    if config and layout.config and digest_of(layout.config) != config.sha256:
-        files.directory(layout.config.parent)
-        files.install(path / config.name, layout.config)
+    if config and layout.config and digest_of(origin := layout.below(config.origin)) != config.sha256:
+        files.directory(origin.parent)
+        files.install(path / config.name, origin)
     if tool:
         sweep_keadm(host)
         restore_keadm(host, path / tool.name, tool.sha256)
     if not record.data_untouched:
-        copy = backup.file("database")
         fresh = record.saved_database and not is_reverted(plan) and digest_of(saved) == record.saved_database
-        _restore_database(host, saved if fresh else path / copy.name if copy else None)
+        _restore_database(host, backup, path, saved if fresh else None)
     restore_ownership(files, layout, backup)
     aside = plan.event == "Upgrade" or is_reverted(plan)
     restore_unit(files, layout, backup, path, host.services, host.service, aside=aside)
 
 
-def _restore_database(host: Host, copy: Path | None) -> None:
-    """Restore the database from `copy`. If `copy` is None, there was no database, and a new one is renamed."""
+def _restore_database(host: Host, backup: Backup, path: Path, newer: Path | None) -> None:
+    """Restore the `newer` copy or else the backup's. If there was no database, rename one that has appeared since.
+
+    The backup's copy returns to where it came from, because the restored configuration names that path.
+    """
     database, files = host.layout.database, host.files
+    entry = next((file for file in backup.files if file.role == "database"), None)
     if database is None:
         return
-    if copy:
+    if newer:
         files.directory(database.parent)
-        restore_database(files, copy, database)
-    else:
+        restore_database(files, newer, database)
+    elif entry and entry.name:
+        origin = host.layout.below(entry.origin)
+        files.directory(origin.parent)
+        restore_database(files, path / entry.name, origin)
+    elif entry and host.layout.below(entry.origin) == database:
         set_aside(files, database)
 
 

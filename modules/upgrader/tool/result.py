@@ -15,18 +15,24 @@ def result_of(record: Record, installed: str, running: str = "", repair: str = "
     """Return the result for the record's terminal phase.
 
     `installed` and `running` are the versions of the installed binary and the running process, or empty if unknown.
-    `mend` is the repair command to suggest. In the result, `from_version` is the version before the attempt and
+    `repair` is the repair command to suggest. In the result, `from_version` is the version before the attempt and
     `to_version` is the one installed after it.
     """
     plan = record.plan
     before, step = plan.from_version, "RollBack"
-    if record.phase is Phase.DONE:
+    if record.phase is Phase.DONE or (record.phase is Phase.ROLLED_BACK and plan.as_upgrade and not plan.reverting):
         return AttemptResult("Upgrade", True, "", "", before, plan.to_version)
     if record.phase is Phase.ROLLED_BACK:
         return AttemptResult(step, True, ROLLED_BACK, sanitised(record.reason), before, plan.backup)
     return AttemptResult(
         step, False, ROLLBACK_FAILED, _explained(record, installed, running, repair), before, installed
     )
+
+
+def ignored_probes(record: Record) -> str:
+    """Describe the probes that did not count, or return an empty string if there are none."""
+    names = ", ".join(record.ignored_probes)
+    return f"ignored probes that already failed before: {names}" if names else ""
 
 
 def rollback_reason(record: Record, starts: int) -> str:

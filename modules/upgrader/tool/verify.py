@@ -1,20 +1,63 @@
-"""Verifies that the service starts, runs the expected version and stays up."""
+"""Verifies that the service starts, runs the expected version, passes its probes and stays up."""
 
+import logging
 import time
+from collections.abc import Callable, Sequence
 
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.probes import NoLeaseError, ProbeSpec
 from modules.upgrader.host.service import Status, ended
 from modules.upgrader.redaction import with_last_log_line
 
-_POLL = 0.05
+_log = logging.getLogger("beehive.tool")
+_EXEC_POLL = 0.05
+_POLL = 0.2
 _LINES = 20
 
 
-def verify(host: Host, version: str) -> None:
-    """Wait until the service has run `version` for the soak time without a restart. Raises RejectedError otherwise."""
+def baseline(host: Host, *, wait: bool) -> tuple[tuple[ProbeSpec, ...], tuple[str, ...]]:
+    """Probe the service before it is stopped. Return the probes that pass, and the names of those that fail.
+
+    With `wait`, a service that has only just started, as after a power cut, gets as long as a new version would.
+    Otherwise its probes would be ignored, and a broken version accepted.
+    """
+    probing = host.config.probing
+    deadline = time.monotonic() + (probing.timeout if wait else 0)
+    while (status := host.services.status(host.service)).starting and time.monotonic() < deadline:
+        time.sleep(_POLL)
+    probes = host.probes(status)
+    if not (probes and status.active and status.pid):
+        return (), tuple(probe.name for probe in probes)
+    deadline = min(deadline, time.monotonic() + probing.timeout - host.age(status))
+    run, failed, tries = host.prober(status), dict.fromkeys(probes, UnavailableError("not run")), 0
+    while True:
+        tries += 1
+        failed = {probe: error for probe in failed if (error := _failure(run, probe))}
+        if all(isinstance(error, NoLeaseError) for error in failed.values()):
+            break
+        if tries >= probing.failure_threshold and (
+            time.monotonic() > deadline or host.services.status(host.service).pid != status.pid
+        ):
+            break
+        time.sleep(min(_POLL, probing.period))
+    for probe, error in failed.items():
+        _log.warning("probe %s already fails and is ignored: %s", probe.name, error.reason)
+    return tuple(probe for probe in probes if probe not in failed), tuple(probe.name for probe in failed)
+
+
+def verify(
+    host: Host, version: str, probes: Sequence[ProbeSpec] = (), on_active: Callable[[], None] = lambda: None
+) -> None:
+    """Wait until the probes pass, and then for the soak time without a restart. Raises RejectedError otherwise.
+
+    `on_active` is called once the service's process runs.
+    """
     first = _until_active(host, version)
+    on_active()
+    health = _Health(host, version, probes, first)
+    health.wait_until_passing()
     try:
         running = host.running(first)
     except RejectedError:
@@ -22,15 +65,73 @@ def verify(host: Host, version: str) -> None:
         raise
     if not same(running, version):
         raise RejectedError(f"{host.service.name} runs {running}, not {version}")
-    end = time.monotonic() + host.config.soak
-    while time.monotonic() < end:
-        time.sleep(min(_POLL, host.config.soak))
-        _check(host, version, first)
+    health.soak()
     last = host.services.status(host.service)
     if not host.runs_installed(last):
         raise RejectedError(f"{host.service.name} does not run the program at {host.layout.executable}")
     if host.layout.control:  # Query the agent again to detect a hang during the soak.
         host.running(last)
+
+
+class _Health:
+    """The state of the probes of one run of the service. Its methods raise RejectedError once the run has failed."""
+
+    def __init__(self, host: Host, version: str, probes: Sequence[ProbeSpec], first: Status) -> None:
+        self._host, self._version, self._first = host, version, first
+        self._probing = host.config.probing
+        self._run = host.prober(first)
+        self._due = dict.fromkeys(probes, 0.0)
+        self._pending = dict.fromkeys(probes, "")
+        """The probes that have not passed yet, with their last error."""
+        self._failures = dict.fromkeys(probes, 0)
+        """Consecutive failures of each probe since it last passed."""
+
+    def wait_until_passing(self) -> None:
+        """Wait until each probe has passed once."""
+        deadline = time.monotonic() + self._probing.timeout
+        self._probe()
+        while self._pending:
+            if time.monotonic() > deadline:
+                probe, error = next(iter(self._pending.items()))
+                limit = f"upgrader.probing.timeout ({self._probing.timeout:g} s)"
+                raise RejectedError(f"{self._version} did not pass probe {probe.name} within {limit}: {error}")
+            self._poll(self._probing.period)
+
+    def soak(self) -> None:
+        """Watch the service for the soak time. At its end, each probe must pass once more."""
+        end = time.monotonic() + self._host.config.soak
+        while (left := end - time.monotonic()) > 0:
+            self._poll(left)
+        self._due = {probe: due if self._failures[probe] else 0.0 for probe, due in self._due.items()}
+        self._probe()
+        while any(self._failures.values()):
+            self._poll(self._probing.period)
+
+    def _poll(self, longest: float) -> None:
+        time.sleep(min(_POLL, longest))
+        _check(self._host, self._version, self._first)
+        self._probe()
+
+    def _probe(self) -> None:
+        for probe in [probe for probe, due in self._due.items() if due <= time.monotonic()]:
+            error = _failure(self._run, probe)
+            if error and probe in self._pending:
+                self._pending[probe] = error.reason
+                continue
+            self._pending.pop(probe, None)
+            self._due[probe] = time.monotonic() + self._probing.period
+            self._failures[probe] = count = self._failures[probe] + 1 if error else 0
+            if error and count >= self._probing.failure_threshold:
+                _check(self._host, self._version, self._first)  # If the service has exited, report that instead.
+                raise RejectedError(f"{self._version} failed probe {probe.name} {count} times in a row: {error.reason}")
+
+
+def _failure(run: Callable[[ProbeSpec], None], probe: ProbeSpec) -> UnavailableError | None:
+    try:
+        run(probe)
+    except UnavailableError as error:
+        return error
+    return None
 
 
 def _until_active(host: Host, version: str) -> Status:
@@ -45,8 +146,9 @@ def _until_active(host: Host, version: str) -> Status:
         if not status.active or status.restarts or ended_by_itself:
             raise _exit_error(host, version, status)
         if late:
-            raise RejectedError(f"{version} did not start within {host.config.start_timeout:g} s")
-        time.sleep(_POLL)
+            limit = f"upgrader.startTimeout ({host.config.start_timeout:g} s)"
+            raise RejectedError(f"{version} did not start within {limit}")
+        time.sleep(_EXEC_POLL)
 
 
 def _check(host: Host, version: str, first: Status) -> None:

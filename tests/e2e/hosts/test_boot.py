@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.tool.phases import UNDO, Phase
 from modules.upgrader.tool.record import save_record
-from tests.support.hosts.cuts import data_untouched, judged, moments, reached
+from tests.support.hosts.cuts import is_settled, judged, moments, reached
 from tests.support.hosts.edge import NEW, OLD, UID, UNIT, Edge
 from tests.support.hosts.forge import Forge
 from tests.support.hosts.machine import copy_image, wait_until
@@ -73,7 +73,7 @@ def swapping(forge: Forge, half_swapped: Path) -> Iterator[Edge]:
 
 def test_interrupted_swap_is_finished_before_the_service_starts(swapping: Edge) -> None:
     swapping.machine.boot()
-    wait_until(lambda: data_untouched(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
     assert judged(swapping, standin(NEW), standin(OLD)) == "new"
     assert swapping.starts() == [OLD, NEW], "the target was started once, and with the new program"
 
@@ -84,7 +84,7 @@ def test_swap_with_a_lost_binary_is_rolled_back_at_boot(swapping: Edge) -> None:
     swapping.layout.artefact(NEW).write_bytes(b"half")
     swapping.layout.executable.write_bytes(b"half")
     swapping.machine.boot()
-    wait_until(lambda: data_untouched(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
     assert judged(swapping, standin(NEW), standin(OLD)) == "old"
     assert swapping.starts() == [OLD, OLD]
 
@@ -94,7 +94,7 @@ def test_invalid_settings_do_not_block_recovery(swapping: Edge) -> None:
     swapping.machine.mount()
     swapping.machine.path("/etc/beehive/edge.yaml").write_text("upgrader: [")
     swapping.machine.boot()
-    wait_until(lambda: data_untouched(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
     assert judged(swapping, standin(NEW), standin(OLD)) == "new"
 
 
@@ -113,7 +113,7 @@ def test_third_boot_without_a_result_rolls_back(swapping: Edge) -> None:
         machine.pull_the_plug()
     (cut / "stepping").unlink()
     machine.boot()
-    wait_until(lambda: data_untouched(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
     assert judged(swapping, standin(NEW), standin(OLD)) == "old"
     record = swapping.record()
     assert record
@@ -134,7 +134,7 @@ def test_repeatedly_killed_keadm_is_rolled_back_without_a_reboot(edge: Make) -> 
     for kill in range(3):
         wait_until(lambda n=kill + 1: (r := host.record()) and r.starts == n, "the tool at work", 30, host.explain)  # type: ignore[misc]
         host.machine.kill_main(UNIT)
-    wait_until(lambda: data_untouched(host), "the end", 45, host.explain)
+    wait_until(lambda: is_settled(host), "the end", 45, host.explain)
     record = host.record()
     assert record
     assert record.result
@@ -215,7 +215,7 @@ def test_version_that_crashes_after_a_power_loss_is_rolled_back(forge: Forge) ->
         wait_until(lambda: host.running() == NEW, "the new version", 30, host.explain)
         host.machine.pull_the_plug()
         host.machine.boot()
-        wait_until(lambda: data_untouched(host), "the end", 60, host.explain)
+        wait_until(lambda: is_settled(host), "the end", 60, host.explain)
         assert host.running() == OLD
         assert host.report()["event"] == "Rollback"
     finally:

@@ -11,7 +11,7 @@ import pytest
 
 from modules.upgrader.config import Config
 from modules.upgrader.host.files import digest_of
-from tests.support.hosts.cuts import data_untouched, judged
+from tests.support.hosts.cuts import is_settled, judged
 from tests.support.hosts.edge import NEW, OLD, Edge
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.rounds import Rounds, fill, over, sound, unit_list
@@ -146,7 +146,7 @@ def test_read_only_disk_leaves_an_intact_binary(edge: Make, moment: str) -> None
     assert "Traceback" not in by_hand.stderr
     host.machine.pull_the_plug()
     host.machine.boot()
-    wait_until(lambda: data_untouched(host), "the end", 60, host.explain)
+    wait_until(lambda: is_settled(host), "the end", 60, host.explain)
     assert judged(host, standin(NEW), standin(OLD)) in ("old", "new")
 
 

@@ -128,6 +128,7 @@ def test_default_admin_port_leaves_10350_to_edgecore(bare: Make, cluster: Cluste
     """The first release installed settings without an admin port, and the installer never overwrites them."""
     host = bare()
     host.machine.run("systemctl", "stop", "edgecore")  # Let the agent bind first.
+    host.layout.config.write_text("kind: EdgeCore\n")
     host.machine.path("/etc/beehive").mkdir()
     host.machine.path("/etc/beehive/edge.yaml").write_text('edgehub:\n  servers: ["cloud.example:10000"]\n')
     code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")

@@ -77,6 +77,10 @@ class RecordingFiles(Files):
         super().link(path, target)
         self._change(f"link {path.name} to {target}", {self._name(path): self._new(path, target)})
 
+    def hard_link(self, source: Path, path: Path) -> None:
+        super().hard_link(source, path)
+        self._change(f"link {path.name} to {source.name}", {self._name(path): self._number(source)})
+
     def adopt(self, path: Path, like: Path) -> None:
         super().adopt(path, like)
         self._mode[self._number(path)] = mode_of(path)

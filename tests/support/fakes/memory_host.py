@@ -1,13 +1,14 @@
 """A host with in-memory services and text files as binaries, fast enough to test thousands of interruptions."""
 
+import math
 from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
 from beehive.config import Duration
-from beehive.errors import RejectedError
-from modules.upgrader.config import Config, Target
+from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.config import Config, Probe, Probing, Target
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
@@ -16,7 +17,8 @@ from modules.upgrader.tool.record import Plan, Record
 from tests.support.fakes.sqlite_data import migrate
 
 OLD, NEW = "v1.22.0", "v1.23.0"
-FILE = Target()
+FILE = Target(probes=(Probe(name="healthz", tcp="memory:1"),))
+PROBING = Probing(timeout=Duration(0), period=Duration(0.001), failure_threshold=1)
 TREE = Target(
     link="/usr/local/lib/edgecore/current",
     tool_link="/usr/local/lib/edgecore/tool",
@@ -86,6 +88,10 @@ class KillableFiles(Files):
         self._step(f"link {path.name}")
         super().link(path, target)
 
+    def hard_link(self, source: Path, path: Path) -> None:
+        self._step(f"link {path.name}")
+        super().hard_link(source, path)
+
     def rename(self, source: Path, target: Path) -> None:
         self._step(f"rename {target.name}")
         super().rename(source, target)
@@ -117,6 +123,10 @@ class MemoryServices:
         self.launched: list[str] = []
         self.in_vain: list[str] = []
         """The versions whose next start fails before changing anything, as when a port is still in use."""
+        self.serving = False
+        """Whether the running version passes its probes. One whose manner is `deaf` runs but never does."""
+        self.dependent = ""
+        """The state of a unit that requires the service: `running`, `stopped`, or empty if there is none."""
         self._last = Status()
 
     def start(self, service: Service) -> None:
@@ -138,13 +148,23 @@ class MemoryServices:
         if manner == "crash":
             self._last = Status(exit_code=1, lasted=0.3)
         else:
-            self.running = version
+            self.running, self.serving = version, manner != "deaf"
         if manner != "good":  # even a version that crashes migrates the data first
             migrate(self.database, version)
 
     def stop(self, service: Service) -> None:
         self._files._step(f"stop {service.name}")
         self.running = ""
+        self.dependent = self.dependent and "stopped"
+
+    def dependents(self, service: Service) -> tuple[str, ...]:
+        del service
+        return ("dependent.service",) if self.dependent == "running" else ()
+
+    def launch_units(self, names) -> None:
+        assert names == ("dependent.service",)
+        self._files._step("start dependent")
+        self.dependent = "running"
 
     def status(self, service: Service) -> Status:
         del service
@@ -184,7 +204,7 @@ class MemoryHost(Host):
     ) -> None:
         self.disk = KillableFiles()
         self.memory = MemoryServices(self.disk)
-        config = Config(root=str(root), soak=Duration(0), start_timeout=Duration(1), target=target)
+        config = Config(root=str(root), soak=Duration(0), start_timeout=Duration(1), probing=PROBING, target=target)
         super().__init__(config, files=self.disk, services=self.memory)
         assert self.layout.config
         data = data_of(self.layout)
@@ -222,6 +242,16 @@ class MemoryHost(Host):
 
     def runs_installed(self, status: Status) -> bool:
         return status.active and self.memory.running == self.installed()
+
+    def age(self, status: Status) -> float:
+        return math.inf
+
+    def prober(self, status: Status):
+        def run(_probe):
+            if not (self.memory.running and self.memory.serving):
+                raise UnavailableError("Connection refused")
+
+        return run
 
     def plan(self) -> Plan:
         """Build the plan for an upgrade from the old version to the new one."""

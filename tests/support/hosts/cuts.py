@@ -106,7 +106,7 @@ def recovered(forge: Forge, cut: Cut, new: Path, old: Path, matrix: Matrix) -> N
     host = cut.shape(forge.machine(cut.disk), soak=SOAK)
     try:
         host.machine.boot()
-        wait_until(lambda: data_untouched(host), "the attempt is at its end", 45, host.explain)
+        wait_until(lambda: is_settled(host), "the attempt is at its end", 45, host.explain)
         _note(matrix, cut, host, judged(host, new, old), 1)
     except HostsError as problem:
         matrix.wrong.append(f"{cut.run} {cut.number} {cut.name}: {problem}")
@@ -122,7 +122,7 @@ def _note(matrix: Matrix, cut: Cut, host: Edge, ended: str, boots: int) -> None:
         matrix.wrong.append(f"{cut.run} {cut.number} {cut.name}: {ended}\n{host.explain()}")
 
 
-def data_untouched(host: Edge) -> bool:
+def is_settled(host: Edge) -> bool:
     """Return whether no attempt is unfinished, neither keadm nor recovery is running, and the service is up."""
     if open_records(host.layout) or not host.running():
         return False
@@ -218,7 +218,7 @@ def random_cuts(forge: Forge, seed: int, new: Path, old: Path, matrix: Matrix, k
             boots += 1
             moment = time.monotonic() + chance.uniform(0.3, 3.5)
         wait_until(host.machine.has_booted, "its last boot", 60)
-        wait_until(lambda: data_untouched(host), "the attempt is at its end", 45, host.explain)
+        wait_until(lambda: is_settled(host), "the attempt is at its end", 45, host.explain)
         _note(matrix, cut, host, judged(host, new, old), boots - 1)
     except HostsError as problem:
         matrix.wrong.append(f"random {kind} {seed}, boot {boots}: {problem}")

@@ -66,6 +66,8 @@ TimeoutStopSec=2
 [Install]
 WantedBy=multi-user.target
 """
+WITHOUT_PROBES = "kind: EdgeCore\nmodules: {edged: {enable: false}}\n"
+"""The `edgecore.yaml` of a stand-in that serves no /healthz. Its host may share this machine's ports."""
 _BYSTANDER = "[Service]\nExecStart=/bin/sleep infinity\nRestart=always\n[Install]\nWantedBy=multi-user.target\n"
 
 
@@ -138,7 +140,7 @@ class Edge:
         _put(root / "usr/local/bin/beehive", _BEEHIVE, 0o755)
         _put(root / "usr/local/bin/keadm", f'{_WRAPPER}exec {_PYTHON} -m modules.upgrader.tool "$@"\n', 0o755)
         _put(root / PYTHON.lstrip("/"), f'{_WRAPPER}exec {_PYTHON} "$@"\n', 0o755)
-        _put(root / "etc/kubeedge/config/edgecore.yaml", "kind: EdgeCore\n", 0o600)
+        _put(root / "etc/kubeedge/config/edgecore.yaml", WITHOUT_PROBES, 0o600)
         _put(root / "etc/systemd/system/edgecore.service", self.unit_text(), 0o644)
         _put(root / "etc/systemd/system/bystander.service", _BYSTANDER, 0o644)
         images = {"registry": False, "layout": _IMAGES}

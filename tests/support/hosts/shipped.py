@@ -11,7 +11,7 @@ import httpx
 import yaml
 
 from tests.support.hosts.database import make_database
-from tests.support.hosts.edge import EDGECORE, Edge
+from tests.support.hosts.edge import EDGECORE, WITHOUT_PROBES, Edge
 from tests.support.hosts.machine import Machine
 from tests.support.hosts.network import Network
 
@@ -53,7 +53,7 @@ class Bare(Edge):
         self.machine.path("/etc/systemd/system/edgecore.service").write_text(_EDGECORE_UNIT)
         self.enable("edgecore.service")
         config.parent.mkdir(parents=True)
-        config.write_text("kind: EdgeCore\n")
+        config.write_text(WITHOUT_PROBES)
         config.chmod(0o600)
         self.put_in_place(program)
         make_database(database)

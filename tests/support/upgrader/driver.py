@@ -37,7 +37,7 @@ async def look(peers: Peers, attempt: int = 0) -> ObservedState:
     return await peers.ask(Inspect(uid=UID, attempt=attempt, version=NEW), 30)
 
 
-async def data_untouched(peers: Peers) -> ObservedState:
+async def after_exit(peers: Peers) -> ObservedState:
     """Wait for keadm to write its report and exit, and return the observed state."""
     with anyio.fail_after(10):
         while (evidence := await look(peers)).unit_runs:  # noqa: ASYNC110 - polls another process

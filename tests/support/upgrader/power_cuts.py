@@ -20,9 +20,10 @@ from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Plan, Record, load_record, open_records, save_record, unreported_records
 from tests.support.fakes.cut_disk import Cut, RecordingFiles, Tree, lay, read
-from tests.support.fakes.memory_host import FILE, NEW, OLD, MemoryHost, MemoryServices, data_of
+from tests.support.fakes.memory_host import FILE, NEW, OLD, PROBING, MemoryHost, MemoryServices, data_of
 from tests.support.fakes.sqlite_data import OWNERS, files_of, leave, migrate, said
 
+DEAF = f"{NEW} deaf"
 GOOD, CRASHING, MIGRATING = f"{NEW} good", f"{NEW} crash", f"{NEW} migrates"
 KEY = "6b1f-0"
 LOCK = "etc/kubeedge/idempotency_record"
@@ -60,7 +61,7 @@ class CutHost(MemoryHost):
         disk = CutDisk(root)
         self.disk = disk  # type: ignore[assignment]
         self.memory = CutServices(self.disk)
-        config = Config(root=str(root), soak=Duration(0), start_timeout=Duration(1), target=target)
+        config = Config(root=str(root), soak=Duration(0), start_timeout=Duration(1), probing=PROBING, target=target)
         Host.__init__(self, config, files=self.disk, services=self.memory)
         self.memory.executable, self.memory.database = self.layout.executable, data_of(self.layout)
         self.memory.starts = [""] * starts
@@ -116,7 +117,7 @@ def leave_copy(host: MemoryHost) -> None:
 def run_command(root: Path, plan: Plan, target: Target) -> CutHost:
     """Run the attempt from its current state to its result, recording all changes."""
     host = CutHost(root, target=target)
-    host.memory.running = host.installed()
+    host.memory.running, host.memory.serving, host.memory.dependent = host.installed(), True, "running"
     with held(host.layout.lock, Holder()):
         finish_interrupted(host, excluding=KEY)
         finish(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or Record(plan=plan)))
@@ -128,6 +129,8 @@ def recovered(host: CutHost, plan: Plan) -> AttemptResult:
     recovery.at_boot(host)
     host.memory.boot()
     record = load_record(host.layout, KEY)
+    # The dependent unit is not enabled, so only keadm starts it. A cut outside the attempt is not keadm's to repair.
+    host.memory.dependent = "stopped" if record and record.dependents and not record.result else "running"
     if record is None:
         assert host.installed() == plan.from_version, "nothing was begun"
     elif record.result is None:
@@ -150,6 +153,8 @@ def assert_good(host: CutHost, plan: Plan, result: AttemptResult) -> str:
     is_new = is_reverted or result.step == "Upgrade"
     assert host.program.digest() == (plan.new_digest if is_new else plan.old_digest)
     assert host.memory.running == ended
+    assert host.memory.serving
+    assert host.memory.dependent == "running"
     assert layout.config
     assert layout.config.read_text() == "kind: EdgeCore\n"
     if layout.database and (is_reverted or not is_new):
@@ -161,6 +166,7 @@ def assert_good(host: CutHost, plan: Plan, result: AttemptResult) -> str:
     assert not unreported_records(layout)
     assert not layout.lock.exists()
     assert not list(layout.root.rglob(".*.new"))
+    assert not list(layout.root.rglob(".*.previous"))
     assert is_reverted or not list(layout.records.glob("*.database"))
     if layout.link and layout.tool_link:
         assert layout.tool_link.readlink() == layout.link.readlink(), "tools start from what has proved itself"

@@ -1,11 +1,14 @@
 """The service manager contract tests for systemd. They must only be run inside a test host."""
 
+import contextlib
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from beehive.errors import UnavailableError
+from modules.upgrader.host import systemd
 from modules.upgrader.host.service import Service, ServiceManager
 from modules.upgrader.host.systemd import SystemdServices
 from tests.support.contracts.service_manager import Contract, script
@@ -81,6 +84,52 @@ class TestSystemdServices(Contract):
         assert not manager.status(Service("later")).active
         subprocess.run(["systemctl", "stop", "first"], check=True)
         until(lambda: manager.status(Service("later")).active, "its turn")
+
+    def test_dependents_are_the_running_units_that_a_stop_takes_down(self, manager: UnitWriting) -> None:
+        needs = {"base": "", "a\\x2db": "Requires=base.service", "part": "PartOf=a\\x2db.service"}
+        needs |= {"bound": "BindsTo=base.service", "idle": "Requires=base.service", "wants": "Wants=base.service"}
+        for name, line in needs.items():
+            (_UNITS / f"{name}.service").write_text(f"[Unit]\n{line}\n[Service]\nExecStart=/bin/sleep 60\n")
+        subprocess.run(["systemctl", "daemon-reload"], check=True)
+        subprocess.run(["systemctl", "start", *(f"{name}.service" for name in needs.keys() - {"idle"})], check=True)
+        found = manager.dependents(Service("base"))
+        assert set(found) == {"a\\x2db.service", "part.service", "bound.service"}
+        manager.stop(Service("base"))
+        until(lambda: not manager.dependents(Service("base")), "their stop")
+        manager.start(Service("base"))
+        manager.launch_units(found)
+        until(lambda: set(manager.dependents(Service("base"))) == set(found), "their start")
+
+    @pytest.mark.parametrize(
+        ("own", "limit", "error"),
+        [(0, 30, ""), (0, 1, r"not ready after 1 s \(the job\)"), (1, 30, r"not ready after 1s \(TimeoutStartSec\)")],
+    )
+    def test_slow_start_gets_the_units_timeout_up_to_the_limit(
+        self, manager: UnitWriting, monkeypatch: pytest.MonkeyPatch, own: int, limit: int, error: str
+    ) -> None:
+        monkeypatch.setattr(systemd, "_MARGIN", 0.0)
+        monkeypatch.setattr(manager, "_start_timeout", 0.5)
+        manager.extra = f"ExecStartPre=/bin/sleep {60 if error else 1.5}\nTimeoutStartSec={own}\n"
+        service = Service("slow", ("/bin/sleep", "60"), limit=limit, limit_name="the job")
+        with pytest.raises(UnavailableError, match=error) if error else contextlib.nullcontext():
+            manager.start(service)
+        assert bool(manager.status(service).pid) is not bool(error)
+
+    def test_raised_stop_timeout_is_honoured(self, manager: UnitWriting, tmp_path: Path) -> None:
+        manager.extra = "TimeoutStopSec=5min\nKillMode=mixed\n"
+        text = f"trap 'sleep 1.5; touch {tmp_path}/flushed; exit' TERM\necho up\nwhile :; do sleep 0.1; done"
+        service = Service("flushes", (str(script(tmp_path, text)),), limit=30)
+        manager.start(service)
+        until(lambda: manager.log_tail(service, 1) == ["up"], "its first line")
+        manager.stop(service)
+        assert (tmp_path / "flushed").exists()
+
+    def test_unit_that_cannot_be_restarted_says_why(self, manager: UnitWriting) -> None:
+        (_UNITS / "fixed.service").write_text("[Unit]\nRefuseManualStop=yes\n[Service]\nExecStart=/bin/true\n")
+        (_UNITS / "masked.service").symlink_to("/dev/null")
+        assert "RefuseManualStop" in manager.unit(Service("fixed")).problem
+        assert "masked" in manager.unit(Service("masked")).problem
+        assert "does not exist" in manager.unit(Service("nobody")).problem
 
 
 def test_unwrapped_manager_reports_an_unknown_service_as_inactive(tmp_path: Path) -> None:

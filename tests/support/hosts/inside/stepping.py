@@ -24,7 +24,7 @@ from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
 
 CUT = Path("/cut")
-_DISK = ("write", "copy", "make", "link", "rename", "sync", "remove", "make_directory", "remove_tree")
+_DISK = ("write", "copy", "make", "link", "hard_link", "rename", "sync", "remove", "make_directory", "remove_tree")
 _SERVICES = ("start", "stop")
 
 

@@ -13,7 +13,7 @@ from modules.upgrader.config import Config
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key, checked_name, checked_version, unit_key
 from tests.support.fakes.peers import alone
-from tests.support.upgrader.driver import UID, Make, data_untouched, done, run_step, upgrader
+from tests.support.upgrader.driver import UID, Make, after_exit, done, run_step, upgrader
 
 HOSTILE = [
     "", ".", "..", "../x", "a/b", "/etc/passwd", "a\0b", "a\nb", "a b", "-rf", "--help", "~", "$(reboot)", "`id`",
@@ -53,7 +53,7 @@ async def test_upgrade_files_are_private(edge: Make, open_umask: None) -> None:
         for step in ("Check", "BackUp", "Upgrade"):
             ended = await done(peers, step)
             assert ended.ok, ended
-        await data_untouched(peers)
+        await after_exit(peers)
     # The unprivileged version query must be able to run these. Their directories are private.
     programs = {host.layout.artefact("v1.23.0"), host.layout.backup("v1.22.0") / host.layout.executable.name}
     programs.add(host.layout.upgrade("v1.23.0") / "keadm")

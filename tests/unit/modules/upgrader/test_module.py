@@ -12,7 +12,7 @@ from modules.upgrader.host.backup import Backup
 from modules.upgrader.host.lock import Holder, current_holder, held
 from tests.support.fakes.edge_host import NEW, OLD, program
 from tests.support.fakes.peers import alone
-from tests.support.upgrader.driver import CRASHING, UID, Make, data_untouched, done, look, run_step, upgrader
+from tests.support.upgrader.driver import CRASHING, UID, Make, after_exit, done, look, run_step, upgrader
 
 # ---- Complete upgrades ----------------------------------------------------------------------------------------------
 
@@ -33,7 +33,7 @@ async def test_good_version_passes_all_steps(edge: Make) -> None:
         assert down
         assert float(down[1]) < 3
         assert (upgraded.from_version, upgraded.to_version) == (OLD, NEW)
-        evidence = await data_untouched(peers)
+        evidence = await after_exit(peers)
         assert (evidence.installed, evidence.healthy, evidence.complete) == (NEW, True, True)
         assert evidence.busy_with == ""
         assert evidence.verdict
@@ -92,8 +92,8 @@ NO_ROOM = "needed: image 0.0, backup 0.0, program 0.0, database 0.0, reserve 107
         ({"version": "v1.99.0"}, "CheckFailed", "v1.99.0"),
         ({"image": "evil/image"}, "CheckFailed", "does not allow images from docker.io/evil/image"),
         ({"image": "not an image;rm -rf"}, "CheckFailed", "is not the name of an image"),
-        ({"upgrade_tool": "bash"}, "CheckFailed", "upgradeTool 'bash' is not known"),
-        ({"check_items": ("gpu",)}, "CheckFailed", "check item 'gpu' is not known"),
+        ({"upgrade_tool": "bash"}, "CheckFailed", "upgradeTool 'bash' is not configured"),
+        ({"check_items": ("gpu",)}, "CheckFailed", "check item 'gpu' is not supported"),
         ({"digests": {"mips": "sha256:" + "0" * 64}}, "CheckFailed", "pins image digests for mips but none for"),
         ({"digests": {"amd64": "latest", "arm64": "latest"}}, "CheckFailed", "is not a digest"),
         ({"digests": {"amd64": "sha256:" + "0" * 64, "arm64": "sha256:" + "0" * 64}}, "CheckFailed", "pinned"),
@@ -157,6 +157,7 @@ async def test_binary_that_fails_the_version_check_is_not_installed(edge: Make, 
 
 async def test_script_is_rejected_if_the_format_is_elf(edge: Make) -> None:
     host = edge()
+    host.host.services.stop(host.host.service)  # The running script would already fail the preflight.
     target = msgspec.structs.replace(host.config.target, format="elf")
     async with alone(upgrader(host, target=target)) as peers:
         checked = await done(peers, "Check")
@@ -185,7 +186,7 @@ async def test_check_waits_for_a_finished_keadm_to_exit(edge: Make) -> None:
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
         assert (await done(peers, "Upgrade")).ok
-        await data_untouched(peers)
+        await after_exit(peers)
         with held(host.layout.lock, Holder(job="north", uid=UID, attempt=0, pid=4021, step="Upgrade")):
             await peers.send(run_step("Check", attempt=1))
             with pytest.raises(AssertionError):

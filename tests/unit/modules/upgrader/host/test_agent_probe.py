@@ -120,7 +120,7 @@ class Up:
 
 
 def host(tmp_path: Path) -> Host:
-    target = Target(executable=str(Path("/proc/self/exe").resolve()), control="/control.sock")
+    target = Target(executable=str(Path("/proc/self/exe").resolve()), control="/control.sock", service="beehive")
     config = Config(target=target, soak=Duration(0.2), start_timeout=Duration(0.5), version_timeout=Duration(0.5))
     made = Host(config, services=Up())  # type: ignore[arg-type]
     made.layout.control = tmp_path / "control.sock"

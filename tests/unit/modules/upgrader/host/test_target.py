@@ -9,6 +9,7 @@ import pytest
 
 from beehive.errors import RejectedError
 from modules.upgrader.config import Config, Target
+from modules.upgrader.host import preflight
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
@@ -52,7 +53,7 @@ def test_configured_executable_is_checked_against_the_unit(tmp_path: Path) -> No
     with pytest.raises(
         RejectedError, match=r"edgecore\.service starts /usr/bin/edgecore, not .*/usr/local/bin/edgecore"
     ):
-        host.check_unit()
+        preflight.check_service(host)
 
 
 def test_swap_follows_a_symlink(tmp_path: Path) -> None:
@@ -66,7 +67,7 @@ def test_swap_follows_a_symlink(tmp_path: Path) -> None:
     again.swap(tmp_path / "new", NEW, like_installed=True)
     assert os.readlink(host.layout.executable) == "../../opt/edgecore-1"
     assert (tmp_path / "opt/edgecore-1").read_text() == "v2"
-    host.check_unit()
+    preflight.check_service(host)
 
 
 def test_swap_replaces_a_symlink_that_leaves_the_root(tmp_path: Path) -> None:

@@ -4,11 +4,11 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
-import msgspec
 import pytest
 
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.layout import MANIFEST
+from modules.upgrader.host.service import Unit
 from modules.upgrader.host.systemd import read_unit
 from modules.upgrader.tool.attempts import finish
 from modules.upgrader.tool.executor import UpgradeExecutor
@@ -201,4 +201,5 @@ def test_read_unit_parses_systemctl_show() -> None:
     unit = read_unit(text)
     assert unit.files == ("/etc/systemd/system/edgecore.service", "/etc/systemd/system/edgecore.service.d/a.conf")
     assert (unit.enablement, unit.starts) == ("enabled", "/usr/bin/edgecore")
-    assert msgspec.structs.astuple(read_unit("FragmentPath=\nUnitFileState=\nDropInPaths=\n")) == ((), "", "")
+    assert unit.argv == ("/usr/bin/edgecore", "--config", "/etc/x")
+    assert read_unit("FragmentPath=\nUnitFileState=\nDropInPaths=\n") == Unit()

@@ -75,7 +75,11 @@ def left(host: MemoryHost, monkeypatch: pytest.MonkeyPatch) -> AttemptResult:
     """Run a failing upgrade whose database restore hits a full disk."""
     with monkeypatch.context() as patch:
         full(host, patch)
-        return run(host, host.plan())
+        result = run(host, host.plan())
+    assert not host.layout.upgrade(NEW).exists(), "keadm has tried to free space"
+    host.layout.upgrade(NEW).mkdir()
+    host.layout.artefact(NEW).write_text(f"{NEW} crash")
+    return result
 
 
 def again(host: MemoryHost, uid: str) -> AttemptResult:
@@ -135,7 +139,7 @@ def test_early_failure_keeps_the_unrestored_copy(host: MemoryHost, monkeypatch: 
         if at == "the swap":
             patch.setattr(host.program, "swap", no_room)
         result = again(host, "at-once")
-        assert (result.code, result.reason) == ("RolledBack", "No space left on device")
+        assert (result.code, result.reason.partition(";")[0]) == ("RolledBack", "No space left on device")
     assert typed(host, failed)
     assert (host.memory.running, data(host)) == (OLD, TODAY)
 

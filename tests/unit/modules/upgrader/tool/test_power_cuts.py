@@ -10,15 +10,34 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from beehive.journal import Journal
 from modules.upgrader.config import Target
 from modules.upgrader.host.files import Files
 from modules.upgrader.tool import attempts, logfile, recovery
 from modules.upgrader.tool.record import Plan
+from modules.upgrader.tool.reexec import request_of
+from modules.upgrader.tool.request import write_request
 from tests.support.fakes.cut_disk import RecordingFiles, lay
-from tests.support.fakes.memory_host import K3S, NEW, OLD, TREE
-from tests.support.upgrader.power_cuts import ALL, AS_BEFORE, CRASHING, FEW, GOOD, HOT, LOGGED, MIGRATING, NONE, sweep
+from tests.support.fakes.memory_host import FILE, K3S, NEW, OLD, TREE
+from tests.support.fakes.sqlite_data import OWNERS, said
+from tests.support.upgrader.power_cuts import (
+    ALL,
+    AS_BEFORE,
+    CRASHING,
+    DEAF,
+    FEW,
+    GOOD,
+    HOT,
+    LOGGED,
+    MIGRATING,
+    NONE,
+    CutHost,
+    carried_out,
+    prepared,
+    sweep,
+)
 
 
 @pytest.fixture
@@ -155,3 +174,34 @@ def test_journal_record_is_atomic_under_any_cut(place: Path) -> None:
         assert not list((place / "cut").rglob("*.bad"))
         tried += 1
     assert tried > 30
+
+
+def test_no_cut_lets_a_version_pass_that_never_serves(place: Path) -> None:
+    made = sweep(place, DEAF, FEW)
+    assert made.states > 60
+    assert set(made.ends) == {OLD}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("field", ["revert", "from_backup"])
+def test_any_cut_in_a_rollback_that_the_cloud_requested_restores_the_backup(place: Path, field: str) -> None:
+    plan = prepared(place / "host", MIGRATING, FILE, rollback=False, wanted="", data="any file", failed=False)
+    carried_out(place / "host", plan, FILE)
+    host = CutHost(place / "host")
+    host.memory.running, host.memory.serving = NEW, True
+    request = replace(request_of(plan, host.config), undo=True, revert=True)
+    if field == "from_backup":
+        request = replace(request, attempt=1, undo=False, revert=False, from_backup=True, to_version=OLD)
+        request = replace(request, from_version=NEW)
+    write_request(host.files, host.layout, request)
+    expected = attempts.run_request(host, request)
+    assert (expected.ok, expected.to_version, expected.code) == (True, OLD, "RolledBack" if request.revert else "")
+    cuts = list(host.record_of_disk.cuts(FEW))
+    assert len(cuts) > 30
+    for cut in cuts:
+        lay(cut.tree, place / "cut")
+        after = CutHost(place / "cut")
+        recovery.at_boot(after)
+        after.memory.boot()
+        assert attempts.run_request(after, request) == expected, cut.after
+        assert (after.memory.running, said(after.layout.database)) == (OLD, OWNERS), cut.after

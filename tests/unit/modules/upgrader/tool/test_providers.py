@@ -165,10 +165,11 @@ def test_hanging_provider_is_killed(edge: Make) -> None:
     assert reason_of(upgrade(host, "wait", ""), host) == 'wait timed out after 0.3 s: "waiting for godot"'
 
 
-@pytest.mark.parametrize("run", [("/nowhere/tool",), ("{keadm}", "x")])
+@pytest.mark.parametrize("run", [("/nowhere/tool",), ("nowhere", "x")])
 def test_missing_provider_executable_is_reported(edge: Make, run: tuple[str, ...]) -> None:
     host = edge(providers={"mine": Provider(run=run, image=False)})
-    assert "cannot be run: No such file or directory" in reason_of(upgrade(host, "mine", ""), host)
+    assert "cannot be run: no such executable file" in reason_of(upgrade(host, "mine", ""), host)
+    assert host.starts() == [OLD], "the service was not stopped"
 
 
 def test_unconfigured_provider_is_reported(edge: Make) -> None:

@@ -10,7 +10,7 @@ from beehive.config import Duration
 from beehive.errors import RejectedError
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.service import Service, Status
+from modules.upgrader.host.service import Service, Status, Unit
 from modules.upgrader.tool.verify import verify
 
 _VERSION = "v1.23.0"
@@ -22,6 +22,9 @@ class Forked:
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
+
+    def unit(self, service: Service) -> Unit:
+        return Unit()
 
     def status(self, service: Service) -> Status:
         del service

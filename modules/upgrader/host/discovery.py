@@ -1,0 +1,118 @@
+"""Derives defaults from the host's own configuration: the target's unit, `edgecore.yaml` and the kubelet's settings."""
+
+import contextlib
+import re
+import socket
+from collections.abc import Sequence
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+import yaml
+from msgspec.structs import replace
+
+from beehive.errors import UnavailableError
+from modules.upgrader.config import Config, Target
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.probes import HTTP, LEASE, ProbeSpec, spec_of
+from modules.upgrader.host.service import Service, ServiceManager, Unit
+
+_EDGECORE, _KUBELET = "edgecore", "kubelet"
+_EDGECORE_PORT, _KUBELET_PORT, _LEASE_DURATION = 10350, 10248, 40
+_LEASE_AGE = 0.625
+"""The share of a Lease's duration after which it is stale. It is renewed every quarter, so two renewals are missing."""
+
+
+def resolved(config: Config, services: ServiceManager) -> Config:
+    """Replace the default paths of the target with those that EdgeCore really uses. Other values are kept."""
+    target, default = config.target, Target()
+    unit = Unit()
+    if not target.executable or (_is(target, _EDGECORE) and target.config == default.config):
+        with contextlib.suppress(UnavailableError):
+            unit = services.unit(Service(target.service))
+    if not target.executable:  # A wrapper such as `sh -c` has the program among its arguments.
+        paths = [PurePosixPath(word) for word in (unit.starts, *unit.argv) if word.startswith("/")]
+        programs = [str(path) for path in paths if path.name == _EDGECORE]
+        found = [path for path in programs if path == unit.starts or Layout(config).below(path).is_file()]
+        target = replace(target, executable=found[0] if found else "")
+    if not _is(target, _EDGECORE):
+        return replace(config, target=target)
+    if target.config == default.config and (path := _flag(unit.argv, "--config")).startswith("/"):
+        target = replace(target, config=path)
+    if target.database == default.database and target.config:
+        source = _setting(_load(Layout(config).below(target.config)), "database.dataSource", "")
+        target = replace(target, database=source.removeprefix("file:").partition("?")[0] or default.database)
+    return replace(config, target=target)
+
+
+def probes_of(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
+    """Return the target's probes. `argv` is the command line of its running process."""
+    if config.target.probes is None:
+        return _defaults(config, argv)
+    groups = (_defaults(config, argv) if probe.defaults else (spec_of(probe),) for probe in config.target.probes)
+    return tuple(dict.fromkeys(probe for group in groups for probe in group))
+
+
+def edgecore_probes(layout: Layout) -> tuple[ProbeSpec, ...]:
+    """Return EdgeCore's `/healthz`, and its Lease, because `/healthz` also passes while CloudCore is unreachable."""
+    settings = _load(layout.config)
+    if not _setting(settings, "modules.edged.enable", True):  # edged serves /healthz and renews the Lease.
+        return ()
+    kubelet = "modules.edged.tailoredKubeletConfig"
+    address = _setting(settings, f"{kubelet}.address", "")
+    probes = _healthz(address, _setting(settings, f"{kubelet}.readOnlyPort", _EDGECORE_PORT))
+    if layout.database and _setting(settings, "modules.edgeHub.enable", True):
+        node = (_setting(settings, "modules.edged.hostnameOverride", "") or socket.gethostname()).strip().lower()
+        duration = _setting(settings, f"{kubelet}.nodeLeaseDurationSeconds", 0) or _LEASE_DURATION
+        probes += (ProbeSpec("cloudcore", LEASE, (str(layout.database), node), max_age=duration * _LEASE_AGE),)
+    return probes
+
+
+def kubelet_probes(layout: Layout, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
+    """Return the kubelet's `/healthz`. As in the kubelet, flags outrank drop-in files, which outrank the main file."""
+    main, drop_ins = _flag(argv, "--config"), _flag(argv, "--config-dir")
+    files = [layout.below(main) if main else layout.config]
+    files += sorted(layout.below(drop_ins).rglob("*.conf")) if drop_ins else []
+    address, port = "", _KUBELET_PORT
+    for settings in map(_load, files):
+        address, port = _setting(settings, "healthzBindAddress", address), _setting(settings, "healthzPort", port)
+    flag = _flag(argv, "--healthz-port")
+    return _healthz(_flag(argv, "--healthz-bind-address") or address, int(flag) if flag.isdecimal() else port)
+
+
+def _defaults(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
+    layout = Layout(config)
+    if layout.root != Path("/"):  # A directory that simulates a host does not own this machine's ports.
+        return ()
+    if _is(config.target, _KUBELET):
+        return kubelet_probes(layout, argv)
+    return edgecore_probes(layout) if _is(config.target, _EDGECORE) else ()
+
+
+def _is(target: Target, program: str) -> bool:
+    return program in (target.service, PurePosixPath(target.executable).name)
+
+
+def _healthz(address: str, port: int) -> tuple[ProbeSpec, ...]:
+    """Return the probe for a listener. Port 0 disables it, and a wildcard address is reached through loopback."""
+    host = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(address, address)  # noqa: S104 - nothing is bound
+    url = f"http://[{host}]:{port}/healthz" if ":" in host else f"http://{host}:{port}/healthz"
+    return (ProbeSpec("healthz", HTTP, (url,)),) if port > 0 else ()
+
+
+def _flag(argv: Sequence[str], name: str) -> str:
+    """Return the last value of `--name value` or `--name=value`, or an empty string."""
+    values: list[str] = re.findall(rf"\0{name}[=\0]([^\0]*)", "\0" + "\0".join(argv))
+    return values[-1] if values else ""
+
+
+def _load(path: Path | None) -> object:
+    """Parse a YAML file. If it is missing or invalid, the program's own defaults apply."""
+    with contextlib.suppress(OSError, yaml.YAMLError, ValueError, RecursionError):
+        return yaml.safe_load(path.read_bytes()) if path else None
+    return None
+
+
+def _setting(document: object, path: str, default: Any) -> Any:
+    for key in path.split("."):
+        document = document.get(key) if isinstance(document, dict) else None
+    return document if type(document) is type(default) else default

@@ -1,0 +1,164 @@
+"""Runs health probes against the target: HTTP, TCP, a command, or EdgeCore's Node Lease."""
+
+import contextlib
+import os
+import re
+import signal
+import socket
+import subprocess
+import time
+from datetime import datetime
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from msgspec import Struct
+
+from beehive.errors import UnavailableError
+from modules.upgrader.config import Probe
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT, signal_name
+from modules.upgrader.redaction import describe_error, one_line, with_last_log_line
+
+HTTP, TCP, COMMAND, LEASE = "http", "tcp", "command", "lease"
+_MAX_OUTPUT = 4096
+
+
+class ProbeSpec(Struct, frozen=True):
+    """A probe with its defaults resolved. It is stored in keadm's record, so that a resumed attempt runs the same."""
+
+    name: str
+    kind: str
+    """`http`, `tcp`, `command` or `lease`."""
+    arguments: tuple[str, ...]
+    """The URL, the address, the command line, or the database's path and the Node's name."""
+    timeout: float = 3.0
+    max_age: float = 0.0
+    """For a Lease, how long ago it may last have been renewed."""
+
+
+class NoLeaseError(UnavailableError):
+    """EdgeCore has never stored a Lease, so waiting for a renewal is pointless before an upgrade."""
+
+
+def spec_of(probe: Probe) -> ProbeSpec:
+    """Convert a probe from the settings. Its default name omits anything that could be a secret."""
+    timeout = float(probe.timeout)
+    if probe.http:
+        url = urlsplit(probe.http)
+        return ProbeSpec(probe.name or f"{url.netloc.rpartition('@')[2]}{url.path}", HTTP, (probe.http,), timeout)
+    if probe.tcp:
+        return ProbeSpec(probe.name or probe.tcp, TCP, (probe.tcp,), timeout)
+    return ProbeSpec(probe.name or Path(probe.command[0]).name, COMMAND, probe.command, timeout)
+
+
+class Prober:
+    """Probes one run of the service, which started `age` seconds ago."""
+
+    def __init__(self, age: float) -> None:
+        self._started = time.monotonic() - age
+        self._leases: dict[ProbeSpec, tuple[datetime, float | None]] = {}
+        """Each Lease's last `renewTime`, and when this run renewed it by the monotonic clock."""
+
+    def __call__(self, probe: ProbeSpec) -> None:
+        """Run the probe once. Raises UnavailableError with the cause if it fails."""
+        runners = {HTTP: _get, TCP: _connect, COMMAND: _execute, LEASE: self._check_lease}
+        if probe.kind not in runners:  # A later release wrote the record.
+            raise UnavailableError(f"this release cannot run a probe of kind {probe.kind}")
+        try:
+            runners[probe.kind](probe)
+        except TimeoutError:
+            raise UnavailableError(f"no response within {probe.timeout:g} s") from None
+        except (OSError, ValueError) as error:
+            raise UnavailableError(describe_error(error)) from error
+
+    def _check_lease(self, probe: ProbeSpec) -> None:
+        """Require a recent renewal by this run. EdgeCore stores its Lease only when CloudCore has answered.
+
+        The wall clock dates only the first reading. After that a changed value counts, so clock steps are harmless.
+        """
+        value, now = _read_lease(probe), time.monotonic()
+        if probe not in self._leases:
+            written = now - (time.time() - value.timestamp())
+            self._leases[probe] = value, written if self._started <= written <= now else None
+        elif value != self._leases[probe][0]:
+            self._leases[probe] = value, now
+        renewed = self._leases[probe][1]
+        if renewed is None:
+            raise UnavailableError("EdgeCore has not renewed its Node Lease since it started")
+        if now - renewed > probe.max_age:
+            raise UnavailableError(f"EdgeCore has not renewed its Node Lease for {now - renewed:.0f} s")
+
+
+def _read_lease(probe: ProbeSpec) -> datetime:
+    import sqlite3  # noqa: PLC0415 - an idle agent does not need sqlite3
+
+    path, node = probe.arguments
+    missing = NoLeaseError(f"EdgeCore's database has no Lease for Node {node}")
+    if not Path(path).is_file():
+        raise missing
+    try:
+        uri = f"{Path(path).absolute().as_uri()}?mode=ro"
+        with contextlib.closing(sqlite3.connect(uri, uri=True, timeout=probe.timeout)) as database:
+            has_table = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'meta'").fetchall()
+            key = f"kube-node-lease/lease/{node}"
+            rows = has_table and database.execute("SELECT value FROM meta WHERE key = ?", (key,)).fetchall()
+        if not rows:
+            raise missing
+    except sqlite3.Error as error:
+        raise UnavailableError(f"the Lease in {path} cannot be read: {error}") from error
+    # The row holds CloudCore's latest response, which either wraps the Lease or is an error.
+    if found := re.search(r'"renewTime": *"([^"]+)"', str(rows[0][0])):
+        return datetime.fromisoformat(found[1])
+    raise UnavailableError("CloudCore's last response contained no Lease")
+
+
+def _get(probe: ProbeSpec) -> None:
+    """Like a kubelet's HTTP probe, accept status 200 to 399, use no proxy, and do not verify the certificate."""
+    import http.client  # noqa: PLC0415 - only keadm runs probes
+    import ssl  # noqa: PLC0415
+
+    url = urlsplit(probe.arguments[0])
+    connection = http.client.HTTPConnection(url.hostname or "", url.port or 80, timeout=probe.timeout)
+    if url.scheme == "https":
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        connection = http.client.HTTPSConnection(
+            url.hostname or "", url.port or 443, timeout=probe.timeout, context=context
+        )
+    try:
+        with contextlib.closing(connection):
+            connection.request("GET", (url.path or "/") + (f"?{url.query}" if url.query else ""))
+            with connection.getresponse() as response:
+                if not 200 <= response.status < 400:
+                    lines = response.read1(_MAX_OUTPUT).decode("utf-8", "replace").splitlines()
+                    failed = [line for line in lines if line.startswith("[-]")]  # Kubernetes marks failed checks so.
+                    raise UnavailableError(with_last_log_line(f"HTTP {response.status}", failed or lines))
+    except http.client.HTTPException as error:
+        raise UnavailableError(f"invalid HTTP response: {one_line(str(error)) or type(error).__name__}") from error
+
+
+def _connect(probe: ProbeSpec) -> None:
+    address = urlsplit(f"//{probe.arguments[0]}")
+    socket.create_connection((address.hostname, address.port or 0), probe.timeout).close()
+
+
+def _execute(probe: ProbeSpec) -> None:
+    with os.fdopen(os.memfd_create("probe"), "w+b") as output:  # A file in memory also works on a full disk.
+        child = subprocess.Popen(
+            probe.arguments,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=subprocess.STDOUT,
+            cwd="/",
+            env=COMMAND_ENVIRONMENT,
+            process_group=0,
+        )
+        try:
+            code = child.wait(probe.timeout)
+        except subprocess.TimeoutExpired:
+            os.killpg(child.pid, signal.SIGKILL)
+            child.wait()
+            raise TimeoutError from None
+        if code:
+            output.seek(max(0, output.seek(0, os.SEEK_END) - _MAX_OUTPUT))
+            how = f"exited with code {code}" if code > 0 else f"was killed by {signal_name(-code)}"
+            raise UnavailableError(with_last_log_line(how, output.read().decode("utf-8", "replace").splitlines()))

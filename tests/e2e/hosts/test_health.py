@@ -1,0 +1,179 @@
+"""Tests probes, preflight and rollbacks on one booted systemd host that deviates from KubeEdge's defaults.
+
+Its unit starts EdgeCore through a shell, its database and port are not the default ones, and a unit that is not enabled
+requires it. That unit stores Lease renewals, as EdgeCore does while CloudCore responds.
+"""
+
+import itertools
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.tool.phases import Phase
+from modules.upgrader.tool.request import load_request, write_request
+from tests.support.hosts.database import make_database
+from tests.support.hosts.edge import EDGECORE, PYTHON
+from tests.support.hosts.machine import wait_until
+from tests.support.hosts.network import Network
+from tests.support.servers.standins import edgecore
+
+OLD, NEW = "v1.22.2", "v1.23.1"
+_NUMBERS = itertools.count()
+CONFIG = """kind: EdgeCore
+database:
+  dataSource: /data/edge.db
+modules:
+  edged:
+    hostnameOverride: edge-7
+    tailoredKubeletConfig:
+      readOnlyPort: 10999
+"""
+RENEW = """
+import datetime, pathlib, sqlite3, time
+while True:
+    if not (pathlib.Path("/cut-off").exists() and "v1.23" in pathlib.Path("/data/starts.log").read_text().split()[-2]):
+        with sqlite3.connect("/data/edge.db") as database:
+            database.execute("CREATE TABLE IF NOT EXISTS meta (key TEXT PRIMARY KEY, type TEXT, value TEXT)")
+            value = '{"spec":{"renewTime":"%s"}}' % datetime.datetime.now(datetime.UTC).isoformat()
+            database.execute("REPLACE INTO meta VALUES ('kube-node-lease/lease/edge-7', 'lease', ?)", (value,))
+        database.close()
+    time.sleep(0.3)
+"""
+LEASE_UNIT = f"""[Unit]
+Requires=edgecore.service
+After=edgecore.service
+[Service]
+ExecStart={PYTHON} /renew.py
+Restart=always
+"""
+
+
+def prepare(host):
+    path = host.machine.path
+    host.layout.config.write_text(CONFIG)
+    make_database(path("/data/edge.db"))
+    path("/renew.py").write_text(RENEW)
+    path("/etc/systemd/system/lease.service").write_text(LEASE_UNIT)
+    unit = path("/etc/systemd/system/edgecore.service")
+    unit.write_text(unit.read_text().replace(f"={EDGECORE}", f"=/bin/sh -c 'exec {EDGECORE}").replace("yaml", "yaml'"))
+    settings = json.loads(path("/etc/beehive/edge.yaml").read_text())
+    settings["upgrader"]["probing"] = {"timeout": "6s", "period": "200ms", "failureThreshold": 2}
+    path("/etc/beehive/edge.yaml").write_text(json.dumps(settings))
+    host.enable("beehive-edge.service")
+    host.machine.network = Network()
+
+
+@pytest.fixture(scope="module")
+def booted(forge):
+    host = forge.edge(edgecore(NEW), old=edgecore(OLD), soak=3, prepare=prepare)
+    host.machine.boot()
+    host.machine.run("systemctl", "start", "lease")
+    wait_until(lambda: b"renewTime" in host.machine.path("/data/edge.db").read_bytes(), "a Lease", 60, host.explain)
+    yield host
+    host.machine.remove()
+
+
+@pytest.fixture
+def host(booted):
+    """Yield the shared host. Every test leaves it as it found it: the old version with its data, and the dependent."""
+    yield booted
+    assert_runs(booted, OLD)
+
+
+def assert_runs(host, version):
+    running = host.machine.run("sha256sum", f"/proc/{host.main_pid()}/exe").split()[0]
+    assert f"sha256:{running}" == digest_of(edgecore(version)), host.explain()
+    migrated_to = int.from_bytes(host.machine.path("/data/edge.db").read_bytes()[68:72])
+    assert migrated_to == int(version.split(".")[1])
+    assert host.state("lease.service") == "active"
+
+
+def start(host, version=NEW, **spec):
+    host.machine.run("systemctl", "stop", "beehive-edge")
+    uid = f"{next(_NUMBERS):08d}-0000-4000-8000-000000000000"
+    host.give_to_agent(edgecore(version), uid=uid, version=version, **spec)
+    host.machine.sync()
+    host.machine.run("systemctl", "start", "beehive-edge")
+
+
+def outcome(host):
+    wait_until(lambda: host.agent().attempt is None, "the attempt ends", 120, host.explain)
+    return next(one.report for one in host.agent().finished if one.report.uid == host.uid)
+
+
+def until_verifying(host):
+    wait_until(lambda: (record := host.record()) and record.phase is Phase.VERIFY, "verification", 60, host.explain)
+
+
+def test_read_only_directory_is_refused_before_the_stop(host):
+    pid = host.main_pid()
+    host.machine.run("mount", "--bind", "-o", "ro", "/usr/local/bin", "/usr/local/bin")
+    try:
+        start(host)
+        report = outcome(host)
+        dry_run = host.machine.say("beehive", "keadm", "upgrade", "edge", "--toVersion", NEW, "--dry-run")
+    finally:
+        host.machine.run("umount", "--lazy", "/usr/local/bin")
+    assert (report.code, host.main_pid()) == ("CheckFailed", pid)
+    assert report.reason.startswith(f"{EDGECORE} cannot be replaced: /usr/local/bin is on a read-only file system")
+    assert (dry_run.returncode, dry_run.stderr.strip()) == (1, report.reason)
+
+
+def test_frozen_version_is_rolled_back(host):
+    start(host)
+    until_verifying(host)
+    wait_until(lambda: host.state("lease.service") == "active", "the dependent unit runs again", 30, host.explain)
+    host.machine.run("kill", "-STOP", str(host.main_pid()))
+    report = outcome(host)
+    assert report.code == "RolledBack", host.explain()
+    assert "probe healthz" in report.reason
+    assert "no response within 3 s" in report.reason
+
+
+@pytest.mark.exhaustive
+def test_version_cut_off_from_cloudcore_is_rolled_back_despite_a_power_cut(host):
+    host.machine.path("/cut-off").touch()
+    start(host)
+    until_verifying(host)
+    host.machine.pull_the_plug()
+    host.machine.boot()
+    report = outcome(host)
+    host.machine.path("/cut-off").unlink()
+    assert report.code == "RolledBack", host.explain()
+    assert report.reason.startswith(f"{NEW} did not pass probe cloudcore within upgrader.probing.timeout (6 s)")
+
+
+def test_success_is_reverted_with_its_data(host):
+    start(host)
+    assert outcome(host).code == "", host.explain()
+    assert [probe.name for probe in host.until_result().probes] == ["healthz", "cloudcore"]
+    assert_runs(host, NEW)
+    write_request(Files(), host.layout, replace(load_request(host.layout, host.uid, 0), undo=True, revert=True))
+    host.upgrade()
+    wait_until(lambda: (result := host.record().result) and result.code == "RolledBack", "the revert", 60, host.explain)
+
+
+@pytest.mark.exhaustive
+def test_rollback_job_restores_a_frozen_host(host):
+    start(host)
+    assert outcome(host).code == "", host.explain()
+    host.machine.run("kill", "-STOP", str(host.main_pid()))
+    start(host, OLD, rollback=True)
+    report = outcome(host)
+    assert (report.code, report.to_version) == ("", OLD), host.explain()
+
+
+@pytest.mark.exhaustive
+def test_disk_that_fills_during_the_soak_does_not_prevent_the_rollback(host):
+    start(host)
+    until_verifying(host)
+    host.machine.run("kill", "-STOP", str(host.main_pid()))
+    host.machine.say("sh", "-c", "fallocate -l 100G /filler; cat /dev/zero >> /filler")
+    try:
+        wait_until(lambda: host.record().result, "the result", 120, host.explain)
+    finally:
+        host.machine.path("/filler").unlink()
+    assert host.record().result.code == "RolledBack", host.explain()
+    assert outcome(host).code == "RolledBack"
