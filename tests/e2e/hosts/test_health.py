@@ -103,6 +103,10 @@ def outcome(host):
     return next(one.report for one in host.agent().finished if one.report.uid == host.uid)
 
 
+def freeze(host):
+    host.machine.run("systemctl", "kill", "--signal=SIGSTOP", "edgecore")
+
+
 def until_verifying(host):
     wait_until(lambda: (record := host.record()) and record.phase is Phase.VERIFY, "verification", 60, host.explain)
 
@@ -125,7 +129,7 @@ def test_frozen_version_is_rolled_back(host):
     start(host)
     until_verifying(host)
     wait_until(lambda: host.state("lease.service") == "active", "the dependent unit runs again", 30, host.explain)
-    host.machine.run("kill", "-STOP", str(host.main_pid()))
+    freeze(host)
     report = outcome(host)
     assert report.code == "RolledBack", host.explain()
     assert "probe healthz" in report.reason
@@ -159,7 +163,7 @@ def test_success_is_reverted_with_its_data(host):
 def test_rollback_job_restores_a_frozen_host(host):
     start(host)
     assert outcome(host).code == "", host.explain()
-    host.machine.run("kill", "-STOP", str(host.main_pid()))
+    freeze(host)
     start(host, OLD, rollback=True)
     report = outcome(host)
     assert (report.code, report.to_version) == ("", OLD), host.explain()
@@ -169,7 +173,7 @@ def test_rollback_job_restores_a_frozen_host(host):
 def test_disk_that_fills_during_the_soak_does_not_prevent_the_rollback(host):
     start(host)
     until_verifying(host)
-    host.machine.run("kill", "-STOP", str(host.main_pid()))
+    freeze(host)
     host.machine.say("sh", "-c", "fallocate -l 100G /filler; cat /dev/zero >> /filler")
     try:
         wait_until(lambda: host.record().result, "the result", 120, host.explain)
