@@ -30,7 +30,7 @@ from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from beehive.api.limits import MOST_NODES
+from beehive.api.limits import MAX_NODES
 from benchmarks.measure import spread, table, write
 from benchmarks.wave_floor import floor
 from modules.demo.cloud import Cloud, reserved_port
@@ -130,7 +130,7 @@ def measured(count: int, webhooks: bool = False) -> Wave:
 def wave(field: Field, cloud: Cloud) -> Wave:
     """Upgrade the fleet at full concurrency, with as many concurrent jobs as its size requires."""
     count = len(field.nodes)
-    jobs = {f"wave-{at}": field.nodes[at : at + MOST_NODES] for at in range(0, count, MOST_NODES)}
+    jobs = {f"wave-{at}": field.nodes[at : at + MAX_NODES] for at in range(0, count, MAX_NODES)}
     with field.edges(seconds=600, work=WORK, steps=True, repeat=_BEAT) as edges, watching(field.server) as lines:
         calls = requests(field.server)  # before the pause, because serving /metrics is expensive
         time.sleep(_REST)

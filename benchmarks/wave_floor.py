@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 
 import aiohttp
 
-from beehive.api.limits import MOST_NODES
+from beehive.api.limits import MAX_NODES
 from beehive.api.nodeupgradejob import API_VERSION, FINALIZER, INIT, KIND, JobStatus, NodeUpgradeJobSpec
 from beehive.environment import rfc3339
 from modules.taskmanager.cloud.plan.scheduler import head_start
@@ -58,7 +58,7 @@ async def floor(server: ApiServer, nodes: Sequence[str]) -> dict[str, float]:
             "floor: with Events, s": time.monotonic() - begun,
             "floor: client CPU per node, ms": 1000 * (time.process_time() - cpu) / len(nodes),
         }
-        tries = [await _before_the_first(bare, turn, nodes[:MOST_NODES]) for turn in range(3)]
+        tries = [await _before_the_first(bare, turn, nodes[:MAX_NODES]) for turn in range(3)]
         return {**measurements, "floor: writes before the first dispatch, s": statistics.median(tries)}
 
 

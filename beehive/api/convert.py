@@ -26,7 +26,7 @@ ONLY_V1ALPHA1 = f"{GROUP}/only-in-v1alpha1"
 """The annotation on a v1alpha2 object that holds the original v1alpha1 digest pin, if conversion would change it."""
 SPARE = "v1alpha2Spec"
 """The v1alpha1 status field that replaces `ONLY_V1ALPHA2` if the annotations are full, so that reads never fail."""
-MOST_ANNOTATIONS = 256 * 1024
+MAX_ANNOTATIONS_SIZE = 256 * 1024
 """Kubernetes' limit on the total bytes of an object's annotation keys and values."""
 
 _PINS = "imageDigestGatter"
@@ -80,23 +80,23 @@ def _to_v1alpha1(item: Json) -> Json:
         new["status"] = to_v1alpha1(status, _job(item))
     keep = None
     if isinstance(spec, dict):
-        new["spec"], only = _spec_shown(spec, _read(annotations.get(ONLY_V1ALPHA1)))
+        new["spec"], only = _project_spec(spec, _read(annotations.get(ONLY_V1ALPHA1)))
         keep = None if only == _DEFAULTS else only
     if not _annotate(new, annotations, ONLY_V1ALPHA2, keep):
         new["status"] = {**new.get("status", {}), SPARE: keep}
     return new
 
 
-def _spec_shown(spec: Json, written: Json) -> tuple[Json, Json]:
+def _project_spec(spec: Json, written: Json) -> tuple[Json, Json]:
     """Split a spec into its v1alpha1 form and the remainder. `written` is the parsed `ONLY_V1ALPHA1` annotation."""
     pins = spec.get(_PINS, _MISSING)
-    shown = _pin_shown(pins)
-    if _PINS in written and _pins_taken(written[_PINS]) == pins:
-        shown = written[_PINS]
+    projected = _project_pins(pins)
+    if _PINS in written and _restore_pins(written[_PINS]) == pins:
+        projected = written[_PINS]
     only = {key: spec[key] for key in _CARRIED if key in spec}
-    if _pins_taken(shown) != pins:
+    if _restore_pins(projected) != pins:
         only[_PINS] = pins
-    return _with({key: value for key, value in spec.items() if key not in _CARRIED}, _PINS, shown), only
+    return _with({key: value for key, value in spec.items() if key not in _CARRIED}, _PINS, projected), only
 
 
 def _to_v1alpha2(item: Json) -> Json:
@@ -111,38 +111,40 @@ def _to_v1alpha2(item: Json) -> Json:
             del new["status"]
     keep = None
     if isinstance(spec, dict):
-        new["spec"], keep = _spec_taken(spec, _only_v1alpha2(annotations.get(ONLY_V1ALPHA2), spare))
+        new["spec"], keep = _restore_spec(spec, _only_v1alpha2(annotations.get(ONLY_V1ALPHA2), spare))
     if not _annotate(new, annotations, ONLY_V1ALPHA1, keep):
-        raise RejectedError("the annotations leave no room for spec.imageDigestGatter as v1alpha1 has it; shorten them")
+        raise RejectedError(
+            "the annotations leave no room for the v1alpha1 form of spec.imageDigestGatter; shorten them"
+        )
     return new
 
 
-def _spec_taken(spec: Json, only: Json) -> tuple[Json, Json | None]:
+def _restore_spec(spec: Json, only: Json) -> tuple[Json, Json | None]:
     """Return the v1alpha2 spec with the fields in `only` restored, and the part that only v1alpha1 can express."""
     pin = spec.get(_PINS, _MISSING)
-    pins = _pins_taken(pin)
-    if _PINS in only and _pin_shown(only[_PINS]) == pin:
+    pins = _restore_pins(pin)
+    if _PINS in only and _project_pins(only[_PINS]) == pin:
         pins = only[_PINS]
     shared = {key: value for key, value in spec.items() if key not in _CARRIED}
     beyond = {key: value for key, value in only.items() if key != _PINS}
-    return {**_with(shared, _PINS, pins), **beyond}, None if _pin_shown(pins) == pin else {_PINS: pin}
+    return {**_with(shared, _PINS, pins), **beyond}, None if _project_pins(pins) == pin else {_PINS: pin}
 
 
 # ---- digest pins ----------------------------------------------------------------------------------------------------
 
 
-def _pin_shown(pins: Any) -> Any:
+def _project_pins(pins: Any) -> Any:
     """Convert pins to v1alpha1. `value` is set only if amd64 and arm64 share a digest and no others are pinned."""
     if not isinstance(pins, dict):
         return pins
-    shown = {key: value for key, value in pins.items() if key not in (*_ARCHITECTURES, "digests", "value")}
+    projected = {key: value for key, value in pins.items() if key not in (*_ARCHITECTURES, "digests", "value")}
     digest = pins.get("amd64")
     if isinstance(digest, str) and digest and digest == pins.get("arm64") and "digests" not in pins:
-        shown["value"] = digest
-    return shown
+        projected["value"] = digest
+    return projected
 
 
-def _pins_taken(pin: Any) -> Any:
+def _restore_pins(pin: Any) -> Any:
     """Convert a pin to v1alpha2. `value` applies to amd64 and arm64, so other architectures fail their check."""
     if not isinstance(pin, dict):
         return pin
@@ -170,9 +172,9 @@ def _annotations(item: Json) -> dict[str, Any]:
 def _annotate(new: Json, annotations: dict[str, Any], key: str, keep: Json | None) -> bool:
     """Replace both conversion annotations with `keep` under `key`. Return False if it does not fit."""
     rest = {name: value for name, value in annotations.items() if name not in (ONLY_V1ALPHA1, ONLY_V1ALPHA2)}
-    whole = rest if keep is None else {**rest, key: msgspec.json.encode(keep, order="sorted").decode()}
-    fits = keep is None or _size(whole) <= MOST_ANNOTATIONS
-    wanted = whole if fits else rest
+    combined = rest if keep is None else {**rest, key: msgspec.json.encode(keep, order="sorted").decode()}
+    fits = keep is None or _size(combined) <= MAX_ANNOTATIONS_SIZE
+    wanted = combined if fits else rest
     if wanted != annotations:
         meta = new.get("metadata")
         plain = {name: one for name, one in meta.items() if name != "annotations"} if isinstance(meta, dict) else {}
@@ -203,7 +205,7 @@ def _only_v1alpha2(text: Any, spare: Any) -> Json:
             text = msgspec.json.encode(spare)
         _ANNOTATION.decode(text)
     except (msgspec.MsgspecError, RecursionError, TypeError) as error:
-        raise RejectedError(f"{where} is not what was read: {error}; leave it alone") from None
+        raise RejectedError(f"{where} was modified and is invalid: {error}; restore its previous value") from None
     return _read(text if isinstance(text, str) else text.decode())
 
 

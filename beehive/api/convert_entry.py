@@ -32,21 +32,21 @@ _PHASES: Mapping[str, str] = {
 """The phase for each v1alpha1 state that has no result. Any state not listed here means InProgress."""
 
 
-def entry_shown(entry: Any, job: Job) -> Any:
+def project_entry(entry: Any, job: Job) -> Any:
     """Convert a v1alpha2 entry to v1alpha1, dropping what that cannot express. A non-object is returned as is."""
     if not isinstance(entry, dict):
         return entry
-    told: Json = {"nodeName": entry["nodeName"]} if "nodeName" in entry else {}
+    view: Json = {"nodeName": entry["nodeName"]} if "nodeName" in entry else {}
     phase = entry.get("phase")
     if phase == "InProgress":
-        told["state"] = v1alpha1.UPGRADING
+        view["state"] = v1alpha1.UPGRADING
     elif isinstance(phase, str) and phase in _ENDED:
-        told["state"] = v1alpha1.COMPLETED
+        view["state"] = v1alpha1.COMPLETED
     else:
-        return told
+        return view
     if history := _history(entry, phase, job):
-        told["history"] = history
-    return told
+        view["history"] = history
+    return view
 
 
 def _history(entry: Json, phase: str, job: Job) -> Json:
@@ -83,26 +83,26 @@ def _result(entry: Json, phase: str, code: Any) -> str:
 _OF_PHASE = {"Successful": SUCCESS, "Failure": ""}
 
 
-def entry_taken(told: Any, below: Any, job: Job) -> Any:
+def apply_entry(told: Any, below: Any, job: Job) -> Any:
     """Apply the v1alpha1 entry `told` on top of the v1alpha2 entry `below`, which may be None."""
     if not isinstance(told, dict):
         return told
     if not isinstance(below, dict):
         below = None
-    was = entry_shown(below, job) if below is not None else {}
+    was = project_entry(below, job) if below is not None else {}
     if below is not None and was == told:
         return below
     new: Json = dict(below or {})
     if "nodeName" in told:
         new["nodeName"] = told["nodeName"]
-    history, before = _part(told), _part(was)
-    if below is None or _word(told, history) != _word(was, before):
-        _phase(new, _word(told, history))
+    history, before = _history_of(told), _history_of(was)
+    if below is None or _state_and_result(told, history) != _state_and_result(was, before):
+        _phase(new, _state_and_result(told, history))
     _fields(new, history, before)
     return new
 
 
-def _part(entry: Json) -> Json:
+def _history_of(entry: Json) -> Json:
     """Return an entry's history. KubeEdge's entries have none, and keep the reason and time at the top level."""
     history = entry.get("history")
     if isinstance(history, dict):
@@ -110,12 +110,12 @@ def _part(entry: Json) -> Json:
     return {"reason": entry.get("reason"), "upgradeTime": entry.get("time")}
 
 
-def _word(entry: Json, history: Json) -> tuple[Any, Any]:
+def _state_and_result(entry: Json, history: Json) -> tuple[Any, Any]:
     return entry.get("state") or "", history.get("result") or ""
 
 
-def _phase(new: Json, word: tuple[Any, Any]) -> None:
-    state, result = word
+def _phase(new: Json, state_and_result: tuple[Any, Any]) -> None:
+    state, result = state_and_result
     if isinstance(result, str) and result in _OUTCOMES:
         phase, code = _OUTCOMES[result]
     else:
@@ -132,7 +132,7 @@ _FIELDS = (("fromVersion", "historicVersion"), ("reason", "reason"), ("upgradeTi
 
 def _fields(new: Json, history: Json, before: Json) -> None:
     """Copy the history fields that the client changed. An omitted field keeps its value."""
-    for theirs, ours in _FIELDS:
-        value = history.get(theirs)
-        if value and value != before.get(theirs):
-            new[ours] = value
+    for old_name, new_name in _FIELDS:
+        value = history.get(old_name)
+        if value and value != before.get(old_name):
+            new[new_name] = value

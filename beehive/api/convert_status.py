@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from beehive.api import v1alpha1
-from beehive.api.convert_entry import Job, entry_shown, entry_taken
+from beehive.api.convert_entry import Job, apply_entry, project_entry
 
 Json = dict[str, Any]
 
@@ -31,7 +31,7 @@ _PHASES: Mapping[str, str] = {
 """The phase for each state, from the upgrade proposal or from KubeEdge, that does not mean InProgress."""
 
 
-class Halves(NamedTuple):
+class SplitStatus(NamedTuple):
     """A status split into its own fields and the content of its preserved field."""
 
     own: Json
@@ -40,67 +40,67 @@ class Halves(NamedTuple):
 
 def to_v1alpha1(status: Json, job: Job) -> Json:
     """Convert a v1alpha2 status to v1alpha1."""
-    told = _view(status, job)
-    if to_v1alpha2(told, job, scout=status) == status:
-        return told
-    return {**told, IN_V1ALPHA1: status}
+    view = _view(status, job)
+    if to_v1alpha2(view, job, scout=status) == status:
+        return view
+    return {**view, IN_V1ALPHA1: status}
 
 
 def to_v1alpha2(status: Json, job: Job, scout: Json | None = None) -> Json:
     """Convert a v1alpha1 status to v1alpha2. If `scout` is given, return {} early if the result cannot equal it."""
-    own, kept = _halves(status, IN_V1ALPHA1)
+    own, kept = _split(status, IN_V1ALPHA1)
     if kept is not None and _view(kept, job) == own:
         return kept
-    below = _halves(kept or {}, IN_V1ALPHA2).own
-    if scout is not None and not _alike(own, scout, job):
+    below = _split(kept or {}, IN_V1ALPHA2).own
+    if scout is not None and not _first_entries_match(own, scout, job):
         return {}
-    new = taken(own, below, job)
-    plain = shown(new, job)
-    return new if plain == own else {**new, IN_V1ALPHA2: _without_the_same(own, plain)}
+    new = apply_status(own, below, job)
+    plain = project_status(new, job)
+    return new if plain == own else {**new, IN_V1ALPHA2: _without_derived(own, plain)}
 
 
-def _alike(own: Json, scout: Json, job: Job) -> bool:
+def _first_entries_match(own: Json, scout: Json, job: Job) -> bool:
     """Return whether the first entries match. That decides almost every job without converting up to 5,000 entries."""
-    mine, theirs = _entries(own), scout.get("nodeStatus")
-    if not mine or not isinstance(theirs, list) or not theirs:
+    entries, expected = _entries(own), scout.get("nodeStatus")
+    if not entries or not isinstance(expected, list) or not expected:
         return True
-    return bool(entry_taken(mine[0], None, job) == theirs[0])
+    return bool(apply_entry(entries[0], None, job) == expected[0])
 
 
 def _view(status: Json, job: Job) -> Json:
     """Return the status that a v1alpha1 client sees, without the preserved field."""
-    own, kept = _halves(status, IN_V1ALPHA2)
-    plain = shown(own, job)
+    own, kept = _split(status, IN_V1ALPHA2)
+    plain = project_status(own, job)
     if kept is None:
         return plain
-    written = _with_the_same(kept, plain)
-    return written if taken(written, own, job) == own else plain
+    written = _with_derived(kept, plain)
+    return written if apply_status(written, own, job) == own else plain
 
 
-def _halves(status: Json, name: str) -> Halves:
+def _split(status: Json, name: str) -> SplitStatus:
     kept = status.get(name)
     if not isinstance(kept, dict):
-        return Halves(status, None)
-    return Halves({key: value for key, value in status.items() if key != name}, kept)
+        return SplitStatus(status, None)
+    return SplitStatus({key: value for key, value in status.items() if key != name}, kept)
 
 
 # ---- conversion without the preserved fields ------------------------------------------------------------------------
 
 
-def shown(status: Json, job: Job) -> Json:
+def project_status(status: Json, job: Job) -> Json:
     """Return the part of a v1alpha2 status that v1alpha1 can express."""
-    told: Json = {}
+    view: Json = {}
     if state := _STATES.get(_text(status.get("phase")), ""):
-        told["state"] = state
+        view["state"] = state
     if reason := status.get("reason"):
-        told["reason"] = reason
+        view["reason"] = reason
     if "nodeStatus" in status:
         entries = status["nodeStatus"]
-        told["status"] = [entry_shown(one, job) for one in entries] if isinstance(entries, list) else entries
-    return told
+        view["status"] = [project_entry(one, job) for one in entries] if isinstance(entries, list) else entries
+    return view
 
 
-def taken(status: Json, below: Json, job: Job) -> Json:
+def apply_status(status: Json, below: Json, job: Job) -> Json:
     """Apply the v1alpha1 `status` on top of the v1alpha2 status `below`."""
     new = dict(below)
     state = _text(status.get("state"))
@@ -109,7 +109,7 @@ def taken(status: Json, below: Json, job: Job) -> Json:
     _set(new, "reason", status.get("reason"))
     entries = _entries(status)
     if entries is not None:
-        new["nodeStatus"] = _entries_taken(entries, below.get("nodeStatus"), job)
+        new["nodeStatus"] = _apply_entries(entries, below.get("nodeStatus"), job)
     elif isinstance(below.get("nodeStatus"), list):
         del new["nodeStatus"]
     if "status" in status and status["status"] is None and entries is None:
@@ -126,15 +126,15 @@ def _entries(status: Json) -> list[Any] | None:
     return None
 
 
-def _entries_taken(entries: list[Any], below: Any, job: Job) -> list[Any]:
+def _apply_entries(entries: list[Any], below: Any, job: Job) -> list[Any]:
     old = below if isinstance(below, list) else []
     if len(old) == len(entries) and all(_name(one) == _name(two) for one, two in zip(entries, old, strict=True)):
-        return [entry_taken(one, two, job) for one, two in zip(entries, old, strict=True)]
+        return [apply_entry(one, two, job) for one, two in zip(entries, old, strict=True)]
     by_name = {_name(one): one for one in reversed(old)}
-    return [entry_taken(one, by_name.get(_name(one)), job) for one in entries]
+    return [apply_entry(one, by_name.get(_name(one)), job) for one in entries]
 
 
-def _without_the_same(own: Json, plain: Json) -> Json:
+def _without_derived(own: Json, plain: Json) -> Json:
     """Replace each entry that equals its derived form with null, so that one odd entry cannot double a large job."""
     entries, same = own.get("status"), plain.get("status")
     if not isinstance(entries, list) or not isinstance(same, list) or len(entries) != len(same):
@@ -142,7 +142,7 @@ def _without_the_same(own: Json, plain: Json) -> Json:
     return {**own, "status": [None if a == b else a for a, b in zip(entries, same, strict=True)]}
 
 
-def _with_the_same(kept: Json, plain: Json) -> Json:
+def _with_derived(kept: Json, plain: Json) -> Json:
     entries, same = kept.get("status"), plain.get("status")
     if not isinstance(entries, list) or not isinstance(same, list) or len(entries) != len(same):
         return kept

@@ -64,27 +64,27 @@ def crd_yaml() -> str:
 def schema() -> Schema:
     """Return the structural schema of v1alpha2."""
     converter = Converter(schema_rules.OF_FIELDS, schema_rules.OF_OBJECTS)
-    return _whole(NodeUpgradeJob, converter, NodeUpgradeJobSpec, JobStatus)
+    return _object_schema(NodeUpgradeJob, converter, NodeUpgradeJobSpec, JobStatus)
 
 
 def schema_v1alpha1() -> Schema:
     """Return the structural schema of v1alpha1."""
     converter = Converter(schema_rules_v1alpha1.OF_FIELDS, schema_rules_v1alpha1.OF_OBJECTS)
-    return _whole(v1alpha1.NodeUpgradeJob, converter, v1alpha1.JobSpec, v1alpha1.JobStatus)
+    return _object_schema(v1alpha1.NodeUpgradeJob, converter, v1alpha1.JobSpec, v1alpha1.JobStatus)
 
 
-def _whole(kind: type[Struct], converter: Converter, spec: type[Struct], status: type[Struct]) -> Schema:
-    told = docstrings(kind)
+def _object_schema(kind: type[Struct], converter: Converter, spec: type[Struct], status: type[Struct]) -> Schema:
+    descriptions = docstrings(kind)
     return {
         "type": "object",
         "description": " ".join((kind.__doc__ or "").split()),
         "required": ["spec"],
         "properties": {
-            "apiVersion": {"type": "string", "description": told["api_version"]},
-            "kind": {"type": "string", "description": told["kind"]},
+            "apiVersion": {"type": "string", "description": descriptions["api_version"]},
+            "kind": {"type": "string", "description": descriptions["kind"]},
             "metadata": {"type": "object"},
-            "spec": {"description": told["spec"], **converter.struct(spec)},
-            "status": {"description": told["status"], **converter.struct(status)},
+            "spec": {"description": descriptions["spec"], **converter.struct(spec)},
+            "status": {"description": descriptions["status"], **converter.struct(status)},
         },
         **schema_rules.OF_THE_OBJECT,
     }

@@ -14,10 +14,8 @@ MUTABLE = frozenset({"suspend", "abort", "retry"})
 
 def creation_problems(spec: NodeUpgradeJobSpec) -> list[str]:
     """Return the spec's validation errors, including those that apply only at creation."""
-    born = (
-        [] if spec.retry == 0 else [f"spec.retry: a new job has not been tried; leave it out instead of {spec.retry}"]
-    )
-    return [*problems(spec), *born]
+    at_creation = [] if spec.retry == 0 else [f"spec.retry: it must be 0 in a new job, but is {spec.retry}"]
+    return [*problems(spec), *at_creation]
 
 
 def change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str]:
@@ -29,13 +27,13 @@ def _change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> Iterat
     if changed := changed_fields(old, new):
         yield f"spec fields are not allowed to update once it's created: {', '.join(changed)}"
     if old.abort and not new.abort:
-        yield "spec.abort: an abort cannot be taken back; make a new job"
+        yield "spec.abort: an abort cannot be undone; create a new job"
     if new.retry < old.retry:
-        yield f"spec.retry: it may only grow; it is {old.retry}"
+        yield f"spec.retry: it can only increase; it is {old.retry}"
     elif new.abort and new.retry != old.retry:
-        yield "spec.retry: an aborted job is not tried again; make a new job"
-    elif new.retry > limits.MOST_RETRIES:
-        yield range_problem("retry", new.retry, 0, limits.MOST_RETRIES)
+        yield "spec.retry: an aborted job cannot be retried; create a new job"
+    elif new.retry > limits.MAX_RETRIES:
+        yield range_problem("retry", new.retry, 0, limits.MAX_RETRIES)
 
 
 def changed_fields(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str]:

@@ -3,26 +3,26 @@
 The patterns have no anchors, and mean the same in Python's `re` and Go's RE2 (no `\\d`, no look-around).
 """
 
-MOST_NODES = 5000
-MOST_SECONDS = 2**31 - 1
+MAX_NODES = 5000
+MAX_SECONDS = 2**31 - 1
 """The largest int32. The API server does not enforce that range by itself."""
-MOST_AT_ONCE = 2**31 - 1
-MOST_RETRIES = 2**31 - 1
-MOST_CHECK_ITEMS = 16
-MOST_SELECTOR_TERMS = 64
-MOST_SELECTOR_VALUES = 256
-MOST_ARCHITECTURES = 16
-LONGEST_VERSION = 63
+MAX_CONCURRENCY = 2**31 - 1
+MAX_RETRIES = 2**31 - 1
+MAX_CHECK_ITEMS = 16
+MAX_SELECTOR_TERMS = 64
+MAX_SELECTOR_VALUES = 256
+MAX_ARCHITECTURES = 16
+MAX_VERSION_LENGTH = 63
 """The longest version string. A version becomes an image tag and a directory name."""
-LONGEST_IMAGE = 500
-LONGEST_NAME = 253
-LONGEST_JOB_NAME = 200
+MAX_IMAGE_LENGTH = 500
+MAX_NAME_LENGTH = 253
+MAX_JOB_NAME_LENGTH = 200
 """The longest job name. The names of the job's Events start with it and must also fit into 253 characters."""
-LONGEST_LABEL = 63
-LONGEST_LABEL_KEY = LONGEST_NAME + 1 + LONGEST_LABEL
-LONGEST_TOLERANCE = 16
-LONGEST_DIGEST = 71
-LONGEST_TOKEN = 8192
+MAX_LABEL_LENGTH = 63
+MAX_LABEL_KEY_LENGTH = MAX_NAME_LENGTH + 1 + MAX_LABEL_LENGTH
+MAX_TOLERANCE_LENGTH = 16
+MAX_DIGEST_LENGTH = 71
+MAX_TOKEN_LENGTH = 8192
 
 _SUFFIX = r"(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?"
 VERSION = rf"v?[0-9]+\.[0-9]+\.[0-9]+{_SUFFIX}"

@@ -6,7 +6,7 @@ Strings = dict[str, str]
 
 
 class ObjectMeta(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
-    """The part of metav1.ObjectMeta that rules look at."""
+    """The fields of metav1.ObjectMeta that Beehive uses."""
 
     name: str = ""
     generate_name: str = ""
@@ -22,24 +22,24 @@ class ObjectMeta(Struct, frozen=True, kw_only=True, rename="camel", omit_default
 
 
 class Condition(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
-    """metav1.Condition: the transition time moves only when the status flips."""
+    """A metav1.Condition. Its transition time changes only when its status does."""
 
     type: str
-    """Name of the condition, such as Complete."""
+    """The type of the condition, such as Complete."""
     status: str
     """True, False or Unknown."""
     reason: str = ""
-    """Why, as one word."""
+    """A CamelCase reason for the status."""
     message: str = ""
-    """Why, as a sentence."""
+    """A human-readable message."""
     last_transition_time: str = ""
-    """When the status last changed. RFC 3339, UTC."""
+    """When the status last changed, in RFC 3339, UTC."""
     observed_generation: int = 0
-    """Generation of the spec that it speaks of."""
+    """The generation of the spec that the condition refers to."""
 
 
 class Status(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
-    """metav1.Status: how the API server refuses."""
+    """A metav1.Status, the body of the API server's error responses."""
 
     code: int = 0
     reason: str = ""
@@ -48,16 +48,16 @@ class Status(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
 
 
 class StatusDetails(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
-    """More about a refusal; a schema violation has causes, a failed JSON Patch test has none."""
+    """The details of an error. A schema violation has causes, and a failed JSON Patch test has none."""
 
     name: str = ""
-    """Of the object that it is about."""
+    """The name of the object."""
     causes: tuple["StatusCause", ...] | None = None
     retry_after_seconds: int = 0
 
 
 class StatusCause(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
-    """One field that was refused."""
+    """One invalid field."""
 
     field: str = ""
     reason: str = ""

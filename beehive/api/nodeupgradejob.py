@@ -20,7 +20,6 @@ PLURAL = "nodeupgradejobs"
 FINALIZER = "kubeedge.io/nodeupgradejob-controller"
 DEFAULT_IMAGE = "kubeedge/installation-package"
 DEFAULT_TIMEOUT = 300
-MOST_NODES = 5000
 
 # The phases of a job.
 NEW, INIT, IN_PROGRESS, COMPLETED, FAILURE = "", "Init", "InProgress", "Completed", "Failure"
@@ -40,11 +39,11 @@ class SelectorRequirement(Struct, frozen=True, kw_only=True, rename="camel", omi
     """One requirement on the labels of a node."""
 
     key: str
-    """Key of the label."""
+    """The label key."""
     operator: str
     """In, NotIn, Exists or DoesNotExist."""
     values: tuple[str, ...] | None = None
-    """Values for In and NotIn; none for Exists and DoesNotExist."""
+    """The values for In and NotIn. Exists and DoesNotExist take none."""
 
 
 class LabelSelector(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -53,30 +52,30 @@ class LabelSelector(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     match_labels: dict[str, str] | None = None
     """Labels that a node must have, with these values."""
     match_expressions: tuple[SelectorRequirement, ...] | None = None
-    """Requirements that must all hold, besides matchLabels."""
+    """Requirements that must all be met, in addition to matchLabels."""
 
 
 class RegistryAPI(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A registry that the cloud may ask for digests; neither field is ever passed on to a node."""
+    """A registry that the cloud queries for digests. Neither field is ever sent to a node."""
 
     host: str
-    """Host of the registry, without a scheme, with its port where it is not 443. The cloud asks only hosts on its
-    allow-list."""
+    """The host of the registry, without a scheme, and with its port unless that is 443. The cloud contacts only the
+    hosts on its allow-list."""
     token: str
     """Bearer token for the registry."""
 
 
 class ImageDigests(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """Pins: the digest of the image index or of the platform's manifest."""
+    """The required digests, each of the image index or of the platform's manifest."""
 
     amd64: str | None = None
-    """Digest for amd64 nodes: sha256: and 64 digits of 0-9 and a-f. Empty is as if left out."""
+    """The digest for amd64 nodes: sha256: and 64 digits of 0-9 and a-f. An empty string is ignored."""
     arm64: str | None = None
-    """Digest for arm64 nodes: sha256: and 64 digits of 0-9 and a-f. Empty is as if left out."""
+    """The digest for arm64 nodes: sha256: and 64 digits of 0-9 and a-f. An empty string is ignored."""
     digests: dict[str, str] | None = None
-    """Digests for further architectures, by architecture: arm/v7, riscv64."""
+    """The digests for other architectures, such as arm/v7 or riscv64."""
     registry_api: RegistryAPI | None = msgspec.field(name="registryAPI", default=None)
-    """Where the cloud looks the digests up when none are given."""
+    """The registry in which the cloud looks up the digests if none are given."""
 
     def by_architecture(self) -> dict[str, str]:
         """Return the digests by architecture, omitting empty ones."""
@@ -114,51 +113,52 @@ _DEFAULT_VERIFICATION = Verification()
 
 
 class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """What to upgrade, to what, and how carefully. Only suspend, abort and retry may change later."""
+    """The nodes to upgrade, the target version and the rollout settings. Only suspend, abort and retry can change."""
 
     version: str
-    """Version to upgrade to, such as v1.23.1, v1.30.4+k3s1 or v1.23.1-acme.5. 1.12.1 is read as v1.12.1."""
+    """The version to upgrade to, such as v1.23.1, v1.30.4+k3s1 or v1.23.1-acme.5. 1.12.1 is read as v1.12.1."""
     node_names: tuple[str, ...] | None = None
-    """Names of the nodes, at most 5000; a name given twice counts once. Give either nodeNames or labelSelector."""
+    """The names of the nodes, at most 5000. A repeated name counts once. Set either nodeNames or labelSelector."""
     label_selector: LabelSelector | None = None
-    """Selects the nodes by their labels, once, when the job starts. Give either nodeNames or labelSelector."""
+    """Selects the nodes by their labels, once, when the job starts. Set either nodeNames or labelSelector."""
     image: str = DEFAULT_IMAGE
-    """Repository of the installation image; its tag is made from version, and a tag or digest given here is ignored.
-    Without a host it is one on docker.io. Default kubeedge/installation-package."""
+    """The repository of the installation image. The tag is derived from version, so a tag or digest given here is
+    ignored. A repository without a host is on docker.io. Default kubeedge/installation-package."""
     image_digest_gatter: ImageDigests | None = None
-    """Digests that the image must have, by architecture (KubeEdge's spelling of the name). A node whose architecture
-    is missing fails its check. Default none: any digest."""
+    """The digests that the image must have, by architecture. (The field's spelling is KubeEdge's.) A node whose
+    architecture is missing fails its check. By default any digest is accepted."""
     upgrade_tool: str = "keadm"
-    """Name of the provider on the host that does the work; a node that does not know it fails its check. Default
-    keadm."""
+    """The name of the provider that performs the upgrade on the host. A node that does not have it fails its check.
+    Default keadm."""
     timeout_seconds: int = DEFAULT_TIMEOUT
-    """Seconds that a node may be silent, counted from when it was told or last reported progress. Then it counts as
-    failed (Unknown). 0 is read as 300. Default 300."""
+    """Seconds that a node may go without a report, counted from its start or its last progress report. After that it
+    counts as failed (Unknown). 0 is read as 300. Default 300."""
     concurrency: int = 1
-    """How many nodes may be in flight at once, over the whole job; a node that waits for its owner's confirmation holds
-    its place. Default 1."""
+    """The maximum number of nodes in progress at once. A node that is waiting for its administrator's confirmation or
+    is being verified keeps its slot. Default 1."""
     failure_tolerate: str = "0.1"
-    """Share of the job's nodes that may fail before no further node is started: a ratio from 0 to 1 such as 0.1, or a
-    percentage such as 10%. It is compared exactly, without rounding. Default 0.1."""
+    """The share of the job's nodes that may fail before no further node is started: a ratio from 0 to 1 such as 0.1, or
+    a percentage such as 10%. It is compared exactly, without rounding. Default 0.1."""
     check_items: tuple[str, ...] | None = None
-    """What each node checks before it begins: cpu, mem, disk. The limits are in the node's own configuration, by
-    default 80 % used. Default none."""
+    """The resources that each node checks before it begins: cpu, mem, disk. The limits are in the host's own
+    configuration, by default 80 % used. Default none."""
     require_confirmation: bool = False
-    """Whether the owner of each node must confirm on the node before it is upgraded; a rejection is final. Default
+    """Whether the administrator of each host must confirm the upgrade on that host. A rejection is final. Default
     false."""
     on_offline: str = "Skip"
-    """What becomes of a node that is not connected or not ready when its turn comes: Skip, Wait or Fail. A job that
-    waits has no end of its own. Default Skip."""
+    """What to do with a node that is not connected or not Ready when it is due to start: Skip, Wait or Fail. With Wait,
+    the job waits indefinitely. Default Skip."""
     allow_downgrade: bool = False
-    """Whether a node that runs a newer version is brought to the older one; otherwise it is skipped. Default false."""
+    """Whether a node that runs a newer version is downgraded. Otherwise it is skipped. Default false."""
     suspend: bool = False
-    """While true no further node is started; nodes in flight finish. May change at any time. Default false."""
+    """While true, no further node is started, and nodes in progress finish. It can change at any time. Default
+    false."""
     abort: bool = False
-    """Once true no further node is started, nodes that have not begun to swap stop, and the job ends. It cannot be
-    taken back. Default false."""
+    """Once true, no further node is started, nodes that have not begun to replace their program stop, and the job ends.
+    It cannot be undone. Default false."""
     retry: int = 0
-    """Raise it by one to try again the nodes that failed, were silent, or were skipped because they were away or the
-    budget was spent. 0 at creation; it only grows. Default 0."""
+    """Increase it to retry the nodes that failed, timed out, or were skipped because they were offline or the failure
+    budget was exceeded. It is 0 at creation and can only increase. Default 0."""
     verify: Verification | None = None
     """How the cloud verifies each Node after its host has reported success. Until then the node keeps its slot and its
     cordon, with the reason code Verifying. If it is omitted, the defaults of its fields apply."""
@@ -183,99 +183,100 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
 
 
 class ActionResult(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """One action that ended on a node."""
+    """The result of one action on a node."""
 
     action: str
     """Check, WaitingConfirmation, BackUp, Upgrade or RollBack."""
     status: str
-    """True when it went well, else False."""
+    """True if the action succeeded, otherwise False."""
     reason: str = ""
-    """Why it did not go well."""
+    """Why the action failed."""
     time: str = ""
-    """When it ended: RFC 3339, UTC, whole seconds."""
+    """When the action ended, in RFC 3339, UTC, whole seconds."""
 
 
 class NodeEntry(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """One node of a job."""
+    """The state of one node in a job."""
 
     node_name: str
-    """Name of the node."""
+    """The name of the node."""
     phase: str
-    """Pending, InProgress, Successful, Failure, Unknown (silent beyond its deadline) or Skipped."""
+    """Pending, InProgress, Successful, Failure, Unknown (no report before the deadline) or Skipped."""
     reason_code: str = ""
-    """Why, as one word, such as AlreadyAtVersion, NotConnected, CheckFailed or RolledBack."""
+    """A CamelCase reason for the phase, such as AlreadyAtVersion, Verifying, CheckFailed or RolledBack."""
     reason: str = ""
-    """Why, as a sentence of at most 256 characters."""
+    """A human-readable message of at most 256 characters."""
     action_flow: tuple[ActionResult, ...] | None = None
-    """Actions that ended, in order; left out in large jobs for nodes that went well."""
+    """The finished actions, in order. Large jobs keep them only for nodes that failed."""
     historic_version: str = ""
-    """Version before this job."""
+    """The version before this job."""
     current_version: str = ""
-    """Version that runs now, as far as the node said; in large jobs left out where it is the job's."""
+    """The running version, as last reported by the node. Large jobs omit it if it equals the job's version."""
     attempt: int = 0
-    """Which attempt this is: 1 is the first, a retry makes it spec.retry + 1."""
+    """The attempt number. The first is 1, and a retry sets it to spec.retry + 1."""
     revision: int = 0
-    """Of the node's last report that counted; 0 before the first."""
+    """The revision of the node's last applied report, or 0 before the first."""
     since: str = ""
-    """When it was started or last made progress; before that, since when it is in its phase. RFC 3339, UTC."""
+    """When the entry entered its current state or last made progress, in RFC 3339, UTC."""
     wait_seconds: int = 0
-    """While it waits for its owner: how long it will do so by itself; 0 means an hour."""
+    """While the node waits for its administrator's confirmation, for how many seconds it will wait. 0 means one
+    hour."""
 
 
 class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """How far the job is. It is the only memory of the controller."""
+    """The progress of a job. Apart from Node annotations, it is the controller's only persistent state."""
 
     phase: str
     """Init, InProgress, Completed or Failure; empty for a new job."""
     reason: str = ""
-    """Why the job ended as it did, as one word, such as Aborted or BudgetExceeded; the conditions have the sentence."""
+    """A CamelCase reason for the result, such as Aborted or BudgetExceeded. The conditions have the message."""
     observed_generation: int = 0
-    """Generation of the spec that was last acted on."""
+    """The generation of the spec that the controller last acted on."""
     observed_retry: int = 0
-    """Value of spec.retry that was last acted on."""
+    """The value of spec.retry that the controller last acted on."""
     start_time: str | None = None
-    """When the nodes were chosen. RFC 3339, UTC."""
+    """When the nodes were selected, in RFC 3339, UTC."""
     completion_time: str | None = None
-    """When the job ended. RFC 3339, UTC."""
+    """When the job ended, in RFC 3339, UTC."""
     digests: dict[str, str] | None = None
-    """Digests that the cloud looked up at the start, by architecture; every node of the job is held to them."""
+    """The digests that the cloud looked up at the start, by architecture. They apply to every node of the job."""
     total: int = 0
-    """Number of nodes."""
+    """The number of nodes."""
     pending: int = 0
-    """Number of nodes that were not started yet."""
+    """The number of nodes that have not been started."""
     in_progress: int = 0
-    """Number of nodes in flight."""
+    """The number of nodes in progress."""
     successful: int = 0
-    """Number of nodes that run the version."""
+    """The number of nodes that were upgraded."""
     failed: int = 0
-    """Number of nodes that failed, those that were rolled back among them."""
+    """The number of nodes that failed, including those that were rolled back."""
     skipped: int = 0
-    """Number of nodes that were left as they are; they never count as failed."""
+    """The number of nodes that were left unchanged. They never count as failed."""
     unknown: int = 0
-    """Number of nodes that were silent beyond their deadline; they count as failed for failureTolerate."""
+    """The number of nodes that sent no report before their deadline. They count against failureTolerate."""
     done: str = ""
-    """Nodes that ended, of all: 7/10."""
+    """The finished nodes and the total, such as 7/10."""
     waiting: str = ""
-    """What the job waits for, as a sentence."""
+    """A message that says what the job is waiting for."""
     conditions: tuple[Condition, ...] | None = None
     """Accepted, Progressing, Complete, Failed and Suspended, for kubectl wait."""
     node_status: tuple[NodeEntry, ...] | None = None
-    """Every node of the job, in an order that never changes."""
+    """An entry for each node of the job, in a fixed order."""
     v1alpha1: dict[str, Any] | None = None
-    """The status as a v1alpha1 client wrote it, where this version cannot express it; written by the conversion, of no
-    meaning to others."""
+    """The parts of a status written through v1alpha1 that this version cannot express. Only the conversion webhook uses
+    it."""
 
 
 class NodeUpgradeJob(Struct, frozen=True, kw_only=True, rename="camel"):
-    """NodeUpgradeJob brings the agents of edge nodes to a version, a few at a time, and stops when too many fail."""
+    """NodeUpgradeJob upgrades the software on edge nodes, a few at a time, and stops if too many fail."""
 
     metadata: ObjectMeta
-    """Standard metadata of an object."""
+    """Standard object metadata."""
     spec: NodeUpgradeJobSpec
-    """What to upgrade, to what, and how carefully. Only suspend, abort and retry may change later."""
+    """The nodes to upgrade, the target version and the rollout settings. Only suspend, abort and retry can change."""
     status: JobStatus = JobStatus(phase=NEW)
-    """How far the job is; written by the controller alone."""
+    """The progress of the job. Only the controller writes it."""
     api_version: str = API_VERSION
-    """Version of the API that this object is written in."""
+    """The API version of this object."""
     kind: str = KIND
-    """NodeUpgradeJob."""
+    """Always NodeUpgradeJob."""

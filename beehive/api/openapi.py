@@ -39,7 +39,7 @@ class Converter:
 
     def _field(self, kind: type[Struct], field: shapes.Field) -> Schema:
         schema = {"description": docstrings(kind)[field.name], **self._type(field.type)}
-        if _is_told(field.default):
+        if _is_declared(field.default):
             schema["default"] = field.default
         return merged(schema, self._of_fields.get(kind, {}).get(field.encode_name, {}))
 
@@ -59,14 +59,14 @@ class Converter:
         return {"type": _SCALARS[type(type_)]}
 
 
-def _is_told(default: object) -> bool:
+def _is_declared(default: object) -> bool:
     """Return whether a default belongs in the schema. Only booleans, integers and non-empty strings do."""
     return isinstance(default, bool | int) or (isinstance(default, str) and default != "")
 
 
 def defaults(kind: type[Struct]) -> dict[str, object]:
     """Return the defaults that the schema declares, in field order."""
-    return {one.encode_name: one.default for one in msgspec.structs.fields(kind) if _is_told(one.default)}
+    return {one.encode_name: one.default for one in msgspec.structs.fields(kind) if _is_declared(one.default)}
 
 
 _SCALARS: Mapping[type[shapes.Type], str] = {
@@ -78,11 +78,11 @@ _SCALARS: Mapping[type[shapes.Type], str] = {
 
 def merged(one: Schema, other: Mapping[str, Any]) -> Schema:
     """Merge two schemas recursively. `other` takes precedence, and a value of None removes the key."""
-    whole = dict(one)
+    result = dict(one)
     for key, value in other.items():
-        below = whole.get(key)
-        whole[key] = merged(below, value) if isinstance(below, dict) and isinstance(value, dict) else value
-    return {key: value for key, value in whole.items() if value is not None}
+        existing = result.get(key)
+        result[key] = merged(existing, value) if isinstance(existing, dict) and isinstance(value, dict) else value
+    return {key: value for key, value in result.items() if value is not None}
 
 
 def docstrings(kind: type[Struct]) -> dict[str, str]:
@@ -100,11 +100,11 @@ def explained(kind: type[Struct]) -> dict[str, str]:
     found: dict[str, str] = {}
     for one in reversed(kind.__mro__):
         if issubclass(one, Struct) and one is not Struct:
-            found |= _below_fields(one)
+            found |= _field_docstrings(one)
     return found
 
 
-def _below_fields(kind: type[Struct]) -> dict[str, str]:
+def _field_docstrings(kind: type[Struct]) -> dict[str, str]:
     tree = ast.parse(inspect.getsource(sys.modules[kind.__module__]))
     body = next(node.body for node in tree.body if isinstance(node, ast.ClassDef) and node.name == kind.__name__)
     return {

@@ -20,98 +20,99 @@ class Reason(Struct, frozen=True):
     """What the operator should do. `{job}` and `{node}` are replaced with the names."""
 
 
-_RETRY = "beehive job retry {job}"
+_RETRY = "run `beehive job retry {job}`."
 
 REASONS: dict[str, Reason] = {
-    "AlreadyAtVersion": Reason(SKIPPED, "The node runs the version of the job already.", "Nothing is to be done."),
+    "AlreadyAtVersion": Reason(SKIPPED, "The node already runs the job's version.", "No action is needed."),
     "Newer": Reason(
         SKIPPED, "The node runs a newer version, and allowDowngrade is false.",
-        "If it shall go back: make a job for it with allowDowngrade: true.",
+        "To downgrade it, create a job with `allowDowngrade: true`.",
     ),
     "Rejected": Reason(
-        SKIPPED, "The owner of the host said no, by `beehive edge reject`.",
-        "Ask the owner; then make a new job for this node.",
+        SKIPPED, "The host administrator rejected the upgrade with `beehive edge reject`.",
+        "Contact the administrator, then create a new job for this node.",
     ),
     "Aborted": Reason(
-        SKIPPED, "The job was aborted before the node began to swap.",
-        "Make a new job for the nodes that are left; an aborted job is not tried again.",
+        SKIPPED, "The job was aborted before the node began to replace its program.",
+        "Create a new job for the remaining nodes. An aborted job cannot be retried.",
     ),
     "BudgetExceeded": Reason(
-        SKIPPED, "The node was not started: more nodes of the job had failed than failureTolerate allows.",
-        f"Mend those that failed, then: {_RETRY}",
+        SKIPPED, "The node was not started, because more nodes had failed than failureTolerate allows.",
+        f"Fix the nodes that failed, then {_RETRY}",
     ),
     "NotConnected": Reason(
-        SKIPPED, "The node had no connection to the hub when its turn came (Failure where onOffline is Fail).",
-        "On the host: systemctl status beehive-edge, beehive edge status. Is the hub's port 10000 open to it? "
-        f"Then: {_RETRY}",
+        SKIPPED, "The node was not connected to the hub when it was due to start (Failure if onOffline is Fail).",
+        "On the host, run `systemctl status beehive-edge` and `beehive edge status`, and check that it can reach the "
+        f"hub's port 10000. Then {_RETRY}",
     ),
     "NotReady": Reason(
-        SKIPPED, "The Node object was not Ready when its turn came (Failure where onOffline is Fail).",
-        f"kubectl describe node {{node}}; then: {_RETRY}",
+        SKIPPED, "The Node was not Ready when it was due to start (Failure if onOffline is Fail).",
+        f"Run `kubectl describe node {{node}}` and fix the cause, then {_RETRY} To upgrade it as it is, create a job "
+        "with `allowNotReady: true`.",
     ),
     "DuplicateIdentity": Reason(
         FAILURE, "Two hosts are connected with this node's certificate, usually because one was cloned from the other.",
-        "On the copy, stop beehive-edge, delete /etc/beehive/pki and join under a name of its own. Two minutes later: "
+        "On the copy, stop beehive-edge, delete /etc/beehive/pki and join under a name of its own. Two minutes later, "
         f"{_RETRY}",
     ),
     "NotFound": Reason(
-        FAILURE, "There is no Node object of this name.",
-        "Correct the name in a new job, or wait until the node has registered: kubectl get node {node}",
+        FAILURE, "No Node of this name exists.",
+        "Create a job with the correct name, or retry once `kubectl get node {node}` shows the Node.",
     ),
     "NotAnEdgeNode": Reason(
-        FAILURE, "The Node object lacks the label node-role.kubernetes.io/edge.",
-        "If it is an edge node: kubectl label node {node} node-role.kubernetes.io/edge=, then "
-        f"{_RETRY}",
+        FAILURE, "The Node lacks the label node-role.kubernetes.io/edge.",
+        f"If it is an edge node, run `kubectl label node {{node}} node-role.kubernetes.io/edge=`, then {_RETRY}",
     ),
     "CheckFailed": Reason(
-        FAILURE, "The node's own check refused, before anything was changed: resources, policy, image or digest.",
-        f"The sentence says which check; mend it on the host or in a new job, then: {_RETRY}",
+        FAILURE, "A check on the host failed, such as of its resources, its policy or the image. Nothing was changed.",
+        f"The message names the check. Create a corrected job, or fix the host and {_RETRY}",
     ),
     "WaitingConfirmationFailed": Reason(
-        FAILURE, "The host could not ask its owner; nothing was changed.",
-        f"beehive edge logs on the host; then: {_RETRY}",
+        FAILURE, "The host could not request its administrator's confirmation. Nothing was changed.",
+        f"Read `beehive edge logs` on the host, then {_RETRY}",
     ),
     "ConfirmationExpired": Reason(
-        FAILURE, "The owner of the host did not answer within the host's limit; nothing was changed.",
-        f"Reach the owner, then: {_RETRY}",
+        FAILURE, "The host administrator did not respond within the host's time limit. Nothing was changed.",
+        f"Contact the administrator, then {_RETRY}",
     ),
     "BackUpFailed": Reason(
-        FAILURE, "The backup could not be made, so nothing was changed: mostly a full disk or a broken database.",
-        f"The sentence says what could not be copied; mend it on the host, then: {_RETRY}",
+        FAILURE, "The backup failed, usually because of a full disk or a corrupt database. Nothing was changed.",
+        f"The message says what could not be copied. Fix that on the host, then {_RETRY}",
     ),
     "UpgradeFailed": Reason(
-        FAILURE, "The upgrade did not begin or did not end well, and what runs is told by currentVersion.",
-        f"beehive edge logs on the host; then: {_RETRY}",
+        FAILURE, "The upgrade could not start, or it failed. currentVersion shows the running version.",
+        f"Read `beehive edge logs` on the host, then {_RETRY}",
     ),
     "Interrupted": Reason(
-        FAILURE, "The attempt was interrupted too often (power, kills); the host runs what it ran before.",
-        f"Look for what restarts the host: journalctl --list-boots; then: {_RETRY}",
+        FAILURE, "The attempt was interrupted too often, as by power cuts. The host runs its previous version.",
+        f"Find out what restarts the host (`journalctl --list-boots`), then {_RETRY}",
     ),
     "RolledBack": Reason(
-        FAILURE, "The new version did not stay up, and the old one runs again.",
-        "The sentence has its last words; its log is in /var/log/kubeedge on the host. Mend the version or the host, "
-        f"then: {_RETRY}",
+        FAILURE, "The new version exited or was found unhealthy, and the previous version runs again.",
+        "The message gives the cause, and the program's log is in /var/log/kubeedge on the host. Fix the release or "
+        f"the host, then {_RETRY}",
     ),
     "RollbackFailed": Reason(
-        FAILURE, "Neither the new version nor the old one came up: the host needs a hand now.",
-        "On the host: beehive edge logs, then type what the node's sentence says after `to fix:`; another command may "
-        "bring back older data. The backups are in /etc/kubeedge/backup.",
+        FAILURE, "The upgrade failed, and the previous version could not be restored. The host needs attention now.",
+        "On the host, read `beehive edge logs`, then run the command that the node's message gives. Another command "
+        "may restore older data. The backups are in /etc/kubeedge/backup.",
     ),
     "Unexplained": Reason(
-        FAILURE, "The node's last word was none that it may say, or spoke of another version than the job's.",
-        "Compare the versions of Beehive on the host and in the cloud; look at the host: beehive edge status.",
+        FAILURE, "The node's final report has an invalid reason code, or a version other than the job's.",
+        "Compare the Beehive versions of the host and the cloud, and run `beehive edge status` on the host.",
     ),
     "CordonFailed": Reason(
-        FAILURE, "The Node object could not be cordoned, so the node was not told to start.",
-        "Does the service account have the right to patch nodes (configs/rbac.yaml)? Does a webhook refuse it? "
-        f"Then: {_RETRY}",
+        FAILURE, "The Node could not be cordoned, so the node was not started.",
+        "Check that the service account may patch Nodes (configs/rbac.yaml), and that no webhook rejects the patch. "
+        f"Then {_RETRY}",
     ),
     "TimedOut": Reason(
-        UNKNOWN, "The node said nothing until its deadline (timeoutSeconds). A later word still counts.",
-        f"beehive edge status on the host. If it is well and says nothing: {_RETRY}",
+        UNKNOWN, "The node sent no report before its deadline (timeoutSeconds). A later report still counts.",
+        f"Run `beehive edge status` on the host. If it is healthy and has nothing to report, {_RETRY}",
     ),
     "WaitingConfirmation": Reason(
-        IN_PROGRESS, "The node waits for its owner's word.", "On the host: beehive edge confirm {job}, or reject.",
+        IN_PROGRESS, "The node is waiting for the host administrator's confirmation.",
+        "On the host, run `beehive edge confirm {job}` or `beehive edge reject {job}`.",
     ),
     "Verifying": Reason(
         IN_PROGRESS,
@@ -138,16 +139,16 @@ REASONS: dict[str, Reason] = {
         "Run `beehive keadm rollback edge` on the host, or upgrade its agent and run `beehive job retry {job}`.",
     ),
     "QuorumAtRisk": Reason(
-        PENDING, "The node waits, for its loss now would cost etcd the quorum.",
-        "beehive etcd status says which member is silent; bring it back and the node is started.",
+        PENDING, "The node is waiting, because etcd needs it for its quorum.",
+        "`beehive etcd status` shows which member is down. The node starts once that member has recovered.",
     ),
     "Busy": Reason(
-        PENDING, "The host works for another attempt; the sentence names it.",
-        "Nothing: it is started when the host is free.",
+        PENDING, "The host is running another attempt, which the message names.",
+        "No action is needed. The node starts when the host is free.",
     ),
     "Cancelling": Reason(
-        PENDING, "The node works on an attempt that was set back, and was told to stop.",
-        "Nothing: it is started when it has answered.",
+        PENDING, "The node is still running an attempt that was requeued, and has been told to stop.",
+        "No action is needed. The node starts once it has responded.",
     ),
 }  # fmt: skip
 

@@ -28,29 +28,29 @@ from beehive.api.nodeupgradejob import (
 
 Schema = dict[str, Any]
 
-_SENTENCES = 32768
-_WORD = {"maxLength": 64}
+_MAX_MESSAGE_LENGTH = 32768
+_SHORT_STRING = {"maxLength": 64}
 
 
 def _rule(test: str, message: str) -> Schema:
     return {"rule": test, "message": message}
 
 
-def _matches(pattern: str, message: str, longest: int, empty: bool = False) -> Schema:
+def _matches(pattern: str, message: str, max_length: int, empty: bool = False) -> Schema:
     """Return the schema of a string that must match the whole pattern, or be empty if `empty` is set.
 
     The error message quotes the value unless the value cannot be printed.
     """
     test = f"self.matches(r'^({pattern})$')"
-    told = {"message": message, "messageExpression": f"'\"' + self + '\" is {message}'"}
+    messages = {"message": message, "messageExpression": f"'\"' + self + '\" is {message}'"}
     return {
-        "maxLength": longest,
-        "x-kubernetes-validations": [{"rule": f"self == '' || {test}" if empty else test, **told}],
+        "maxLength": max_length,
+        "x-kubernetes-validations": [{"rule": f"self == '' || {test}" if empty else test, **messages}],
     }
 
 
 DIGEST = _matches(limits.DIGEST, "not a digest; write sha256: and 64 digits of 0-9 and a-f", 128, empty=True)
-_INT32 = {"format": "int32", "minimum": 0, "maximum": limits.MOST_RETRIES}
+_INT32 = {"format": "int32", "minimum": 0, "maximum": limits.MAX_RETRIES}
 _INT64 = {"format": "int64", "minimum": 0}
 
 _SAME_WHEN = {
@@ -69,15 +69,16 @@ _FIELDS = (
 def immutable(field: str) -> Schema:
     return _rule(
         _SAME_WHEN.get(field, _SAME).format(field),
-        f"{field} cannot change after creation (only {', '.join(sorted(MUTABLE))} can); make a new job",
+        f"{field} cannot change after creation (only {', '.join(sorted(MUTABLE))} can); create a new job",
     )
 
 
 OF_THE_OBJECT = {
     "x-kubernetes-validations": [
         _rule(
-            f"has(self.status) || size(self.metadata.name) <= {limits.LONGEST_JOB_NAME}",
-            f"the name of a job has at most {limits.LONGEST_JOB_NAME} characters, for its Events are named after it",
+            f"has(self.status) || size(self.metadata.name) <= {limits.MAX_JOB_NAME_LENGTH}",
+            f"the name of a job has at most {limits.MAX_JOB_NAME_LENGTH} characters, "
+            "because its Events are named after it",
         )
     ]
 }
@@ -97,7 +98,7 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
             *(immutable(field) for field in _FIELDS),
             _rule(
                 "!self.abort || self.retry == oldSelf.retry",
-                "retry cannot change in an aborted job; make a new job",
+                "retry cannot change in an aborted job; create a new job",
             ),
         ]
     },
@@ -118,101 +119,105 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
 
 OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
     NodeUpgradeJobSpec: {
-        "version": _matches(limits.VERSION, "not a version; write one like v1.23.0", limits.LONGEST_VERSION),
+        "version": _matches(limits.VERSION, "not a version; write one like v1.23.0", limits.MAX_VERSION_LENGTH),
         "nodeNames": {
-            "maxItems": limits.MOST_NODES,
-            "items": {"maxLength": limits.LONGEST_NAME, "pattern": f"^({limits.SUBDOMAIN})$"},
+            "maxItems": limits.MAX_NODES,
+            "items": {"maxLength": limits.MAX_NAME_LENGTH, "pattern": f"^({limits.SUBDOMAIN})$"},
             "x-kubernetes-list-type": "atomic",
         },
         "image": _matches(
             limits.IMAGE,
             "not the name of an image repository; write one like kubeedge/installation-package",
-            limits.LONGEST_IMAGE,
+            limits.MAX_IMAGE_LENGTH,
             empty=True,
         ),
         "imageDigestGatter": {"nullable": True},
-        "upgradeTool": _matches(limits.TOOL, "not the name of a provider; write one like keadm", limits.LONGEST_LABEL),
-        "timeoutSeconds": _INT32 | {"maximum": limits.MOST_SECONDS},
-        "concurrency": _INT32 | {"minimum": 1, "maximum": limits.MOST_AT_ONCE},
+        "upgradeTool": _matches(
+            limits.TOOL, "not the name of a provider; write one like keadm", limits.MAX_LABEL_LENGTH
+        ),
+        "timeoutSeconds": _INT32 | {"maximum": limits.MAX_SECONDS},
+        "concurrency": _INT32 | {"minimum": 1, "maximum": limits.MAX_CONCURRENCY},
         "failureTolerate": _matches(
             limits.TOLERANCE,
             "neither a ratio from 0 to 1 nor a percentage; write one like 0.1 or 10%",
-            limits.LONGEST_TOLERANCE,
+            limits.MAX_TOLERANCE_LENGTH,
             empty=True,
         ),
         "checkItems": {
-            "maxItems": limits.MOST_CHECK_ITEMS,
+            "maxItems": limits.MAX_CHECK_ITEMS,
             "items": {"enum": list(limits.CHECK_ITEMS)},
             "x-kubernetes-list-type": "atomic",
         },
         "onOffline": {"enum": list(limits.ON_OFFLINE)},
         "abort": {
-            "x-kubernetes-validations": [_rule("self || !oldSelf", "an abort cannot be taken back; make a new job")]
+            "x-kubernetes-validations": [_rule("self || !oldSelf", "an abort cannot be undone; create a new job")]
         },
-        "retry": _INT32 | {"x-kubernetes-validations": [_rule("self >= oldSelf", "it may only grow")]},
+        "retry": _INT32 | {"x-kubernetes-validations": [_rule("self >= oldSelf", "it can only increase")]},
     },
     Verification: {
         "node": {"enum": list(limits.VERIFY_MODES)},
-        "timeoutSeconds": _INT32 | {"minimum": 1, "maximum": limits.MOST_SECONDS},
-        "minReadySeconds": _INT32 | {"maximum": limits.MOST_SECONDS},
+        "timeoutSeconds": _INT32 | {"minimum": 1, "maximum": limits.MAX_SECONDS},
+        "minReadySeconds": _INT32 | {"maximum": limits.MAX_SECONDS},
     },
     Rollback: {
-        "job": {"maxLength": limits.LONGEST_NAME},
+        "job": {"maxLength": limits.MAX_NAME_LENGTH},
         "nodeVersions": {
-            "maxProperties": limits.MOST_NODES,
-            "additionalProperties": {"maxLength": limits.LONGEST_VERSION, "pattern": f"^({limits.VERSION})$"},
+            "maxProperties": limits.MAX_NODES,
+            "additionalProperties": {"maxLength": limits.MAX_VERSION_LENGTH, "pattern": f"^({limits.VERSION})$"},
             "x-kubernetes-map-type": "atomic",  # otherwise managedFields would repeat every node name
         },
     },
     LabelSelector: {
         "matchLabels": {
-            "maxProperties": limits.MOST_SELECTOR_TERMS,
-            "additionalProperties": {"maxLength": limits.LONGEST_LABEL},
+            "maxProperties": limits.MAX_SELECTOR_TERMS,
+            "additionalProperties": {"maxLength": limits.MAX_LABEL_LENGTH},
         },
-        "matchExpressions": {"maxItems": limits.MOST_SELECTOR_TERMS, "x-kubernetes-list-type": "atomic"},
+        "matchExpressions": {"maxItems": limits.MAX_SELECTOR_TERMS, "x-kubernetes-list-type": "atomic"},
     },
     SelectorRequirement: {
-        "key": {"maxLength": limits.LONGEST_LABEL_KEY},
+        "key": {"maxLength": limits.MAX_LABEL_KEY_LENGTH},
         "operator": {"enum": list(limits.OPERATORS)},
         "values": {
-            "maxItems": limits.MOST_SELECTOR_VALUES,
-            "items": {"maxLength": limits.LONGEST_LABEL},
+            "maxItems": limits.MAX_SELECTOR_VALUES,
+            "items": {"maxLength": limits.MAX_LABEL_LENGTH},
             "x-kubernetes-list-type": "atomic",
         },
     },
     ImageDigests: {
         "amd64": DIGEST,
         "arm64": DIGEST,
-        "digests": {"maxProperties": limits.MOST_ARCHITECTURES, "additionalProperties": DIGEST},
+        "digests": {"maxProperties": limits.MAX_ARCHITECTURES, "additionalProperties": DIGEST},
     },
     RegistryAPI: {
         "host": _matches(
-            limits.REGISTRY_HOST, "not a host; write one like registry.io:5000, without a scheme", limits.LONGEST_NAME
+            limits.REGISTRY_HOST,
+            "not a host; write one like registry.io:5000, without a scheme",
+            limits.MAX_NAME_LENGTH,
         ),
-        "token": {"maxLength": limits.LONGEST_TOKEN},
+        "token": {"maxLength": limits.MAX_TOKEN_LENGTH},
     },
     JobStatus: {
         "phase": {"enum": ["", "Init", "InProgress", "Completed", "Failure"]},
-        "reason": {"maxLength": _SENTENCES},
+        "reason": {"maxLength": _MAX_MESSAGE_LENGTH},
         "observedGeneration": _INT64,
         "observedRetry": _INT32,
         "startTime": {"format": "date-time"},
         "completionTime": {"format": "date-time"},
-        "digests": {"maxProperties": limits.MOST_ARCHITECTURES, "additionalProperties": DIGEST},
+        "digests": {"maxProperties": limits.MAX_ARCHITECTURES, "additionalProperties": DIGEST},
         **dict.fromkeys(("total", "pending", "inProgress", "successful", "failed", "skipped", "unknown"), _INT32),
-        "done": _WORD,
-        "waiting": {"maxLength": _SENTENCES},
+        "done": _SHORT_STRING,
+        "waiting": {"maxLength": _MAX_MESSAGE_LENGTH},
         "conditions": {"maxItems": 16, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["type"]},
-        "nodeStatus": {"maxItems": limits.MOST_NODES, "x-kubernetes-list-type": "atomic"},
+        "nodeStatus": {"maxItems": limits.MAX_NODES, "x-kubernetes-list-type": "atomic"},
     },
     NodeEntry: {
-        "nodeName": {"maxLength": limits.LONGEST_NAME},
+        "nodeName": {"maxLength": limits.MAX_NAME_LENGTH},
         "phase": {"enum": ["Pending", "InProgress", "Successful", "Failure", "Unknown", "Skipped"]},
-        "reasonCode": _WORD,
-        "reason": {"maxLength": _SENTENCES},
+        "reasonCode": _SHORT_STRING,
+        "reason": {"maxLength": _MAX_MESSAGE_LENGTH},
         "actionFlow": {"maxItems": 64, "x-kubernetes-list-type": "atomic"},
-        "historicVersion": {"maxLength": limits.LONGEST_IMAGE},
-        "currentVersion": {"maxLength": limits.LONGEST_IMAGE},
+        "historicVersion": {"maxLength": limits.MAX_IMAGE_LENGTH},
+        "currentVersion": {"maxLength": limits.MAX_IMAGE_LENGTH},
         "attempt": _INT32,
         "revision": _INT64,
         "waitSeconds": {**_INT32, "default": None},  # a default would enlarge every entry in every write
@@ -220,12 +225,12 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
     ActionResult: {
         "action": {"enum": ["Check", "WaitingConfirmation", "BackUp", "Upgrade", "RollBack"]},
         "status": {"enum": ["True", "False", "Unknown"]},
-        "reason": {"maxLength": _SENTENCES},
+        "reason": {"maxLength": _MAX_MESSAGE_LENGTH},
     },
     Condition: {
         "type": {"maxLength": 316},
         "status": {"enum": ["True", "False", "Unknown"]},
-        "message": {"maxLength": _SENTENCES},
+        "message": {"maxLength": _MAX_MESSAGE_LENGTH},
         "observedGeneration": _INT64,
     },
 }

@@ -9,14 +9,14 @@ from beehive.api import schema_rules as v1alpha2
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, RegistryAPI, SelectorRequirement
 from beehive.api.openapi import Schema
 
-_SENTENCE = {"maxLength": 32768}
-_WORD = {"maxLength": 64}
-_VERSION = {"maxLength": limits.LONGEST_IMAGE}
+_MESSAGE = {"maxLength": 32768}
+_SHORT_STRING = {"maxLength": 64}
+_VERSION = {"maxLength": limits.MAX_IMAGE_LENGTH}
 _FIELDS = (
     "version", "upgradeTool", "timeoutSeconds", "nodeNames", "labelSelector", "image", "imageDigestGatter",
     "concurrency", "failureTolerate", "checkItems", "requireConfirmation",
 )  # fmt: skip
-_LIST = {"maxItems": limits.MOST_NODES, "x-kubernetes-list-type": "atomic"}
+_LIST = {"maxItems": limits.MAX_NODES, "x-kubernetes-list-type": "atomic"}
 
 OF_OBJECTS: Mapping[type[Struct], Schema] = {
     v1alpha1.JobSpec: {
@@ -30,31 +30,31 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
     **{kind: v1alpha2.OF_FIELDS[kind] for kind in (LabelSelector, SelectorRequirement, RegistryAPI)},
     v1alpha1.ImageDigest: {"value": v1alpha2.DIGEST},
     v1alpha1.JobStatus: {
-        "state": _WORD,
-        "reason": _SENTENCE,
+        "state": _SHORT_STRING,
+        "reason": _MESSAGE,
         "status": _LIST,
         "nodeStatus": _LIST,
-        "event": _WORD,
-        "action": _WORD,
-        "time": _WORD,
+        "event": _SHORT_STRING,
+        "action": _SHORT_STRING,
+        "time": _SHORT_STRING,
         "currentVersion": _VERSION,
         "historicVersion": _VERSION,
     },
-    v1alpha1.NodeState: {"nodeName": {"maxLength": limits.LONGEST_NAME}, "state": _WORD},
+    v1alpha1.NodeState: {"nodeName": {"maxLength": limits.MAX_NAME_LENGTH}, "state": _SHORT_STRING},
     v1alpha1.History: {
-        "historyID": {"maxLength": limits.LONGEST_NAME},
+        "historyID": {"maxLength": limits.MAX_NAME_LENGTH},
         "fromVersion": _VERSION,
         "toVersion": _VERSION,
         "result": {"enum": ["", *v1alpha1.RESULTS]},
-        "reason": _SENTENCE,
-        "upgradeTime": _WORD,
+        "reason": _MESSAGE,
+        "upgradeTime": _SHORT_STRING,
     },
     v1alpha1.KubeEdgeNodeState: {
-        "nodeName": {"maxLength": limits.LONGEST_NAME},
-        "state": _WORD,
-        "event": _WORD,
-        "action": _WORD,
-        "reason": _SENTENCE,
-        "time": _WORD,
+        "nodeName": {"maxLength": limits.MAX_NAME_LENGTH},
+        "state": _SHORT_STRING,
+        "event": _SHORT_STRING,
+        "action": _SHORT_STRING,
+        "reason": _MESSAGE,
+        "time": _SHORT_STRING,
     },
 }

@@ -5,26 +5,26 @@ import msgspec
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJobSpec
 
-LARGEST_OBJECT = 1024 * 1024
+MAX_OBJECT_SIZE = 1024 * 1024
 """The largest stored size of a job in bytes, including its complete status."""
 RESERVE = 16 * 1024
 """Bytes reserved for the status's summary fields, and for the metadata other than labels and annotations."""
 
 
-def weight(value: object) -> int:
+def json_size(value: object) -> int:
     """Return a value's stored JSON size. Go escapes `<`, `>`, `&`, U+2028 and U+2029 with six bytes each."""
     text = msgspec.json.encode(value)
     separators = 0 if text.isascii() else text.count("\u2028".encode()) + text.count("\u2029".encode())
     return 6 * len(text) - 5 * len(text.translate(None, b"<>&")) + 3 * separators
 
 
-def beside(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> int:
+def base_size(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> int:
     """Return a job's size in bytes without its status and the reserve. It is the same at admission and once stored.
 
     The key of each label and annotation counts twice, because managedFields repeats it.
     """
     texts = (*(meta.labels or {}).items(), *(meta.annotations or {}).items())
-    return weight(spec) + sum(weight({key: value}) + len(f'"f:{key}":{{}},') for key, value in texts)
+    return json_size(spec) + sum(json_size({key: value}) + len(f'"f:{key}":{{}},') for key, value in texts)
 
 
 def fits(rest: int, names: tuple[str, ...], waits: bool = False) -> bool:
@@ -35,11 +35,13 @@ def fits(rest: int, names: tuple[str, ...], waits: bool = False) -> bool:
     """
     if not names:
         return True
-    share = (LARGEST_OBJECT - RESERVE - rest) // len(names)
-    return share >= max(map(len, map(msgspec.json.encode, names))) + _ALWAYS + waits * len(',"waitSeconds":604800')
+    share = (MAX_OBJECT_SIZE - RESERVE - rest) // len(names)
+    return share >= max(map(len, map(msgspec.json.encode, names))) + _MIN_ENTRY_SIZE + waits * len(
+        ',"waitSeconds":604800'
+    )
 
 
-_ALWAYS = len(
+_MIN_ENTRY_SIZE = len(
     msgspec.json.encode(
         NodeEntry(
             node_name="",

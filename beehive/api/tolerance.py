@@ -4,7 +4,7 @@ import re
 from decimal import Decimal
 from typing import NamedTuple
 
-from beehive.api.limits import LONGEST_TOLERANCE, PERCENT, RATIO
+from beehive.api.limits import MAX_TOLERANCE_LENGTH, PERCENT, RATIO
 
 DEFAULT_TOLERANCE = "0.1"
 
@@ -29,7 +29,7 @@ class Tolerance(NamedTuple):
 def tolerance(text: str) -> Tolerance:
     """Parse `0.1` or `10%`. An empty string gives the default. Raise ValueError for anything else."""
     text = text or DEFAULT_TOLERANCE
-    if len(text) <= LONGEST_TOLERANCE:
+    if len(text) <= MAX_TOLERANCE_LENGTH:
         if _RATIO.fullmatch(text):
             return Tolerance(*Decimal(text).as_integer_ratio())
         if _PERCENT.fullmatch(text):

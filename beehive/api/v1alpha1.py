@@ -26,46 +26,46 @@ RESULTS = (SUCCESS, ROLLED_BACK, ROLLBACK_FAILED)
 
 
 class ImageDigest(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """The one pin that v1alpha1 knows."""
+    """The required digest. v1alpha1 has one for all architectures."""
 
     value: str | None = None
-    """Digest of the image, for amd64 and arm64 nodes alike: sha256: and 64 digits of 0-9 and a-f. Empty is as if left
-    out. In v1alpha2 each architecture has its own."""
+    """The digest for both amd64 and arm64 nodes: sha256: and 64 digits of 0-9 and a-f. An empty string is ignored. In
+    v1alpha2 each architecture has its own."""
     registry_api: RegistryAPI | None = msgspec.field(name="registryAPI", default=None)
-    """Where the cloud looks the digest up when none is given."""
+    """The registry in which the cloud looks up the digest if none is given."""
 
 
 class JobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """What to upgrade, to what, and how carefully. Nothing of it may change later."""
+    """The nodes to upgrade, the target version and the rollout settings. None of it can change."""
 
     version: str
-    """Version to upgrade to, such as v1.23.1, v1.30.4+k3s1 or v1.23.1-acme.5. 1.12.1 is read as v1.12.1."""
+    """The version to upgrade to, such as v1.23.1, v1.30.4+k3s1 or v1.23.1-acme.5. 1.12.1 is read as v1.12.1."""
     upgrade_tool: str = "keadm"
-    """Name of the provider on the host that does the work; a node that does not know it fails its check. Default
-    keadm."""
+    """The name of the provider that performs the upgrade on the host. A node that does not have it fails its check.
+    Default keadm."""
     timeout_seconds: int = DEFAULT_TIMEOUT
-    """Seconds that a node may be silent, counted from when it was told or last reported progress. Then it counts as
-    failed. 0 is read as 300. Default 300."""
+    """Seconds that a node may go without a report, counted from its start or its last progress report. After that it
+    counts as failed. 0 is read as 300. Default 300."""
     node_names: tuple[str, ...] | None = None
-    """Names of the nodes, at most 5000; a name given twice counts once. Give either nodeNames or labelSelector."""
+    """The names of the nodes, at most 5000. A repeated name counts once. Set either nodeNames or labelSelector."""
     label_selector: LabelSelector | None = None
-    """Selects the nodes by their labels, once, when the job starts. Give either nodeNames or labelSelector."""
+    """Selects the nodes by their labels, once, when the job starts. Set either nodeNames or labelSelector."""
     image: str = DEFAULT_IMAGE
-    """Repository of the installation image; its tag is made from version, and a tag or digest given here is ignored.
-    Without a host it is one on docker.io. Default kubeedge/installation-package."""
+    """The repository of the installation image. The tag is derived from version, so a tag or digest given here is
+    ignored. A repository without a host is on docker.io. Default kubeedge/installation-package."""
     image_digest_gatter: ImageDigest | None = None
-    """Digest that the image must have (KubeEdge's spelling of the name). Default none: any digest."""
+    """The digest that the image must have. (The field's spelling is KubeEdge's.) By default any digest is accepted."""
     concurrency: int = 1
-    """How many nodes may be in flight at once, over the whole job; a node that waits for its owner's confirmation holds
-    its place. Default 1."""
+    """The maximum number of nodes in progress at once. A node that is waiting for its administrator's confirmation or
+    is being verified keeps its slot. Default 1."""
     failure_tolerate: str = "0.1"
-    """Share of the job's nodes that may fail before no further node is started: a ratio from 0 to 1 such as 0.1, or a
-    percentage such as 10%. It is compared exactly, without rounding. Default 0.1."""
+    """The share of the job's nodes that may fail before no further node is started: a ratio from 0 to 1 such as 0.1, or
+    a percentage such as 10%. It is compared exactly, without rounding. Default 0.1."""
     check_items: tuple[str, ...] | None = None
-    """What each node checks before it begins: cpu, mem, disk. The limits are in the node's own configuration, by
-    default 80 % used. Default none."""
+    """The resources that each node checks before it begins: cpu, mem, disk. The limits are in the host's own
+    configuration, by default 80 % used. Default none."""
     require_confirmation: bool = False
-    """Whether the owner of each node must confirm on the node before it is upgraded; a rejection is final. Default
+    """Whether the administrator of each host must confirm the upgrade on that host. A rejection is final. Default
     false."""
 
 
@@ -73,18 +73,18 @@ class History(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=T
     """The last upgrade of a node by this job."""
 
     history_id: str = msgspec.field(name="historyID", default="")
-    """Which upgrade this is: uid of the job, a dot, and the attempt."""
+    """The ID of the upgrade: the job's UID, a dot, and the attempt number."""
     from_version: str = ""
-    """Version before."""
+    """The version before the upgrade."""
     to_version: str = ""
-    """Version that was wanted."""
+    """The target version."""
     result: str = ""
-    """upgrade_success, upgrade_failed_rollback_success or upgrade_failed_rollback_failed; empty while there is none,
-    and for a node that ended without having been upgraded."""
+    """upgrade_success, upgrade_failed_rollback_success or upgrade_failed_rollback_failed. It is empty until there is a
+    result, and for a node that ended without an upgrade."""
     reason: str = ""
-    """Why, as a sentence, or as one word where there is no sentence."""
+    """A human-readable message, or the reason code if there is none."""
     upgrade_time: str = ""
-    """When it was started or last made progress. RFC 3339, UTC."""
+    """When the upgrade started or last made progress, in RFC 3339, UTC."""
 
 
 class NodeState(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -93,7 +93,7 @@ class NodeState(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     node_name: str
     """Name of the node."""
     state: str = ""
-    """Empty before its turn, then upgrading, at last completed."""
+    """Empty before the node starts, then upgrading, and finally completed."""
     history: History | None = None
     """The last upgrade of this node by this job."""
 
@@ -108,54 +108,54 @@ class KubeEdgeNodeState(Struct, frozen=True, kw_only=True, rename="camel", omit_
     event: str = ""
     """Event that led to the state, such as Check, Backup, Upgrade or TimeOut."""
     action: str = ""
-    """How the event went: Success, Failure or Confirmation."""
+    """The result of the event: Success, Failure or Confirmation."""
     reason: str = ""
-    """Why it failed, as a sentence."""
+    """Why the event failed."""
     time: str = ""
-    """When the event was. RFC 3339, UTC."""
+    """When the event occurred, in RFC 3339, UTC."""
 
 
 class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """How far the job is."""
+    """The progress of a job."""
 
     state: str = ""
-    """Empty for a new job, then upgrading, at last completed. KubeEdge's controller writes its own words here, such as
+    """Empty for a new job, then upgrading, and finally completed. KubeEdge's controller writes other values, such as
     Successful."""
     reason: str = ""
-    """Why the job ended as it did, as one word, such as Aborted or BudgetExceeded."""
+    """A CamelCase reason for the result, such as Aborted or BudgetExceeded."""
     status: tuple[NodeState, ...] | None = None
-    """Every node of the job, in an order that never changes."""
+    """An entry for each node of the job, in a fixed order."""
     node_status: tuple[KubeEdgeNodeState, ...] | None = None
-    """Every node, as KubeEdge's v1alpha1 controller writes it; kept, and read where status is missing."""
+    """The entries that KubeEdge's v1alpha1 controller writes. They are preserved, and used if status is missing."""
     event: str = ""
-    """KubeEdge's last event of the job; kept as written."""
+    """KubeEdge's last event of the job. It is preserved unchanged."""
     action: str = ""
-    """How KubeEdge's last event went; kept as written."""
+    """The result of KubeEdge's last event. It is preserved unchanged."""
     time: str = ""
-    """When KubeEdge's last event was; kept as written."""
+    """The time of KubeEdge's last event. It is preserved unchanged."""
     current_version: str = ""
-    """A field of KubeEdge that nothing writes; kept as written."""
+    """An unused KubeEdge field. It is preserved unchanged."""
     historic_version: str = ""
-    """A field of KubeEdge that nothing writes; kept as written."""
+    """An unused KubeEdge field. It is preserved unchanged."""
     v1alpha2: dict[str, Any] | None = None
-    """The status in v1alpha2, where this one cannot express it; written by the conversion, of no meaning to others."""
+    """The v1alpha2 status, if this version cannot express it. Only the conversion webhook uses it."""
     v1alpha2_spec: dict[str, Any] | None = None
-    """What v1alpha2 has beyond this version's spec, where the annotations have no room for it; written by the
-    conversion, of no meaning to others."""
+    """The spec fields that only v1alpha2 has, if they do not fit into the annotations. Only the conversion webhook uses
+    it."""
 
 
 class NodeUpgradeJob(Struct, frozen=True, kw_only=True, rename="camel"):
-    """NodeUpgradeJob brings the agents of edge nodes to a version, a few at a time, and stops when too many fail.
-
-    This is v1alpha1, kept for old clients; v1alpha2 can express more: onOffline, suspend, abort, retry."""
+    """NodeUpgradeJob upgrades the software on edge nodes, a few at a time, and stops if too many fail. This version,
+    v1alpha1, is served for old clients. v1alpha2 has more fields, such as onOffline, suspend, abort, retry, verify and
+    rollback."""
 
     metadata: ObjectMeta
-    """Standard metadata of an object."""
+    """Standard object metadata."""
     spec: JobSpec
-    """What to upgrade, to what, and how carefully. Nothing of it may change later."""
+    """The nodes to upgrade, the target version and the rollout settings. None of it can change."""
     status: JobStatus = JobStatus()
-    """How far the job is; written by the controller."""
+    """The progress of the job. Only the controller writes it."""
     api_version: str = API_VERSION
-    """Version of the API that this object is written in."""
+    """The API version of this object."""
     kind: str = "NodeUpgradeJob"
-    """NodeUpgradeJob."""
+    """Always NodeUpgradeJob."""

@@ -2,7 +2,7 @@
 
 import re
 
-from beehive.api.limits import LONGEST_VERSION, VERSION
+from beehive.api.limits import MAX_VERSION_LENGTH, VERSION
 
 _VERSION = re.compile(VERSION)
 _NUMBERS = re.compile(r"v?([0-9]{1,18})\.([0-9]{1,18})\.([0-9]{1,18})(?![0-9])")
@@ -15,7 +15,7 @@ def normalised(version: str) -> str:
 
 def is_version(version: str) -> bool:
     """Return whether this is a version, with or without `v`, that fits the 63 characters of a tag or directory."""
-    return len(version) <= LONGEST_VERSION and _VERSION.fullmatch(version) is not None
+    return len(version) <= MAX_VERSION_LENGTH and _VERSION.fullmatch(version) is not None
 
 
 def image_tag(version: str) -> str:
@@ -35,8 +35,8 @@ def agent_version(whole: str) -> str:
 
 def is_newer(one: str, other: str) -> bool:
     """Return whether `one` is newer than `other` by major.minor.patch. Vendor suffixes have no order."""
-    ours, theirs = numbers(one), numbers(other)
-    return ours is not None and theirs is not None and ours > theirs
+    own, others = numbers(one), numbers(other)
+    return own is not None and others is not None and own > others
 
 
 def numbers(version: str) -> tuple[int, int, int] | None:

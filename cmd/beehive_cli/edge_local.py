@@ -16,8 +16,7 @@ from beehive.messages.host import ConfirmationResult, GiveConfirmation
 from beehive.runtime import sections
 from beehive_cli.serve import read
 from modules import control, edgehub, taskmanager, upgrader
-from modules.console.screen import columns
-from modules.console.table import folded
+from modules.console.output import columns, wrapped
 from modules.control.client import call
 from modules.control.requests import ControlRequest, ControlResponse, Decide, Logs, Status
 from modules.registry import MODULES
@@ -61,7 +60,7 @@ class AgentAddress(NamedTuple):
 
 def status(file: str | None, socket: Path | None, output: str | None) -> None:
     """Print the host's status from the agent or, if it is not running, from its records on disk."""
-    from modules.console.host import NAME, Seen, lines  # noqa: PLC0415 - only this command needs it
+    from modules.console.host import NAME, HostStatus, lines  # noqa: PLC0415 - only this command needs it
 
     agent, now = AgentAddress.of(file, socket), time.time()
     try:
@@ -70,7 +69,7 @@ def status(file: str | None, socket: Path | None, output: str | None) -> None:
         response = _from_disk(agent, error, now)
     if response.problem and not (response.node or response.attempts or response.link):
         raise RejectedError(response.problem)
-    status_view = Seen(
+    status_view = HostStatus(
         agent=response.version,
         trouble=response.problem,
         node=response.node,
@@ -80,7 +79,7 @@ def status(file: str | None, socket: Path | None, output: str | None) -> None:
     if output == "json":
         click.echo(msgspec.json.format(msgspec.json.encode(status_view), indent=2).decode())
         return
-    for line in folded(lines(status_view, now), columns(), NAME):
+    for line in wrapped(lines(status_view, now), columns(), NAME):
         click.echo(line)
 
 

@@ -12,7 +12,7 @@ from beehive.runtime import sections
 from beehive_cli.job_options import show
 from beehive_cli.serve import read
 from modules.console.etcd import fetch, healthy, lines, stale
-from modules.console.screen import columns
+from modules.console.output import columns
 from modules.registry import MODULES
 
 

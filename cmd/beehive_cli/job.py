@@ -7,21 +7,35 @@ import click
 from beehive.api.limits import ON_OFFLINE
 from beehive.api.node import Node
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
-from beehive_cli.job_flags import duration, made_of, manifest_of
-from beehive_cli.job_options import Where, agreed, dry_run, lines, listed, name, now, output, show, told, where, yes
+from beehive_cli.job_options import (
+    Cluster,
+    confirmed,
+    dry_run,
+    duration,
+    lines,
+    listed,
+    manifest_of,
+    name,
+    now,
+    output,
+    print_result,
+    show,
+    spec_options,
+    where,
+    yes,
+)
 from beehive_cli.job_validate import validate
 from modules.console.job import actions, build, render
-from modules.console.job import logs as jobs_logs
-from modules.console.job import plan as jobs_plan
+from modules.console.job import logs as job_logs
+from modules.console.job import plan as job_plan
 from modules.console.job import rollback as job_rollback
 from modules.console.job.client import Found, Jobs
-from modules.console.screen import columns
-from modules.console.table import folded
+from modules.console.output import columns, wrapped
 
 
 @click.group()
 def job() -> None:
-    """Upgrade nodes: make jobs, watch them, stop them."""
+    """Create, watch, stop and roll back upgrade jobs."""
 
 
 job.add_command(validate)
@@ -33,8 +47,8 @@ job.add_command(validate)
 @job.command("list")
 @where
 @output
-def list_(output: str | None, where: Where) -> None:
-    """List all jobs, the youngest first."""
+def list_(output: str | None, where: Cluster) -> None:
+    """List all jobs, newest first."""
     found = where.do(lambda jobs: jobs.all())
     if output in ("json", "yaml"):
         show({"apiVersion": "v1", "kind": "List", "items": [one.raw for one in found]}, output)
@@ -48,8 +62,8 @@ def list_(output: str | None, where: Where) -> None:
 @name
 @where
 @output
-def get(name: str, output: str | None, where: Where) -> None:
-    """Print one job: a line, or the whole object with -o json or yaml."""
+def get(name: str, output: str | None, where: Cluster) -> None:
+    """Print one job as a table row, or in full with -o json or yaml."""
     found = where.do(lambda jobs: jobs.get(name))
     if output in ("json", "yaml"):
         show(found.raw, output)
@@ -61,57 +75,57 @@ def get(name: str, output: str | None, where: Where) -> None:
 @name
 @where
 @output
-@click.option("--all", "everything", is_flag=True, help="Every node, every sentence whole; -o wide says the same.")
-def describe(name: str, output: str | None, everything: bool, where: Where) -> None:
-    """Say how far a job is, why it waits, and what to do."""
+@click.option("--all", "everything", is_flag=True, help="Show all nodes and full messages, as -o wide does.")
+def describe(name: str, output: str | None, everything: bool, where: Cluster) -> None:
+    """Show a job's progress, what it is waiting for, and what to do."""
 
-    async def look(jobs: Jobs) -> tuple[Found, list[jobs_logs.Happened]]:
-        return await jobs.get(name), await jobs_logs.events_of(jobs)
+    async def read(jobs: Jobs) -> tuple[Found, list[job_logs.Event]]:
+        return await jobs.get(name), await job_logs.events_of(jobs)
 
-    found, happened = where.do(look)
+    found, events = where.do(read)
     if output in ("json", "yaml"):
         show(found.raw, output)
     else:
         wide = everything or output == "wide"
         lines(render.described(found.job, now(), everything=wide, screen=columns()))
-        lines([*folded(jobs_logs.contested(found.job, happened, now()), columns())])
+        lines([*wrapped(job_logs.foreign_writer_warning(found.job, events, now()), columns())])
 
 
 @job.command()
 @name
 @where
-@click.option("--node", default="", metavar="NAME", help="Of this node alone.")
-@click.option("--follow", "-f", is_flag=True, help="Go on until the job has ended.")
-@click.option("-o", "--output", type=click.Choice(["json"]), default=None, help="One JSON object a line.")
-def logs(name: str, node: str, follow: bool, output: str | None, where: Where) -> None:
-    """Tell what happened, in order: the job's Events, and every step of its nodes as they reported it.
+@click.option("--node", default="", metavar="NAME", help="Show only this node.")
+@click.option("--follow", "-f", is_flag=True, help="Continue until the job has ended.")
+@click.option("-o", "--output", type=click.Choice(["json"]), default=None, help="Print one JSON object per line.")
+def logs(name: str, node: str, follow: bool, output: str | None, where: Cluster) -> None:
+    """Print a job's Events and the steps that its nodes reported, in time order.
 
-    What a host itself wrote down is on the host: beehive edge logs.
+    For a host's own log, run beehive edge logs on that host.
     """
-    where.do(lambda jobs: jobs_logs.tell(jobs, name, jobs_logs.Wanted(node, follow, output == "json")))
+    where.do(lambda jobs: job_logs.print_history(jobs, name, job_logs.Options(node, follow, output == "json")))
 
 
 @job.command()
 @name
 @where
-@click.option("--timeout", default="", callback=duration, metavar="T", help="Give up looking on after this.")
-def watch(name: str, timeout: float | None, where: Where) -> int:
-    """Look on until the job has ended: exit code 0 when it is Completed, 1 when it is not."""
+@click.option("--timeout", default="", callback=duration, metavar="T", help="Stop watching after this time.")
+def watch(name: str, timeout: float | None, where: Cluster) -> int:
+    """Watch a job until it ends. Exit with 0 if it is Completed, and with 1 otherwise."""
     return EXIT_OK if where.do(lambda jobs: actions.watch(jobs, name, timeout)) else EXIT_FAILED
 
 
 @job.command()
-@made_of
+@spec_options
 @where
 @output
-def plan(output: str | None, where: Where, **words: Any) -> None:
-    """Say what a job would do; change nothing."""
-    manifest = manifest_of("", words)
-    seen = where.do(lambda jobs: actions.preview(jobs, manifest, now()))
+def plan(output: str | None, where: Cluster, **flags: Any) -> None:
+    """Show what a job would do, without creating it."""
+    manifest = manifest_of("", flags)
+    expected = where.do(lambda jobs: actions.preview(jobs, manifest, now()))
     if output in ("json", "yaml"):
-        show(jobs_plan.plain(seen), output)
+        show(job_plan.plain(expected), output)
     else:
-        lines([*jobs_plan.lines(seen, everything=output == "wide", screen=columns()), "Nothing was changed."])
+        lines([*job_plan.lines(expected, everything=output == "wide", screen=columns()), "Nothing was changed."])
 
 
 # ---- commands that change jobs --------------------------------------------------------------------------------------
@@ -119,23 +133,23 @@ def plan(output: str | None, where: Where, **words: Any) -> None:
 
 @job.command()
 @click.argument("name", default="")
-@made_of
+@spec_options
 @where
 @yes
 @dry_run
 @output
-def create(name: str, yes: bool, dry: bool, output: str | None, where: Where, **words: Any) -> int:
-    """Make a job, after saying which nodes it will upgrade."""
-    manifest = manifest_of(name, words)
+def create(name: str, yes: bool, dry: bool, output: str | None, where: Cluster, **flags: Any) -> int:
+    """Create a job, after showing which nodes it will upgrade."""
+    manifest = manifest_of(name, flags)
     if not yes and not dry:
-        seen = where.do(lambda jobs: actions.preview(jobs, manifest, now()))
-        lines(jobs_plan.lines(seen, screen=columns()), err=True)
-        if not agreed("Create it?"):
+        expected = where.do(lambda jobs: actions.preview(jobs, manifest, now()))
+        lines(job_plan.lines(expected, screen=columns()), err=True)
+        if not confirmed("Create it?"):
             return EXIT_USAGE
     build.job_of(manifest)
     found = where.do(lambda jobs: jobs.create(manifest, dry=dry))
-    made = found.job.metadata.name
-    told(found, output, dry, f"Job {made} is made. Look on: beehive job watch {made}")
+    created = found.job.metadata.name
+    print_result(found, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")
     return EXIT_OK
 
 
@@ -145,14 +159,14 @@ def create(name: str, yes: bool, dry: bool, output: str | None, where: Where, **
 @yes
 @dry_run
 @output
-def abort(name: str, yes: bool, dry: bool, output: str | None, where: Where) -> int:
-    """Stop a job for good: no further node starts, nodes that have not begun to swap stop."""
+def abort(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
+    """Stop a job permanently. Nodes that are already replacing their program finish."""
     if not yes and not dry:
         lines(actions.would_abort(where.do(lambda jobs: jobs.get(name)).job), err=True)
-        if not agreed("Abort it?"):
+        if not confirmed("Abort it?"):
             return EXIT_USAGE
     found = where.do(lambda jobs: jobs.change(name, actions.abort, dry=dry))
-    told(found, output, dry, f"Job {name} is aborted. Look on: beehive job watch {name}")
+    print_result(found, output, dry, f"Job {name} is aborted. Follow it with: beehive job watch {name}")
     return EXIT_OK
 
 
@@ -161,10 +175,10 @@ def abort(name: str, yes: bool, dry: bool, output: str | None, where: Where) -> 
 @where
 @dry_run
 @output
-def suspend(name: str, dry: bool, output: str | None, where: Where) -> None:
-    """Start no further node; nodes in flight finish."""
+def suspend(name: str, dry: bool, output: str | None, where: Cluster) -> None:
+    """Pause a job. No further node starts, and nodes in progress finish."""
     found = where.do(lambda jobs: jobs.change(name, actions.suspend, dry=dry))
-    told(found, output, dry, f"Job {name} is suspended. Go on: beehive job resume {name}")
+    print_result(found, output, dry, f"Job {name} is suspended. To continue, run: beehive job resume {name}")
 
 
 @job.command()
@@ -172,10 +186,10 @@ def suspend(name: str, dry: bool, output: str | None, where: Where) -> None:
 @where
 @dry_run
 @output
-def resume(name: str, dry: bool, output: str | None, where: Where) -> None:
-    """Go on with a suspended job."""
+def resume(name: str, dry: bool, output: str | None, where: Cluster) -> None:
+    """Resume a suspended job."""
     found = where.do(lambda jobs: jobs.change(name, actions.resume, dry=dry))
-    told(found, output, dry, f"Job {name} goes on. Look on: beehive job watch {name}")
+    print_result(found, output, dry, f"Job {name} is resumed. Follow it with: beehive job watch {name}")
 
 
 @job.command()
@@ -184,14 +198,14 @@ def resume(name: str, dry: bool, output: str | None, where: Where) -> None:
 @yes
 @dry_run
 @output
-def retry(name: str, yes: bool, dry: bool, output: str | None, where: Where) -> int:
-    """Try again the nodes that failed, were silent, were away, or were left out when the budget was spent."""
+def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
+    """Retry the nodes that failed, timed out, were offline, or were skipped for the failure budget."""
     if not yes and not dry:
         lines(actions.would_retry(where.do(lambda jobs: jobs.get(name)).job), err=True)
-        if not agreed("Try them again?"):
+        if not confirmed("Retry them?"):
             return EXIT_USAGE
     found = where.do(lambda jobs: jobs.change(name, actions.retry, dry=dry))
-    told(found, output, dry, f"Job {name} tries again. Look on: beehive job watch {name}")
+    print_result(found, output, dry, f"Job {name} is being retried. Follow it with: beehive job watch {name}")
     return EXIT_OK
 
 
@@ -206,7 +220,7 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Where) -> 
 @yes
 @dry_run
 @output
-def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Where, **flags: Any) -> int:
+def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Cluster, **flags: Any) -> int:
     """Create a job that returns each node that a job upgraded to its previous version.
 
     Each host restores its local backup, including the backup's configuration and data, and downloads nothing. Nodes
@@ -225,10 +239,10 @@ def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Where, 
     overrides = build.fields({flag: value for flag, value in flags.items() if value is not None})
     manifest = job_rollback.manifest(source.job, selection, new_name, overrides)
     summary = job_rollback.describe(source.job, selection, build.job_of(manifest).spec.concurrency)
-    lines([*folded(summary, columns())], err=True)
-    if not yes and not dry and not agreed("Roll back?"):
+    lines([*wrapped(summary, columns())], err=True)
+    if not yes and not dry and not confirmed("Roll back?"):
         return EXIT_USAGE
     found = where.do(lambda jobs: jobs.create(manifest, dry=dry))
     created = found.job.metadata.name
-    told(found, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")
+    print_result(found, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")
     return EXIT_OK

@@ -6,15 +6,15 @@ from pathlib import Path
 import click
 
 from beehive.errors import EXIT_FAILED
-from modules.console.manifests import Judged, Problem, judged
+from modules.console.manifests import Problem, Validation, validate_text
 
 
 @click.command()
 @click.argument("files", nargs=-1, required=True, metavar="FILE…")
 def validate(files: tuple[str, ...]) -> None:
-    """Judge manifests without a cluster, by the rules of the API server and of our webhook.
+    """Validate manifests without a cluster, by the rules of the API server and the webhook.
 
-    YAML or JSON, several documents in a file; - reads stdin. Exits with 1 when something is wrong.
+    A file is YAML or JSON and may hold several documents; - reads stdin. Exits with 1 if any is invalid.
     """
     good = True
     for file in files:
@@ -22,18 +22,18 @@ def validate(files: tuple[str, ...]) -> None:
         good = good and not found.problems
         for problem in found.problems:
             where = f"{file}:{problem.line}" if problem.line else file
-            click.echo(f"{where}: {problem.path + ': ' if problem.path else ''}{problem.sentence}")
+            click.echo(f"{where}: {problem.path + ': ' if problem.path else ''}{problem.message}")
         if not found.problems:
-            click.echo(f"{file}: {found.jobs} {'job is' if found.jobs == 1 else 'jobs are'} good")
+            click.echo(f"{file}: {found.jobs} {'job is' if found.jobs == 1 else 'jobs are'} valid")
     if not good:
         sys.exit(EXIT_FAILED)
 
 
-def _read(file: str) -> Judged:
+def _read(file: str) -> Validation:
     try:
         raw = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
-        return judged(raw.decode())
+        return validate_text(raw.decode())
     except OSError as error:
-        return Judged(0, (Problem(0, "", f"it cannot be read: {error.strerror}"),))
+        return Validation(0, (Problem(0, "", f"it cannot be read: {error.strerror}"),))
     except UnicodeDecodeError:
-        return Judged(0, (Problem(0, "", "it is not UTF-8"),))
+        return Validation(0, (Problem(0, "", "it is not UTF-8"),))

@@ -11,9 +11,8 @@ from beehive.environment import Environment, rfc3339
 from beehive.runtime import sections
 from beehive_cli.job_options import lines, now, show
 from beehive_cli.serve import read
-from modules.console.table import table
-from modules.console.times import until
-from modules.console.tokens import PkiAdmin, open_desk
+from modules.console.output import table, until
+from modules.console.tokens import PkiAdmin, open_pki_admin
 from modules.registry import MODULES
 
 T = TypeVar("T")
@@ -24,7 +23,7 @@ def with_pki_admin(file: str | None, do: Callable[[PkiAdmin], Awaitable[T]]) -> 
     settings = load(sections(MODULES), read(file, {}))
 
     async def go() -> T:
-        async with open_desk(settings["informer"], settings["cloudhub"], Environment()) as admin:
+        async with open_pki_admin(settings["informer"], settings["cloudhub"], Environment()) as admin:
             return await do(admin)
 
     return asyncio.run(go())

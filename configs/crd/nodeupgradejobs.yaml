@@ -59,26 +59,26 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: NodeUpgradeJob brings the agents of edge nodes to a version,
-          a few at a time, and stops when too many fail.
+        description: NodeUpgradeJob upgrades the software on edge nodes, a few at
+          a time, and stops if too many fail.
         required:
         - spec
         properties:
           apiVersion:
             type: string
-            description: Version of the API that this object is written in.
+            description: The API version of this object.
           kind:
             type: string
-            description: NodeUpgradeJob.
+            description: Always NodeUpgradeJob.
           metadata:
             type: object
           spec:
-            description: What to upgrade, to what, and how carefully. Only suspend,
-              abort and retry may change later.
+            description: The nodes to upgrade, the target version and the rollout
+              settings. Only suspend, abort and retry can change.
             type: object
             properties:
               version:
-                description: Version to upgrade to, such as v1.23.1, v1.30.4+k3s1
+                description: The version to upgrade to, such as v1.23.1, v1.30.4+k3s1
                   or v1.23.1-acme.5. 1.12.1 is read as v1.12.1.
                 type: string
                 maxLength: 63
@@ -88,8 +88,8 @@ spec:
                   messageExpression: '''"'' + self + ''" is not a version; write one
                     like v1.23.0'''
               nodeNames:
-                description: Names of the nodes, at most 5000; a name given twice
-                  counts once. Give either nodeNames or labelSelector.
+                description: The names of the nodes, at most 5000. A repeated name
+                  counts once. Set either nodeNames or labelSelector.
                 type: array
                 items:
                   type: string
@@ -99,7 +99,7 @@ spec:
                 x-kubernetes-list-type: atomic
               labelSelector:
                 description: Selects the nodes by their labels, once, when the job
-                  starts. Give either nodeNames or labelSelector.
+                  starts. Set either nodeNames or labelSelector.
                 type: object
                 properties:
                   matchLabels:
@@ -110,13 +110,14 @@ spec:
                       maxLength: 63
                     maxProperties: 64
                   matchExpressions:
-                    description: Requirements that must all hold, besides matchLabels.
+                    description: Requirements that must all be met, in addition to
+                      matchLabels.
                     type: array
                     items:
                       type: object
                       properties:
                         key:
-                          description: Key of the label.
+                          description: The label key.
                           type: string
                           maxLength: 317
                         operator:
@@ -128,8 +129,8 @@ spec:
                           - Exists
                           - DoesNotExist
                         values:
-                          description: Values for In and NotIn; none for Exists and
-                            DoesNotExist.
+                          description: The values for In and NotIn. Exists and DoesNotExist
+                            take none.
                           type: array
                           items:
                             type: string
@@ -147,9 +148,9 @@ spec:
                     maxItems: 64
                     x-kubernetes-list-type: atomic
               image:
-                description: Repository of the installation image; its tag is made
-                  from version, and a tag or digest given here is ignored. Without
-                  a host it is one on docker.io. Default kubeedge/installation-package.
+                description: The repository of the installation image. The tag is
+                  derived from version, so a tag or digest given here is ignored.
+                  A repository without a host is on docker.io. Default kubeedge/installation-package.
                 type: string
                 default: kubeedge/installation-package
                 maxLength: 500
@@ -159,14 +160,14 @@ spec:
                   messageExpression: '''"'' + self + ''" is not the name of an image
                     repository; write one like kubeedge/installation-package'''
               imageDigestGatter:
-                description: 'Digests that the image must have, by architecture (KubeEdge''s
-                  spelling of the name). A node whose architecture is missing fails
-                  its check. Default none: any digest.'
+                description: The digests that the image must have, by architecture.
+                  (The field's spelling is KubeEdge's.) A node whose architecture
+                  is missing fails its check. By default any digest is accepted.
                 type: object
                 properties:
                   amd64:
-                    description: 'Digest for amd64 nodes: sha256: and 64 digits of
-                      0-9 and a-f. Empty is as if left out.'
+                    description: 'The digest for amd64 nodes: sha256: and 64 digits
+                      of 0-9 and a-f. An empty string is ignored.'
                     type: string
                     maxLength: 128
                     x-kubernetes-validations:
@@ -176,8 +177,8 @@ spec:
                       messageExpression: '''"'' + self + ''" is not a digest; write
                         sha256: and 64 digits of 0-9 and a-f'''
                   arm64:
-                    description: 'Digest for arm64 nodes: sha256: and 64 digits of
-                      0-9 and a-f. Empty is as if left out.'
+                    description: 'The digest for arm64 nodes: sha256: and 64 digits
+                      of 0-9 and a-f. An empty string is ignored.'
                     type: string
                     maxLength: 128
                     x-kubernetes-validations:
@@ -187,8 +188,8 @@ spec:
                       messageExpression: '''"'' + self + ''" is not a digest; write
                         sha256: and 64 digits of 0-9 and a-f'''
                   digests:
-                    description: 'Digests for further architectures, by architecture:
-                      arm/v7, riscv64.'
+                    description: The digests for other architectures, such as arm/v7
+                      or riscv64.
                     type: object
                     additionalProperties:
                       type: string
@@ -201,14 +202,14 @@ spec:
                           sha256: and 64 digits of 0-9 and a-f'''
                     maxProperties: 16
                   registryAPI:
-                    description: Where the cloud looks the digests up when none are
-                      given.
+                    description: The registry in which the cloud looks up the digests
+                      if none are given.
                     type: object
                     properties:
                       host:
-                        description: Host of the registry, without a scheme, with
-                          its port where it is not 443. The cloud asks only hosts
-                          on its allow-list.
+                        description: The host of the registry, without a scheme, and
+                          with its port unless that is 443. The cloud contacts only
+                          the hosts on its allow-list.
                         type: string
                         maxLength: 253
                         x-kubernetes-validations:
@@ -226,8 +227,9 @@ spec:
                     - token
                 nullable: true
               upgradeTool:
-                description: Name of the provider on the host that does the work;
-                  a node that does not know it fails its check. Default keadm.
+                description: The name of the provider that performs the upgrade on
+                  the host. A node that does not have it fails its check. Default
+                  keadm.
                 type: string
                 default: keadm
                 maxLength: 63
@@ -237,26 +239,26 @@ spec:
                   messageExpression: '''"'' + self + ''" is not the name of a provider;
                     write one like keadm'''
               timeoutSeconds:
-                description: Seconds that a node may be silent, counted from when
-                  it was told or last reported progress. Then it counts as failed
-                  (Unknown). 0 is read as 300. Default 300.
+                description: Seconds that a node may go without a report, counted
+                  from its start or its last progress report. After that it counts
+                  as failed (Unknown). 0 is read as 300. Default 300.
                 type: integer
                 default: 300
                 format: int32
                 minimum: 0
                 maximum: 2147483647
               concurrency:
-                description: How many nodes may be in flight at once, over the whole
-                  job; a node that waits for its owner's confirmation holds its place.
-                  Default 1.
+                description: The maximum number of nodes in progress at once. A node
+                  that is waiting for its administrator's confirmation or is being
+                  verified keeps its slot. Default 1.
                 type: integer
                 default: 1
                 format: int32
                 minimum: 1
                 maximum: 2147483647
               failureTolerate:
-                description: 'Share of the job''s nodes that may fail before no further
-                  node is started: a ratio from 0 to 1 such as 0.1, or a percentage
+                description: 'The share of the job''s nodes that may fail before no
+                  further node is started: a ratio from 0 to 1 such as 0.1, or a percentage
                   such as 10%. It is compared exactly, without rounding. Default 0.1.'
                 type: string
                 default: '0.1'
@@ -268,9 +270,9 @@ spec:
                   messageExpression: '''"'' + self + ''" is neither a ratio from 0
                     to 1 nor a percentage; write one like 0.1 or 10%'''
               checkItems:
-                description: 'What each node checks before it begins: cpu, mem, disk.
-                  The limits are in the node''s own configuration, by default 80 %
-                  used. Default none.'
+                description: 'The resources that each node checks before it begins:
+                  cpu, mem, disk. The limits are in the host''s own configuration,
+                  by default 80 % used. Default none.'
                 type: array
                 items:
                   type: string
@@ -281,14 +283,14 @@ spec:
                 maxItems: 16
                 x-kubernetes-list-type: atomic
               requireConfirmation:
-                description: Whether the owner of each node must confirm on the node
-                  before it is upgraded; a rejection is final. Default false.
+                description: Whether the administrator of each host must confirm the
+                  upgrade on that host. A rejection is final. Default false.
                 type: boolean
                 default: false
               onOffline:
-                description: 'What becomes of a node that is not connected or not
-                  ready when its turn comes: Skip, Wait or Fail. A job that waits
-                  has no end of its own. Default Skip.'
+                description: 'What to do with a node that is not connected or not
+                  Ready when it is due to start: Skip, Wait or Fail. With Wait, the
+                  job waits indefinitely. Default Skip.'
                 type: string
                 default: Skip
                 enum:
@@ -296,28 +298,29 @@ spec:
                 - Wait
                 - Fail
               allowDowngrade:
-                description: Whether a node that runs a newer version is brought to
-                  the older one; otherwise it is skipped. Default false.
+                description: Whether a node that runs a newer version is downgraded.
+                  Otherwise it is skipped. Default false.
                 type: boolean
                 default: false
               suspend:
-                description: While true no further node is started; nodes in flight
-                  finish. May change at any time. Default false.
+                description: While true, no further node is started, and nodes in
+                  progress finish. It can change at any time. Default false.
                 type: boolean
                 default: false
               abort:
-                description: Once true no further node is started, nodes that have
-                  not begun to swap stop, and the job ends. It cannot be taken back.
-                  Default false.
+                description: Once true, no further node is started, nodes that have
+                  not begun to replace their program stop, and the job ends. It cannot
+                  be undone. Default false.
                 type: boolean
                 default: false
                 x-kubernetes-validations:
                 - rule: self || !oldSelf
-                  message: an abort cannot be taken back; make a new job
+                  message: an abort cannot be undone; create a new job
               retry:
-                description: Raise it by one to try again the nodes that failed, were
-                  silent, or were skipped because they were away or the budget was
-                  spent. 0 at creation; it only grows. Default 0.
+                description: Increase it to retry the nodes that failed, timed out,
+                  or were skipped because they were offline or the failure budget
+                  was exceeded. It is 0 at creation and can only increase. Default
+                  0.
                 type: integer
                 default: 0
                 format: int32
@@ -325,7 +328,7 @@ spec:
                 maximum: 2147483647
                 x-kubernetes-validations:
                 - rule: self >= oldSelf
-                  message: it may only grow
+                  message: it can only increase
               verify:
                 description: How the cloud verifies each Node after its host has reported
                   success. Until then the node keeps its slot and its cordon, with
@@ -408,72 +411,72 @@ spec:
             - rule: has(self.version) == has(oldSelf.version) && (!has(self.version)
                 || self.version == oldSelf.version)
               message: version cannot change after creation (only abort, retry, suspend
-                can); make a new job
+                can); create a new job
             - rule: '(has(self.nodeNames) ? self.nodeNames : []) == (has(oldSelf.nodeNames)
                 ? oldSelf.nodeNames : [])'
               message: nodeNames cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.labelSelector) == has(oldSelf.labelSelector) && (!has(self.labelSelector)
                 || self.labelSelector == oldSelf.labelSelector)
               message: labelSelector cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.image) == has(oldSelf.image) && (!has(self.image) ||
                 self.image == oldSelf.image)
               message: image cannot change after creation (only abort, retry, suspend
-                can); make a new job
+                can); create a new job
             - rule: has(self.imageDigestGatter) == has(oldSelf.imageDigestGatter)
                 && (!has(self.imageDigestGatter) || self.imageDigestGatter == oldSelf.imageDigestGatter)
               message: imageDigestGatter cannot change after creation (only abort,
-                retry, suspend can); make a new job
+                retry, suspend can); create a new job
             - rule: has(self.upgradeTool) == has(oldSelf.upgradeTool) && (!has(self.upgradeTool)
                 || self.upgradeTool == oldSelf.upgradeTool)
               message: upgradeTool cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.timeoutSeconds) == has(oldSelf.timeoutSeconds) && (!has(self.timeoutSeconds)
                 || self.timeoutSeconds == oldSelf.timeoutSeconds)
               message: timeoutSeconds cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.concurrency) == has(oldSelf.concurrency) && (!has(self.concurrency)
                 || self.concurrency == oldSelf.concurrency)
               message: concurrency cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.failureTolerate) == has(oldSelf.failureTolerate) && (!has(self.failureTolerate)
                 || self.failureTolerate == oldSelf.failureTolerate)
               message: failureTolerate cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: '(has(self.checkItems) ? self.checkItems : []) == (has(oldSelf.checkItems)
                 ? oldSelf.checkItems : [])'
               message: checkItems cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.requireConfirmation) == has(oldSelf.requireConfirmation)
                 && (!has(self.requireConfirmation) || self.requireConfirmation ==
                 oldSelf.requireConfirmation)
               message: requireConfirmation cannot change after creation (only abort,
-                retry, suspend can); make a new job
+                retry, suspend can); create a new job
             - rule: has(self.onOffline) == has(oldSelf.onOffline) && (!has(self.onOffline)
                 || self.onOffline == oldSelf.onOffline)
               message: onOffline cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.allowDowngrade) == has(oldSelf.allowDowngrade) && (!has(self.allowDowngrade)
                 || self.allowDowngrade == oldSelf.allowDowngrade)
               message: allowDowngrade cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.verify) == has(oldSelf.verify) && (!has(self.verify)
                 || self.verify == oldSelf.verify)
               message: verify cannot change after creation (only abort, retry, suspend
-                can); make a new job
+                can); create a new job
             - rule: (has(self.allowNotReady) && self.allowNotReady) == (has(oldSelf.allowNotReady)
                 && oldSelf.allowNotReady)
               message: allowNotReady cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.rollback) == has(oldSelf.rollback) && (!has(self.rollback)
                 || self.rollback == oldSelf.rollback)
               message: rollback cannot change after creation (only abort, retry, suspend
-                can); make a new job
+                can); create a new job
             - rule: '!self.abort || self.retry == oldSelf.retry'
-              message: retry cannot change in an aborted job; make a new job
+              message: retry cannot change in an aborted job; create a new job
           status:
-            description: How far the job is; written by the controller alone.
+            description: The progress of the job. Only the controller writes it.
             type: object
             properties:
               phase:
@@ -487,34 +490,36 @@ spec:
                 - Completed
                 - Failure
               reason:
-                description: Why the job ended as it did, as one word, such as Aborted
-                  or BudgetExceeded; the conditions have the sentence.
+                description: A CamelCase reason for the result, such as Aborted or
+                  BudgetExceeded. The conditions have the message.
                 type: string
                 maxLength: 32768
               observedGeneration:
-                description: Generation of the spec that was last acted on.
+                description: The generation of the spec that the controller last acted
+                  on.
                 type: integer
                 default: 0
                 format: int64
                 minimum: 0
               observedRetry:
-                description: Value of spec.retry that was last acted on.
+                description: The value of spec.retry that the controller last acted
+                  on.
                 type: integer
                 default: 0
                 format: int32
                 minimum: 0
                 maximum: 2147483647
               startTime:
-                description: When the nodes were chosen. RFC 3339, UTC.
+                description: When the nodes were selected, in RFC 3339, UTC.
                 type: string
                 format: date-time
               completionTime:
-                description: When the job ended. RFC 3339, UTC.
+                description: When the job ended, in RFC 3339, UTC.
                 type: string
                 format: date-time
               digests:
-                description: Digests that the cloud looked up at the start, by architecture;
-                  every node of the job is held to them.
+                description: The digests that the cloud looked up at the start, by
+                  architecture. They apply to every node of the job.
                 type: object
                 additionalProperties:
                   type: string
@@ -527,43 +532,43 @@ spec:
                       sha256: and 64 digits of 0-9 and a-f'''
                 maxProperties: 16
               total:
-                description: Number of nodes.
+                description: The number of nodes.
                 type: integer
                 default: 0
                 format: int32
                 minimum: 0
                 maximum: 2147483647
               pending:
-                description: Number of nodes that were not started yet.
+                description: The number of nodes that have not been started.
                 type: integer
                 default: 0
                 format: int32
                 minimum: 0
                 maximum: 2147483647
               inProgress:
-                description: Number of nodes in flight.
+                description: The number of nodes in progress.
                 type: integer
                 default: 0
                 format: int32
                 minimum: 0
                 maximum: 2147483647
               successful:
-                description: Number of nodes that run the version.
+                description: The number of nodes that were upgraded.
                 type: integer
                 default: 0
                 format: int32
                 minimum: 0
                 maximum: 2147483647
               failed:
-                description: Number of nodes that failed, those that were rolled back
-                  among them.
+                description: The number of nodes that failed, including those that
+                  were rolled back.
                 type: integer
                 default: 0
                 format: int32
                 minimum: 0
                 maximum: 2147483647
               skipped:
-                description: Number of nodes that were left as they are; they never
+                description: The number of nodes that were left unchanged. They never
                   count as failed.
                 type: integer
                 default: 0
@@ -571,19 +576,19 @@ spec:
                 minimum: 0
                 maximum: 2147483647
               unknown:
-                description: Number of nodes that were silent beyond their deadline;
-                  they count as failed for failureTolerate.
+                description: The number of nodes that sent no report before their
+                  deadline. They count against failureTolerate.
                 type: integer
                 default: 0
                 format: int32
                 minimum: 0
                 maximum: 2147483647
               done:
-                description: 'Nodes that ended, of all: 7/10.'
+                description: The finished nodes and the total, such as 7/10.
                 type: string
                 maxLength: 64
               waiting:
-                description: What the job waits for, as a sentence.
+                description: A message that says what the job is waiting for.
                 type: string
                 maxLength: 32768
               conditions:
@@ -594,7 +599,7 @@ spec:
                   type: object
                   properties:
                     type:
-                      description: Name of the condition, such as Complete.
+                      description: The type of the condition, such as Complete.
                       type: string
                       maxLength: 316
                     status:
@@ -605,17 +610,18 @@ spec:
                       - 'False'
                       - Unknown
                     reason:
-                      description: Why, as one word.
+                      description: A CamelCase reason for the status.
                       type: string
                     message:
-                      description: Why, as a sentence.
+                      description: A human-readable message.
                       type: string
                       maxLength: 32768
                     lastTransitionTime:
-                      description: When the status last changed. RFC 3339, UTC.
+                      description: When the status last changed, in RFC 3339, UTC.
                       type: string
                     observedGeneration:
-                      description: Generation of the spec that it speaks of.
+                      description: The generation of the spec that the condition refers
+                        to.
                       type: integer
                       default: 0
                       format: int64
@@ -628,18 +634,18 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
               nodeStatus:
-                description: Every node of the job, in an order that never changes.
+                description: An entry for each node of the job, in a fixed order.
                 type: array
                 items:
                   type: object
                   properties:
                     nodeName:
-                      description: Name of the node.
+                      description: The name of the node.
                       type: string
                       maxLength: 253
                     phase:
                       description: Pending, InProgress, Successful, Failure, Unknown
-                        (silent beyond its deadline) or Skipped.
+                        (no report before the deadline) or Skipped.
                       type: string
                       enum:
                       - Pending
@@ -649,17 +655,17 @@ spec:
                       - Unknown
                       - Skipped
                     reasonCode:
-                      description: Why, as one word, such as AlreadyAtVersion, NotConnected,
-                        CheckFailed or RolledBack.
+                      description: A CamelCase reason for the phase, such as AlreadyAtVersion,
+                        Verifying, CheckFailed or RolledBack.
                       type: string
                       maxLength: 64
                     reason:
-                      description: Why, as a sentence of at most 256 characters.
+                      description: A human-readable message of at most 256 characters.
                       type: string
                       maxLength: 32768
                     actionFlow:
-                      description: Actions that ended, in order; left out in large
-                        jobs for nodes that went well.
+                      description: The finished actions, in order. Large jobs keep
+                        them only for nodes that failed.
                       type: array
                       items:
                         type: object
@@ -675,18 +681,19 @@ spec:
                             - Upgrade
                             - RollBack
                           status:
-                            description: True when it went well, else False.
+                            description: True if the action succeeded, otherwise False.
                             type: string
                             enum:
                             - 'True'
                             - 'False'
                             - Unknown
                           reason:
-                            description: Why it did not go well.
+                            description: Why the action failed.
                             type: string
                             maxLength: 32768
                           time:
-                            description: 'When it ended: RFC 3339, UTC, whole seconds.'
+                            description: When the action ended, in RFC 3339, UTC,
+                              whole seconds.
                             type: string
                         required:
                         - action
@@ -694,36 +701,36 @@ spec:
                       maxItems: 64
                       x-kubernetes-list-type: atomic
                     historicVersion:
-                      description: Version before this job.
+                      description: The version before this job.
                       type: string
                       maxLength: 500
                     currentVersion:
-                      description: Version that runs now, as far as the node said;
-                        in large jobs left out where it is the job's.
+                      description: The running version, as last reported by the node.
+                        Large jobs omit it if it equals the job's version.
                       type: string
                       maxLength: 500
                     attempt:
-                      description: 'Which attempt this is: 1 is the first, a retry
-                        makes it spec.retry + 1.'
+                      description: The attempt number. The first is 1, and a retry
+                        sets it to spec.retry + 1.
                       type: integer
                       default: 0
                       format: int32
                       minimum: 0
                       maximum: 2147483647
                     revision:
-                      description: Of the node's last report that counted; 0 before
-                        the first.
+                      description: The revision of the node's last applied report,
+                        or 0 before the first.
                       type: integer
                       default: 0
                       format: int64
                       minimum: 0
                     since:
-                      description: When it was started or last made progress; before
-                        that, since when it is in its phase. RFC 3339, UTC.
+                      description: When the entry entered its current state or last
+                        made progress, in RFC 3339, UTC.
                       type: string
                     waitSeconds:
-                      description: 'While it waits for its owner: how long it will
-                        do so by itself; 0 means an hour.'
+                      description: While the node waits for its administrator's confirmation,
+                        for how many seconds it will wait. 0 means one hour.
                       type: integer
                       format: int32
                       minimum: 0
@@ -734,17 +741,16 @@ spec:
                 maxItems: 5000
                 x-kubernetes-list-type: atomic
               v1alpha1:
-                description: The status as a v1alpha1 client wrote it, where this
-                  version cannot express it; written by the conversion, of no meaning
-                  to others.
+                description: The parts of a status written through v1alpha1 that this
+                  version cannot express. Only the conversion webhook uses it.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
             required:
             - phase
         x-kubernetes-validations:
         - rule: has(self.status) || size(self.metadata.name) <= 200
-          message: the name of a job has at most 200 characters, for its Events are
-            named after it
+          message: the name of a job has at most 200 characters, because its Events
+            are named after it
   - name: v1alpha1
     served: true
     storage: false
@@ -767,27 +773,28 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: 'NodeUpgradeJob brings the agents of edge nodes to a version,
-          a few at a time, and stops when too many fail. This is v1alpha1, kept for
-          old clients; v1alpha2 can express more: onOffline, suspend, abort, retry.'
+        description: NodeUpgradeJob upgrades the software on edge nodes, a few at
+          a time, and stops if too many fail. This version, v1alpha1, is served for
+          old clients. v1alpha2 has more fields, such as onOffline, suspend, abort,
+          retry, verify and rollback.
         required:
         - spec
         properties:
           apiVersion:
             type: string
-            description: Version of the API that this object is written in.
+            description: The API version of this object.
           kind:
             type: string
-            description: NodeUpgradeJob.
+            description: Always NodeUpgradeJob.
           metadata:
             type: object
           spec:
-            description: What to upgrade, to what, and how carefully. Nothing of it
-              may change later.
+            description: The nodes to upgrade, the target version and the rollout
+              settings. None of it can change.
             type: object
             properties:
               version:
-                description: Version to upgrade to, such as v1.23.1, v1.30.4+k3s1
+                description: The version to upgrade to, such as v1.23.1, v1.30.4+k3s1
                   or v1.23.1-acme.5. 1.12.1 is read as v1.12.1.
                 type: string
                 maxLength: 63
@@ -797,8 +804,9 @@ spec:
                   messageExpression: '''"'' + self + ''" is not a version; write one
                     like v1.23.0'''
               upgradeTool:
-                description: Name of the provider on the host that does the work;
-                  a node that does not know it fails its check. Default keadm.
+                description: The name of the provider that performs the upgrade on
+                  the host. A node that does not have it fails its check. Default
+                  keadm.
                 type: string
                 default: keadm
                 maxLength: 63
@@ -808,17 +816,17 @@ spec:
                   messageExpression: '''"'' + self + ''" is not the name of a provider;
                     write one like keadm'''
               timeoutSeconds:
-                description: Seconds that a node may be silent, counted from when
-                  it was told or last reported progress. Then it counts as failed.
-                  0 is read as 300. Default 300.
+                description: Seconds that a node may go without a report, counted
+                  from its start or its last progress report. After that it counts
+                  as failed. 0 is read as 300. Default 300.
                 type: integer
                 default: 300
                 format: int32
                 minimum: 0
                 maximum: 2147483647
               nodeNames:
-                description: Names of the nodes, at most 5000; a name given twice
-                  counts once. Give either nodeNames or labelSelector.
+                description: The names of the nodes, at most 5000. A repeated name
+                  counts once. Set either nodeNames or labelSelector.
                 type: array
                 items:
                   type: string
@@ -828,7 +836,7 @@ spec:
                 x-kubernetes-list-type: atomic
               labelSelector:
                 description: Selects the nodes by their labels, once, when the job
-                  starts. Give either nodeNames or labelSelector.
+                  starts. Set either nodeNames or labelSelector.
                 type: object
                 properties:
                   matchLabels:
@@ -839,13 +847,14 @@ spec:
                       maxLength: 63
                     maxProperties: 64
                   matchExpressions:
-                    description: Requirements that must all hold, besides matchLabels.
+                    description: Requirements that must all be met, in addition to
+                      matchLabels.
                     type: array
                     items:
                       type: object
                       properties:
                         key:
-                          description: Key of the label.
+                          description: The label key.
                           type: string
                           maxLength: 317
                         operator:
@@ -857,8 +866,8 @@ spec:
                           - Exists
                           - DoesNotExist
                         values:
-                          description: Values for In and NotIn; none for Exists and
-                            DoesNotExist.
+                          description: The values for In and NotIn. Exists and DoesNotExist
+                            take none.
                           type: array
                           items:
                             type: string
@@ -876,9 +885,9 @@ spec:
                     maxItems: 64
                     x-kubernetes-list-type: atomic
               image:
-                description: Repository of the installation image; its tag is made
-                  from version, and a tag or digest given here is ignored. Without
-                  a host it is one on docker.io. Default kubeedge/installation-package.
+                description: The repository of the installation image. The tag is
+                  derived from version, so a tag or digest given here is ignored.
+                  A repository without a host is on docker.io. Default kubeedge/installation-package.
                 type: string
                 default: kubeedge/installation-package
                 maxLength: 500
@@ -888,14 +897,14 @@ spec:
                   messageExpression: '''"'' + self + ''" is not the name of an image
                     repository; write one like kubeedge/installation-package'''
               imageDigestGatter:
-                description: 'Digest that the image must have (KubeEdge''s spelling
-                  of the name). Default none: any digest.'
+                description: The digest that the image must have. (The field's spelling
+                  is KubeEdge's.) By default any digest is accepted.
                 type: object
                 properties:
                   value:
-                    description: 'Digest of the image, for amd64 and arm64 nodes alike:
-                      sha256: and 64 digits of 0-9 and a-f. Empty is as if left out.
-                      In v1alpha2 each architecture has its own.'
+                    description: 'The digest for both amd64 and arm64 nodes: sha256:
+                      and 64 digits of 0-9 and a-f. An empty string is ignored. In
+                      v1alpha2 each architecture has its own.'
                     type: string
                     maxLength: 128
                     x-kubernetes-validations:
@@ -905,14 +914,14 @@ spec:
                       messageExpression: '''"'' + self + ''" is not a digest; write
                         sha256: and 64 digits of 0-9 and a-f'''
                   registryAPI:
-                    description: Where the cloud looks the digest up when none is
-                      given.
+                    description: The registry in which the cloud looks up the digest
+                      if none is given.
                     type: object
                     properties:
                       host:
-                        description: Host of the registry, without a scheme, with
-                          its port where it is not 443. The cloud asks only hosts
-                          on its allow-list.
+                        description: The host of the registry, without a scheme, and
+                          with its port unless that is 443. The cloud contacts only
+                          the hosts on its allow-list.
                         type: string
                         maxLength: 253
                         x-kubernetes-validations:
@@ -930,17 +939,17 @@ spec:
                     - token
                 nullable: true
               concurrency:
-                description: How many nodes may be in flight at once, over the whole
-                  job; a node that waits for its owner's confirmation holds its place.
-                  Default 1.
+                description: The maximum number of nodes in progress at once. A node
+                  that is waiting for its administrator's confirmation or is being
+                  verified keeps its slot. Default 1.
                 type: integer
                 default: 1
                 format: int32
                 minimum: 1
                 maximum: 2147483647
               failureTolerate:
-                description: 'Share of the job''s nodes that may fail before no further
-                  node is started: a ratio from 0 to 1 such as 0.1, or a percentage
+                description: 'The share of the job''s nodes that may fail before no
+                  further node is started: a ratio from 0 to 1 such as 0.1, or a percentage
                   such as 10%. It is compared exactly, without rounding. Default 0.1.'
                 type: string
                 default: '0.1'
@@ -952,9 +961,9 @@ spec:
                   messageExpression: '''"'' + self + ''" is neither a ratio from 0
                     to 1 nor a percentage; write one like 0.1 or 10%'''
               checkItems:
-                description: 'What each node checks before it begins: cpu, mem, disk.
-                  The limits are in the node''s own configuration, by default 80 %
-                  used. Default none.'
+                description: 'The resources that each node checks before it begins:
+                  cpu, mem, disk. The limits are in the host''s own configuration,
+                  by default 80 % used. Default none.'
                 type: array
                 items:
                   type: string
@@ -965,8 +974,8 @@ spec:
                 maxItems: 16
                 x-kubernetes-list-type: atomic
               requireConfirmation:
-                description: Whether the owner of each node must confirm on the node
-                  before it is upgraded; a rejection is final. Default false.
+                description: Whether the administrator of each host must confirm the
+                  upgrade on that host. A rejection is final. Default false.
                 type: boolean
                 default: false
             required:
@@ -979,64 +988,64 @@ spec:
             - rule: has(self.version) == has(oldSelf.version) && (!has(self.version)
                 || self.version == oldSelf.version)
               message: version cannot change after creation (only abort, retry, suspend
-                can); make a new job
+                can); create a new job
             - rule: has(self.upgradeTool) == has(oldSelf.upgradeTool) && (!has(self.upgradeTool)
                 || self.upgradeTool == oldSelf.upgradeTool)
               message: upgradeTool cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.timeoutSeconds) == has(oldSelf.timeoutSeconds) && (!has(self.timeoutSeconds)
                 || self.timeoutSeconds == oldSelf.timeoutSeconds)
               message: timeoutSeconds cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: '(has(self.nodeNames) ? self.nodeNames : []) == (has(oldSelf.nodeNames)
                 ? oldSelf.nodeNames : [])'
               message: nodeNames cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.labelSelector) == has(oldSelf.labelSelector) && (!has(self.labelSelector)
                 || self.labelSelector == oldSelf.labelSelector)
               message: labelSelector cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.image) == has(oldSelf.image) && (!has(self.image) ||
                 self.image == oldSelf.image)
               message: image cannot change after creation (only abort, retry, suspend
-                can); make a new job
+                can); create a new job
             - rule: has(self.imageDigestGatter) == has(oldSelf.imageDigestGatter)
                 && (!has(self.imageDigestGatter) || self.imageDigestGatter == oldSelf.imageDigestGatter)
               message: imageDigestGatter cannot change after creation (only abort,
-                retry, suspend can); make a new job
+                retry, suspend can); create a new job
             - rule: has(self.concurrency) == has(oldSelf.concurrency) && (!has(self.concurrency)
                 || self.concurrency == oldSelf.concurrency)
               message: concurrency cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.failureTolerate) == has(oldSelf.failureTolerate) && (!has(self.failureTolerate)
                 || self.failureTolerate == oldSelf.failureTolerate)
               message: failureTolerate cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: '(has(self.checkItems) ? self.checkItems : []) == (has(oldSelf.checkItems)
                 ? oldSelf.checkItems : [])'
               message: checkItems cannot change after creation (only abort, retry,
-                suspend can); make a new job
+                suspend can); create a new job
             - rule: has(self.requireConfirmation) == has(oldSelf.requireConfirmation)
                 && (!has(self.requireConfirmation) || self.requireConfirmation ==
                 oldSelf.requireConfirmation)
               message: requireConfirmation cannot change after creation (only abort,
-                retry, suspend can); make a new job
+                retry, suspend can); create a new job
           status:
-            description: How far the job is; written by the controller.
+            description: The progress of the job. Only the controller writes it.
             type: object
             properties:
               state:
-                description: Empty for a new job, then upgrading, at last completed.
-                  KubeEdge's controller writes its own words here, such as Successful.
+                description: Empty for a new job, then upgrading, and finally completed.
+                  KubeEdge's controller writes other values, such as Successful.
                 type: string
                 maxLength: 64
               reason:
-                description: Why the job ended as it did, as one word, such as Aborted
-                  or BudgetExceeded.
+                description: A CamelCase reason for the result, such as Aborted or
+                  BudgetExceeded.
                 type: string
                 maxLength: 32768
               status:
-                description: Every node of the job, in an order that never changes.
+                description: An entry for each node of the job, in a fixed order.
                 type: array
                 items:
                   type: object
@@ -1046,8 +1055,8 @@ spec:
                       type: string
                       maxLength: 253
                     state:
-                      description: Empty before its turn, then upgrading, at last
-                        completed.
+                      description: Empty before the node starts, then upgrading, and
+                        finally completed.
                       type: string
                       maxLength: 64
                     history:
@@ -1055,22 +1064,22 @@ spec:
                       type: object
                       properties:
                         historyID:
-                          description: 'Which upgrade this is: uid of the job, a dot,
-                            and the attempt.'
+                          description: 'The ID of the upgrade: the job''s UID, a dot,
+                            and the attempt number.'
                           type: string
                           maxLength: 253
                         fromVersion:
-                          description: Version before.
+                          description: The version before the upgrade.
                           type: string
                           maxLength: 500
                         toVersion:
-                          description: Version that was wanted.
+                          description: The target version.
                           type: string
                           maxLength: 500
                         result:
                           description: upgrade_success, upgrade_failed_rollback_success
-                            or upgrade_failed_rollback_failed; empty while there is
-                            none, and for a node that ended without having been upgraded.
+                            or upgrade_failed_rollback_failed. It is empty until there
+                            is a result, and for a node that ended without an upgrade.
                           type: string
                           enum:
                           - ''
@@ -1078,13 +1087,13 @@ spec:
                           - upgrade_failed_rollback_success
                           - upgrade_failed_rollback_failed
                         reason:
-                          description: Why, as a sentence, or as one word where there
-                            is no sentence.
+                          description: A human-readable message, or the reason code
+                            if there is none.
                           type: string
                           maxLength: 32768
                         upgradeTime:
-                          description: When it was started or last made progress.
-                            RFC 3339, UTC.
+                          description: When the upgrade started or last made progress,
+                            in RFC 3339, UTC.
                           type: string
                           maxLength: 64
                   required:
@@ -1092,8 +1101,8 @@ spec:
                 maxItems: 5000
                 x-kubernetes-list-type: atomic
               nodeStatus:
-                description: Every node, as KubeEdge's v1alpha1 controller writes
-                  it; kept, and read where status is missing.
+                description: The entries that KubeEdge's v1alpha1 controller writes.
+                  They are preserved, and used if status is missing.
                 type: array
                 items:
                   type: object
@@ -1113,15 +1122,15 @@ spec:
                       type: string
                       maxLength: 64
                     action:
-                      description: 'How the event went: Success, Failure or Confirmation.'
+                      description: 'The result of the event: Success, Failure or Confirmation.'
                       type: string
                       maxLength: 64
                     reason:
-                      description: Why it failed, as a sentence.
+                      description: Why the event failed.
                       type: string
                       maxLength: 32768
                     time:
-                      description: When the event was. RFC 3339, UTC.
+                      description: When the event occurred, in RFC 3339, UTC.
                       type: string
                       maxLength: 64
                   required:
@@ -1129,37 +1138,37 @@ spec:
                 maxItems: 5000
                 x-kubernetes-list-type: atomic
               event:
-                description: KubeEdge's last event of the job; kept as written.
+                description: KubeEdge's last event of the job. It is preserved unchanged.
                 type: string
                 maxLength: 64
               action:
-                description: How KubeEdge's last event went; kept as written.
+                description: The result of KubeEdge's last event. It is preserved
+                  unchanged.
                 type: string
                 maxLength: 64
               time:
-                description: When KubeEdge's last event was; kept as written.
+                description: The time of KubeEdge's last event. It is preserved unchanged.
                 type: string
                 maxLength: 64
               currentVersion:
-                description: A field of KubeEdge that nothing writes; kept as written.
+                description: An unused KubeEdge field. It is preserved unchanged.
                 type: string
                 maxLength: 500
               historicVersion:
-                description: A field of KubeEdge that nothing writes; kept as written.
+                description: An unused KubeEdge field. It is preserved unchanged.
                 type: string
                 maxLength: 500
               v1alpha2:
-                description: The status in v1alpha2, where this one cannot express
-                  it; written by the conversion, of no meaning to others.
+                description: The v1alpha2 status, if this version cannot express it.
+                  Only the conversion webhook uses it.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               v1alpha2Spec:
-                description: What v1alpha2 has beyond this version's spec, where the
-                  annotations have no room for it; written by the conversion, of no
-                  meaning to others.
+                description: The spec fields that only v1alpha2 has, if they do not
+                  fit into the annotations. Only the conversion webhook uses it.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
         x-kubernetes-validations:
         - rule: has(self.status) || size(self.metadata.name) <= 200
-          message: the name of a job has at most 200 characters, for its Events are
-            named after it
+          message: the name of a job has at most 200 characters, because its Events
+            are named after it

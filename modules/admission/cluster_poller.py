@@ -10,13 +10,14 @@ import anyio
 
 from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Request
-from beehive.messages.kubernetes import ListJobs, ListNodes
+from beehive.messages.kubernetes import ListJobs, ListNodes, ListPods, Rejected
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, build_view
 
 Ask = Callable[[Request[Any], float], Awaitable[Any]]
 _CACHE_TTL = 3.0
 """Seconds for which a result is cached, so that a burst of reviews shares one request."""
 _REQUEST_TIMEOUT = 0.3
+_POD_ACCESS_TIMEOUT = 1.0
 
 
 class ClusterPoller:
@@ -34,6 +35,14 @@ class ClusterPoller:
                 self._last = await self._fetch()
                 self._until = anyio.current_time() + _CACHE_TTL
             return self._last
+
+    async def pod_access_error(self) -> str:
+        """Return why Beehive may not list Pods. If that is not known in time, the controller checks it again."""
+        try:
+            response = await self._ask(ListPods(), _POD_ACCESS_TIMEOUT)
+        except (RequestTimeoutError, PeerFailedError, UndeliverableError):
+            return ""
+        return response.reason if isinstance(response, Rejected) else ""
 
     async def _fetch(self) -> ClusterView:
         try:

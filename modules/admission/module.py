@@ -19,6 +19,7 @@ from beehive.messages.kubernetes import (
     GetSecret,
     ListJobs,
     ListNodes,
+    ListPods,
     NotFound,
     PatchObject,
     PutSecret,
@@ -44,7 +45,7 @@ class Admission:
 
     accepts = (Draining,)
     sends = ()
-    asks = (GetSecret, PutSecret, PatchObject, ListNodes, ListJobs)
+    asks = (GetSecret, PutSecret, PatchObject, ListNodes, ListJobs, ListPods)
 
     def __init__(self, config: Config, environment: Environment) -> None:
         self._config = config

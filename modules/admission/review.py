@@ -51,6 +51,21 @@ def evaluate(request: Request, view: ClusterView = EMPTY_VIEW) -> Response:
     return _denied(request, [problem])
 
 
+def verifies_pods(request: Request) -> bool:
+    """Return whether a request that `evaluate` has allowed creates a job with `spec.verify.pods`."""
+    if request.operation != "CREATE" or request.sub_resource or request.resource.resource != PLURAL:
+        return False
+    try:
+        return _spec(_OBJECT.decode(_in_v1alpha2(request, request.object)) or _Object()).verification().pods
+    except msgspec.MsgspecError:  # another group's resource of the same name
+        return False
+
+
+def deny_pod_verification(request: Request, error: str) -> Response:
+    """Deny a job that verifies Pods, because Beehive may not list them."""
+    return _denied(request, [f"spec.verify.pods: {error}"])
+
+
 def _created(request: Request, view: ClusterView) -> Response:
     new = _OBJECT.decode(_in_v1alpha2(request, request.object))
     if new is None:
@@ -66,10 +81,10 @@ def _created(request: Request, view: ClusterView) -> Response:
 def _name_problems(request: Request, new: _Object) -> list[str]:
     """Check the name's length. Events are named after the job, and their names must also be valid DNS subdomains."""
     name = request.name or (new.metadata.name if new.metadata else "")
-    if len(name) <= limits.LONGEST_JOB_NAME:
+    if len(name) <= limits.MAX_JOB_NAME_LENGTH:
         return []
     return [
-        f"metadata.name: {len(name)} characters; a job's name may have at most {limits.LONGEST_JOB_NAME}, "
+        f"metadata.name: {len(name)} characters; a job's name may have at most {limits.MAX_JOB_NAME_LENGTH}, "
         "because its Events are named after it"
     ]
 

@@ -180,7 +180,10 @@ class Webhook:
         if isinstance(request, Reply):
             return request
         view = await self._poller.view() if request.operation == "CREATE" else EMPTY_VIEW
-        return review_types.encode_response(review.evaluate(request, view))
+        response = review.evaluate(request, view)
+        if response.allowed and review.verifies_pods(request) and (error := await self._poller.pod_access_error()):
+            response = review.deny_pod_verification(request, error)
+        return review_types.encode_response(response)
 
     def _counted(self, response: Response) -> Response:
         self.responses[response.status_code] = self.responses.get(response.status_code, 0) + 1

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
 from beehive.api import v1alpha1
-from beehive.api.node import Node, version_of
+from beehive.api.node import Node, is_ready, version_of
 from beehive.api.nodeupgradejob import GROUP, NodeUpgradeJobSpec
 from beehive.api.selection import selected
 from beehive.api.version import is_newer, normalised, numbers
@@ -48,7 +48,9 @@ def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[st
     if shared := [name for name in names if name in held]:
         job = held[shared[0]]
         yield f"unfinished job {job} also selects {_listed(shared)}; this job will wait for it"
-    yield from _versions(spec, [(name, version_of(nodes[name])) for name in names if name in nodes])
+    if spec.rollback is None:  # in a rollback, and if the Node is not Ready, only the host knows its version
+        ready = [name for name in names if name in nodes and is_ready(nodes[name])]
+        yield from _versions(spec, [(name, version_of(nodes[name])) for name in ready])
 
 
 def _versions(spec: NodeUpgradeJobSpec, running: Sequence[tuple[str, str]]) -> Iterator[str]:

@@ -18,25 +18,25 @@ from modules.console import crd_reference, settings
 _METRICS = """\
 # Metrics
 
-Every process answers `/metrics` on its admin port (`runtime.admin`, 10350) in Prometheus' form; the edge agent too.
-Made from the code by `make docs`; a test scrapes a real process by a real Prometheus and compares. Times are in
-seconds. Labels have few values: nothing is labelled by node, and by job only the budget of the 20 oldest open ones.
-What each alert (`configs/prometheus/alerts.yaml`) means and what to do stands in [operations](operations.md);
-`configs/grafana/beehive.json` is a dashboard.
+Every process, including the edge agent, serves Prometheus metrics at `/metrics` on its admin port (`runtime.admin`).
+Durations are in seconds. Labels have few values: no metric is labelled by node, and only the failure budgets of the 20
+oldest open jobs are labelled by job. [Operations](operations.md) has a runbook for each alert in
+`configs/prometheus/alerts.yaml`, and `configs/grafana/beehive.json` is a dashboard. `make docs` generates this page
+from the code, and a test compares it with what a real Prometheus scrapes.
 """
 _COUNTED = """
 ## `beehive_counted_total{what=…}`
 
-For who looks closer; names may change with the code. The hub: `sessions`, `replaced`, `frames_in`, `frames_out`,
-`certificates`, `cut_slow`, `cut_mute`, `cut_expired`, `cut_revoked`, `throttled`, `undeliverable`, `refused_frames`,
-`about_another_node`. The uplink: `dial_failures`, `renewals`, `renewal_failures`, `superseded`. etcdmanager: `passes`,
-`passes_failed`, `conditions_written`. admission: answers by HTTP status.
+These counters are for debugging, and their names may change. cloudhub: `sessions`, `replaced`, `frames_in`,
+`frames_out`, `certificates`, `cut_slow`, `cut_mute`, `cut_expired`, `cut_revoked`, `throttled`, `undeliverable`,
+`refused_frames`, `about_another_node`. edgehub: `dial_failures`, `renewals`, `renewal_failures`, `superseded`.
+etcdmanager: `passes`, `passes_failed`, `conditions_written`. admission: responses by HTTP status.
 """
 _REASONS = """\
 # Reason codes
 
-Every entry of a job's `status.nodeStatus` has a phase, and a code that says why (but for Pending and Successful, which
-may have none). Made from the code by `make docs`. `beehive job describe NAME` shows the sentence of each node.
+Each entry of a job's `status.nodeStatus` has a phase and a reason code. Pending, InProgress and Successful entries may
+have no code. `beehive job describe NAME` shows each node's message. `make docs` generates this page from the code.
 
 | Code | Phase | Meaning | What to do |
 |---|---|---|---|
@@ -93,18 +93,18 @@ def reasons() -> str:
     return _REASONS + "\n".join(lines) + "\n"
 
 
-def papers(registry: Sequence[ModuleSpec]) -> dict[str, str]:
+def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
     """Return the text of each generated page, keyed by its file name in docs/."""
     return {
         "nodeupgradejob.md": crd_reference.page(),
         "metrics.md": metrics(registry),
         "reasons.md": reasons(),
-        "settings.md": settings.paper(sections(registry)),
+        "settings.md": settings.page(sections(registry)),
     }
 
 
 if __name__ == "__main__":
     from modules.registry import MODULES
 
-    for name, text in papers(MODULES).items():
+    for name, text in pages(MODULES).items():
         Path(sys.argv[1], name).write_text(text, encoding="utf-8")

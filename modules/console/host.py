@@ -8,13 +8,13 @@ from beehive.environment import rfc3339
 from beehive.messages.attempts import Attempts, CurrentAttempt
 from beehive.messages.host import HostState, LastAttempt
 from beehive.messages.uplink import Link
-from modules.console.times import spoken
+from modules.console.output import format_duration
 
 NAME, _STATE = 12, 16
 _DAY = 86400
 
 
-class Seen(Struct, frozen=True, kw_only=True):
+class HostStatus(Struct, frozen=True, kw_only=True):
     """The status of one host. `-o json` prints this structure."""
 
     agent: str
@@ -26,24 +26,24 @@ class Seen(Struct, frozen=True, kw_only=True):
     link: Link | None
 
 
-def lines(seen: Seen, now: float) -> Iterator[str]:
+def lines(status: HostStatus, now: float) -> Iterator[str]:
     """Yield the lines of the status table."""
-    if not seen.agent:
-        yield _row("agent", "does not run", f"{seen.trouble}; what follows is from its records on disk")
-    elif seen.trouble:
-        yield _row("agent", seen.agent, seen.trouble)
-    if seen.link:
-        yield _row("node", seen.link.node or "has not joined", _certificate(seen.link, now))
-        yield _row("cloud", *_cloud(seen.link, now))
-    if seen.node:
-        yield _row("version", seen.node.version or "no answer", _service(seen.node))
-    yield from _upgrade(seen, now)
-    if seen.node and seen.node.last:
-        yield _row("last", _last(seen.node.last))
-    if seen.link:
-        yield _row("reports", f"{seen.link.waiting} waiting")
-    if seen.attempts and seen.attempts.fault:
-        yield _row("journal", seen.attempts.fault)
+    if not status.agent:
+        yield _row("agent", "not running", f"{status.trouble}; showing its records on disk")
+    elif status.trouble:
+        yield _row("agent", status.agent, status.trouble)
+    if status.link:
+        yield _row("node", status.link.node or "has not joined", _certificate(status.link, now))
+        yield _row("cloud", *_cloud(status.link, now))
+    if status.node:
+        yield _row("version", status.node.version or "no answer", _service(status.node))
+    yield from _upgrade(status, now)
+    if status.node and status.node.last:
+        yield _row("last", _last(status.node.last))
+    if status.link:
+        yield _row("reports", f"{status.link.waiting} waiting")
+    if status.attempts and status.attempts.fault:
+        yield _row("journal", status.attempts.fault)
 
 
 def _row(name: str, state: str, more: str = "") -> str:
@@ -59,20 +59,22 @@ def _certificate(link: Link, now: float) -> str:
     left = link.certificate_ends - now
     if left <= 0:
         return f"certificate expired {_days(-left)} ago; join again with a token: beehive edge join"
-    good = f"certificate good for {_days(left)}" if left >= _DAY else f"certificate ends in {spoken(left)}"
-    return f"{joined}, {good}" if joined else good
+    validity = (
+        f"certificate valid for {_days(left)}" if left >= _DAY else f"certificate expires in {format_duration(left)}"
+    )
+    return f"{joined}, {validity}" if joined else validity
 
 
 def _days(seconds: float) -> str:
     days = int(seconds // _DAY)
-    return f"{days} day{'s' if days > 1 else ''}" if days else spoken(seconds)
+    return f"{days} day{'s' if days > 1 else ''}" if days else format_duration(seconds)
 
 
 def _cloud(link: Link, now: float) -> tuple[str, str]:
     if link.connected:
         latency = f", {max(1, round(link.latency * 1000))} ms" if link.latency else ""
-        return "connected", f"{link.url}, for {spoken(now - link.since)}{latency}"
-    since = f" (for {spoken(now - link.since)})" if link.since else ""
+        return "connected", f"{link.url}, for {format_duration(now - link.since)}{latency}"
+    since = f" (for {format_duration(now - link.since)})" if link.since else ""
     return "not connected", f"{link.trouble}{since}"
 
 
@@ -83,24 +85,24 @@ def _service(node: HostState) -> str:
     return f"{node.service}.service {runs}{known}"
 
 
-def _upgrade(seen: Seen, now: float) -> Iterator[str]:
-    in_hand, waiting = seen.attempts and seen.attempts.in_hand, seen.node and seen.node.waiting
+def _upgrade(status: HostStatus, now: float) -> Iterator[str]:
+    in_hand, waiting = status.attempts and status.attempts.in_hand, status.node and status.node.waiting
     if waiting:
-        expires = f", expires in {spoken(in_hand.owner_left)}" if in_hand and in_hand.owner_left else ""
-        asked = f"asked {spoken(now - waiting.since)} ago{expires}"
+        expires = f", expires in {format_duration(in_hand.owner_left)}" if in_hand and in_hand.owner_left else ""
+        asked = f"asked {format_duration(now - waiting.since)} ago{expires}"
         yield _row("upgrade", f"waiting for you: job {waiting.job} wants {waiting.version} ({asked})")
         yield _row(
             "", f'beehive edge confirm {waiting.job}      or      beehive edge reject {waiting.job} --reason "…"'
         )
     elif in_hand:
-        yield _row("upgrade", _in_hand(in_hand))
-    elif seen.node and seen.node.holder:
-        yield _row("upgrade", f"under way: {seen.node.holder}")
+        yield _row("upgrade", _current_attempt(in_hand))
+    elif status.node and status.node.holder:
+        yield _row("upgrade", f"in progress: {status.node.holder}")
     else:
         yield _row("upgrade", "none")
 
 
-def _in_hand(one: CurrentAttempt) -> str:
+def _current_attempt(one: CurrentAttempt) -> str:
     step = f"{'in' if one.begun else 'before'} {one.step}"
     before = f"{one.from_version} → " if one.from_version else ""
     reason = f"; {one.reason}" if one.reason else ""
@@ -112,5 +114,5 @@ def _last(last: LastAttempt) -> str:
     reason = f": {last.reason}" if last.reason else ""
     return (
         f"{last.from_version} → {last.to_version}, {last.result}, {when[:10]} {when[11:16]} UTC, "
-        f"{spoken(last.seconds)}{reason}"
+        f"{format_duration(last.seconds)}{reason}"
     )

@@ -20,5 +20,5 @@ async def reached(api: Config) -> AsyncIterator[Client]:
             if {code for _, code in client.calls} != {"none"}:
                 raise
             text = f"{error.reason[:1].upper()}{error.reason[1:]}"
-            hint = "Is it up, and the one that you mean? The kubeconfig says which it is, or --config FILE."
+            hint = "Check that it is running, and that the kubeconfig or --config FILE names the right server."
             raise UnavailableError(f"{text}. {hint}") from None

@@ -15,20 +15,20 @@ from beehive.api import limits, v1alpha1
 from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
 from beehive.api.immutability import creation_problems
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
-from beehive.api.validate import is_text, shown
+from beehive.api.validate import is_text, printable
 from beehive.errors import RejectedError
 
 Node = yaml.Node
 _SPECS: Mapping[str, type[Struct]] = {V1ALPHA2: NodeUpgradeJobSpec, V1ALPHA1: v1alpha1.JobSpec}
-_PLACES = {
+_PATHS = {
     "invalid version ": "spec.version",
     "invalid image repo ": "spec.image",
     "both NodeNames ": "spec",
 }
 """Field paths for the messages that match KubeEdge's, which do not name a field."""
 _SELECTORS = frozenset({"nodeNames", "labelSelector"})
-_HALF = re.compile(r"[\ud800-\udfff]")
-_LONGEST_NUMBER = 18
+_SURROGATE = re.compile(r"[\ud800-\udfff]")
+_MAX_DIGITS = 18
 
 
 class _Loader(yaml.SafeLoader):
@@ -37,7 +37,7 @@ class _Loader(yaml.SafeLoader):
     def compose_node(self, parent: Node | None, index: int) -> Node | None:
         if self.check_event(yaml.AliasEvent):
             mark = self.peek_event().start_mark  # type: ignore[no-untyped-call]
-            raise yaml.composer.ComposerError(None, None, "aliases are not taken here; write it out", mark)
+            raise yaml.composer.ComposerError(None, None, "aliases are not supported; write the value out", mark)
         return super().compose_node(parent, index)
 
 
@@ -47,61 +47,63 @@ class Problem(NamedTuple):
     line: int
     """The line number, starting at 1, or 0 if it is unknown."""
     path: str
-    sentence: str
+    message: str
 
 
-class Judged(NamedTuple):
+class Validation(NamedTuple):
     """The result of validating a file: the number of jobs in it and all problems."""
 
     jobs: int
     problems: tuple[Problem, ...]
 
 
-def judged(text: str) -> Judged:
+def validate_text(text: str) -> Validation:
     """Validate a YAML or JSON text, which may contain several documents and Lists."""
     try:
         documents = [one for one in yaml.compose_all(text, Loader=_Loader) if not _is_null(one)]
     except yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
-        what = getattr(error, "problem", None) or "it is no YAML"
-        return Judged(0, (Problem(mark.line + 1 if mark else 0, "", what),))
+        what = getattr(error, "problem", None) or "it is not valid YAML"
+        return Validation(0, (Problem(mark.line + 1 if mark else 0, "", what),))
     except RecursionError:
-        return Judged(0, (Problem(0, "", "it is nested too deeply"),))
+        return Validation(0, (Problem(0, "", "it is nested too deeply"),))
     items = [item for document in documents for item in _items(document)]
-    found = tuple(problem for item in items for problem in sorted(_judge(item), key=attrgetter("line")))
-    return Judged(len(items), found if items else (Problem(0, "", f"it holds no {KIND}"),))
+    found = tuple(problem for item in items for problem in sorted(_validate_item(item), key=attrgetter("line")))
+    return Validation(len(items), found if items else (Problem(0, "", f"it contains no {KIND}"),))
 
 
 def _items(node: Node) -> list[Node]:
     """Return the items of a List, or else the document itself."""
-    below = dict(_children(node))
-    items = below.get("items")
-    is_list = isinstance(items, yaml.SequenceNode) and _text(below.get("kind")).endswith("List")
+    children = dict(_children(node))
+    items = children.get("items")
+    is_list = isinstance(items, yaml.SequenceNode) and _text(children.get("kind")).endswith("List")
     return list(items.value) if is_list and items is not None else [node]
 
 
-def _judge(node: Node) -> Iterator[Problem]:
+def _validate_item(node: Node) -> Iterator[Problem]:
     if unwritable := list(_unwritable(node)):
         yield from unwritable
         return
-    below = dict(_children(node))
-    if not isinstance(node, yaml.MappingNode) or _text(below.get("kind")) != KIND:
-        yield Problem(_line(node), "kind", f"expected a {KIND}, found {shown(_text(below.get('kind'))) or 'none'}")
+    children = dict(_children(node))
+    if not isinstance(node, yaml.MappingNode) or _text(children.get("kind")) != KIND:
+        yield Problem(
+            _line(node), "kind", f"expected a {KIND}, found {printable(_text(children.get('kind'))) or 'none'}"
+        )
         return
-    version = _text(below.get("apiVersion"))
+    version = _text(children.get("apiVersion"))
     kind = _SPECS.get(version)
     if kind is None:
-        yield Problem(_line(below.get("apiVersion", node)), "apiVersion", f"write {V1ALPHA2} or {V1ALPHA1}")
+        yield Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {V1ALPHA2} or {V1ALPHA1}")
         return
     yield from _unknown(node, ("apiVersion", "kind", "metadata", "spec", "status"), "")
-    yield from _twice(node, "")
-    yield from _metadata(below.get("metadata", node))
-    if "spec" not in below:
-        yield Problem(_line(node), "spec", "it is missing; it says what to upgrade")
+    yield from _duplicates(node, "")
+    yield from _metadata(children.get("metadata", node))
+    if "spec" not in children:
+        yield Problem(_line(node), "spec", "it is missing; it must say what to upgrade")
         return
-    shape = list(_shape(below["spec"], shapes.type_info(kind), "spec"))
+    shape = list(_shape(children["spec"], shapes.type_info(kind), "spec"))
     yield from shape
-    yield from _meaning(node, version, frozenset(_field_of(one.path) for one in shape))
+    yield from _rule_problems(node, version, frozenset(_field_of(one.path) for one in shape))
 
 
 def _field_of(path: str) -> str:
@@ -112,8 +114,10 @@ def _field_of(path: str) -> str:
 def _unwritable(node: Node) -> Iterator[Problem]:
     """Yield a problem for each string with a surrogate code point, which cannot be encoded as JSON."""
     if isinstance(node, yaml.ScalarNode):
-        if _HALF.search(str(node.value)):
-            yield Problem(_line(node), "", f"{shown(str(node.value))} holds half a character (\\ud800 to \\udfff)")
+        if _SURROGATE.search(str(node.value)):
+            yield Problem(
+                _line(node), "", f"{printable(str(node.value))} contains an unpaired surrogate (\\ud800 to \\udfff)"
+            )
         return
     for part in node.value:
         for one in part if isinstance(part, tuple) else (part,):
@@ -121,15 +125,16 @@ def _unwritable(node: Node) -> Iterator[Problem]:
 
 
 def _metadata(node: Node) -> Iterator[Problem]:
-    below = dict(_children(node))
-    name, stem = _text(below.get("name")), _text(below.get("generateName"))
+    children = dict(_children(node))
+    name, stem = _text(children.get("name")), _text(children.get("generateName"))
     if not name and not stem:
         yield Problem(_line(node), "metadata.name", "it is missing")
-    elif name and not is_text(name, limits.SUBDOMAIN, limits.LONGEST_JOB_NAME):
+    elif name and not is_text(name, limits.SUBDOMAIN, limits.MAX_JOB_NAME_LENGTH):
         text = (
-            f'"{shown(name)}" cannot be the name of a job; write up to {limits.LONGEST_JOB_NAME} of a-z, 0-9, - and .'
+            f'"{printable(name)}" is not a valid job name; write up to '
+            f"{limits.MAX_JOB_NAME_LENGTH} of a-z, 0-9, - and ."
         )
-        yield Problem(_line(below["name"]), "metadata.name", text)
+        yield Problem(_line(children["name"]), "metadata.name", text)
 
 
 # ---- structure ------------------------------------------------------------------------------------------------------
@@ -144,25 +149,25 @@ def _shape(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
     if isinstance(kind, shapes.StructType) and isinstance(node, yaml.MappingNode):
         fields = {one.encode_name: one for one in kind.fields}
         yield from _unknown(node, tuple(fields), path)
-        yield from _twice(node, path)
-        below = dict(_children(node))
+        yield from _duplicates(node, path)
+        children = dict(_children(node))
         for name, field in fields.items():
-            if name in below and not (_is_null(below[name]) and not field.required):
-                yield from _shape(below[name], field.type, f"{path}.{name}")
+            if name in children and not (_is_null(children[name]) and not field.required):
+                yield from _shape(children[name], field.type, f"{path}.{name}")
             elif field.required:
                 yield Problem(_line(node), f"{path}.{name}", "it is missing")
     elif isinstance(kind, shapes.VarTupleType) and isinstance(node, yaml.SequenceNode):
         for index, one in enumerate(node.value):
             yield from _shape(one, kind.item_type, f"{path}[{index}]")
     elif isinstance(kind, shapes.DictType) and isinstance(node, yaml.MappingNode):
-        yield from _twice(node, path)
+        yield from _duplicates(node, path)
         for name, one in _children(node):
             yield from _shape(one, kind.value_type, f"{path}.{name}")
     else:
         yield from _leaf(node, kind, path)
 
 
-_WORDS: Mapping[type[shapes.Type], tuple[str, str]] = {
+_TYPE_NAMES: Mapping[type[shapes.Type], tuple[str, str]] = {
     shapes.StrType: ("str", "a text"),
     shapes.IntType: ("int", "a whole number"),
     shapes.BoolType: ("bool", "true or false"),
@@ -173,13 +178,15 @@ _WORDS: Mapping[type[shapes.Type], tuple[str, str]] = {
 
 
 def _leaf(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
-    tag, wanted = _WORDS[type(kind)]
+    tag, wanted = _TYPE_NAMES[type(kind)]
     found = node.tag.rpartition(":")[2]
     if found == tag:
-        if tag == "int" and len(node.value) > _LONGEST_NUMBER:
+        if tag == "int" and len(node.value) > _MAX_DIGITS:
             yield Problem(_line(node), path, f"a number of {len(node.value):,} digits is too large")
         return
-    written = shown(str(node.value)) if isinstance(node, yaml.ScalarNode) else {"map": "fields", "seq": "a list"}[found]
+    written = (
+        printable(str(node.value)) if isinstance(node, yaml.ScalarNode) else {"map": "fields", "seq": "a list"}[found]
+    )
     hint = f'; write it in quotes: "{written}"' if tag == "str" and isinstance(node, yaml.ScalarNode) else ""
     yield Problem(_line(node), path, f"expected {wanted}, found {written}{hint}")
 
@@ -189,55 +196,55 @@ def _unknown(node: Node, known: tuple[str, ...], path: str) -> Iterator[Problem]
         if name not in known:
             near = difflib.get_close_matches(name, known, n=1)
             hint = f"; did you mean {near[0]}?" if near else ""
-            yield Problem(_line(value), f"{path}.{shown(name)}".lstrip("."), f"no such field{hint}")
+            yield Problem(_line(value), f"{path}.{printable(name)}".lstrip("."), f"no such field{hint}")
 
 
-def _twice(node: Node, path: str) -> Iterator[Problem]:
+def _duplicates(node: Node, path: str) -> Iterator[Problem]:
     seen: set[str] = set()
     for name, value in _children(node):
         if name in seen:
-            yield Problem(_line(value), f"{path}.{shown(name)}".lstrip("."), "it stands twice; take one away")
+            yield Problem(_line(value), f"{path}.{printable(name)}".lstrip("."), "it is given twice; remove one")
         seen.add(name)
 
 
 # ---- validation rules -----------------------------------------------------------------------------------------------
 
 
-def _meaning(node: Node, version: str, without: frozenset[str]) -> Iterator[Problem]:
+def _rule_problems(node: Node, version: str, without: frozenset[str]) -> Iterator[Problem]:
     """Apply the creation rules, ignoring the spec fields in `without`, whose structure is invalid."""
     if "" in without or "version" in without:
         return
-    below = dict(_children(node))
-    meta = _plain(below["metadata"]) if isinstance(below.get("metadata"), yaml.MappingNode) else {}
-    plain = {"apiVersion": version, "kind": KIND, "metadata": meta, "spec": _plain(below["spec"])}
+    children = dict(_children(node))
+    meta = _plain(children["metadata"]) if isinstance(children.get("metadata"), yaml.MappingNode) else {}
+    plain = {"apiVersion": version, "kind": KIND, "metadata": meta, "spec": _plain(children["spec"])}
     plain["spec"] = {name: value for name, value in plain["spec"].items() if name not in without}
     try:
-        whole = converted(plain, V1ALPHA2)
+        current = converted(plain, V1ALPHA2)
     except RejectedError as problem:
         yield Problem(_line(node), "metadata.annotations", problem.reason)
         return
-    spec = {name: value for name, value in whole["spec"].items() if value is not None}
-    for sentence in creation_problems(msgspec.convert(spec, NodeUpgradeJobSpec)):
-        path, sentence_alone = _placed(sentence)
+    spec = {name: value for name, value in current["spec"].items() if value is not None}
+    for message in creation_problems(msgspec.convert(spec, NodeUpgradeJobSpec)):
+        path, detail = _with_path(message)
         if path == "spec" and without & _SELECTORS:
             continue  # a malformed selector was removed, so this check would mislead
-        yield Problem(_line_of(node, path), path, sentence_alone)
+        yield Problem(_line_of(node, path), path, detail)
 
 
-def _placed(sentence: str) -> tuple[str, str]:
-    path, colon, rest = sentence.partition(": ")
+def _with_path(message: str) -> tuple[str, str]:
+    path, colon, rest = message.partition(": ")
     if colon and path.startswith("spec.") and " " not in path:
         return path, rest
-    return next((place for start, place in _PLACES.items() if sentence.startswith(start)), "spec"), sentence
+    return next((place for start, place in _PATHS.items() if message.startswith(start)), "spec"), message
 
 
 def _line_of(node: Node, path: str) -> int:
     """Return the line of the field, or of its nearest parent that exists."""
     for name in path.split("."):
-        below = dict(_children(node))
-        if name not in below:
+        children = dict(_children(node))
+        if name not in children:
             break
-        node = below[name]
+        node = children[name]
     return _line(node)
 
 

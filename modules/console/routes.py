@@ -14,10 +14,10 @@ from beehive.runtime import chosen, declarations
 def declared(registry: Sequence[ModuleSpec], mode: str) -> list[Declaration]:
     """Return the message declarations of the modules that run in a mode."""
     specs = chosen(registry, mode)
-    made = {
+    modules = {
         spec.name: getattr(spec, mode)(spec.config(), Environment(), Journal(Path("/nonexistent"))) for spec in specs
     }
-    return declarations(specs, made)
+    return declarations(specs, modules)
 
 
 def lines(registry: Sequence[ModuleSpec], mode: str) -> Iterator[tuple[str, str, str, str]]:
@@ -25,10 +25,10 @@ def lines(registry: Sequence[ModuleSpec], mode: str) -> Iterator[tuple[str, str,
     known = declared(registry, mode)
     table_ = routes(known)
     for message in sorted({*table_.owners, *table_.subscribers}, key=lambda one: one.__name__):
-        said = [one.name for one in known if message in (*one.sends, *one.asks)]
-        got = table_.subscribers[message] if message in table_.subscribers else (table_.owners[message],)
-        nobody = "kernel" if message in KERNELS_OWN else "-"
-        yield _kind(message), message.__name__, ", ".join(said) or nobody, ", ".join(got) or "-"
+        senders = [one.name for one in known if message in (*one.sends, *one.asks)]
+        receivers = table_.subscribers[message] if message in table_.subscribers else (table_.owners[message],)
+        no_sender = "kernel" if message in KERNELS_OWN else "-"
+        yield _kind(message), message.__name__, ", ".join(senders) or no_sender, ", ".join(receivers) or "-"
 
 
 def table(registry: Sequence[ModuleSpec], mode: str) -> str:
@@ -40,22 +40,22 @@ def table(registry: Sequence[ModuleSpec], mode: str) -> str:
 
 
 _SIGNS = {"command": "-", "event": "~", "request": "="}
-_WORDS = "  classDef words fill:none,stroke:none,font-size:13px"
+_LABEL_STYLE = "  classDef words fill:none,stroke:none,font-size:13px"
 """The style of arrow labels. Each label is a node, because Mermaid lets edge labels overlap but not nodes."""
 
 
 def mermaid(registry: Sequence[ModuleSpec], mode: str) -> str:
     """Format a diagram with one arrow per sender and receiver. Messages that a module sends to itself are omitted."""
     arrows: dict[tuple[str, str], list[str]] = {}
-    for kind, message, said, got in lines(registry, mode):
-        for sender in said.split(", "):
-            for receiver in got.split(", "):
+    for kind, message, senders, receivers in lines(registry, mode):
+        for sender in senders.split(", "):
+            for receiver in receivers.split(", "):
                 if "-" not in (receiver, sender) and sender not in ("kernel", receiver):
                     arrows.setdefault((sender, receiver), []).append(f"{_SIGNS[kind]} {message}")
     body = [
         f'  {a} --- {a}_{b}["{"<br>".join(sorted(names))}"]:::words --> {b}' for (a, b), names in sorted(arrows.items())
     ]
-    return "\n".join((f"%% mode {mode}: - command, ~ event, = request", "flowchart LR", *body, _WORDS, ""))
+    return "\n".join((f"%% mode {mode}: - command, ~ event, = request", "flowchart LR", *body, _LABEL_STYLE, ""))
 
 
 def _kind(message: type[Message]) -> str:

@@ -11,7 +11,7 @@ from beehive.api.openapi import explained
 from beehive.config import Duration, environment_names, former_paths
 from beehive.settings import is_struct
 
-_HEAD = """\
+_INTRODUCTION = """\
 # Settings
 
 A process reads a YAML file (`--config FILE`), then the environment, then its flags; a later source overrides an earlier
@@ -38,9 +38,9 @@ the former names, so keep them in the file of a host whose agent may still be ro
 |---|---|"""
 
 
-def paper(sections: Mapping[str, type[Struct]]) -> str:
+def page(sections: Mapping[str, type[Struct]]) -> str:
     """Return the text of the page. Raise KeyError with the setting's name if one has no docstring."""
-    parts = [_HEAD]
+    parts = [_INTRODUCTION]
     for name, kind in sections.items():
         names = {path: variable for variable, path in environment_names(kind, name).items()}
         rows = [f"| `{path}` | `{names[path]}` | {default} | {text} |" for path, default, text in _leaves(kind, name)]
@@ -53,16 +53,16 @@ def paper(sections: Mapping[str, type[Struct]]) -> str:
 
 
 def _leaves(kind: type[Struct], path: str) -> Iterator[tuple[str, str, str]]:
-    told = explained(kind)
+    descriptions = explained(kind)
     for field in msgspec.structs.fields(kind):
         below = f"{path}.{field.encode_name}"
         if is_struct(field.type):
             yield from _leaves(field.type, below)
         else:
-            yield below, _spoken(field), told[field.name].replace("|", "\\|")
+            yield below, _default_of(field), descriptions[field.name].replace("|", "\\|")
 
 
-def _spoken(field: Any) -> str:
+def _default_of(field: Any) -> str:
     """Format a field's default as it would be written in a configuration file."""
     if field.default is msgspec.NODEFAULT:
         return "required" if field.default_factory is msgspec.NODEFAULT else _written(field.default_factory())

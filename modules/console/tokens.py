@@ -26,8 +26,8 @@ class PkiAdmin:
     Its methods raise UnavailableError or RejectedError on failure.
     """
 
-    def __init__(self, vault: SecretStore, world: Environment) -> None:
-        self._vault, self._world = vault, world
+    def __init__(self, secret_store: SecretStore, environment: Environment) -> None:
+        self._store, self._environment = secret_store, environment
 
     async def create(self, node: str, uses: int, lifetime: float) -> str:
         """Create a token for `uses` nodes (0 for unlimited), or only for `node`, valid for `lifetime` seconds.
@@ -37,41 +37,41 @@ class PkiAdmin:
         if node:
             identity.common_name(node)
         if lifetime < 1:
-            raise RejectedError("a token must be good for a second at least, for instance for 24h")
-        ca = (await self._vault.authority(self._world.now())).ca
-        now = self._world.now()
-        token = Token(id=self._world.new_id(), expires=now + lifetime, node=node, uses=uses, made=now)
+            raise RejectedError("a token's lifetime must be at least one second, such as 24h")
+        ca = (await self._store.authority(self._environment.now())).ca
+        now = self._environment.now()
+        token = Token(id=self._environment.new_id(), expires=now + lifetime, node=node, uses=uses, made=now)
         made: list[str] = []
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
-            book, text = tokens.create(self._book(data), token, ca.certificate)
+            token_list, text = tokens.create(self._token_list(data), token, ca.certificate)
             made.append(text)
-            return tokens.write(book, self._world.now())
+            return tokens.write(token_list, self._environment.now())
 
-        await self._vault.update(self._vault.names.tokens, change)
+        await self._store.update(self._store.names.tokens, change)
         return made[-1]
 
     async def all(self) -> tuple[Token, ...]:
         """Return the metadata of all tokens. The tokens themselves are not included."""
         found: list[Token] = []
 
-        def look(data: Mapping[str, bytes]) -> None:
-            book = tokens.read(data)
-            found[:] = book.tokens if book else ()
+        def collect(data: Mapping[str, bytes]) -> None:
+            token_list = tokens.read(data)
+            found[:] = token_list.tokens if token_list else ()
 
-        await self._vault.update(self._vault.names.tokens, look)
+        await self._store.update(self._store.names.tokens, collect)
         return tuple(found)
 
     async def revoke(self, token_id: str) -> None:
         """Revoke a token. Raise RejectedError if there is no token with this ID."""
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
-            book = tokens.read(data)
-            if book is None:
-                raise RejectedError("no join token was ever made: beehive token create")
-            return tokens.write(tokens.revoke(book, token_id), self._world.now())
+            token_list = tokens.read(data)
+            if token_list is None:
+                raise RejectedError("no join token exists; create one with: beehive token create")
+            return tokens.write(tokens.revoke(token_list, token_id), self._environment.now())
 
-        await self._vault.update(self._vault.names.tokens, change)
+        await self._store.update(self._store.names.tokens, change)
 
     # ---- certificates ------------------------------------------------------------------------------------------
 
@@ -80,40 +80,40 @@ class PkiAdmin:
         identity.common_name(node)
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
-            return revocations.write(revocations.read(data).revoke(node, self._world.now(), reason))
+            return revocations.write(revocations.read(data).revoke(node, self._environment.now(), reason))
 
-        await self._vault.update(self._vault.names.revoked, change)
+        await self._store.update(self._store.names.revoked, change)
 
     async def revoked(self) -> tuple[Revocation, ...]:
         """Return all certificate revocations."""
-        return (await self._vault.revocations()).all()
+        return (await self._store.revocations()).all()
 
     async def authority(self) -> Authority:
         """Return the current CA and the earlier ones that are still trusted."""
-        return await self._vault.authority(self._world.now())
+        return await self._store.authority(self._environment.now())
 
     async def rotate(self) -> Authority:
         """Create a new CA. The previous one remains trusted until `retire` is called."""
         await self.authority()
-        return await self._vault.change_authority(lambda one: pki.rotate(one, self._world.now()))
+        return await self._store.change_authority(lambda one: pki.rotate(one, self._environment.now()))
 
     async def retire(self) -> Authority:
         """Stop trusting the earlier CAs. Raise RejectedError if there are none."""
 
         def change(one: Authority) -> Authority:
             if not one.trusted:
-                raise RejectedError("there is no earlier CA to retire: beehive ca rotate makes a new one")
+                raise RejectedError("there is no earlier CA to retire; beehive ca rotate creates a new one")
             return pki.retire(one)
 
-        return await self._vault.change_authority(change)
+        return await self._store.change_authority(change)
 
     @staticmethod
-    def _book(data: Mapping[str, bytes]) -> tokens.TokenList:
+    def _token_list(data: Mapping[str, bytes]) -> tokens.TokenList:
         return tokens.read(data) or tokens.TokenList(secrets.token_bytes(tokens.KEY_BYTES))
 
 
 @asynccontextmanager
-async def open_desk(api: ApiConfig, hub: HubConfig, world: Environment) -> AsyncIterator[PkiAdmin]:
+async def open_pki_admin(api: ApiConfig, hub: HubConfig, environment: Environment) -> AsyncIterator[PkiAdmin]:
     """Open a PkiAdmin for the configured cluster."""
     async with reached(api) as client:
         others = Others(client, api.namespace)
@@ -123,6 +123,6 @@ async def open_desk(api: ApiConfig, hub: HubConfig, world: Environment) -> Async
                 return await others.get_secret(request)
             if isinstance(request, PutSecret):
                 return await others.put_secret(request)
-            raise TypeError(f"the desk does not ask {type(request).__name__}")
+            raise TypeError(f"PkiAdmin cannot send {type(request).__name__}")
 
-        yield PkiAdmin(SecretStore(ask, hub.secrets), world)
+        yield PkiAdmin(SecretStore(ask, hub.secrets), environment)

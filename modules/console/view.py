@@ -1,11 +1,11 @@
-"""Format a job's node table, progress bar and final summary. No I/O is performed."""
+"""Format a job's node table, each node's message, the progress bar and the final summary. No I/O is performed."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from beehive.api import nodeupgradejob as api
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
-from modules.console.table import beside, cut
+from modules.console.output import beside, cut, parse_time, relative
 from modules.taskmanager.cloud.plan.summary import step_of
 
 COLOURS = {
@@ -14,8 +14,8 @@ COLOURS = {
 """The color of each phase: green for success, yellow for running or skipped, and red for failed or unknown."""
 
 _BAR = 36
-LEAST_BAR = 10
-_ROOM = 30
+MIN_BAR_WIDTH = 10
+_MIN_MESSAGE_WIDTH = 30
 """The minimum width of the WHY column. With less space, FROM and RUNNING are omitted."""
 NARROW = 100
 """On a narrower terminal, FROM and RUNNING are omitted. The title still shows the versions."""
@@ -61,7 +61,7 @@ def narrowed(table: Sequence[Row]) -> list[tuple[str, ...]]:
 def whole(rows: Sequence[Row], width: int) -> list[list[str]]:
     """Format the table with wrapped instead of truncated messages. Return each row's lines, header first."""
     table: Sequence[tuple[str, ...]] = [HEADER, *rows]
-    if width - max(len(start) for start, _ in _starts(table)) < _ROOM:
+    if width - max(len(start) for start, _ in _starts(table)) < _MIN_MESSAGE_WIDTH:
         table = narrowed([HEADER, *rows])
     return [beside(start, why, width) for start, why in _starts(table)]
 
@@ -76,7 +76,7 @@ def _starts(table: Sequence[tuple[str, ...]]) -> Iterator[tuple[str, str]]:
 def fitted(status: JobStatus, tolerated: int, seconds: float, width: int, more: str = "") -> str:
     """Format the progress bar, sized to the remaining width and followed by `more`."""
     left = width - len(bar(status, tolerated, seconds, 0)) - len(more)
-    return bar(status, tolerated, seconds, max(LEAST_BAR, min(_BAR, left))) + more
+    return bar(status, tolerated, seconds, max(MIN_BAR_WIDTH, min(_BAR, left))) + more
 
 
 def bar(status: JobStatus, tolerated: int, seconds: float, size: int = _BAR) -> str:
@@ -98,6 +98,56 @@ def summary(job: NodeUpgradeJob, seconds: float) -> str:
         (status.successful, "upgraded"), (rolled_back, "rolled back"), (status.failed - rolled_back, "failed"),
         (status.unknown, "unknown"), (status.skipped, "skipped"),
     )  # fmt: skip
-    told = ", ".join(f"{count} {what}" for count, what in counts if count)
+    parts = ", ".join(f"{count} {what}" for count, what in counts if count)
     phase = f"{status.phase} ({status.reason})" if status.reason else status.phase
-    return f" Done in {seconds:.1f} s: {told or 'nothing to do'}. Job {job.metadata.name} is {phase}."
+    return f" Done in {seconds:.1f} s: {parts or 'nothing to do'}. Job {job.metadata.name} is {phase}."
+
+
+_MESSAGES = {
+    "AlreadyAtVersion": "already at the version",
+    "Newer": "runs a newer version; allowDowngrade is false",
+    "NotFound": "the Node does not exist",
+    "NotAnEdgeNode": "the Node is not an edge node",
+    "NotReady": "the Node is not Ready",
+    "NotConnected": "not connected",
+    "BudgetExceeded": "not started: too many others failed",
+    "Aborted": "stopped because the job was aborted",
+    "Rejected": "the host administrator rejected it",
+    "ConfirmationExpired": "the host administrator did not respond in time",
+    "TimedOut": "no report before the deadline",
+    "RolledBack": "rolled back",
+    "RollbackFailed": "the rollback failed too; this host needs attention",
+    "CordonFailed": "could not be cordoned",
+    "Verifying": "verifying its Node",
+    "RollbackRequested": "rollback requested",
+    "RollingBack": "rolling back",
+    "NodeUnhealthy": "the Node is not healthy",
+    "WaitingConfirmation": "waiting for confirmation",
+    "QuorumAtRisk": "waiting, because etcd needs it for its quorum",
+}
+_PREFIXED = ("RolledBack", "Verifying", "RollbackRequested", "RollingBack")
+"""The codes whose entries hold only a cause or a remark, so that the message must also say what is happening."""
+
+
+def message_of(entry: NodeEntry) -> str:
+    """Return what happened to the node and why. Durations are measured up to the entry's `since` time."""
+    return relative(_message(entry), parse_time(entry.since) or 0.0)
+
+
+def _message(entry: NodeEntry) -> str:
+    if entry.phase == api.SUCCESSFUL:
+        came_from = f" from {entry.historic_version}" if entry.historic_version else ""
+        return entry.reason or f"upgraded{came_from}"
+    default = _MESSAGES.get(entry.reason_code, entry.reason_code)
+    if entry.reason_code in _PREFIXED and entry.reason and not entry.reason.startswith(default):
+        return f"{default}: {entry.reason}"
+    if entry.phase == api.IN_PROGRESS and not entry.reason:
+        return default or _current_action(entry)
+    return entry.reason or default
+
+
+def _current_action(entry: NodeEntry) -> str:
+    """Describe the running action, which is the one after the last completed action."""
+    ended = [one.action for one in entry.action_flow or ()]
+    following = {api.CHECK: "backing up", api.WAITING_CONFIRMATION: "backing up", api.BACK_UP: "upgrading"}
+    return following.get(ended[-1], "") if ended else "checking"

@@ -11,8 +11,7 @@ from rich.live import Live
 from rich.text import Text
 
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from modules.console.sentences import sentence
-from modules.console.view import COLOURS, Row, fitted, lines, row, whole
+from modules.console.view import COLOURS, Row, fitted, lines, message_of, row, whole
 
 Running = Callable[[str], str]
 """Returns the version that the named host's program currently reports."""
@@ -42,7 +41,7 @@ def rows(job: NodeUpgradeJob, running: Running, notes: Notes) -> list[Row]:
 
 
 def _message(entry: NodeEntry, note: str) -> str:
-    return "; ".join(part for part in (sentence(entry), note) if part)
+    return "; ".join(part for part in (message_of(entry), note) if part)
 
 
 class LiveTable:

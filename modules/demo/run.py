@@ -12,8 +12,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from modules.console.screen import columns
-from modules.console.table import beside, folded
+from modules.console.output import beside, columns, wrapped
 from modules.console.view import summary
 from modules.demo.cluster import running
 from modules.demo.display import Display, Lines, LiveTable, ended, rows, wants_terminal
@@ -52,7 +51,7 @@ def _heading(scenario: Scenario) -> str:
         f" Beehive demo: 1 cluster (embedded), {len(scenario.hosts)} edge hosts, {OLD} → {NEW}, "
         f"{scenario.concurrency} at a time, tolerance {scenario.tolerate}", f" ({scenario.title})", "",
     )  # fmt: skip
-    return "\n".join(folded(text_lines, columns()))
+    return "\n".join(wrapped(text_lines, columns()))
 
 
 def _print(text: str, *, quiet: bool) -> None:
@@ -75,7 +74,7 @@ def _print_result(name: str, outcome: Outcome, runner: ScenarioRunner, as_json: 
     for line in ended(outcome.job, table, columns() or _UNCUT):
         console.print(line)
     text_lines = ["", summary(outcome.job, outcome.seconds), *_conclusion(outcome.deviations())]
-    for text in folded(text_lines, columns()):
+    for text in wrapped(text_lines, columns()):
         console.print(text)
     if not outcome.deviations():
         suggestions = [(f"--scenario {scenario}", SCENARIOS[scenario].title) for scenario in _next_scenarios(name)]

@@ -5,7 +5,7 @@ import hashlib
 import msgspec
 from msgspec import Struct
 
-from beehive.api.limits import MOST_ARCHITECTURES
+from beehive.api.limits import MAX_ARCHITECTURES
 from beehive.messages.images import Digests, DigestsResult, NoDigests
 
 MAX_BYTES = 4 * 1024 * 1024
@@ -86,8 +86,8 @@ def _of_index(entries: tuple[_Entry, ...], digest: str, host: str, image: str) -
     names = sorted({_name(one) for one in platforms if one.architecture.isascii() and one.architecture.isalnum()})
     if not names:
         return NoDigests(f"{image} in registry {host} is not built for any Linux platform")
-    if len(names) > MOST_ARCHITECTURES:
-        return NoDigests(f"{image} in registry {host} is built for more than {MOST_ARCHITECTURES} platforms")
+    if len(names) > MAX_ARCHITECTURES:
+        return NoDigests(f"{image} in registry {host} is built for more than {MAX_ARCHITECTURES} platforms")
     return Digests(dict.fromkeys(names, digest))
 
 

@@ -13,7 +13,7 @@ from modules.console.job import plan
 from modules.console.job.build import Manifest, job_of
 from modules.console.job.client import Jobs
 from modules.console.job.explain import ended
-from modules.console.times import nodes
+from modules.console.output import nodes
 from modules.taskmanager import codes
 
 Change = dict[str, Any]
@@ -29,7 +29,7 @@ def resume(job: NodeUpgradeJob) -> Change:
     """Return the spec change that resumes the job. Raise RejectedError if it was aborted or has finished."""
     _must_not_be_aborted(job)
     if ended(job) and job.status.observed_retry >= job.spec.retry:
-        left = f" Try again what failed: beehive job retry {job.metadata.name}" if again(job) else ""
+        left = f" To retry the nodes that failed, run: beehive job retry {job.metadata.name}" if retryable(job) else ""
         raise RejectedError(f"{_has_ended(job)}; there is nothing to resume.{left}")
     return {"suspend": False} if job.spec.suspend else {}
 
@@ -43,12 +43,15 @@ def abort(job: NodeUpgradeJob) -> Change:
 def retry(job: NodeUpgradeJob) -> Change:
     """Return the spec change that retries the job. Raise RejectedError if it was aborted or has no node to retry."""
     _must_not_be_aborted(job)
-    if not again(job):
-        raise RejectedError(f"Job {job.metadata.name} has no node to try again: none failed, was away or was left out.")
+    if not retryable(job):
+        raise RejectedError(
+            f"Job {job.metadata.name} has no node to retry: none failed, was offline "
+            "or was skipped for the failure budget."
+        )
     return {"retry": job.spec.retry + 1}
 
 
-def again(job: NodeUpgradeJob) -> list[NodeEntry]:
+def retryable(job: NodeUpgradeJob) -> list[NodeEntry]:
     """Return the entries that a retry reopens: failed or unknown nodes, and those skipped for a retryable reason."""
     return [
         entry
@@ -64,19 +67,19 @@ def would_abort(job: NodeUpgradeJob) -> list[str]:
     return [
         f"Job {job.metadata.name} to {job.spec.version}: {status.done or '0/0'} done.",
         f"  {nodes(status.pending)} will not be started.",
-        f"  {nodes(status.in_progress)} in flight will stop if they have not begun to swap, and finish if they have.",
-        "An abort cannot be taken back; beehive job suspend can.",
+        f"  {nodes(status.in_progress)} in progress will stop, unless they have begun to replace their program.",
+        "An abort cannot be undone. To pause the job instead, use beehive job suspend.",
     ]
 
 
 def would_retry(job: NodeUpgradeJob) -> list[str]:
     """Describe the effect of a retry. Raise RejectedError as `retry` does."""
     retry(job)
-    tried = again(job)
-    names = ", ".join(entry.node_name for entry in tried[:3])
-    more = f" and {len(tried) - 3:,} more" if len(tried) > 3 else ""
+    entries = retryable(job)
+    names = ", ".join(entry.node_name for entry in entries[:3])
+    more = f" and {len(entries) - 3:,} more" if len(entries) > 3 else ""
     pace = f"{job.spec.concurrency:,} at a time"
-    return [f"Job {job.metadata.name} will try again {nodes(len(tried))}, {pace}: {names}{more}."]
+    return [f"Job {job.metadata.name} will retry {nodes(len(entries))}, {pace}: {names}{more}."]
 
 
 def _must_be_open(job: NodeUpgradeJob, verb: str) -> None:
@@ -85,14 +88,14 @@ def _must_be_open(job: NodeUpgradeJob, verb: str) -> None:
 
 
 def _has_ended(job: NodeUpgradeJob) -> str:
-    word = "Completed" if job.status.phase == COMPLETED else FAILURE
-    return f"Job {job.metadata.name} has ended ({word})"
+    phase = "Completed" if job.status.phase == COMPLETED else FAILURE
+    return f"Job {job.metadata.name} has ended ({phase})"
 
 
 def _must_not_be_aborted(job: NodeUpgradeJob) -> None:
     if job.spec.abort:
         raise RejectedError(
-            f"Job {job.metadata.name} was aborted, which is final. Make a new job for those that are left."
+            f"Job {job.metadata.name} was aborted, which is final. Create a new job for the remaining nodes."
         )
 
 
@@ -108,28 +111,29 @@ async def watch(jobs: Jobs, name: str, timeout: float | None) -> bool:
 
     Raise RejectedError if it does not finish within `timeout` seconds.
     """
-    from modules.console.job.watch import last_word, screen  # noqa: PLC0415 - only needed for the live view
+    from modules.console.job.watch import final_summary, screen  # noqa: PLC0415 - only needed for the live view
 
     console = Console(highlight=False)
     last: NodeUpgradeJob | None = None
     try:
         async with asyncio.timeout(timeout):
-            with screen(console) as shown:
-                async with contextlib.aclosing(jobs.follow(name, _say)) as following:
+            with screen(console) as display:
+                async with contextlib.aclosing(jobs.follow(name, _warn)) as following:
                     async for found in following:
                         last = found.job
-                        shown.look(last)
+                        display.show(last)
                         if ended(last) and last.status.observed_retry >= last.spec.retry:
                             break
     except TimeoutError:
         raise RejectedError(
-            f"Job {name} has not ended within {timeout:g} s; it goes on. See why: beehive job describe {name}"
+            f"Job {name} has not ended within {timeout:g} s and is still running. To see "
+            f"why, run: beehive job describe {name}"
         ) from None
     if last is None:
         return False
-    console.print(last_word(last), soft_wrap=not console.is_terminal, markup=False)
+    console.print(final_summary(last), soft_wrap=not console.is_terminal, markup=False)
     return last.status.phase == COMPLETED
 
 
-def _say(text: str) -> None:
+def _warn(text: str) -> None:
     print(text, file=sys.stderr, flush=True)

@@ -12,18 +12,18 @@ from beehive.api.nodeupgradejob import API_VERSION, GROUP, KIND, LabelSelector, 
 from beehive.api.version import image_tag
 from beehive.errors import RejectedError
 from modules.console.job.errors import problems_text
-from modules.console.manifests import judged
+from modules.console.manifests import validate_text
 
 Manifest = dict[str, Any]
 _TERM = re.compile(
     r"\s*(?P<key>[^\s=!,()]+)\s*(?:(?P<op>==?|!=)\s*(?P<value>[^\s,()=!]*)|(?P<set>in|notin)\s*\((?P<values>[^()]*)\))?\s*"
 )
-_LONGEST_STEM = 50
+_MAX_STEM_LENGTH = 50
 
 
 def manifest(name: str, spec: dict[str, Any]) -> Manifest:
     """Return the manifest for this spec. Without a name, the API server generates one from the version."""
-    stem = re.sub(r"[^a-z0-9.-]", "-", image_tag(str(spec["version"])).lower())[:_LONGEST_STEM]
+    stem = re.sub(r"[^a-z0-9.-]", "-", image_tag(str(spec["version"])).lower())[:_MAX_STEM_LENGTH]
     named = {"name": name} if name else {"generateName": f"to-{stem}-"}
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": named, "spec": spec}
 
@@ -36,20 +36,18 @@ def from_text(text: str, source: str) -> Manifest:
         mark = getattr(error, "problem_mark", None)
         where = f"line {mark.line + 1}: " if mark else ""
         raise RejectedError(
-            f"{source} is no YAML: {where}{getattr(error, 'problem', None) or 'it cannot be read'}."
+            f"{source} is not valid YAML: {where}{getattr(error, 'problem', None) or 'it cannot be read'}."
         ) from None
     except ValueError as error:  # for example a number with thousands of digits, or February 31
-        raise RejectedError(
-            f"{source} holds a number or a date that cannot be read: {str(error).partition(';')[0]}."
-        ) from None
+        raise RejectedError(f"{source} contains an invalid number or date: {str(error).partition(';')[0]}.") from None
     except RecursionError:
-        raise RejectedError(f"{source} is no job: it is nested too deeply.") from None
+        raise RejectedError(f"{source} is not a job: it is nested too deeply.") from None
     if len(documents) != 1 or not isinstance(documents[0], dict):
-        raise RejectedError(f"{source} must hold one NodeUpgradeJob; it holds {len(documents)} documents.")
+        raise RejectedError(f"{source} must contain one NodeUpgradeJob, but contains {len(documents)} documents.")
     found: Manifest = documents[0]
     if found.get("kind") != KIND or not str(found.get("apiVersion", "")).startswith(f"{GROUP}/"):
         raise RejectedError(
-            f"{source} holds a {found.get('kind', 'thing without kind')}, not a {KIND} of {API_VERSION}."
+            f"{source} holds a {found.get('kind', 'document without a kind')}, not a {KIND} of {API_VERSION}."
         )
     if found["apiVersion"] != API_VERSION:
         raise RejectedError(
@@ -58,8 +56,8 @@ def from_text(text: str, source: str) -> Manifest:
     if not isinstance(found.get("metadata"), dict) or not isinstance(found.get("spec"), dict):
         raise RejectedError(f"{source} needs both metadata and spec.")
     _must_be_json(found, source)
-    if wrong := judged(text).problems:
-        lines = (f"* line {one.line}: {one.path + ': ' if one.path else ''}{one.sentence}" for one in wrong)
+    if problems := validate_text(text).problems:
+        lines = (f"* line {one.line}: {one.path + ': ' if one.path else ''}{one.message}" for one in problems)
         raise RejectedError("\n".join((f"{source} is invalid:", *lines)))
     return found
 
@@ -68,24 +66,26 @@ def _must_be_json(found: Manifest, source: str) -> None:
     try:
         msgspec.json.encode(found)
     except UnicodeEncodeError:
-        raise RejectedError(f"{source} holds half a character (\\ud800 to \\udfff), which no JSON can hold.") from None
+        raise RejectedError(
+            f"{source} contains an unpaired surrogate (\\ud800 to \\udfff), which JSON cannot encode."
+        ) from None
     except RecursionError:
-        raise RejectedError(f"{source} is no job: it is nested too deeply.") from None
+        raise RejectedError(f"{source} is not a job: it is nested too deeply.") from None
     except TypeError as error:
-        raise RejectedError(f"{source} holds what no JSON can hold: {error}.") from None
+        raise RejectedError(f"{source} contains a value that JSON cannot encode: {error}.") from None
 
 
-def job_of(made: Manifest) -> NodeUpgradeJob:
+def job_of(result: Manifest) -> NodeUpgradeJob:
     """Validate the manifest for creation and return the job. Raise RejectedError, listing all problems."""
-    name = str(made["metadata"].get("name", ""))
+    name = str(result["metadata"].get("name", ""))
     try:
-        job = msgspec.convert({"metadata": {"name": name}, "spec": made["spec"]}, NodeUpgradeJob)
+        job = msgspec.convert({"metadata": {"name": name}, "spec": result["spec"]}, NodeUpgradeJob)
     except msgspec.ValidationError as error:
         text, _, place = str(error).partition(" - at `$")
         raise RejectedError(problems_text(name, [f"{place.strip('`.') or 'spec'}: {text}"])) from None
-    wrong = creation_problems(job.spec)
-    if wrong:
-        raise RejectedError(problems_text(name, wrong))
+    problems = creation_problems(job.spec)
+    if problems:
+        raise RejectedError(problems_text(name, problems))
     return job
 
 
@@ -96,16 +96,18 @@ def selector(text: str) -> dict[str, Any]:
     for term in _terms(text):
         negated, found = term.startswith("!"), _TERM.fullmatch(term.removeprefix("!"))
         if not found or (negated and (found["op"] or found["set"])):
-            raise ValueError(f'"{term}" is no requirement; write key=value, key!=value, key, !key or key in (a,b)')
+            raise ValueError(
+                f'"{term}" is not a valid requirement; write key=value, key!=value, key, !key or key in (a,b)'
+            )
         key = found["key"]
         if found["op"] in ("=", "==") and labels.setdefault(key, found["value"]) == found["value"]:
             continue
         expressions.append({"key": key, **_expression(found, negated)})
-    made: dict[str, Any] = {"matchLabels": labels} if labels else {}
+    result: dict[str, Any] = {"matchLabels": labels} if labels else {}
     if expressions:
-        made["matchExpressions"] = expressions
-    msgspec.convert(made, LabelSelector)
-    return made
+        result["matchExpressions"] = expressions
+    msgspec.convert(result, LabelSelector)
+    return result
 
 
 def _terms(text: str) -> Iterator[str]:

@@ -11,9 +11,9 @@ from msgspec import Struct
 from beehive.api import limits
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import API_VERSION, PLURAL, NodeUpgradeJob
-from beehive.api.validate import is_text, shown
+from beehive.api.validate import is_text, printable
 from beehive.errors import RejectedError, UnavailableError
-from modules.console.job.errors import refusal
+from modules.console.job.errors import error_for
 from modules.console.kube_client import reached
 from modules.informer.client import MERGE_PATCH, Client
 from modules.informer.config import Config as ApiConfig
@@ -24,7 +24,7 @@ NODES = "/api/v1/nodes"
 _EVENTS = "/api/v1/namespaces/default/events?fieldSelector=source%3Dbeehive"
 _PAGE = 500
 _WATCH = 60.0
-_PAUSE, _LONGEST_PAUSE = 0.5, 10.0
+_INITIAL_BACKOFF, _MAX_BACKOFF = 0.5, 10.0
 _TRIES = 5
 
 T = TypeVar("T")
@@ -78,13 +78,15 @@ class Jobs:
 
     async def get(self, name: str) -> Found:
         """Read the named job."""
-        return _found(self._good(await self._client.get(_path(name)), "get", name).body)
+        return _found(self._checked(await self._client.get(_path(name)), "get", name).body)
 
     async def create(self, manifest: dict[str, Any], *, dry: bool = False) -> Found:
         """Create a job. With `dry`, the API server validates it but does not store it."""
         name = str(manifest["metadata"].get("name", ""))
         path = f"{JOBS}?fieldValidation=Strict{'&dryRun=All' if dry else ''}"
-        return _found(self._good(await self._client.create(path, msgspec.json.encode(manifest)), "create", name).body)
+        return _found(
+            self._checked(await self._client.create(path, msgspec.json.encode(manifest)), "create", name).body
+        )
 
     async def change(self, name: str, spec: Callable[[NodeUpgradeJob], dict[str, Any]], *, dry: bool = False) -> Found:
         """Patch the spec with the fields that `spec` returns for the current job. On a conflict, reread and retry."""
@@ -98,35 +100,35 @@ class Jobs:
             body = msgspec.json.encode({"metadata": guard, "spec": wanted})
             reply = await self._client.patch(path, body, MERGE_PATCH)
             if reply.status != 409:
-                return _found(self._good(reply, "patch", name).body)
-        raise UnavailableError(f"Others change job {name} all the time; try again in a moment.")
+                return _found(self._checked(reply, "patch", name).body)
+        raise UnavailableError(f"Job {name} keeps being changed by other clients. Try again in a moment.")
 
-    async def follow(self, name: str, cut: Callable[[str], None]) -> AsyncGenerator[Found, None]:
+    async def follow(self, name: str, on_error: Callable[[str], None]) -> AsyncGenerator[Found, None]:
         """Yield the job's current state and then each update. Raise RejectedError when the job is deleted.
 
         If the API server becomes unavailable after the first read, pass the error to `cut` and retry with backoff.
         """
-        pause, seen = _PAUSE, False
+        delay, seen = _INITIAL_BACKOFF, False
         while True:
             try:
                 found = await self.get(name)
-                pause, seen = _PAUSE, True
+                delay, seen = _INITIAL_BACKOFF, True
                 yield found
                 async for changed in self._changes(found):
                     yield changed
             except UnavailableError as error:
                 if not seen:
                     raise
-                cut(f"{error}; trying again in {pause:g} s")
-                await asyncio.sleep(pause)
-                pause = min(_LONGEST_PAUSE, pause * 2)
+                on_error(f"{error}; trying again in {delay:g} s")
+                await asyncio.sleep(delay)
+                delay = min(_MAX_BACKOFF, delay * 2)
 
     async def _changes(self, last: Found) -> AsyncIterator[Found]:
         """Yield the job's updates until the watch ends, which the server does after a minute."""
         meta = last.job.metadata
         async with self._client.watch(JOBS, meta.resource_version, _WATCH, name=meta.name) as stream:
             if stream.refused and stream.refused.status != 410:
-                self._good(stream.refused, "watch", meta.name)
+                self._checked(stream.refused, "watch", meta.name)
             if stream.refused:
                 return
             async for lines in stream.lines():
@@ -142,21 +144,21 @@ class Jobs:
         found: list[msgspec.Raw] = []
         token = ""
         while True:
-            page = _decoded(self._good(await self._client.list(path, _PAGE, token), verb, what).body, _List)
+            page = _decoded(self._checked(await self._client.list(path, _PAGE, token), verb, what).body, _List)
             found += page.items or ()
             token = page.metadata.continue_
             if not token:
                 return found
 
-    def _good(self, reply: Reply, verb: str, what: str) -> Reply:
+    def _checked(self, reply: Reply, verb: str, what: str) -> Reply:
         if not succeeded(reply):
-            raise refusal(reply, verb, what, self.where)
+            raise error_for(reply, verb, what, self.where)
         return reply
 
 
 def _path(name: str) -> str:
-    if not is_text(name, limits.SUBDOMAIN, limits.LONGEST_NAME):
-        raise RejectedError(f'"{shown(name)}" cannot be the name of a job.')
+    if not is_text(name, limits.SUBDOMAIN, limits.MAX_NAME_LENGTH):
+        raise RejectedError(f'"{printable(name)}" is not a valid job name.')
     return f"{JOBS}/{name}"
 
 
@@ -173,8 +175,8 @@ def _decoded(body: bytes | msgspec.Raw, kind: type[T]) -> T:
 
 def _unreadable(error: Exception) -> NoReturn:
     raise RejectedError(
-        f"The API server's answer is none that this version of Beehive understands ({error}); is the installed CRD "
-        "ours? Compare: beehive crd | kubectl diff -f -"
+        f"This version of Beehive cannot decode the API server's response ({error}). To check the installed "
+        "CRD, run: beehive crd | kubectl diff -f -"
     ) from None
 
 

@@ -4,28 +4,26 @@ from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.informer.responses import Reply, sentence, status_of
 
 
-def refusal(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
+def error_for(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
     """Return the error for a failed request. `what` is the job's name or the kind that was listed."""
-    told = status_of(reply.body)
+    status = status_of(reply.body)
     if reply.status == 401:
-        return RejectedError(
-            f"{where} does not know these credentials. Log in again, or give others: --kubeconfig FILE."
-        )
+        return RejectedError(f"{where} rejected these credentials. Log in again, or use others with --kubeconfig FILE.")
     if reply.status == 403 and "forbidden" in sentence(reply):
         return RejectedError(
-            f"{_capital(sentence(reply))}. Ask who runs the cluster for this right, or try --context NAME."
+            f"{_capital(sentence(reply))}. Ask the cluster administrator for this permission, or try --context NAME."
         )
-    if reply.status == 404 and told.reason != "NotFound":
+    if reply.status == 404 and status.reason != "NotFound":
         return RejectedError(
             f"{where} has no NodeUpgradeJobs: Beehive is not installed there. "
-            "Install them: beehive crd | kubectl apply -f -"
+            "To install the CRD, run: beehive crd | kubectl apply -f -"
         )
     if reply.status == 404:
-        return RejectedError(f"There is no job {what}. See them all: beehive job list")
+        return RejectedError(f"There is no job {what}. To list the jobs, run: beehive job list")
     if reply.status == 409 and verb == "create":
-        return RejectedError(f"There is a job {what} already. Look at it: beehive job describe {what}")
+        return RejectedError(f"Job {what} already exists. To inspect it, run: beehive job describe {what}")
     if reply.status in (429, 503, 504):
-        return UnavailableError(f"{where} is too busy to answer ({sentence(reply)}). Try again in a moment.")
+        return UnavailableError(f"{where} is too busy to respond ({sentence(reply)}). Try again in a moment.")
     return RejectedError(_invalid(reply, what) or f"{where} refused to {verb} {what}: {sentence(reply)}")
 
 

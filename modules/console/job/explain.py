@@ -14,20 +14,21 @@ from beehive.api.nodeupgradejob import (
     WAITING_CONFIRMATION,
     NodeEntry,
     NodeUpgradeJob,
+    NodeUpgradeJobSpec,
 )  # fmt: skip
 from beehive.api.reasons import REASONS
 from beehive.api.tolerance import tolerance
-from modules.console.times import moment, nodes, relative, spoken
+from modules.console.output import format_duration, nodes, parse_time, relative
 from modules.taskmanager.cloud.plan.hold import hold_message, is_on_hold
-from modules.taskmanager.cloud.plan.summary import step_of
+from modules.taskmanager.cloud.plan.summary import VERIFY, step_of
 
-_MOST_REMEDIES = 3
+_MAX_REMEDIES = 3
 _IGNORED_AFTER = 30.0
 """Seconds after which a job without a status suggests that no controller is running."""
 
 
-def head(job: NodeUpgradeJob, now: float) -> str:
-    """Format `north   v1.22.0 → v1.23.0   InProgress for 4m   7/10 done, 1 failed, 2 in flight, about 3m to go`."""
+def headline(job: NodeUpgradeJob, now: float) -> str:
+    """Format `north   v1.22.0 → v1.23.0   InProgress for 4m   7/10 done, 1 failed, 2 in progress, about 3m to go`."""
     return "   ".join((title(job, now), ", ".join(_counts(job, now))))
 
 
@@ -39,17 +40,21 @@ def title(job: NodeUpgradeJob, now: float) -> str:
 def _versions(job: NodeUpgradeJob) -> str:
     olds = {entry.historic_version for entry in job.status.node_status or () if entry.historic_version}
     before = olds.pop() if len(olds) == 1 else f"{len(olds)} versions" if olds else ""
-    return f"{before} → {job.spec.version}".strip()
+    if job.spec.rollback is None:
+        return f"{before} → {job.spec.version}".strip()
+    return (
+        f"{before} → {'previous versions' if job.spec.rollback.node_versions else job.spec.version} (rollback)".strip()
+    )
 
 
 def _phase(job: NodeUpgradeJob, now: float) -> str:
     status = job.status
-    start, end = moment(status.start_time), moment(status.completion_time)
+    start, end = parse_time(status.start_time), parse_time(status.completion_time)
     if not status.phase or start is None:
         return status.phase or "new"
     if ended(job) and end is not None:
-        return f"{status.phase} after {spoken(end - start)}, {spoken(now - end)} ago"
-    return f"{status.phase} for {spoken(now - start)}"
+        return f"{status.phase} after {format_duration(end - start)}, {format_duration(now - end)} ago"
+    return f"{status.phase} for {format_duration(now - start)}"
 
 
 def _counts(job: NodeUpgradeJob, now: float) -> Iterator[str]:
@@ -61,10 +66,10 @@ def _counts(job: NodeUpgradeJob, now: float) -> Iterator[str]:
     if status.skipped:
         yield f"{status.skipped:,} skipped"
     if status.in_progress:
-        yield f"{status.in_progress:,} in flight"
+        yield f"{status.in_progress:,} in progress"
     left = remaining(job, now)
     if left is not None:
-        yield f"about {spoken(left)} to go"
+        yield f"about {format_duration(left)} to go"
 
 
 def ended(job: NodeUpgradeJob) -> bool:
@@ -74,7 +79,7 @@ def ended(job: NodeUpgradeJob) -> bool:
 
 def remaining(job: NodeUpgradeJob, now: float) -> float | None:
     """Estimate the remaining seconds from the rate so far. Return None if no node has finished or is running."""
-    status, start = job.status, moment(job.status.start_time)
+    status, start = job.status, parse_time(job.status.start_time)
     tried = status.successful + status.failed + status.unknown
     open_ = status.pending + status.in_progress
     if start is None or not tried or not open_ or ended(job) or not status.in_progress:
@@ -88,80 +93,85 @@ def reasons(job: NodeUpgradeJob, now: float) -> list[str]:
         return [*_end(job), *_remedies(job)]
     if is_on_hold(job) and not (job.spec.abort or job.metadata.deletion_timestamp):
         return [f"It is {hold_message(job)}", f"If it is no longer wanted, run: beehive job abort {job.metadata.name}"]
-    return [*_waiting(job, now), budget(job), *_remedies(job)] if job.status.phase else list(_unseen(job, now))
+    return [*_waiting(job, now), budget(job), *_remedies(job)] if job.status.phase else list(_unreconciled(job, now))
 
 
 def _remedies(job: NodeUpgradeJob) -> Iterator[str]:
     """Yield the remedies for the most frequent failure reasons, in order of frequency."""
     failed = [entry for entry in job.status.node_status or () if entry.phase in (FAILURE, UNKNOWN)]
-    for code, count in Counter(entry.reason_code for entry in failed).most_common(_MOST_REMEDIES):
+    for code, count in Counter(entry.reason_code for entry in failed).most_common(_MAX_REMEDIES):
         if code in REASONS:
             node = next(entry.node_name for entry in failed if entry.reason_code == code)
             yield f"{code} ({count:,}): {REASONS[code].remedy.format(job=job.metadata.name, node=node)}"
 
 
-def _unseen(job: NodeUpgradeJob, now: float) -> Iterator[str]:
-    created = moment(job.metadata.creation_timestamp)
+def _unreconciled(job: NodeUpgradeJob, now: float) -> Iterator[str]:
+    created = parse_time(job.metadata.creation_timestamp)
     if created is not None and now - created > _IGNORED_AFTER:
         yield (
-            f"No controller has looked at it for {spoken(now - created)}: does the cloud side run, and lead? "
+            f"No controller has reconciled it for {format_duration(now - created)}. "
+            "Check that the cloud side has a leader: "
             "kubectl -n kubeedge get lease beehive"
         )
     else:
-        yield "It is new; the controller looks at it in a moment."
+        yield "It is new, and the controller has not reconciled it yet."
 
 
 def _end(job: NodeUpgradeJob) -> Iterator[str]:
     status, name = job.status, job.metadata.name
     accepted = condition(status.conditions or (), "Accepted")
     if accepted and accepted.status == "False":
-        yield f"It could not be carried out: {accepted.message}. Make a new job with that mended."
+        yield f"It is invalid: {accepted.message}. Create a corrected job."
         return
     if status.reason == "Aborted":
-        yield "It was aborted, which is final: nodes that had begun to swap finished, the others run what they ran."
+        yield "It was aborted, which is final: nodes that were already upgrading finished, and the rest are unchanged."
         return
     if status.reason == "NothingSelected":
-        yield "No node was selected. Look at the labels: kubectl get nodes --show-labels"
+        yield "No node was selected. Check the labels: kubectl get nodes --show-labels"
         return
     if status.reason == "BudgetExceeded":
-        yield f"It stopped itself: {budget(job)}"
-    again = status.failed + status.unknown
-    if again:
-        yield f"Mend {nodes(again)} (the table says why), then try again: beehive job retry {name}"
+        yield f"It exceeded its failure budget. {budget(job)}"
+    failed = status.failed + status.unknown
+    if failed:
+        yield f"Fix {nodes(failed)} (the table gives the reasons), then run: beehive job retry {name}"
     elif status.skipped:
-        yield f"Skipped: {nodes(status.skipped)}. Those that were away are tried again by: beehive job retry {name}"
+        yield f"Skipped: {nodes(status.skipped)}. To retry those that were offline, run: beehive job retry {name}"
 
 
 def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
     status, spec, name = job.status, job.spec, job.metadata.name
-    flying = [entry for entry in status.node_status or () if entry.phase == IN_PROGRESS]
-    asked = [entry for entry in flying if step_of(entry) == WAITING_CONFIRMATION]
+    running = [entry for entry in status.node_status or () if entry.phase == IN_PROGRESS]
+    unconfirmed = [entry for entry in running if step_of(entry) == WAITING_CONFIRMATION]
     if job.metadata.deletion_timestamp:
-        yield "It is being deleted: no further node is started, and nodes in flight are told to stop."
+        yield "It is being deleted: no further node is started, and nodes in progress are cancelled."
     elif spec.abort:
-        yield f"Aborted: no further node is started; it ends with those in flight ({nodes(len(flying))})."
+        yield f"Aborted: no further node is started; it ends after those in progress ({nodes(len(running))})."
     elif spec.suspend and status.pending:
-        yield f"Suspended, with {nodes(status.pending)} to start. Go on: beehive job resume {name}"
-    elif status.pending and len(flying) >= spec.concurrency:
+        yield f"Suspended, with {nodes(status.pending)} to start. To continue, run: beehive job resume {name}"
+    elif status.pending and len(running) >= spec.concurrency:
         slots = "the only slot is" if spec.concurrency == 1 else f"all {spec.concurrency} slots are"
-        behind = slowest(flying, spec.timeout_seconds, now)
-        yield f"Why not faster: concurrency is {spec.concurrency} and {slots} busy; {behind}."
-    elif flying:
-        yield f"In flight: {nodes(len(flying))}; {slowest(flying, spec.timeout_seconds, now)}."
-    if asked:
-        names = ", ".join(entry.node_name for entry in asked[:3])
-        more = f" and {len(asked) - 3} more" if len(asked) > 3 else ""
-        yield f"Waits for the owners of {names}{more}: on the host, beehive edge confirm {name}, or reject."
-    if status.pending and not spec.suspend and len(flying) < spec.concurrency and status.waiting:
-        yield f"Waits: {relative(status.waiting, now)}."
+        behind = slowest(running, spec, now)
+        yield f"Limited by concurrency: it is {spec.concurrency} and {slots} busy; {behind}."
+    elif running:
+        yield f"In progress: {nodes(len(running))}; {slowest(running, spec, now)}."
+    if unconfirmed:
+        names = ", ".join(entry.node_name for entry in unconfirmed[:3])
+        more = f" and {len(unconfirmed) - 3} more" if len(unconfirmed) > 3 else ""
+        yield f"Waiting for confirmation on {names}{more}. On the host, run: beehive edge confirm {name}"
+    has_free_slot = status.pending and not spec.suspend and len(running) < spec.concurrency
+    if status.waiting and (has_free_slot or any(step_of(entry) == VERIFY for entry in running)):
+        yield f"Waiting: {relative(status.waiting, now)}."
 
 
-def slowest(flying: Sequence[NodeEntry], limit: int, now: float) -> str:
+def slowest(running: Sequence[NodeEntry], spec: NodeUpgradeJobSpec, now: float) -> str:
     """Format `the slowest is edge-8, in Upgrade for 40s (limit 5m)`."""
-    entry = min(flying, key=lambda one: moment(one.since) or now)
-    silent = spoken(now - (moment(entry.since) or now))
+    entry = min(running, key=lambda one: parse_time(one.since) or now)
+    elapsed = format_duration(now - (parse_time(entry.since) or now))
     step = step_of(entry) if entry.action_flow or entry.reason_code else CHECK
-    return f"the slowest is {entry.node_name}, in {step} for {silent} (limit {spoken(limit or DEFAULT_TIMEOUT)})"
+    limit = spec.verification().timeout_seconds if step == VERIFY else spec.timeout_seconds
+    return (
+        f"the slowest is {entry.node_name}, in {step} for {elapsed} (limit {format_duration(limit or DEFAULT_TIMEOUT)})"
+    )
 
 
 def budget(job: NodeUpgradeJob) -> str:

@@ -11,14 +11,14 @@ from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.errors import BeehiveError, RejectedError
 from modules.console.job.client import Jobs
 from modules.console.job.explain import ended
-from modules.console.sentences import sentence
-from modules.console.times import moment
+from modules.console.output import parse_time
+from modules.console.view import message_of
 from modules.informer.foreign_writers import ANOTHER, RECENT
 
 _CLOSED = ("Successful", "Failure", "Unknown", "Skipped")
 
 
-class Wanted(NamedTuple):
+class Options(NamedTuple):
     """The options of `beehive job logs`."""
 
     node: str = ""
@@ -27,16 +27,16 @@ class Wanted(NamedTuple):
     as_json: bool = False
 
 
-class About(Struct, frozen=True, rename="camel"):
+class ObjectReference(Struct, frozen=True, rename="camel"):
     kind: str = ""
     name: str = ""
     uid: str = ""
 
 
-class Happened(Struct, frozen=True, rename="camel"):
+class Event(Struct, frozen=True, rename="camel"):
     """A Kubernetes Event that Beehive wrote."""
 
-    involved_object: About = About()
+    involved_object: ObjectReference = ObjectReference()
     reason: str = ""
     message: str = ""
     type: str = "Normal"
@@ -62,31 +62,31 @@ class Line(NamedTuple):
         return msgspec.json.encode(self._asdict()).decode()
 
 
-def lines(job: NodeUpgradeJob, events: Iterable[Happened], node: str = "") -> list[Line]:
+def lines(job: NodeUpgradeJob, events: Iterable[Event], node: str = "") -> list[Line]:
     """Return the job's history in time order. `events` may include Beehive's Events about other jobs."""
     found = [*_of_events(job, events), *_of_entries(job)]
     wanted = [one for one in found if not node or one.who == node]
-    return sorted(wanted, key=lambda one: moment(one.time) or 0.0)
+    return sorted(wanted, key=lambda one: parse_time(one.time) or 0.0)
 
 
-def _of_events(job: NodeUpgradeJob, events: Iterable[Happened]) -> Iterator[Line]:
+def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
     """Yield the job's Events and its nodes' start Events. The nodes' results come from the status instead."""
     meta, prefix = job.metadata, f"job {job.metadata.name}: "
     for event in events:
-        about = event.involved_object
+        subject = event.involved_object
         level = "WARN" if event.type == "Warning" else "INFO"
         again = f" (x{event.count})" if event.count > 1 else ""
-        if about.uid == meta.uid:
+        if subject.uid == meta.uid:
             yield Line(event.last_timestamp, level, meta.name, f"{event.reason}: {event.message}{again}")
-        elif about.kind == "Node" and event.reason == "UpgradeStarted" and event.message.startswith(prefix):
+        elif subject.kind == "Node" and event.reason == "UpgradeStarted" and event.message.startswith(prefix):
             what = f"started{again}: {event.message[len(prefix) :]}"
             if not is_older(event.last_timestamp, meta.creation_timestamp):
-                yield Line(event.last_timestamp, level, about.name, what)
+                yield Line(event.last_timestamp, level, subject.name, what)
 
 
 def is_older(one: str | None, other: str | None) -> bool:
     """Return whether `one` is earlier than `other`. A missing or invalid timestamp counts as the epoch."""
-    return (moment(one) or 0.0) < (moment(other) or 0.0)
+    return (parse_time(one) or 0.0) < (parse_time(other) or 0.0)
 
 
 def _of_entries(job: NodeUpgradeJob) -> Iterator[Line]:
@@ -96,40 +96,40 @@ def _of_entries(job: NodeUpgradeJob) -> Iterator[Line]:
             what = f"{step.action} done" if good else f"{step.action} failed: {step.reason or 'no reason was given'}"
             yield Line(step.time, "INFO" if good else "WARN", entry.node_name, what)
         if entry.phase in _CLOSED:
-            yield Line(entry.since, _level(entry), entry.node_name, f"{entry.phase}: {sentence(entry)}")
+            yield Line(entry.since, _level(entry), entry.node_name, f"{entry.phase}: {message_of(entry)}")
 
 
 def _level(entry: NodeEntry) -> str:
     return "WARN" if entry.phase in ("Failure", "Unknown") else "INFO"
 
 
-def contested(job: NodeUpgradeJob, events: Iterable[Happened], now: float) -> list[str]:
+def foreign_writer_warning(job: NodeUpgradeJob, events: Iterable[Event], now: float) -> list[str]:
     """Return the lines of a warning if another controller recently wrote this job's status."""
-    said = [one for one in events if one.reason == ANOTHER and one.involved_object.uid == job.metadata.uid]
-    recent = [one for one in said if now - (moment(one.last_timestamp) or 0.0) < RECENT]
-    return ["", f"Beware: {recent[-1].message}."] if recent else []
+    seen = [one for one in events if one.reason == ANOTHER and one.involved_object.uid == job.metadata.uid]
+    recent = [one for one in seen if now - (parse_time(one.last_timestamp) or 0.0) < RECENT]
+    return ["", f"Warning: {recent[-1].message}."] if recent else []
 
 
-async def events_of(jobs: Jobs) -> list[Happened]:
+async def events_of(jobs: Jobs) -> list[Event]:
     """List Beehive's Events. Return none if the request fails, because they are only supplementary."""
     try:
-        return [msgspec.json.decode(raw, type=Happened) for raw in await jobs.events()]
+        return [msgspec.json.decode(raw, type=Event) for raw in await jobs.events()]
     except BeehiveError:
         return []
 
 
-async def tell(jobs: Jobs, name: str, wanted: Wanted) -> None:
+async def print_history(jobs: Jobs, name: str, wanted: Options) -> None:
     """Print the history. With `follow`, continue until the job ends. Raise RejectedError for an unknown node."""
-    said: set[Line] = set()
+    seen: set[Line] = set()
     async for found in jobs.follow(name, lambda text: print(text, file=sys.stderr, flush=True)):
         nodes = [entry.node_name for entry in found.job.status.node_status or ()]
         if wanted.node and nodes and wanted.node not in nodes:
             raise RejectedError(
-                f"Job {name} has no node {wanted.node}. See its nodes: beehive job describe {name} --all"
+                f"Job {name} has no node {wanted.node}. To list its nodes, run: beehive job describe {name} --all"
             )
         for line in lines(found.job, await events_of(jobs), wanted.node):
-            if line not in said:
-                said.add(line)
+            if line not in seen:
+                seen.add(line)
                 print(line.json() if wanted.as_json else line.text(), flush=True)
         if not wanted.follow or ended(found.job):
             return

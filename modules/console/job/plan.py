@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 from msgspec import Struct
 
-from beehive.api.limits import MOST_AT_ONCE
+from beehive.api.limits import MAX_CONCURRENCY
 from beehive.api.meta import condition
 from beehive.api.node import ETCD_LABEL, Node, is_etcd, is_ready
 from beehive.api.nodeupgradejob import (
@@ -25,8 +25,8 @@ from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.tasks import FEATURES
 from modules.console.job.explain import tolerates
-from modules.console.table import WIDTH, beside, cut, folded
-from modules.console.times import nodes as nodes_word
+from modules.console.output import WIDTH, beside, cut, wrapped
+from modules.console.output import nodes as count_of_nodes
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, begins, plan
 from modules.taskmanager.cloud.plan.summary import ACCEPTED
 
@@ -62,13 +62,13 @@ def preview(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mappin
 
     Raise RejectedError if the planner would reject the job.
     """
-    rivals = [one for one in others if one.metadata.name != job.metadata.name]
-    status = _all_at_once(job, rivals, nodes, now)
-    verdict = condition(status.conditions or (), ACCEPTED)
-    if verdict and verdict.status == "False":
-        raise RejectedError(f"The job would be refused: {verdict.message}")
-    remarks = tuple(_remarks(job, exists=len(rivals) < len(others)))
-    return Preview(job, status.total, _grouped(status, job, rivals, nodes), remarks)
+    other_jobs = [one for one in others if one.metadata.name != job.metadata.name]
+    status = _all_at_once(job, other_jobs, nodes, now)
+    accepted = condition(status.conditions or (), ACCEPTED)
+    if accepted and accepted.status == "False":
+        raise RejectedError(f"The job would be rejected: {accepted.message}")
+    remarks = tuple(_remarks(job, exists=len(other_jobs) < len(others)))
+    return Preview(job, status.total, _grouped(status, job, other_jobs, nodes), remarks)
 
 
 def _all_at_once(
@@ -76,7 +76,7 @@ def _all_at_once(
 ) -> JobStatus:
     """Return the status that the job would reach without a concurrency limit."""
     meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
-    spec = msgspec.structs.replace(job.spec, concurrency=MOST_AT_ONCE, suspend=False)
+    spec = msgspec.structs.replace(job.spec, concurrency=MAX_CONCURRENCY, suspend=False)
     jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec))}
     fleet = Fleet(online=dict.fromkeys(nodes, False), open_since=1.0, features=dict.fromkeys(nodes, FEATURES))
     updates = PendingUpdates(digests={_UID: {}}, pod_access={_UID: ""})  # a preview assumes that lookups succeed
@@ -95,8 +95,10 @@ def _without_etcd(node: Node) -> Node:
 def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
     if job.spec.suspend:
         yield "It is suspended: no node starts before it is resumed."
+    if job.spec.rollback is not None:
+        yield "It is a rollback: each host restores its local backup, including its configuration and data."
     if exists:
-        yield f"Job {job.metadata.name} exists already: this is what a new one in its place would do."
+        yield f"Job {job.metadata.name} already exists. This is what a new job in its place would do."
 
 
 def _grouped(
@@ -135,29 +137,30 @@ def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes
     return entry.reason if ready else f"NotReady (onOffline: {job.spec.on_offline})"
 
 
-_WORDS = {IN_PROGRESS: "will be upgraded", PENDING: "will wait", SKIPPED: "skipped", FAILURE: "will fail"}
+_OUTCOMES = {IN_PROGRESS: "will be upgraded", PENDING: "will wait", SKIPPED: "skipped", FAILURE: "will fail"}
 
 
-def lines(seen: Preview, *, everything: bool = False, screen: int | None = None) -> list[str]:
+def lines(expected: Preview, *, everything: bool = False, screen: int | None = None) -> list[str]:
     """Format the preview as text. `everything` disables truncation, and `screen` is the terminal's width, if any."""
-    spec = seen.job.spec
-    if not seen.selected:
-        return ["Would upgrade nothing: no node is selected. Look at the labels: kubectl get nodes --show-labels"]
-    most = tolerance(spec.failure_tolerate).most(seen.selected)
+    spec = expected.job.spec
+    if not expected.selected:
+        return ["Would upgrade nothing: no node is selected. Check the labels: kubectl get nodes --show-labels"]
+    most = tolerance(spec.failure_tolerate).most(expected.selected)
     pace = f"{spec.concurrency:,} at a time"
-    told = [
-        f"Would upgrade {seen.upgraded:,} of {nodes_word(seen.selected)} selected to {spec.version}, {pace}.",
+    result = [
+        f"Would upgrade {expected.upgraded:,} of {count_of_nodes(expected.selected)} "
+        f"selected to {spec.version}, {pace}.",
         f"{tolerates(most)}.",
     ]
-    for group in seen.groups:
+    for group in expected.groups:
         why = f": {group.why}" if group.why else ""
         names = ", ".join(group.nodes) if everything else _some(group.nodes)
-        start = f"  {len(group.nodes):>5,}  {_WORDS[group.phase]:<17}  "
+        start = f"  {len(group.nodes):>5,}  {_OUTCOMES[group.phase]:<17}  "
         width = None if everything else WIDTH
-        told += beside(start, f"{names}{why}", screen) if screen else [cut(f"{start}{names}{why}", width)]
-    if any(group.phase == PENDING for group in seen.groups):
-        told.append("Nodes that wait have no end of their own: the job stays open until they come, or it is aborted.")
-    return [*folded([*told, *seen.remarks], screen)]
+        result += beside(start, f"{names}{why}", screen) if screen else [cut(f"{start}{names}{why}", width)]
+    if any(group.phase == PENDING for group in expected.groups):
+        result.append("The job stays open until the waiting nodes become available, or until it is aborted.")
+    return [*wrapped([*result, *expected.remarks], screen)]
 
 
 def _some(names: Sequence[str]) -> str:
@@ -165,12 +168,14 @@ def _some(names: Sequence[str]) -> str:
     return shown if len(names) <= _NAMED else f"{shown} and {len(names) - _NAMED:,} more"
 
 
-def plain(seen: Preview) -> dict[str, object]:
+def plain(expected: Preview) -> dict[str, object]:
     """Return the preview as built-in types, for JSON or YAML output."""
     return {
-        "version": seen.job.spec.version,
-        "selected": seen.selected,
-        "upgraded": seen.upgraded,
-        "groups": [{"outcome": _WORDS[one.phase], "reason": one.why, "nodes": list(one.nodes)} for one in seen.groups],
-        "remarks": list(seen.remarks),
+        "version": expected.job.spec.version,
+        "selected": expected.selected,
+        "upgraded": expected.upgraded,
+        "groups": [
+            {"outcome": _OUTCOMES[one.phase], "reason": one.why, "nodes": list(one.nodes)} for one in expected.groups
+        ],
+        "remarks": list(expected.remarks),
     }

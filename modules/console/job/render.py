@@ -13,13 +13,11 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from modules.console.job.explain import head, reasons
-from modules.console.sentences import sentence
-from modules.console.table import WIDTH, folded, table
-from modules.console.times import relative, since
-from modules.console.view import HEADER, Row, row, whole
+from modules.console.job.explain import headline, reasons
+from modules.console.output import WIDTH, relative, since, table, wrapped
+from modules.console.view import HEADER, Row, message_of, row, whole
 
-EMPTY = "No jobs. Make one: beehive job create --version v1.23.0 --selector region=north, or kubectl apply -f FILE"
+EMPTY = "No jobs. Create one: beehive job create --version v1.23.0 --selector region=north, or kubectl apply -f FILE"
 SHOWN = 20
 """The number of nodes that are listed. The remaining nodes are only counted."""
 _ORDER = (FAILURE, UNKNOWN, IN_PROGRESS, PENDING, SKIPPED, SUCCESSFUL)
@@ -43,8 +41,12 @@ def listing(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool = False, s
 def _phase(job: NodeUpgradeJob) -> str:
     phase = job.status.phase or "new"
     open_ = phase not in ("Completed", FAILURE)
-    marks = ("deleting", job.metadata.deletion_timestamp), ("aborting", job.spec.abort), ("suspended", job.spec.suspend)
-    return next((f"{phase}, {word}" for word, is_so in marks if is_so and open_), phase)
+    states = (
+        ("deleting", job.metadata.deletion_timestamp),
+        ("aborting", job.spec.abort),
+        ("suspended", job.spec.suspend),
+    )
+    return next((f"{phase}, {state}" for state, is_so in states if is_so and open_), phase)
 
 
 def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, screen: int | None = None) -> list[str]:
@@ -53,7 +55,7 @@ def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, scre
     `screen` is the terminal's width. Without a terminal, each node has one line, which is truncated unless `everything`
     is set.
     """
-    lines = [*folded([head(job, now), *(f"  {reason}" for reason in reasons(job, now))], screen)]
+    lines = [*wrapped([headline(job, now), *(f"  {reason}" for reason in reasons(job, now))], screen)]
     entries = job.status.node_status or ()
     if not entries:
         return lines
@@ -64,29 +66,29 @@ def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, scre
     else:
         lines += ["", *table([HEADER, *rows], None if everything else WIDTH)]
     if len(entries) > len(shown):
-        lines += folded([f"{others(entries, shown)}: beehive job describe {job.metadata.name} --all"], screen)
+        lines += wrapped([f"{others(entries, shown)}: beehive job describe {job.metadata.name} --all"], screen)
     return lines
 
 
 def ordered(entries: Sequence[NodeEntry]) -> list[NodeEntry]:
     """Sort entries by the display order of their phases, keeping the job's order within a phase."""
-    place = {phase: index for index, phase in enumerate(_ORDER)}
-    return sorted(entries, key=lambda entry: place.get(entry.phase, len(_ORDER)))
+    rank = {phase: index for index, phase in enumerate(_ORDER)}
+    return sorted(entries, key=lambda entry: rank.get(entry.phase, len(_ORDER)))
 
 
-def chosen(entries: Sequence[NodeEntry], room: int) -> list[NodeEntry]:
+def chosen(entries: Sequence[NodeEntry], limit: int) -> list[NodeEntry]:
     """Choose at most `room` entries: the latest failures, then the slowest nodes in flight, then the others."""
-    if len(entries) <= room:
+    if len(entries) <= limit:
         return ordered(entries)
     groups: dict[str, list[NodeEntry]] = {phase: [] for phase in _ORDER}
     for entry in entries:
         groups.get(entry.phase, groups[PENDING]).append(entry)
     bad = sorted((*groups[FAILURE], *groups[UNKNOWN]), key=lambda one: one.since, reverse=True)
-    flying = sorted(groups[IN_PROGRESS], key=lambda one: one.since)
-    bad = bad[: max(room - len(flying), room // 2)]
+    running = sorted(groups[IN_PROGRESS], key=lambda one: one.since)
+    bad = bad[: max(limit - len(running), limit // 2)]
     waiting = sorted(groups[PENDING], key=lambda one: not one.reason_code)
     good = sorted(groups[SUCCESSFUL], key=lambda one: one.since, reverse=True)
-    return [*bad, *flying, *groups[SKIPPED], *waiting, *good][:room]
+    return [*bad, *running, *groups[SKIPPED], *waiting, *good][:limit]
 
 
 def others(entries: Sequence[NodeEntry], shown: Sequence[NodeEntry]) -> str:
@@ -99,5 +101,5 @@ def others(entries: Sequence[NodeEntry], shown: Sequence[NodeEntry]) -> str:
 
 def entry_row(entry: NodeEntry, job: NodeUpgradeJob) -> Row:
     """Return the table row of one node."""
-    running = entry.current_version or (job.spec.version if entry.phase == SUCCESSFUL else "")
-    return row(entry, running, sentence(entry))
+    running = entry.current_version or (job.spec.version_for(entry.node_name) if entry.phase == SUCCESSFUL else "")
+    return row(entry, running, message_of(entry))

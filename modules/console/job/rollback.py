@@ -6,10 +6,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from beehive.api.limits import LONGEST_JOB_NAME
+from beehive.api.limits import MAX_JOB_NAME_LENGTH
 from beehive.api.node import HISTORY, Node
 from beehive.api.nodeupgradejob import API_VERSION, KIND, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
-from beehive.api.validate import shown
+from beehive.api.validate import printable
 from beehive.api.version import is_version, same
 from beehive.errors import RejectedError
 from modules.console.job.build import Manifest
@@ -51,7 +51,7 @@ def select(job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] 
     for name in names or [name for name, entry in entries.items() if _was_upgraded(entry)]:
         version, problem = _previous_version(job, entries.get(name), nodes.get(name))
         if problem and names:
-            raise RejectedError(f"Node {shown(name)} cannot be rolled back: {problem}.")
+            raise RejectedError(f"Node {printable(name)} cannot be rolled back: {problem}.")
         (selection.omitted if problem else selection.versions)[name] = problem or version
     if not selection.versions:
         raise RejectedError("\n".join((f"Job {job_name} has no node to roll back.", *_omissions(selection))))
@@ -86,7 +86,7 @@ def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Ma
     inherited = {key: value for key, value in msgspec.to_builtins(job.spec).items() if key in _INHERITED}
     rollback = {"job": job.metadata.name, **({"nodeVersions": others} if others else {})}
     spec = {"version": version, "nodeNames": list(selection.versions), **inherited, **overrides, "rollback": rollback}
-    stem = job.metadata.name[: LONGEST_JOB_NAME - len(_SUFFIX) - _GENERATED_LENGTH].rstrip(".")
+    stem = job.metadata.name[: MAX_JOB_NAME_LENGTH - len(_SUFFIX) - _GENERATED_LENGTH].rstrip(".")
     metadata = {"name": name} if name else {"generateName": f"{stem}{_SUFFIX}"}
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
 

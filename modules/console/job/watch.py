@@ -14,9 +14,8 @@ from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, NodeUpgradeJob
 from beehive.api.tolerance import tolerance
 from modules.console.job.explain import budget, remaining, title
 from modules.console.job.render import chosen, entry_row, others
-from modules.console.sentences import sentence
-from modules.console.times import moment, spoken
-from modules.console.view import COLOURS, LEAST_BAR, bar, fitted
+from modules.console.output import format_duration, parse_time
+from modules.console.view import COLOURS, MIN_BAR_WIDTH, bar, fitted, message_of
 from modules.console.view import lines as table_lines
 
 _AROUND = 5
@@ -32,7 +31,7 @@ class Screen(Protocol):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None: ...
 
-    def look(self, job: NodeUpgradeJob) -> None:
+    def show(self, job: NodeUpgradeJob) -> None:
         """Show the job's current state."""
 
 
@@ -57,7 +56,7 @@ class Redrawn:
     def __exit__(self, *_: object) -> None:
         self._live.stop()
 
-    def look(self, job: NodeUpgradeJob) -> None:
+    def show(self, job: NodeUpgradeJob) -> None:
         self._job = job
         self._live.refresh()
 
@@ -72,11 +71,11 @@ def drawn(job: NodeUpgradeJob, now: float, width: int, height: int) -> Group:
     entries = job.status.node_status or ()
     shown = chosen(entries, max(1, height - _AROUND))
     header, *body = table_lines([entry_row(entry, job) for entry in shown], width)
-    told = [Text(f" {title(job, now)}", "bold"), Text(header)]
-    told += [Text(line, COLOURS.get(entry.phase, "")) for line, entry in zip(body, shown, strict=True)]
+    parts = [Text(f" {title(job, now)}", "bold"), Text(header)]
+    parts += [Text(line, COLOURS.get(entry.phase, "")) for line, entry in zip(body, shown, strict=True)]
     if len(entries) > len(shown):
-        told.append(Text(f" {others(entries, shown)}"))
-    return Group(*(line[:width] for line in (*told, Text(progress(job, now, width), "yellow"))))
+        parts.append(Text(f" {others(entries, shown)}"))
+    return Group(*(line[:width] for line in (*parts, Text(progress(job, now, width), "yellow"))))
 
 
 def progress(job: NodeUpgradeJob, now: float, width: int = 120) -> str:
@@ -84,20 +83,22 @@ def progress(job: NodeUpgradeJob, now: float, width: int = 120) -> str:
 
     The bar takes the remaining width. If too little remains, the rate and then the estimate are omitted.
     """
-    status, start = job.status, moment(job.status.start_time) or now
-    end = moment(status.completion_time) or now
+    status, start = job.status, parse_time(job.status.start_time) or now
+    end = parse_time(status.completion_time) or now
     try:
-        most = tolerance(job.spec.failure_tolerate).most(status.total)
+        tolerated = tolerance(job.spec.failure_tolerate).most(status.total)
     except ValueError:
-        most = 0
+        tolerated = 0
     seconds, left = max(0.0, end - start), remaining(job, now)
-    pace = (status.successful + status.failed + status.unknown) / max(1.0, now - start) * 60
-    words = (
-        ["", f"   about {spoken(left)} to go", f"   {pace:.1f} a minute, about {spoken(left)} to go"] if left else [""]
+    rate = (status.successful + status.failed + status.unknown) / max(1.0, now - start) * 60
+    suffixes = (
+        ["", f"   about {format_duration(left)} to go", f"   {rate:.1f} a minute, about {format_duration(left)} to go"]
+        if left
+        else [""]
     )
-    bare = len(bar(status, most, seconds, 0))
-    fitting = [word for word in words if bare + len(word) + LEAST_BAR <= width]
-    return fitted(status, most, seconds, width, fitting[-1] if fitting else "")
+    bare = len(bar(status, tolerated, seconds, 0))
+    fitting = [part for part in suffixes if bare + len(part) + MIN_BAR_WIDTH <= width]
+    return fitted(status, tolerated, seconds, width, fitting[-1] if fitting else "")
 
 
 class Lines:
@@ -105,8 +106,8 @@ class Lines:
 
     def __init__(self, console: Console, now: Callable[[], float]) -> None:
         self._console, self._now = console, now
-        self._said: dict[str, str] = {}
-        self._head = ""
+        self._printed: dict[str, str] = {}
+        self._job_line = ""
 
     def __enter__(self) -> "Lines":
         return self
@@ -114,29 +115,29 @@ class Lines:
     def __exit__(self, *_: object) -> None:
         """Do nothing, as there is no terminal state to restore."""
 
-    def look(self, job: NodeUpgradeJob) -> None:
+    def show(self, job: NodeUpgradeJob) -> None:
         phase = f"{job.metadata.name}  {job.status.phase or 'new'}  {job.status.done}".rstrip()
         for entry in job.status.node_status or ():
             row = entry_row(entry, job)
             step = "" if entry.phase == IN_PROGRESS else row.step  # the message already names the running step
-            line = "  ".join(word for word in (row.node, row.phase, step, sentence(entry)) if word and word != "-")
-            if self._said.get(entry.node_name, "" if entry.phase != PENDING else line) != line:
+            line = "  ".join(part for part in (row.node, row.phase, step, message_of(entry)) if part and part != "-")
+            if self._printed.get(entry.node_name, "" if entry.phase != PENDING else line) != line:
                 self._print(line)
-            self._said[entry.node_name] = line
-        if phase != self._head:
-            self._head = phase
+            self._printed[entry.node_name] = line
+        if phase != self._job_line:
+            self._job_line = phase
             self._print(phase)
 
     def _print(self, line: str) -> None:
         self._console.print(line, soft_wrap=True, markup=False, highlight=False)
 
 
-def last_word(job: NodeUpgradeJob) -> str:
+def final_summary(job: NodeUpgradeJob) -> str:
     """Return a sentence that summarizes how the job ended."""
-    status, end, start = job.status, moment(job.status.completion_time), moment(job.status.start_time)
-    took = f" after {spoken(end - start)}" if end is not None and start is not None else ""
+    status, end, start = job.status, parse_time(job.status.completion_time), parse_time(job.status.start_time)
+    took = f" after {format_duration(end - start)}" if end is not None and start is not None else ""
     counts = ((status.successful, "upgraded"), (status.failed + status.unknown, "failed"), (status.skipped, "skipped"))
-    told = ", ".join(f"{count:,} {what}" for count, what in counts if count) or "no node"
+    parts = ", ".join(f"{count:,} {what}" for count, what in counts if count) or "no node"
     why = f" ({status.reason})" if status.reason else ""
     more = f" {budget(job)}" if status.reason == "BudgetExceeded" else ""
-    return f"Job {job.metadata.name} is {status.phase}{why}{took}: {told}.{more}"
+    return f"Job {job.metadata.name} is {status.phase}{why}{took}: {parts}.{more}"

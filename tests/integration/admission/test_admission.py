@@ -50,7 +50,7 @@ async def test_rejects_what_the_schema_cannot_check(apiserver: ApiServer, token:
         done = await kubectl(apiserver, "apply", "-f", "-", stdin=json.dumps(bad))
         assert done.returncode == 1
         assert 'admission webhook "nodeupgradejobs.admission.beehive" denied the request' in done.stderr
-        assert 'spec.labelSelector.matchLabels: "a b" cannot be the key of a label' in done.stderr
+        assert 'spec.labelSelector.matchLabels: "a b" is not a valid label key' in done.stderr
         too_large = job("large", nodeNames=[f"{i:05}-{'x' * 80}" for i in range(5000)])
         refusal = await call(apiserver, "POST", JOBS, too_large)
         assert refusal.status == 422

@@ -131,7 +131,7 @@ async def test_abort_cannot_be_undone_through_v1alpha1(apiserver: ApiServer, tok
         ]
         refusal = await call(apiserver, "PUT", f"{JOBS1}/stop", told)
         assert refusal.status == 422
-        assert "spec.abort: an abort cannot be taken back; make a new job" in refusal.json()["message"]
+        assert "spec.abort: an abort cannot be undone; create a new job" in refusal.json()["message"]
         assert (await call(apiserver, "GET", f"{JOBS}/stop")).json()["spec"]["abort"] is True
 
 

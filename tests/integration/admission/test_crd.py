@@ -225,7 +225,7 @@ def without_value(message):
     return re.sub(r'Invalid value: (("object"|"string"|"boolean"|"integer"|"latest"|false|\d+): )?', "", message)
 
 
-_LATER = "cannot change after creation (only abort, retry, suspend can); make a new job"
+_LATER = "cannot change after creation (only abort, retry, suspend can); create a new job"
 CHANGES: list[tuple[dict[str, Any], dict[str, Any], str, str]] = [
     ({}, {"version": "v1.23.2"}, "spec", f"version {_LATER}"),
     ({}, {"nodeNames": ["edge-a", "edge-b"]}, "spec", f"nodeNames {_LATER}"),
@@ -243,9 +243,9 @@ CHANGES: list[tuple[dict[str, Any], dict[str, Any], str, str]] = [
     ({"imageDigestGatter": {"amd64": A}}, {"imageDigestGatter": NULL}, "spec", f"imageDigestGatter {_LATER}"),
     ({"nodeNames": None, "labelSelector": {"matchLabels": {"a": "b"}}}, {"labelSelector": {"matchLabels": {"a": "c"}}},
      "spec", f"labelSelector {_LATER}"),
-    ({"abort": True}, {"abort": False}, "spec.abort", "an abort cannot be taken back; make a new job"),
-    ({"abort": True}, {"retry": 1}, "spec", "retry cannot change in an aborted job; make a new job"),
-    ({}, {"abort": True, "retry": 1}, "spec", "retry cannot change in an aborted job; make a new job"),
+    ({"abort": True}, {"abort": False}, "spec.abort", "an abort cannot be undone; create a new job"),
+    ({"abort": True}, {"retry": 1}, "spec", "retry cannot change in an aborted job; create a new job"),
+    ({}, {"abort": True, "retry": 1}, "spec", "retry cannot change in an aborted job; create a new job"),
 ]  # fmt: skip
 
 
@@ -276,7 +276,7 @@ def test_mutable_fields_can_change_and_retry_only_increases(jobs: ApiServer) -> 
     for change in ({"suspend": True}, {"retry": 1}, {"suspend": False, "retry": 4}):
         assert merge(jobs, change).status == 200
     refusal = merge(jobs, {"retry": 3})
-    assert without_value(refusal.json()["details"]["causes"][0]["message"]) == "it may only grow"
+    assert without_value(refusal.json()["details"]["causes"][0]["message"]) == "it can only increase"
     assert merge(jobs, {"abort": True}).status == 200
 
 
@@ -350,5 +350,5 @@ def test_kubectl_explain_shows_meaning_unit_and_default(server: ApiServer) -> No
     assert "Default 0.1." in told
     told = " ".join(server.kubectl("explain", "nuj.spec.timeoutSeconds").split())
     assert "FIELD: timeoutSeconds <integer>" in told
-    assert "Seconds that a node may be silent" in told
+    assert "Seconds that a node may go without" in told
     assert "rolled back" in server.kubectl("explain", "nuj.status.failed")

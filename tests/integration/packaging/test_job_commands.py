@@ -122,11 +122,13 @@ def test_server_rejection_is_printed_as_one_sentence(person: Person) -> None:
     forbidden = person.job("list", kubeconfig=stranger)
     assert forbidden.returncode == 1
     assert "is forbidden" in forbidden.stderr
-    assert forbidden.stderr.rstrip().endswith("Ask who runs the cluster for this right, or try --context NAME.")
+    assert forbidden.stderr.rstrip().endswith(
+        "Ask the cluster administrator for this permission, or try --context NAME."
+    )
     nobody = person.job("list", kubeconfig=server.kubeconfig_for("wrong", "nobody"))
     assert (nobody.returncode, "does not know these credentials" in nobody.stderr) == (1, True)
     missing = person.job("describe", "nowhere")
-    assert missing.stderr == "There is no job nowhere. See them all: beehive job list\n"
+    assert missing.stderr == "There is no job nowhere. To list the jobs, run: beehive job list\n"
     words = ("create", "north", "--version", "v1.23.0", "--nodes", "a", "--yes")
     assert person.job(*words).returncode == 0
     twice = person.job(*words)
@@ -169,7 +171,7 @@ def test_second_controller_is_reported(person: Person, tmp_path: Path) -> None:
         wait_until(lambda: "[!] informer cloudcore also writes the status" in cloud.readyz(), 20, "the warning")
         assert cloud.readyz().endswith("\nready\n"), "a warning only"
         said = person.job("describe", "north").stdout
-        assert "Beware: cloudcore also writes the status of job north; two controllers" in said
+        assert "Warning: cloudcore also writes the status of job north; two controllers" in said
 
         def events() -> str:
             found: str = server.kubectl("get", "events", "--field-selector", "reason=AnotherController", "-o", "json")

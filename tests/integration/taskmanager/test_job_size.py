@@ -4,9 +4,9 @@ import msgspec
 import pytest
 
 from beehive.api.crd import NAME, crd
-from beehive.api.limits import MOST_NODES
+from beehive.api.limits import MAX_NODES
 from beehive.api.nodeupgradejob import API_VERSION, KIND
-from beehive.api.size import LARGEST_OBJECT
+from beehive.api.size import MAX_OBJECT_SIZE
 from beehive.messages.tasks import TaskReport
 from modules.informer.client import JSON_PATCH
 from modules.informer.kinds import JOBS
@@ -34,7 +34,7 @@ def test_5000_nodes_stay_under_one_mebibyte_with_any_messages(own_apiserver: Api
     own_apiserver.apply(crd())
     own_apiserver.kubectl("wait", "--for=condition=Established", f"crd/{NAME}", "--timeout=30s")
     sizes = {name: _largest(own_apiserver, name, *said) for name, said in WORDS.items()}
-    assert all(0.9 * LARGEST_OBJECT < size <= LARGEST_OBJECT for size in sizes.values()), sizes
+    assert all(0.9 * MAX_OBJECT_SIZE < size <= MAX_OBJECT_SIZE for size in sizes.values()), sizes
 
 
 def _largest(server: ApiServer, name: str, word: TaskReport, phase: str) -> int:
@@ -42,8 +42,8 @@ def _largest(server: ApiServer, name: str, word: TaskReport, phase: str) -> int:
 
     That report leads to `phase`.
     """
-    nodes = {one: a_node(one) for one in names(MOST_NODES)}
-    spec = {"version": NEW, "nodeNames": list(nodes), "concurrency": MOST_NODES, "failureTolerate": "1"}
+    nodes = {one: a_node(one) for one in names(MAX_NODES)}
+    spec = {"version": NEW, "nodeNames": list(nodes), "concurrency": MAX_NODES, "failureTolerate": "1"}
     body = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec}
     job, sizes = JOBS.read(server.request("POST", JOBS.path, body).body), []
     uid = job.metadata.uid

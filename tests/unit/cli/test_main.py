@@ -211,8 +211,8 @@ def test_status_without_agent_reads_records(tmp_path: Path, capsys: pytest.Captu
     assert run(["edge", "status", "--config", str(file)]) == EXIT_OK
     shown = capsys.readouterr().out
     first, *rest = shown.splitlines()
-    assert first.startswith(f"agent       does not run    cannot connect to {tmp_path}/control.sock")
-    assert "what follows is from its records on disk" in first
+    assert first.startswith(f"agent       not running     cannot connect to {tmp_path}/control.sock")
+    assert "showing its records on disk" in first
     assert any(line.startswith("upgrade     waiting for you: job north wants v1.23.0 (asked ") for line in rest)
     assert "beehive edge confirm north" in shown
     assert run(["edge", "status", "--config", str(file), "-o", "json"]) == EXIT_OK

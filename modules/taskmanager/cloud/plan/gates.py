@@ -7,7 +7,7 @@ and the first one that does not allow the node decides. To add a rule, write its
 from collections.abc import Iterable
 from functools import lru_cache
 
-from beehive.api.limits import LONGEST_VERSION
+from beehive.api.limits import MAX_VERSION_LENGTH
 from beehive.api.node import Node, is_edge, is_etcd, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import (
     DEFAULT_TIMEOUT,
@@ -26,7 +26,7 @@ from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, Gate, Pla
 
 BUSY_RETRY_SECONDS = 30.0
 """Seconds after which a busy node is tried again if it has not reported that it is free."""
-_MAX_COMPARED_LENGTH = 2 * LONGEST_VERSION
+_MAX_COMPARED_LENGTH = 2 * MAX_VERSION_LENGTH
 """The length to which a node's version is cut. A longer string is not a valid version, whether cut or not."""
 
 

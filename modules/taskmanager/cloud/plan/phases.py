@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from beehive.api.limits import MOST_NODES
+from beehive.api.limits import MAX_NODES
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
@@ -29,7 +29,7 @@ from beehive.api.nodeupgradejob import (
     RegistryAPI,
 )
 from beehive.api.selection import selected
-from beehive.api.size import beside, fits
+from beehive.api.size import base_size, fits
 from beehive.api.validate import problems
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
@@ -65,9 +65,9 @@ def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     )
     errors += [f"spec.verify.pods: {pod_access}"] if pod_access else []
     names = () if errors else selected(job.spec, context.nodes)
-    if len(names) > MOST_NODES:
-        errors = [f"spec.labelSelector: {len(names)} nodes; a job has at most {MOST_NODES}; split it into several jobs"]
-    elif not fits(beside(job.spec, job.metadata), names, job.spec.require_confirmation):
+    if len(names) > MAX_NODES:
+        errors = [f"spec.labelSelector: {len(names)} nodes; a job has at most {MAX_NODES}; split it into several jobs"]
+    elif not fits(base_size(job.spec, job.metadata), names, job.spec.require_confirmation):
         errors = [f"the status of {len(names)} nodes would not fit into one object; split it into several jobs"]
     begun = JobStatus(
         phase=INIT,

@@ -9,7 +9,7 @@ from itertools import zip_longest
 import msgspec
 
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
-from beehive.api.size import LARGEST_OBJECT, RESERVE, beside, weight
+from beehive.api.size import MAX_OBJECT_SIZE, RESERVE, base_size, json_size
 from beehive.api.version import same
 from beehive.text import shortened
 
@@ -20,7 +20,7 @@ _replace = msgspec.structs.replace
 
 def share_of(job: NodeUpgradeJob, total: int) -> int:
     """Return the number of bytes that each entry may use."""
-    return (LARGEST_OBJECT - RESERVE - beside(job.spec, job.metadata)) // max(1, total)
+    return (MAX_OBJECT_SIZE - RESERVE - base_size(job.spec, job.metadata)) // max(1, total)
 
 
 def all_fitted(entries: Sequence[NodeEntry], old: Sequence[NodeEntry], job: NodeUpgradeJob) -> list[NodeEntry]:
@@ -45,11 +45,11 @@ def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> Nod
 def size(entry: NodeEntry) -> int:
     """Return an entry's stored size in bytes, including a comma and the zeros that the schema fills in."""
     zeros = (not entry.revision) * len(',"revision":0') + (not entry.attempt) * len(',"attempt":0')
-    return weight(entry) + zeros + 1
+    return json_size(entry) + zeros + 1
 
 
 def _cut(entry: NodeEntry, over: int, share: int) -> NodeEntry:
-    entry = _replace(entry, reason=shortened(entry.reason, weight(entry.reason) - over, weight))
+    entry = _replace(entry, reason=shortened(entry.reason, json_size(entry.reason) - over, json_size))
     if size(entry) > share:
         entry = _replace(entry, reason="", current_version="", historic_version="")
     if size(entry) > share and entry.phase == IN_PROGRESS:

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from beehive.api import v1alpha1
-from beehive.api.convert import MOST_ANNOTATIONS, ONLY_V1ALPHA1, ONLY_V1ALPHA2, V1ALPHA1, V1ALPHA2, converted
+from beehive.api.convert import MAX_ANNOTATIONS_SIZE, ONLY_V1ALPHA1, ONLY_V1ALPHA2, V1ALPHA1, V1ALPHA2, converted
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RejectedError
 from tests.support.job_specs import DEFAULTS, job1, job2
@@ -300,7 +300,7 @@ def test_v1alpha1_edit_preserves_abort_and_retry() -> None:
 def test_invalid_conversion_annotation_is_rejected(annotation: Any) -> None:
     item = job1()
     item["metadata"]["annotations"] = {ONLY_V1ALPHA2: annotation}
-    with pytest.raises(RejectedError, match=r"is not what was read: .*; leave it alone"):
+    with pytest.raises(RejectedError, match=r"was modified and is invalid: .*; leave it alone"):
         converted(item, V1ALPHA2)
 
 
@@ -323,19 +323,19 @@ def test_broken_preserved_field_is_ignored(kept: Any) -> None:
 @pytest.mark.parametrize("status", [None, {"phase": "Init"}])
 def test_status_carries_the_spec_when_annotations_are_full(status: Any) -> None:
     item = job2(status, abort=True)
-    item["metadata"]["annotations"] = {"mine": "x" * (MOST_ANNOTATIONS - 10)}
+    item["metadata"]["annotations"] = {"mine": "x" * (MAX_ANNOTATIONS_SIZE - 10)}
     told = down(item)
     assert told["metadata"]["annotations"] == item["metadata"]["annotations"]
     assert told["status"]["v1alpha2Spec"]["abort"] is True
     assert up(told) == item
     told["status"]["v1alpha2Spec"] = {"abort": "no"}
-    with pytest.raises(RejectedError, match=r"v1alpha2Spec is not what was read: .* leave it alone"):
+    with pytest.raises(RejectedError, match=r"v1alpha2Spec was modified and is invalid: .* leave it alone"):
         converted(told, V1ALPHA2)
 
 
 def test_v1alpha1_write_fails_when_annotations_are_full() -> None:
     item = job1(imageDigestGatter={"value": ""})
-    item["metadata"]["annotations"] = {"mine": "x" * (MOST_ANNOTATIONS - 10)}
+    item["metadata"]["annotations"] = {"mine": "x" * (MAX_ANNOTATIONS_SIZE - 10)}
     with pytest.raises(RejectedError, match="the annotations leave no room"):
         converted(item, V1ALPHA2)
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from beehive.api.immutability import change_problems, creation_problems
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJobSpec
-from beehive.api.size import LARGEST_OBJECT, RESERVE, fits
+from beehive.api.size import MAX_OBJECT_SIZE, RESERVE, fits
 from beehive.api.validate import problems
 
 A, B = "sha256:" + "a" * 64, "sha256:" + "b" * 64
@@ -23,7 +23,7 @@ def spec(**fields: Any) -> NodeUpgradeJobSpec:
 
 def test_new_job_may_not_set_retry() -> None:
     assert creation_problems(spec()) == []
-    assert creation_problems(spec(retry=3)) == ["spec.retry: a new job has not been tried; leave it out instead of 3"]
+    assert creation_problems(spec(retry=3)) == ["spec.retry: it must be 0 in a new job, but is 3"]
 
 
 CHANGES: list[tuple[dict[str, Any], dict[str, Any], list[str]]] = [
@@ -38,9 +38,9 @@ CHANGES: list[tuple[dict[str, Any], dict[str, Any], list[str]]] = [
      ["spec fields are not allowed to update once it's created: imageDigestGatter"]),
     ({}, {"imageDigestGatter": {}}, []),
     ({}, {"checkItems": []}, []),
-    ({"abort": True}, {"abort": False}, ["spec.abort: an abort cannot be taken back; make a new job"]),
-    ({"retry": 2}, {"retry": 1}, ["spec.retry: it may only grow; it is 2"]),
-    ({"abort": True}, {"abort": True, "retry": 1}, ["spec.retry: an aborted job is not tried again; make a new job"]),
+    ({"abort": True}, {"abort": False}, ["spec.abort: an abort cannot be undone; create a new job"]),
+    ({"retry": 2}, {"retry": 1}, ["spec.retry: it can only increase; it is 2"]),
+    ({"abort": True}, {"abort": True, "retry": 1}, ["spec.retry: an aborted job cannot be retried; create a new job"]),
     ({}, {"retry": 2**31}, [f"spec.retry: {2**31} is out of range; give 0 to {2**31 - 1}"]),
     ({"version": "bad", "concurrency": -3}, {"version": "bad", "concurrency": -3, "suspend": True}, []),
 ]  # fmt: skip
@@ -61,13 +61,13 @@ def test_5000_nodes_fit_unless_their_names_are_long() -> None:
 
 
 @given(st.integers(1, 5000), st.integers(1, 253), st.integers(200, 400_000))
-def test_accepted_size_stays_within_the_limit(count: int, longest: int, beside: int) -> None:
+def test_accepted_size_stays_within_the_limit(count: int, longest: int, base_size: int) -> None:
     names = tuple("x" * longest for _ in range(count))
-    if fits(beside, names):
+    if fits(base_size, names):
         entry = NodeEntry(
             node_name=names[0], phase="InProgress", reason_code="ConfirmationExpired", attempt=999, revision=999,
             since="2026-11-29T20:31:07Z",
         )  # fmt: skip
-        whole = beside + count * (len(msgspec.json.encode(entry)) + 1)
-        assert whole <= LARGEST_OBJECT
-        assert whole + RESERVE - count <= LARGEST_OBJECT
+        whole = base_size + count * (len(msgspec.json.encode(entry)) + 1)
+        assert whole <= MAX_OBJECT_SIZE
+        assert whole + RESERVE - count <= MAX_OBJECT_SIZE

@@ -64,37 +64,38 @@ BAD: list[tuple[dict[str, Any], str]] = [
     ({"labelSelector": {}}, "both NodeNames and LabelSelector are specified"),
     ({"nodeNames": ["n"] * 5001}, "spec.nodeNames: 5001 nodes; a job has at most 5000; split it into several jobs"),
     *(
-        ({"nodeNames": [name]}, f'spec.nodeNames: "{said}" cannot be the name of a node')
+        ({"nodeNames": [name]}, f'spec.nodeNames: "{said}" is not a valid node name')
         for name, said in (
             ("", ""), ("a/b", "a/b"), ("..", ".."), ("a\nb", r"a\nb"), ("A", "A"), ("-a", "-a"), ("a..b", "a..b"),
             ("x" * 254, "x" * 80 + "…"),
         )
     ),
     ({"nodeNames": None, "labelSelector": {"matchLabels": {"a b": "c"}}},
-     'spec.labelSelector.matchLabels: "a b" cannot be the key of a label'),
+     'spec.labelSelector.matchLabels: "a b" is not a valid label key'),
     ({"nodeNames": None, "labelSelector": {"matchLabels": {"a": "-"}}},
-     'spec.labelSelector.matchLabels: "-" cannot be the value of a label'),
+     'spec.labelSelector.matchLabels: "-" is not a valid label value'),
     ({"nodeNames": None, "labelSelector": {"matchLabels": {"a" * 64: "b"}}},
-     f'spec.labelSelector.matchLabels: "{"a" * 64}" cannot be the key of a label'),
+     f'spec.labelSelector.matchLabels: "{"a" * 64}" is not a valid label key'),
     ({"nodeNames": None, "labelSelector": {"matchExpressions": [{"key": "a", "operator": "Equals"}]}},
-     'spec.labelSelector.matchExpressions: "Equals" is no operator; there are In, NotIn, Exists and DoesNotExist'),
+     'spec.labelSelector.matchExpressions: "Equals" is not an operator; the operators '
+     'are In, NotIn, Exists and DoesNotExist'),
     ({"nodeNames": None, "labelSelector": {"matchExpressions": [{"key": "a", "operator": "In"}]}},
      "spec.labelSelector.matchExpressions: In needs values"),
     ({"nodeNames": None, "labelSelector": {"matchExpressions": [{"key": "a", "operator": "Exists", "values": ["b"]}]}},
      "spec.labelSelector.matchExpressions: Exists takes no values"),
     *(
         ({"imageDigestGatter": {"amd64": digest}},
-         f'spec.imageDigestGatter: "{digest}" for amd64 is no digest; write sha256: and 64 digits of 0-9 and a-f')
+         f'spec.imageDigestGatter: "{digest}" for amd64 is not a digest; write sha256: and 64 digits of 0-9 and a-f')
         for digest in (A[:-1], A.upper(), "sha256:" + "A" * 64, "sha512:" + "a" * 64, "a" * 64)
     ),
     ({"imageDigestGatter": {"digests": {"../x": A}}},
-     'spec.imageDigestGatter.digests: "../x" cannot be the name of an architecture'),
+     'spec.imageDigestGatter.digests: "../x" is not a valid architecture name'),
     ({"imageDigestGatter": {"registryAPI": {"host": "http://r.io", "token": "t"}}},
-     'spec.imageDigestGatter.registryAPI.host: "http://r.io" is no host; write registry.io:5000'),
+     'spec.imageDigestGatter.registryAPI.host: "http://r.io" is not a host; write registry.io:5000'),
     ({"imageDigestGatter": {"registryAPI": {"host": "r.io", "token": "t\r\nX: y"}}},
-     "spec.imageDigestGatter.registryAPI.token: it is too long or holds control characters"),
+     "spec.imageDigestGatter.registryAPI.token: it is too long or contains control characters"),
     ({"upgradeTool": "../keadm"},
-     'spec.upgradeTool: "../keadm" cannot be the name of a provider; write one like keadm'),
+     'spec.upgradeTool: "../keadm" is not a valid provider name; write one like keadm'),
     ({"timeoutSeconds": -1}, "spec.timeoutSeconds: -1 is out of range; give 0 to 2147483647"),
     *(({"concurrency": n}, f"spec.concurrency: {n} is out of range; give 1 to 2147483647") for n in (0, -1, 2**31)),
     *(
@@ -102,9 +103,9 @@ BAD: list[tuple[dict[str, Any], str]] = [
          "percentage; write one like 0.1 or 10%")
         for text in ("10", "-1%", "101%", "NaN", "Inf", "0.1%x", "1.1", "1e-1", " 0.1", "١", "0x1", "0." + "1" * 20)
     ),
-    ({"checkItems": ["gpu"]}, 'spec.checkItems: "gpu" cannot be checked; there are cpu, mem and disk'),
-    ({"checkItems": ["cpu"] * 17}, "spec.checkItems: at most 16 items; there are only cpu, mem and disk"),
-    ({"onOffline": "skip"}, 'spec.onOffline: "skip" means nothing; write Skip, Wait or Fail'),
+    ({"checkItems": ["gpu"]}, 'spec.checkItems: "gpu" is not a valid item; use cpu, mem or disk'),
+    ({"checkItems": ["cpu"] * 17}, "spec.checkItems: at most 16 items, each cpu, mem or disk"),
+    ({"onOffline": "skip"}, 'spec.onOffline: "skip" is not a valid value; write Skip, Wait or Fail'),
     ({"retry": -1}, "spec.retry: -1 is out of range; give 0 to 2147483647"),
 ]  # fmt: skip
 
@@ -126,7 +127,7 @@ def test_all_errors_are_reported_with_kubeedge_checks_first() -> None:
 def test_many_invalid_names_give_a_short_error_list() -> None:
     found = problems(spec(nodeNames=[f"_{i}" for i in range(1000)]))
     assert len(found) == 4
-    assert found[-1] == "spec.nodeNames: 997 more cannot be names of nodes"
+    assert found[-1] == "spec.nodeNames: 997 more are not valid node names"
 
 
 def test_spec_without_a_version_fails_to_decode() -> None:

@@ -165,7 +165,7 @@ def test_all_errors_are_reported_together() -> None:
 
 
 def test_rules_beyond_the_schema_are_enforced() -> None:
-    assert "cannot be the key of a label" in said(
+    assert "is not a valid label key" in said(
         request(new=job(nodeNames=None, labelSelector={"matchLabels": {"a b": "c"}}))
     )
     assert "would not fit into one object" in said(
@@ -181,7 +181,7 @@ def test_job_without_a_version_is_denied() -> None:
 
 
 def test_new_job_may_not_set_retry() -> None:
-    assert said(request(new=job(retry=3))) == "spec.retry: a new job has not been tried; leave it out instead of 3"
+    assert said(request(new=job(retry=3))) == "spec.retry: it must be 0 in a new job, but is 3"
 
 
 def test_job_name_is_limited_to_200_characters() -> None:
@@ -220,8 +220,8 @@ def test_update_without_immutable_changes_is_allowed(old: Any, new: Any) -> None
     ("old", "new", "message"),
     [
         (job(), job(concurrency=2), "spec fields are not allowed to update once it's created: concurrency"),
-        (job(abort=True), job(), "spec.abort: an abort cannot be taken back; make a new job"),
-        (job(retry=2), job(retry=1), "spec.retry: it may only grow; it is 2"),
+        (job(abort=True), job(), "spec.abort: an abort cannot be undone; create a new job"),
+        (job(retry=2), job(retry=1), "spec.retry: it can only increase; it is 2"),
         ({"spec": {"version": 7}}, job(version="latest"), "invalid version latest"),
         (job(), {"spec": {"version": 7}}, "validation failed with error: spec.version: Expected `str`, got `int`"),
         (job(), None, "validation failed with error: the request lacks the object or the old object"),

@@ -23,7 +23,7 @@ def only_v1alpha2(**fields: Any) -> dict[str, Any]:
 
 
 def test_abort_cannot_be_undone_through_v1alpha1() -> None:
-    back = "spec.abort: an abort cannot be taken back; make a new job"
+    back = "spec.abort: an abort cannot be undone; create a new job"
     assert said(in_v1alpha1("UPDATE", only_v1alpha2(abort=False), only_v1alpha2(abort=True))) == back
     assert said(in_v1alpha1("UPDATE", job(), only_v1alpha2(abort=True))) == back, "by leaving the annotation out"
     assert verdict(in_v1alpha1("UPDATE", only_v1alpha2(abort=True), only_v1alpha2())).allowed
@@ -32,17 +32,17 @@ def test_abort_cannot_be_undone_through_v1alpha1() -> None:
 @pytest.mark.parametrize(
     ("operation", "new", "old", "message"),
     [
-        ("UPDATE", only_v1alpha2(retry=1), only_v1alpha2(retry=2), "spec.retry: it may only grow; it is 2"),
+        ("UPDATE", only_v1alpha2(retry=1), only_v1alpha2(retry=2), "spec.retry: it can only increase; it is 2"),
         ("UPDATE", only_v1alpha2(onOffline="Wait"), job(),
          "spec fields are not allowed to update once it's created: onOffline"),
-        ("CREATE", only_v1alpha2(retry=3), None, "spec.retry: a new job has not been tried; leave it out instead of 3"),
-        ("CREATE", only_v1alpha2(onOffline="x"), None, 'spec.onOffline: "x" means nothing; write Skip, Wait or Fail'),
+        ("CREATE", only_v1alpha2(retry=3), None, "spec.retry: it must be 0 in a new job, but is 3"),
+        ("CREATE", only_v1alpha2(onOffline="x"), None, 'spec.onOffline: "x" is not a valid value; write Skip, Wait or Fail'),
         ("CREATE", only_v1alpha2(more=1), None,
-         "operations.kubeedge.io/only-in-v1alpha2 is not what was read: Object contains unknown field `more`; "
+         "operations.kubeedge.io/only-in-v1alpha2 was modified and is invalid: Object contains unknown field `more`; "
          "leave it alone"),
         ("CREATE", job(imageDigestGatter={"value": "x"}), None,
-         'spec.imageDigestGatter: "x" for amd64 is no digest; write sha256: and 64 digits of 0-9 and a-f; '
-         'spec.imageDigestGatter: "x" for arm64 is no digest; write sha256: and 64 digits of 0-9 and a-f'),
+         'spec.imageDigestGatter: "x" for amd64 is not a digest; write sha256: and 64 digits of 0-9 and a-f; '
+         'spec.imageDigestGatter: "x" for arm64 is not a digest; write sha256: and 64 digits of 0-9 and a-f'),
     ],
 )  # fmt: skip
 def test_v1alpha1_cannot_bypass_validation(operation: str, new: Any, old: Any, message: str) -> None:

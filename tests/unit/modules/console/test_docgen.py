@@ -10,7 +10,7 @@ import yaml
 from beehive.api.reasons import NONE, OTHER, REASONS, bounded
 from beehive.metrics import KERNEL
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
-from modules.console.docgen import declared, papers
+from modules.console.docgen import declared, pages
 from modules.registry import MODULES
 from modules.taskmanager import codes
 from tests import TOP
@@ -23,7 +23,7 @@ OF_JOBS = {codes.INVALID, codes.NOTHING_SELECTED}
 
 @pytest.mark.parametrize("name", ["nodeupgradejob.md", "metrics.md", "reasons.md", "settings.md"])
 def test_generated_docs_are_current(name: str) -> None:
-    made = papers(MODULES)[name]
+    made = pages(MODULES)[name]
     assert (DOCS / name).read_text(encoding="utf-8") == made, "make docs"
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
-from modules.console.etcd import fetch, healthy, lines, read, spoken, stale
+from modules.console.etcd import fetch, format_age, healthy, lines, read, stale
 from modules.etcdmanager.learners import LearnerClock
 from modules.etcdmanager.members import Memory, Unresponsive
 from modules.etcdmanager.report import KEY
@@ -104,9 +104,9 @@ def test_report_round_trips_through_config_map() -> None:
     [
         (b"{}", "nobody has written to ConfigMap a/b yet; run the cloud with etcdmanager.endpoints set"),
         (b'{"data":{}}', "nobody has written"),
-        (b"garbage", "ConfigMap a/b holds no verdict on etcd: "),
-        (json.dumps({"data": {KEY: "{}"}}).encode(), "ConfigMap a/b holds no verdict on etcd: "),
-        (json.dumps({"data": {KEY: "[" * 100_000}}).encode(), "ConfigMap a/b holds no verdict on etcd: "),
+        (b"garbage", "ConfigMap a/b contains no valid etcd report: "),
+        (json.dumps({"data": {KEY: "{}"}}).encode(), "ConfigMap a/b contains no valid etcd report: "),
+        (json.dumps({"data": {KEY: "[" * 100_000}}).encode(), "ConfigMap a/b contains no valid etcd report: "),
     ],
 )
 def test_config_map_without_valid_report_is_rejected(body: bytes, text: str) -> None:
@@ -124,7 +124,7 @@ async def test_fetch_requires_report_setting() -> None:
     ("seconds", "text"), [(3, "3 s"), (119, "119 s"), (120, "2m"), (7_200, "2h"), (float("inf"), "a long time")]
 )
 def test_duration_format(seconds: float, text: str) -> None:
-    assert spoken(seconds) == text
+    assert format_age(seconds) == text
 
 
 def test_report_time_is_absolute() -> None:

@@ -5,7 +5,7 @@ import msgspec
 from beehive.messages.attempts import Attempts, CurrentAttempt
 from beehive.messages.host import HostState, LastAttempt, Waiting
 from beehive.messages.uplink import Link
-from modules.console.host import Seen, lines
+from modules.console.host import HostStatus, lines
 
 NOW = 1_764_540_000.0
 NODE = HostState(
@@ -19,7 +19,7 @@ LINK = Link(
     True, NOW - 3 * 3600, "wss://cloud.example:10000", 0, "", "edge-7", NOW + 212.5 * 86400,
     joined=NOW - 41.2 * 86400, latency=0.0123,
 )  # fmt: skip
-GOOD = Seen(agent="0.1.0", trouble="", node=NODE, attempts=Attempts(), link=LINK)
+GOOD = HostStatus(agent="0.1.0", trouble="", node=NODE, attempts=Attempts(), link=LINK)
 IN_HAND = CurrentAttempt(job="north", uid="u", attempt=1, version="v1.23.0", step="Upgrade", from_version="v1.22.0")
 
 
@@ -29,7 +29,7 @@ def shown(**changes: object) -> str:
 
 def test_idle_host_output() -> None:
     assert shown() == (
-        "node        edge-7          joined 41 days ago, certificate good for 212 days\n"
+        "node        edge-7          joined 41 days ago, certificate valid for 212 days\n"
         "cloud       connected       wss://cloud.example:10000, for 3h, 12 ms\n"
         "version     v1.22.0         edgecore.service active, pid 812, digest sha256:3f01…99c1\n"
         "upgrade     none\n"
@@ -58,16 +58,16 @@ def test_problems_are_shown_in_their_rows() -> None:
     lost = Link(False, NOW - 60, "", 2, "the cloud cannot be reached: refused", "edge-7", NOW + 3600)
     text = shown(link=lost, attempts=Attempts(fault="attempt.json is not a valid record"))
     assert "cloud       not connected   the cloud cannot be reached: refused (for 1m)\n" in text
-    assert "node        edge-7          certificate ends in 1h\n" in text
+    assert "node        edge-7          certificate expires in 1h\n" in text
     assert "reports     2 waiting\n" in text
     assert text.endswith("journal     attempt.json is not a valid record")
     expired = msgspec.structs.replace(LINK, certificate_ends=NOW - 7200)
     assert "certificate expired 2h ago; join again with a token: beehive edge join" in shown(link=expired)
     unwritten = msgspec.structs.replace(LINK, joined=0.0, latency=0.0)
-    assert "node        edge-7          certificate good for 212 days\n" in shown(link=unwritten)
+    assert "node        edge-7          certificate valid for 212 days\n" in shown(link=unwritten)
     assert "wss://cloud.example:10000, for 3h\n" in shown(link=unwritten), "no ping was answered yet"
     near = msgspec.structs.replace(LINK, joined=NOW - 7200, certificate_ends=NOW + 1.5 * 86400, latency=0.0001)
-    assert "joined 2h ago, certificate good for 1 day\n" in shown(link=near)
+    assert "joined 2h ago, certificate valid for 1 day\n" in shown(link=near)
     assert "for 3h, 1 ms\n" in shown(link=near)
     ahead = msgspec.structs.replace(LINK, joined=NOW + 9e8)
     assert "joined" not in shown(link=ahead), "a clock in 1970 says nothing about days"
@@ -85,5 +85,5 @@ def test_problems_are_shown_in_their_rows() -> None:
 def test_first_line_reports_missing_agent() -> None:
     text = shown(agent="", trouble="cannot connect to /x")
     assert text.startswith(
-        "agent       does not run    cannot connect to /x; what follows is from its records on disk\n"
+        "agent       not running     cannot connect to /x; showing its records on disk\n"
     )

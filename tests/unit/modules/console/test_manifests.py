@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from beehive_cli.job import job
 from beehive_cli.job_validate import validate
-from modules.console.manifests import Judged, Problem, judged
+from modules.console.manifests import Problem, Validation, validate_text
 from tests import TOP
 from tests.vectors import vector
 
@@ -22,19 +22,19 @@ SPEC = "spec:\n  version: v1.23.1\n  nodeNames: [edge-a]\n"
 
 
 def said(text: str) -> list[tuple[int, str, str]]:
-    return [(line, path, sentence) for line, path, sentence in judged(text).problems]
+    return [(line, path, message) for line, path, message in validate_text(text).problems]
 
 
 @pytest.mark.parametrize("path", EXAMPLES, ids=lambda path: path.name)
 def test_examples_are_valid(path: Path) -> None:
-    assert judged(path.read_text()) == Judged(1, ())
+    assert validate_text(path.read_text()) == Validation(1, ())
 
 
 @pytest.mark.parametrize(
     "name", ["v1alpha1_nodeupgradejob", "v1alpha2_nodeupgradejob_failure", "v1alpha2_nodeupgradejob_in_progress"]
 )
 def test_kubeedge_objects_are_valid_as_json(name: str) -> None:
-    assert judged(json.dumps(vector(f"cr_{name}"), indent=1)) == Judged(1, ())
+    assert validate_text(json.dumps(vector(f"cr_{name}"), indent=1)) == Validation(1, ())
 
 
 BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
@@ -42,9 +42,9 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD + "spec:\n  version: latest\n  nodeNames: [edge-a]\n", [(5, "spec.version", "invalid version latest")]),
     (HEAD + SPEC + "  labelSelector: {}\n", [(5, "spec", "both NodeNames and LabelSelector are specified")]),
     (HEAD + "spec:\n  image: a/b\n", [(5, "spec.version", "it is missing")]),
-    (HEAD, [(1, "spec", "it is missing; it says what to upgrade")]),
+    (HEAD, [(1, "spec", "it is missing; it must say what to upgrade")]),
     (HEAD + SPEC + "  timeoutSecond: 3\n", [(7, "spec.timeoutSecond", "no such field; did you mean timeoutSeconds?")]),
-    (HEAD + SPEC + "  concurrency: 2\n  concurrency: 3\n", [(8, "spec.concurrency", "it stands twice; take one away")]),
+    (HEAD + SPEC + "  concurrency: 2\n  concurrency: 3\n", [(8, "spec.concurrency", "it is given twice; remove one")]),
     (HEAD + SPEC + "  failureTolerate: 0.1\n",
      [(7, "spec.failureTolerate", 'expected a text, found 0.1; write it in quotes: "0.1"')]),
     (HEAD + "spec:\n  version: 1.20\n  nodeNames: [edge-a, 7]\n",
@@ -56,12 +56,12 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD + SPEC + "  concurrency: " + "9" * 5000 + "\n",
      [(7, "spec.concurrency", "a number of 5,000 digits is too large")]),
     (HEAD + "spec: {version: v1.2.3, nodeNames: ['a', \"\\ud800\"]}\n",
-     [(4, "", "\\ud800 holds half a character (\\ud800 to \\udfff)")]),
+     [(4, "", "\\ud800 contains an unpaired surrogate (\\ud800 to \\udfff)")]),
     (HEAD + "spec:\n  version: v1.2.3\n  retry: 3\n  unknown: 1\n  image: http://x\n  nodeNames: [a/b]\n  suspend: 7\n",
-     [(6, "spec.retry", "a new job has not been tried; leave it out instead of 3"),
+     [(6, "spec.retry", "it must be 0 in a new job, but is 3"),
       (7, "spec.unknown", "no such field"),
       (8, "spec.image", "invalid image repo http://x"),
-      (9, "spec.nodeNames", '"a/b" cannot be the name of a node'),
+      (9, "spec.nodeNames", '"a/b" is not a valid node name'),
       (10, "spec.suspend", "expected true or false, found 7")]),
     (HEAD + "spec:\n  version: v1.2.3\n  nodeNames: a\n",
      [(6, "spec.nodeNames", "expected a list, found a")]),
@@ -73,23 +73,23 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD + SPEC + "  imageDigestGatter:\n    amd65: x\n",
      [(8, "spec.imageDigestGatter.amd65", "no such field; did you mean amd64?")]),
     (HEAD + SPEC + "  imageDigestGatter: null\n  checkItems: ~\n", []),
-    (HEAD + SPEC + "  retry: 3\n", [(7, "spec.retry", "a new job has not been tried; leave it out instead of 3")]),
+    (HEAD + SPEC + "  retry: 3\n", [(7, "spec.retry", "it must be 0 in a new job, but is 3")]),
     (HEAD.replace("v1alpha2", "v1"), [(1, "apiVersion",
      "write operations.kubeedge.io/v1alpha2 or operations.kubeedge.io/v1alpha1")]),
     (HEAD.replace("NodeUpgradeJob", "Pod"), [(1, "kind", "expected a NodeUpgradeJob, found Pod")]),
     (HEAD.replace("north", "North") + SPEC,
-     [(3, "metadata.name", '"North" cannot be the name of a job; write up to 200 of a-z, 0-9, - and .')]),
+     [(3, "metadata.name", '"North" is not a valid job name; write up to 200 of a-z, 0-9, - and .')]),
     (HEAD.replace("{name: north}", "{}") + SPEC, [(3, "metadata.name", "it is missing")]),
     (HEAD.replace("alpha2", "alpha1") + SPEC + "  onOffline: Wait\n", [(7, "spec.onOffline", "no such field")]),
     (HEAD.replace("alpha2", "alpha1") + SPEC + "  imageDigestGatter: {value: x}\n",
-     [(7, "spec.imageDigestGatter", f'"x" for {one} is no digest; write sha256: and 64 digits of 0-9 and a-f')
+     [(7, "spec.imageDigestGatter", f'"x" for {one} is not a digest; write sha256: and 64 digits of 0-9 and a-f')
       for one in ("amd64", "arm64")]),
-    ("", [(0, "", "it holds no NodeUpgradeJob")]),
-    ("---\n---\n", [(0, "", "it holds no NodeUpgradeJob")]),
+    ("", [(0, "", "it contains no NodeUpgradeJob")]),
+    ("---\n---\n", [(0, "", "it contains no NodeUpgradeJob")]),
     ("7", [(1, "kind", "expected a NodeUpgradeJob, found none")]),
     ("a: [", [(1, "", "expected the node content, but found '<stream end>'")]),
     ("[" * 600, [(0, "", "it is nested too deeply")]),
-    ("a: &a [1]\nb: *a\n", [(2, "", "aliases are not taken here; write it out")]),
+    ("a: &a [1]\nb: *a\n", [(2, "", "aliases are not supported; write the value out")]),
     ("a: !!python/object:os.system x\n", [(1, "kind", "expected a NodeUpgradeJob, found none")]),
 ]  # fmt: skip
 
@@ -101,10 +101,10 @@ def test_problems_have_line_and_path(text: str, problems: list[Any]) -> None:
 
 def test_multiple_documents_and_lists() -> None:
     second = HEAD + "spec:\n  version: v1\n  nodeNames: [a]\n"
-    found = judged(HEAD + SPEC + "---\n" + second + "---\n" + HEAD + SPEC)
-    assert found == Judged(3, (Problem(12, "spec.version", "invalid version v1"),))
+    found = validate_text(HEAD + SPEC + "---\n" + second + "---\n" + HEAD + SPEC)
+    assert found == Validation(3, (Problem(12, "spec.version", "invalid version v1"),))
     good = json.loads(json.dumps(vector("cr_v1alpha2_nodeupgradejob_failure")))
-    assert judged(json.dumps({"apiVersion": "v1", "kind": "List", "items": [good, good]})) == Judged(2, ())
+    assert validate_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [good, good]})) == Validation(2, ())
 
 
 def test_command_names_file_and_exits_1(tmp_path: Path) -> None:
@@ -114,7 +114,7 @@ def test_command_names_file_and_exits_1(tmp_path: Path) -> None:
     done = CliRunner().invoke(validate, [str(good), str(bad), str(none)])
     assert done.exit_code == 1
     assert done.stdout.splitlines() == [
-        f"{good}: 1 job is good",
+        f"{good}: 1 job is valid",
         f"{bad}:7: spec.concurrency: 0 is out of range; give 1 to 2147483647",
         f"{none}: it cannot be read: No such file or directory",
     ]
@@ -126,8 +126,8 @@ def test_command_names_file_and_exits_1(tmp_path: Path) -> None:
 @settings(max_examples=30, deadline=None)
 @given(st.text(alphabet="ab:-[]{}&*!|>'\"# \n\t0\x00é", max_size=40))
 def test_arbitrary_text_does_not_raise(text: str) -> None:
-    assert judged(text).problems
-    judged(HEAD + "spec:\n  " + text.replace("\n", "\n  "))
+    assert validate_text(text).problems
+    validate_text(HEAD + "spec:\n  " + text.replace("\n", "\n  "))
 
 
 def test_validate_is_job_subcommand() -> None:

@@ -17,10 +17,8 @@ from modules.console import etcd
 from modules.console.job import plan as jobs_plan
 from modules.console.job.plan import Group, Preview
 from modules.console.job.render import described, listing
-from modules.console.sentences import sentence
-from modules.console.table import beside, folded, table
-from modules.console.times import relative, until
-from modules.console.view import fitted
+from modules.console.output import beside, relative, table, until, wrapped
+from modules.console.view import fitted, message_of
 from modules.demo.display import ended, rows
 from tests.support.console.etcd import told
 from tests.support.console.jobs import NOW, done, flying, seen
@@ -116,19 +114,19 @@ def test_timestamps_become_durations(text: str, said: str) -> None:
 
 def test_node_message_duration_is_relative_to_entry() -> None:
     entry = an_entry("a", "Skipped", reason=f"not connected since {rfc3339(START)}", since=rfc3339(START + 90))
-    assert sentence(entry) == "not connected for 1m30s"
+    assert message_of(entry) == "not connected for 1m30s"
     assert until(NOW + 3600, NOW) == "in 1h"
     assert until(NOW - 40, NOW) == "40s ago"
 
 
 def test_wrapping_indents_continuation_lines() -> None:
-    assert list(folded(["  Fix one: then continue"], 14)) == ["  Fix one:", "    then", "    continue"]
+    assert list(wrapped(["  Fix one: then continue"], 14)) == ["  Fix one:", "    then", "    continue"]
     long = "  RolledBack: mend the version or the host, then beehive job retry north"
-    assert list(folded([long], 40)) == [
+    assert list(wrapped([long], 40)) == [
         "  RolledBack: mend the version or the", "    host, then beehive job retry north",
     ]  # fmt: skip
-    assert list(folded([long], None)) == [long]
-    assert list(folded(["x" * 70], 60)) == ["x" * 60, "  " + "x" * 10]
+    assert list(wrapped([long], None)) == [long]
+    assert list(wrapped(["x" * 70], 60)) == ["x" * 60, "  " + "x" * 10]
     assert beside("edge-1  ", "one two three four five six", 8 + 24) == [
         "edge-1  one two three four five", "        six",
     ]  # fmt: skip

@@ -4,8 +4,7 @@ import pytest
 
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import ActionResult, JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
-from modules.console.sentences import sentence
-from modules.console.view import Row, bar, lines, row, summary
+from modules.console.view import Row, bar, lines, message_of, row, summary
 
 
 def entry(phase: str, code: str = "", reason: str = "", *actions: str) -> NodeEntry:
@@ -23,19 +22,19 @@ def entry(phase: str, code: str = "", reason: str = "", *actions: str) -> NodeEn
         (entry("InProgress"), "checking"),
         (entry("InProgress", "", "", "Check"), "backing up"),
         (entry("InProgress", "", "", "Check", "BackUp"), "upgrading"),
-        (entry("InProgress", "WaitingConfirmation", "", "Check"), "waits for its owner"),
+        (entry("InProgress", "WaitingConfirmation", "", "Check"), "waiting for confirmation"),
         (entry("InProgress", "", "was interrupted once", "Check"), "was interrupted once"),
         (entry("Failure", "RolledBack", "v1.23.0 exited with code 1"), "rolled back: v1.23.0 exited with code 1"),
         (entry("Failure", "RolledBack", "rolled back to v1.22.0"), "rolled back to v1.22.0"),
         (entry("Failure", "CheckFailed", "disk: 1 GB free, 2 GB needed"), "disk: 1 GB free, 2 GB needed"),
         (entry("Skipped", "BudgetExceeded"), "not started: too many others failed"),
-        (entry("Unknown", "TimedOut"), "said nothing until its deadline"),
+        (entry("Unknown", "TimedOut"), "no report before the deadline"),
         (entry("Failure", "SomethingNew"), "SomethingNew"),
         (entry("Pending"), ""),
     ],
 )
 def test_message_for_each_entry_state(shown: NodeEntry, said: str) -> None:
-    assert sentence(shown) == said
+    assert message_of(shown) == said
 
 
 def test_table_is_aligned_and_fits() -> None:

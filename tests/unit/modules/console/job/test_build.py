@@ -12,7 +12,7 @@ from beehive.api.limits import SUBDOMAIN
 from beehive.errors import RejectedError, UnavailableError
 from modules.console.job.build import from_text, job_of, manifest, selector, spec
 from modules.console.job.client import Jobs
-from modules.console.job.errors import refusal
+from modules.console.job.errors import error_for
 from modules.informer.responses import Reply
 
 GOOD = """
@@ -71,10 +71,10 @@ def test_options_map_to_spec_fields() -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("", "must hold one NodeUpgradeJob; it holds 0 documents"),
+        ("", "must contain one NodeUpgradeJob, but contains 0 documents"),
         (GOOD + "---" + GOOD, "it holds 2 documents"),
         ("- a", "must hold one"),
-        ("a: [", "f.yaml is no YAML: line 1"),
+        ("a: [", "f.yaml is not valid YAML: line 1"),
         ("!!python/object:os.system {}", "is no YAML"),
         ("[" * 1000, "nested too deeply"),
         ("kind: Pod\napiVersion: v1", "holds a Pod, not a NodeUpgradeJob"),
@@ -82,7 +82,7 @@ def test_options_map_to_spec_fields() -> None:
         (GOOD.replace("spec:", "spce:"), "needs both metadata and spec"),
         (GOOD.replace("[a]", "[a], concurrency: " + "9" * 5000), "a number or a date that cannot be read"),
         (GOOD.replace("[a]", '["\\ud800"]'), "half a character"),
-        ("a: &a [*a]", "holds a thing without kind"),
+        ("a: &a [*a]", "holds a document without a kind"),
     ],
 )
 def test_invalid_file_is_rejected_with_reason(text: str, said: str) -> None:
@@ -119,7 +119,7 @@ def test_invalid_spec_is_rejected_locally(wrong: dict[str, Any], said: str) -> N
          'Jobs is forbidden: User "eve" cannot list. Ask who runs the cluster for this right'),
         (Reply(403, b'{"message":"denied by policy"}'), "create", "refused to create north: denied by policy"),
         (Reply(404, b"404 page not found"), "list", "Beehive is not installed there"),
-        (Reply(404, b'{"reason":"NotFound"}'), "get", "There is no job north. See them all: beehive job list"),
+        (Reply(404, b'{"reason":"NotFound"}'), "get", "There is no job north. To list the jobs, run: beehive job list"),
         (Reply(409, b'{"reason":"AlreadyExists"}'), "create", "There is a job north already"),
         (Reply(422, b'{"details":{"causes":[{"field":"spec.version","message":"no"},{"message":"one-of"}]}}'), "create",
          "Job north is invalid:\n* spec.version: no\n* one-of"),
@@ -127,13 +127,13 @@ def test_invalid_spec_is_rejected_locally(wrong: dict[str, Any], said: str) -> N
     ],
 )  # fmt: skip
 def test_api_error_messages(reply: Reply, verb: str, said: str) -> None:
-    error = refusal(reply, verb, "north", "The API server at https://x")
+    error = error_for(reply, verb, "north", "The API server at https://x")
     assert isinstance(error, RejectedError)
     assert said in str(error)
 
 
 def test_429_is_transient() -> None:
-    assert isinstance(refusal(Reply(429), "list", "x", "The API server"), UnavailableError)
+    assert isinstance(error_for(Reply(429), "list", "x", "The API server"), UnavailableError)
 
 
 async def test_change_gives_up_after_repeated_conflicts() -> None:

@@ -127,7 +127,7 @@ def once_seen(monkeypatch: pytest.MonkeyPatch) -> Callable[[Callable[[], None]],
 def test_job_lifecycle_from_plan_to_retry(api: Embedded, beehive: Run) -> None:
     code, out, err = beehive("list")
     assert (code, out) == (0, "")
-    assert "No jobs. Make one: beehive job create" in err
+    assert "No jobs. Create one: beehive job create" in err
     api.node("edge-1", region="north")
     api.node("edge-2", "v1.23.0", region="north")
     words = ("--version", "v1.23.0", "-l", "region=north", "--tolerate", "0.5")
@@ -178,12 +178,16 @@ def test_resume_rejects_finished_and_aborted_jobs(api: Embedded, beehive: Run) -
     api.status("north", phase="Failure")
     assert beehive("resume", "north") == (1, "", f"{ended}\n")
     api.status("north", nodeStatus=[{"nodeName": "a", "phase": "Failure"}])
-    assert beehive("resume", "north") == (1, "", f"{ended} Try again what failed: beehive job retry north\n")
+    assert beehive("resume", "north") == (
+        1,
+        "",
+        f"{ended} To retry the nodes that failed, run: beehive job retry north\n",
+    )
     api.status("north", phase="InProgress")
     assert beehive("abort", "north", "--yes")[0] == 0
     code, out, err = beehive("resume", "north")
     assert (code, out) == (1, "")
-    assert err == "Job north was aborted, which is final. Make a new job for those that are left.\n"
+    assert err == "Job north was aborted, which is final. Create a new job for the remaining nodes.\n"
 
 
 def test_abort_shows_effect_and_needs_confirmation(api: Embedded, beehive: Run) -> None:
@@ -194,7 +198,7 @@ def test_abort_shows_effect_and_needs_confirmation(api: Embedded, beehive: Run) 
     assert "1 node will not be started" in err
     assert api.job("north")["spec"].get("abort", False) is False
     code, out, _ = beehive("abort", "north", "--dry-run")
-    assert (code, out) == (0, "The API server would take it. Nothing was changed.\n")
+    assert (code, out) == (0, "The API server would accept it. Nothing was changed.\n")
     assert api.job("north")["spec"].get("abort", False) is False
     assert beehive("abort", "north", "--yes")[0] == 0
     assert api.job("north")["spec"]["abort"] is True
@@ -254,9 +258,9 @@ def test_unknown_context_is_named(api: Embedded, beehive: Run, tmp_path: Path) -
 @pytest.mark.parametrize("verb", ["get", "describe", "logs", "watch", "suspend", "resume", "abort", "retry"])
 def test_missing_job_and_invalid_name_are_reported(api: Embedded, beehive: Run, verb: str) -> None:
     code, out, err = beehive(verb, "nrth")
-    assert (code, out, err) == (1, "", "There is no job nrth. See them all: beehive job list\n")
+    assert (code, out, err) == (1, "", "There is no job nrth. To list the jobs, run: beehive job list\n")
     code, _, err = beehive(verb, "../nodes/edge-1")
-    assert (code, "cannot be the name of a job" in err) == (1, True)
+    assert (code, "is not a valid job name" in err) == (1, True)
 
 
 def test_missing_kubeconfig_and_unreachable_server(
@@ -330,7 +334,7 @@ def test_terminal_gets_live_table(monkeypatch: pytest.MonkeyPatch) -> None:
     shown = screen(console, lambda: START + 240)
     assert isinstance(shown, Redrawn)
     with shown:
-        shown.look(job)
+        shown.show(job)
     text = written.getvalue()
     assert "\x1b[31m" in text, "what failed is red"
     assert "… and 25 more" in text
@@ -351,7 +355,7 @@ def test_logs_prints_each_step_once_and_follows(
     api.status("north", phase="InProgress", total=2, nodeStatus=entries)
     assert beehive("logs", "north")[1].splitlines() == ["2026-11-30T10:00:00Z  INFO  a  Check done"]
     assert beehive("logs", "north", "--node", "b") == (0, "", "")
-    missing = "Job north has no node nope. See its nodes: beehive job describe north --all\n"
+    missing = "Job north has no node nope. To list its nodes, run: beehive job describe north --all\n"
     assert beehive("logs", "north", "--node", "nope") == (1, "", missing)
     over = [{**entries[0], "phase": "Failure", "reasonCode": "RolledBack", "since": "2026-11-30T10:01:00Z"}, entries[1]]
     once_seen(lambda: api.status("north", phase="Failure", nodeStatus=over))

@@ -11,10 +11,10 @@ from rich.console import Console
 from beehive.api.meta import Condition
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import rfc3339
-from modules.console.job.explain import budget, head, ordinal, reasons, remaining, tolerates
+from modules.console.job.explain import budget, headline, ordinal, reasons, remaining, tolerates
 from modules.console.job.render import EMPTY, chosen, described, listing, others
-from modules.console.job.watch import drawn, last_word, progress
-from modules.console.times import moment, spoken
+from modules.console.job.watch import drawn, final_summary, progress
+from modules.console.output import format_duration, parse_time
 from tests.support.console.jobs import NOW, done, flying, seen
 from tests.support.fakes.jobs import START, a_job, an_entry
 
@@ -23,8 +23,8 @@ REFUSED = Condition(type="Accepted", status="False", message="no version")
 
 def test_summary_line() -> None:
     entries = (*done(6), an_entry("bad", "Failure"), flying("a"), flying("b"), an_entry("c", "Pending"))
-    assert head(seen(*entries), NOW) == (
-        "north   v1.22.0 → v1.23.0   InProgress for 4m   7/10 done, 1 failed, 2 in flight, about 1m42s to go"
+    assert headline(seen(*entries), NOW) == (
+        "north   v1.22.0 → v1.23.0   InProgress for 4m   7/10 done, 1 failed, 2 in progress, about 1m42s to go"
     )
 
 
@@ -32,30 +32,30 @@ def test_summary_line() -> None:
     ("job", "said"),
     [
         (seen(flying("a", "Check", "BackUp"), flying("b", ago=3), an_entry("c", "Pending"), spec={"concurrency": 2}),
-         "Why not faster: concurrency is 2 and all 2 slots are busy; the slowest is a, in Upgrade for 40s (limit 5m)."),
+         "Limited by concurrency: it is 2 and all 2 slots are busy; the slowest is a, in Upgrade for 40s (limit 5m)."),
         (seen(flying("a"), an_entry("c", "Pending")),
-         "Why not faster: concurrency is 1 and the only slot is busy; the slowest is a, in Check for 40s (limit 5m)."),
-        (seen(flying("a", "Check")), "In flight: 1 node; the slowest is a, in BackUp for 40s (limit 5m)."),
+         "Limited by concurrency: it is 1 and the only slot is busy; the slowest is a, in Check for 40s (limit 5m)."),
+        (seen(flying("a", "Check")), "In progress: 1 node; the slowest is a, in BackUp for 40s (limit 5m)."),
         (seen(an_entry("a", "Pending"), spec={"suspend": True}),
-         "Suspended, with 1 node to start. Go on: beehive job resume north"),
+         "Suspended, with 1 node to start. To continue, run: beehive job resume north"),
         (seen(flying("a"), spec={"abort": True}),
-         "Aborted: no further node is started; it ends with those in flight (1 node)."),
+         "Aborted: no further node is started; it ends after those in progress (1 node)."),
         (seen(flying("a", "Check", reason_code="WaitingConfirmation")),
          "Waits for the owners of a: on the host, beehive edge confirm north, or reject."),
-        (seen(an_entry("a", "Pending"), waiting="a: not ready"), "Waits: a: not ready."),
+        (seen(an_entry("a", "Pending"), waiting="a: not ready"), "Waiting: a: not ready."),
         (seen(an_entry("a", "Failure"), phase="Failure", reason="BudgetExceeded"),
-         "It stopped itself: Tolerates no failure, stops at the first (1 so far)."),
+         "It exceeded its failure budget. Tolerates no failure, stops at the first (1 so far)."),
         (seen(an_entry("a", "Failure"), *done(9), phase="Completed"),
          "Mend 1 node (the table says why), then try again: beehive job retry north"),
         (seen(*done(1), an_entry("b", "Skipped"), phase="Completed"),
-         "Skipped: 1 node. Those that were away are tried again by: beehive job retry north"),
+         "Skipped: 1 node. To retry those that were offline, run: beehive job retry north"),
         (seen(phase="Completed", reason="NothingSelected"),
-         "No node was selected. Look at the labels: kubectl get nodes --show-labels"),
+         "No node was selected. Check the labels: kubectl get nodes --show-labels"),
         (seen(an_entry("a", "Skipped"), phase="Failure", reason="Aborted"),
-         "It was aborted, which is final: nodes that had begun to swap finished, the others run what they ran."),
+         "It was aborted, which is final: nodes that were already upgrading finished, and the rest are unchanged."),
         (seen(phase="Failure", reason="Invalid", conditions=(REFUSED,)),
-         "It could not be carried out: no version. Make a new job with that mended."),
-        (a_job("a", created=NOW - 5), "It is new; the controller looks at it in a moment."),
+         "It is invalid: no version. Create a corrected job."),
+        (a_job("a", created=NOW - 5), "It is new, and the controller has not reconciled it yet."),
         (a_job("a", created=NOW - 90),
          "No controller has looked at it for 1m30s: does the cloud side run, and lead? "
          "kubectl -n kubeedge get lease beehive"),
@@ -124,9 +124,9 @@ def test_progress_line_and_final_summary() -> None:
     assert line.endswith("4/5   0 failed (tolerance 0)   04:00   1.0 a minute, about 1m to go")
     ended = seen(*done(9), an_entry("b", "Failure"), phase="Completed", completion_time=rfc3339(START + 65))
     assert progress(ended, NOW + 9999).endswith("01:05"), "the clock stops with the job"
-    assert last_word(ended) == "Job north is Completed after 1m5s: 9 upgraded, 1 failed."
+    assert final_summary(ended) == "Job north is Completed after 1m5s: 9 upgraded, 1 failed."
     stopped = seen(an_entry("b", "Failure"), phase="Failure", reason="BudgetExceeded")
-    assert last_word(stopped) == (
+    assert final_summary(stopped) == (
         "Job north is Failure (BudgetExceeded): 1 failed. Tolerates no failure, stops at the first (1 so far)."
     )
 
@@ -134,7 +134,7 @@ def test_progress_line_and_final_summary() -> None:
 @given(st.floats(min_value=0, max_value=1e9))
 @settings(max_examples=50)
 def test_duration_has_two_units_and_under_ten_percent_error(seconds: float) -> None:
-    text = spoken(seconds)
+    text = format_duration(seconds)
     sizes = {"d": 86400, "h": 3600, "m": 60, "s": 1}
     total, number = 0, ""
     for letter in text:
@@ -146,7 +146,7 @@ def test_duration_has_two_units_and_under_ten_percent_error(seconds: float) -> N
 
 @pytest.mark.parametrize("text", [None, "", "yesterday", "2026-11-30", "99999-01-01T00:00:00Z"])
 def test_invalid_timestamp_parses_as_none(text: str | None) -> None:
-    assert moment(text) is None
+    assert parse_time(text) is None
 
 
 def test_large_job_shows_failures_and_slowest_nodes() -> None:

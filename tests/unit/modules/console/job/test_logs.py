@@ -3,7 +3,7 @@
 import json
 
 from beehive.environment import rfc3339
-from modules.console.job.logs import About, Happened, Line, contested, lines
+from modules.console.job.logs import Event, Line, ObjectReference, foreign_writer_warning, lines
 from tests.support.console.jobs import seen
 from tests.support.fakes.jobs import START, an_entry, result
 
@@ -14,9 +14,9 @@ BAD = an_entry(
 JOB = seen(BAD, an_entry("b", "Pending"))
 
 
-def event(uid: str, kind: str, name: str, reason: str, message: str, at: float, count: int = 1) -> Happened:
-    about = About(kind=kind, name=name, uid=uid)
-    return Happened(
+def event(uid: str, kind: str, name: str, reason: str, message: str, at: float, count: int = 1) -> Event:
+    about = ObjectReference(kind=kind, name=name, uid=uid)
+    return Event(
         involved_object=about, reason=reason, message=message, last_timestamp=rfc3339(at), count=count, type="Warning"
     )
 
@@ -57,6 +57,6 @@ def test_foreign_writer_warning_lasts_ten_minutes() -> None:
         event("uid-north", "NodeUpgradeJob", "north", "AnotherController", note, START),
         event("uid-other", "NodeUpgradeJob", "other", "AnotherController", "no", START + 50),
     ]
-    assert contested(JOB, events, START + 599) == ["", f"Beware: {note}."]
-    assert contested(JOB, events, START + 601) == []
-    assert contested(JOB, EVENTS, START) == []
+    assert foreign_writer_warning(JOB, events, START + 599) == ["", f"Warning: {note}."]
+    assert foreign_writer_warning(JOB, events, START + 601) == []
+    assert foreign_writer_warning(JOB, EVENTS, START) == []

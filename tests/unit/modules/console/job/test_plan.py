@@ -28,7 +28,7 @@ def test_preview_output() -> None:
         "      8  will be upgraded   edge1, edge2, edge3 and 5 more",
         "      1  will wait          edge99: NotReady (onOffline: Wait)",
         "      1  skipped            edge9: already at v1.23.0",
-        "Nodes that wait have no end of their own: the job stays open until they come, or it is aborted.",
+        "The job stays open until the waiting nodes become available, or until it is aborted.",
     ]
 
 
@@ -101,7 +101,7 @@ def test_all_etcd_nodes_are_planned() -> None:
 def test_job_does_not_wait_for_itself() -> None:
     told = planned(a_job("a"), seen(an_entry("a", "InProgress"), begun=START - 60), a={})
     assert told.upgraded == 1
-    assert lines(told)[-1] == "Job north exists already: this is what a new one in its place would do."
+    assert lines(told)[-1] == "Job north already exists. This is what a new job in its place would do."
 
 
 def test_json_output_names_every_node() -> None:

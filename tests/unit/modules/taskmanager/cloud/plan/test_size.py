@@ -8,7 +8,7 @@ import pytest
 
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.api.size import beside
+from beehive.api.size import base_size
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.plan.size import fitted, share_of, size
 from tests.support.admission.reviews import request, verdict
@@ -118,7 +118,7 @@ def test_accepted_job_has_room_for_wait_seconds() -> None:
 
 def test_annotations_count_with_their_stored_size() -> None:
     def weighed(key: str, value: str) -> int:
-        return beside(a_job("a").spec, ObjectMeta(annotations={key: value}))
+        return base_size(a_job("a").spec, ObjectMeta(annotations={key: value}))
 
     assert weighed("k", "\u2028\u2029") - weighed("k", "") == 12
     assert weighed("k" * 11, "") - weighed("k", "") == 20, "managedFields names each key again"

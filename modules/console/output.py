@@ -1,0 +1,107 @@
+"""Format tables, wrapped text, times and counts for a terminal or a pipe."""
+
+import re
+import shutil
+import sys
+import textwrap
+from collections.abc import Iterable, Iterator, Sequence
+
+from beehive.environment import from_rfc3339
+
+WIDTH = 100
+_MIN_WIDTH = 24
+"""The minimum width for wrapping the last column. With less space, its text moves below the row."""
+_BELOW = "    "
+
+
+def table(
+    rows: Sequence[Sequence[str]], width: int | None = WIDTH, *, screen: int | None = None, gap: int = 3
+) -> list[str]:
+    """Align the rows in columns. The first row is the header.
+
+    The last column is truncated to fit `width`. If `screen` gives a terminal's width, that column is wrapped instead.
+    """
+    widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]) - 1)]
+    drawn = []
+    for row in rows:
+        start = "".join(f"{text:<{size + gap}}" for text, size in zip(row, widths, strict=False))
+        drawn += beside(start, row[-1], screen) if screen else [cut(f"{start}{row[-1]}".rstrip(), width)]
+    return drawn
+
+
+def beside(start: str, text: str, width: int) -> list[str]:
+    """Return `start` followed by `text`, wrapping the text in its own column to fit `width`."""
+    available = width - len(start)
+    if len(text) <= available:
+        return [f"{start}{text}".rstrip()]
+    if available < _MIN_WIDTH:
+        return [start.rstrip(), *(f"{_BELOW}{line}" for line in textwrap.wrap(text, max(width - 4, _MIN_WIDTH)))]
+    first, *more = textwrap.wrap(text, available, break_on_hyphens=False)
+    return [f"{start}{first}", *(f"{'':<{len(start)}}{line}" for line in more)]
+
+
+def wrapped(lines: Iterable[str], screen: int | None, further: int = 2) -> Iterator[str]:
+    """Wrap lines to the terminal width `screen`, indenting continuations by `further`. None disables wrapping."""
+    for line in lines:
+        if screen is None or len(line) <= screen:
+            yield line
+            continue
+        indent = " " * (len(line) - len(line.lstrip()) + further)
+        yield from textwrap.wrap(line, max(screen, len(indent) + 1), subsequent_indent=indent, break_on_hyphens=False)
+
+
+def cut(text: str, width: int | None) -> str:
+    """Truncate the text to `width` characters, ending with an ellipsis. None disables truncation."""
+    return text if width is None or len(text) <= width else f"{text[: width - 1]}…"
+
+
+def columns() -> int | None:
+    """Return the terminal's width, or None if stdout is not a terminal and lines must not be wrapped."""
+    return shutil.get_terminal_size().columns if sys.stdout.isatty() else None
+
+
+_SINCE = re.compile(r"\bsince (\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)")
+_UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
+
+
+def format_duration(seconds: float) -> str:
+    """Format a duration as in `40s`, `4m30s` or `12h`. A second unit is added while the first is below ten."""
+    rest = max(0, int(seconds))
+    for index, (size, unit) in enumerate(_UNITS):
+        if rest >= size:
+            count, below = divmod(rest, size)
+            small = below // _UNITS[index + 1][0] if count < 10 and index + 1 < len(_UNITS) else 0
+            return f"{count}{unit}{small}{_UNITS[index + 1][1]}" if small else f"{count}{unit}"
+    return "0s"
+
+
+def parse_time(text: str | None) -> float | None:
+    """Parse an RFC 3339 timestamp into seconds since the epoch. Return None if it is missing or invalid."""
+    try:
+        return from_rfc3339(text) if text else None
+    except (ValueError, OverflowError):
+        return None
+
+
+def since(text: str | None, now: float) -> str:
+    """Format the time elapsed since a timestamp, or `-` if the timestamp is missing or invalid."""
+    at = parse_time(text)
+    return "-" if at is None else format_duration(now - at)
+
+
+def until(at: float, now: float) -> str:
+    """Format a time relative to `now`, as in `in 23h` or `2h ago`."""
+    return f"in {format_duration(at - now)}" if at > now else f"{format_duration(now - at)} ago"
+
+
+def relative(text: str, now: float) -> str:
+    """Turn `not connected since 2026-11-30T10:00:00Z` into `not connected for 2m`.
+
+    A status stores the timestamp because it stays the same between writes, but a duration is easier to read.
+    """
+    return _SINCE.sub(lambda found: f"for {since(found[1], now)}", text)
+
+
+def nodes(count: int) -> str:
+    """Format a node count, as in `1 node` or `4,212 nodes`."""
+    return "1 node" if count == 1 else f"{count:,} nodes"
