@@ -149,10 +149,10 @@ def duration(_: click.Context, __: click.Parameter, value: str) -> float | None:
 def spec_options(command: Any) -> Any:
     """Add the options that specify a new job to a command."""
     options = (
-        click.option("-f", "--filename", default="", metavar="FILE", help="Read the job from YAML or JSON; - is stdin."),
+        click.option("-f", "--filename", default="", metavar="FILE", help="A job in YAML or JSON; - is stdin."),
         click.option("--version", default="", metavar="V", help="The version to upgrade to, such as v1.23.0."),
-        click.option("--selector", "-l", default="", callback=selector, metavar="LABELS", help="Select nodes by label."),
-        click.option("--nodes", default="", metavar="A,B", help="Select nodes by name."),
+        click.option("--selector", "-l", default="", callback=selector, metavar="LABELS", help="Nodes by label."),
+        click.option("--nodes", default="", metavar="A,B", help="Nodes by name."),
         click.option("--concurrency", type=int, metavar="N", help="Nodes at once; default 1."),
         click.option("--tolerate", metavar="SHARE", help="Share that may fail, such as 0.1 or 10%; default 0.1."),
         click.option("--timeout", default="", callback=duration, metavar="T", help="Report timeout; default 5m."),

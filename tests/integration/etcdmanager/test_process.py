@@ -15,7 +15,7 @@ def test_learner_join_and_member_failure_are_published(etcd_place: EtcdPlace) ->
     nobody = etcd_place.status()
     assert nobody.returncode == 1
     assert nobody.stderr == (
-        "nobody has written to ConfigMap kubeedge/beehive-etcd yet; run the cloud with etcdmanager.endpoints set\n"
+        "ConfigMap kubeedge/beehive-etcd has no report yet; run the cloud with etcdmanager.endpoints set\n"
     )
     for number in (1, 2, 3, 4):
         etcd_place.add_node(f"node-{number}", f"server-{number}")

@@ -48,7 +48,7 @@ def test_shell_parses_its_script(folder: Path, shell: str, script: str) -> None:
 def test_fish_completes_with_descriptions(folder: Path) -> None:
     offered = dict(line.split("\t") for line in types(folder, "fish", "-c", "complete -C 'beehive job '").splitlines())
     assert {"create", "describe", "watch", "abort"} <= offered.keys()
-    assert offered["create"].startswith("Make a job")
+    assert offered["create"].startswith("Create a job")
     assert types(folder, "fish", "-c", "complete -C 'beehive job desc'").split("\t")[0] == "describe"
     assert types(folder, "fish", "-c", "complete -C 'beehive job list -o js'").strip() == "json"
 

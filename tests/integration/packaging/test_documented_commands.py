@@ -93,7 +93,7 @@ def test_plugin_and_completion_install_as_documented(shell: Shell) -> None:
     said = shell.types("".join(links).replace("/usr/local/bin/", "~/bin/"))
     assert said == ""
     said = shell.types("kubectl nuj --help; kubectl __complete nuj desc; ls -s ~/.zfunc ~/.config/fish/completions")
-    for told in ("Look on until the job has ended", "describe", "_beehive", "beehive.fish"):
+    for told in ("Watch a job until it ends", "describe", "_beehive", "beehive.fish"):
         assert told in said, said
 
 

@@ -66,7 +66,7 @@ def test_job_commands_from_plan_to_completion(person: Person) -> None:
     assert "Would upgrade 1 of 2 nodes selected to v1.23.0, 1 at a time." in planned.stdout, planned.stderr
 
     asked = person.job("create", *words)
-    assert (asked.returncode, "Say --yes" in asked.stderr) == (2, True)
+    assert (asked.returncode, "Add --yes" in asked.stderr) == (2, True)
     assert person.job("create", *words, "--dry-run").returncode == 0
     assert json.loads(server.kubectl("get", "nuj", "-o", "json"))["items"] == []
 
@@ -91,12 +91,12 @@ def test_job_commands_from_plan_to_completion(person: Person) -> None:
     assert "west-1  Successful  upgraded from v1.22.0" in watched.stdout
 
     refused = person.job("retry", name, "--yes")
-    assert (refused.returncode, "no node to try again" in refused.stderr) == (1, True)
+    assert (refused.returncode, "no node to retry" in refused.stderr) == (1, True)
 
 
 def test_kubectl_finds_the_plugins(person: Person) -> None:
     listed = person.types(KUBECTL.path(), "nuj", "list")
-    assert (listed.returncode, "No jobs. Make one" in listed.stderr) == (0, True), listed.stderr
+    assert (listed.returncode, "No jobs. Create one" in listed.stderr) == (0, True), listed.stderr
     assert person.types(KUBECTL.path(), "beehive", "job", "list").returncode == 0
     known = person.types(KUBECTL.path(), "plugin", "list").stdout
     assert {"kubectl-nuj", "kubectl-beehive"} <= {Path(line).name for line in known.splitlines()}
@@ -126,13 +126,13 @@ def test_server_rejection_is_printed_as_one_sentence(person: Person) -> None:
         "Ask the cluster administrator for this permission, or try --context NAME."
     )
     nobody = person.job("list", kubeconfig=server.kubeconfig_for("wrong", "nobody"))
-    assert (nobody.returncode, "does not know these credentials" in nobody.stderr) == (1, True)
+    assert (nobody.returncode, "rejected these credentials" in nobody.stderr) == (1, True)
     missing = person.job("describe", "nowhere")
     assert missing.stderr == "There is no job nowhere. To list the jobs, run: beehive job list\n"
     words = ("create", "north", "--version", "v1.23.0", "--nodes", "a", "--yes")
     assert person.job(*words).returncode == 0
     twice = person.job(*words)
-    assert (twice.returncode, "There is a job north already" in twice.stderr) == (1, True), twice.stderr
+    assert (twice.returncode, "Job north already exists" in twice.stderr) == (1, True), twice.stderr
     server.kubectl("delete", "crd", CRD)
     bare = person.job("list")
     assert (bare.returncode, "beehive crd | kubectl apply -f -" in bare.stderr) == (1, True), bare.stderr
@@ -162,7 +162,7 @@ def test_second_controller_is_reported(person: Person, tmp_path: Path) -> None:
         assert made.returncode == 0, made.stderr
         wait_until(lambda: "InProgress" in person.job("get", "north").stdout, 30, "Beehive has begun")
         assert "[!] informer" not in cloud.readyz()
-        assert "Beware" not in person.job("describe", "north").stdout
+        assert "Warning:" not in person.job("describe", "north").stdout
         status = {"status": {"waiting": "somebody else's words"}}
         server.kubectl(
             "patch", "nuj", "north", "--subresource=status", "--type=merge", "--field-manager=cloudcore", "-p",

@@ -405,7 +405,7 @@ def test_not_ready_nodes_are_upgraded_and_rolled_back_to_their_own_versions(flee
 def test_pods_are_verified_once_the_chart_allows_it(fleet):
     verify = {"node": "Required", "timeoutSeconds": 60, "minReadySeconds": 1, "pods": True}
     fleet.create("forbidden", verify=verify)
-    fleet.wait_for()
+    fleet.server.kubectl("wait", "--for=condition=Failed", "nuj/forbidden")
     assert "set the chart value allowPodVerification=true" in fleet.status()["conditions"][0]["message"]
     options = ("--set", "allowPodVerification=true", "--show-only", "templates/pod-verification.yaml")
     fleet.server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), *options))

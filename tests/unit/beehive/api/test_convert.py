@@ -300,7 +300,7 @@ def test_v1alpha1_edit_preserves_abort_and_retry() -> None:
 def test_invalid_conversion_annotation_is_rejected(annotation: Any) -> None:
     item = job1()
     item["metadata"]["annotations"] = {ONLY_V1ALPHA2: annotation}
-    with pytest.raises(RejectedError, match=r"was modified and is invalid: .*; leave it alone"):
+    with pytest.raises(RejectedError, match=r"was modified and is invalid: .*; restore its previous value"):
         converted(item, V1ALPHA2)
 
 
@@ -329,7 +329,7 @@ def test_status_carries_the_spec_when_annotations_are_full(status: Any) -> None:
     assert told["status"]["v1alpha2Spec"]["abort"] is True
     assert up(told) == item
     told["status"]["v1alpha2Spec"] = {"abort": "no"}
-    with pytest.raises(RejectedError, match=r"v1alpha2Spec was modified and is invalid: .* leave it alone"):
+    with pytest.raises(RejectedError, match=r"v1alpha2Spec was modified and is invalid: .* restore its previous value"):
         converted(told, V1ALPHA2)
 
 

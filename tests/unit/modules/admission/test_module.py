@@ -12,7 +12,7 @@ import pytest
 from beehive.api.convert import V1ALPHA1
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node
-from beehive.messages.kubernetes import ListNodes, Nodes
+from beehive.messages.kubernetes import ListNodes, ListPods, Nodes, Pods, Rejected
 from modules.admission import conversion, review
 from modules.admission.module import Admission
 from modules.admission.review_types import MAX_BYTES
@@ -224,3 +224,22 @@ async def test_stalled_and_plaintext_clients_do_not_block_others() -> None:
         for writer in (plain, slow):
             writer.transport.abort()
             await asyncio.sleep(0)  # the socket closes in the next loop iteration
+
+
+async def test_pod_verification_is_denied_without_the_permission() -> None:
+    module = Admission(config(), WORLD)
+    async with alone(module, name="admission", world=WORLD) as peers:
+        answering(peers, Secrets())
+        await until(lambda: module.ca and not peers.module.waits_for and listens(module.port))
+        async with client(module) as http:
+
+            async def review(pods: bool) -> dict:
+                body = asked(request(new=job(verify={"pods": pods})))
+                return (await http.post("/validate", content=body, headers=JSON)).json()["response"]
+
+            peers.answer(ListPods, lambda _: Rejected("set the chart value"))
+            assert (await review(pods=False))["allowed"]
+            assert (await review(pods=True))["status"]["message"] == "spec.verify.pods: set the chart value"
+            peers.answer(ListPods, lambda _: Pods())
+            assert (await review(pods=True))["allowed"]
+        assert len(peers.all_of(ListPods)) == 2

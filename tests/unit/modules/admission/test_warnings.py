@@ -7,17 +7,20 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from beehive.api.meta import ObjectMeta
-from beehive.api.node import Node, NodeInfo, NodeStatus
-from beehive.api.nodeupgradejob import JobStatus, LabelSelector, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.node import Node, NodeCondition, NodeInfo, NodeStatus
+from beehive.api.nodeupgradejob import JobStatus, LabelSelector, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec, Rollback
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, build_view
 from modules.admission.warnings import MAX_WARNING_LENGTH, warnings_for
 from tests.support.job_specs import spec
 
 
-def node(name: str, version: str = "v1.22.0", **labels: str) -> Node:
+def node(name: str, version: str = "v1.22.0", ready: bool = True, **labels: str) -> Node:
     return Node(
         metadata=ObjectMeta(name=name, labels=labels),
-        status=NodeStatus(node_info=NodeInfo(kubelet_version=f"v1.30.7-kubeedge-{version}")),
+        status=NodeStatus(
+            conditions=(NodeCondition(type="Ready", status=str(ready)),),
+            node_info=NodeInfo(kubelet_version=f"v1.30.7-kubeedge-{version}"),
+        ),
     )
 
 
@@ -114,3 +117,11 @@ def test_warnings_are_bounded_for_any_input(names: tuple[str, ...], version: str
     wanted = NodeUpgradeJobSpec(version=version, node_names=names, image=image, allow_downgrade=down)
     known = ClusterView({name: node(name, version) for name in names[1:]}, dict.fromkeys(names[2:], "x" * 250))
     assert all(len(one) <= MAX_WARNING_LENGTH for one in warnings_for(wanted, known, "v1alpha1"))
+
+
+def test_no_version_warning_where_only_the_host_knows() -> None:
+    wanted = NodeUpgradeJobSpec(version="v1.23.1", node_names=("edge-c",))
+    assert len(warnings_for(wanted, CLUSTER, "v1alpha2")) == 1
+    assert warnings_for(wanted, build_view((node("edge-c", "v1.24.0", ready=False),), ()), "v1alpha2") == ()
+    rollback = NodeUpgradeJobSpec(version="v1.23.1", node_names=("edge-c",), rollback=Rollback())
+    assert warnings_for(rollback, CLUSTER, "v1alpha2") == ()

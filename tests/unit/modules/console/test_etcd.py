@@ -60,7 +60,7 @@ def test_unhealthy_cluster_output() -> None:
     ]
     assert said[8:] == [
         "Alarm: NOSPACE of 4d, a removed member; it remains until disarmed",
-        "Trouble: nonsense: nonsense is not a client URL of etcd",
+        "Error: nonsense: nonsense is not a client URL of etcd",
         "May a node go down now?  No: 3 of 4 voters respond, 3 are needed (unresponsive: m-3): "
         "losing another one would lose "
         "the quorum.",
@@ -81,7 +81,7 @@ def test_output_without_leader() -> None:
 def test_old_report_is_stale() -> None:
     one = told()
     assert stale(one, NOW + 345) == ""
-    assert "nobody has confirmed this for 6m" in stale(one, NOW + 346)
+    assert "this report is 6m old" in stale(one, NOW + 346)
     assert not healthy(one, NOW + 346)
     assert stale(msgspec.structs.replace(one, as_of="yesterday"), NOW).startswith("ObserverStale")
 
@@ -102,8 +102,8 @@ def test_report_round_trips_through_config_map() -> None:
 @pytest.mark.parametrize(
     ("body", "text"),
     [
-        (b"{}", "nobody has written to ConfigMap a/b yet; run the cloud with etcdmanager.endpoints set"),
-        (b'{"data":{}}', "nobody has written"),
+        (b"{}", "ConfigMap a/b has no report yet; run the cloud with etcdmanager.endpoints set"),
+        (b'{"data":{}}', "has no report yet"),
         (b"garbage", "ConfigMap a/b contains no valid etcd report: "),
         (json.dumps({"data": {KEY: "{}"}}).encode(), "ConfigMap a/b contains no valid etcd report: "),
         (json.dumps({"data": {KEY: "[" * 100_000}}).encode(), "ConfigMap a/b contains no valid etcd report: "),

@@ -51,7 +51,7 @@ def test_running_and_waiting_upgrade_output() -> None:
     asking = msgspec.structs.replace(IN_HAND, begun=False, reason="its lease ended")
     assert "v1.23.0, before Upgrade; its lease ended\n" in shown(attempts=Attempts(asking))
     by_hand = msgspec.structs.replace(NODE, holder="somebody on this host, pid 4021, step Upgrade, since 12 s")
-    assert "upgrade     under way: somebody on this host, pid 4021" in shown(node=by_hand)
+    assert "upgrade     in progress: somebody on this host, pid 4021" in shown(node=by_hand)
 
 
 def test_problems_are_shown_in_their_rows() -> None:

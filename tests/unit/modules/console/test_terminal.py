@@ -121,9 +121,9 @@ def test_node_message_duration_is_relative_to_entry() -> None:
 
 def test_wrapping_indents_continuation_lines() -> None:
     assert list(wrapped(["  Fix one: then continue"], 14)) == ["  Fix one:", "    then", "    continue"]
-    long = "  RolledBack: mend the version or the host, then beehive job retry north"
+    long = "  RolledBack: Fix the release or the host, then beehive job retry north"
     assert list(wrapped([long], 40)) == [
-        "  RolledBack: mend the version or the", "    host, then beehive job retry north",
+        "  RolledBack: Fix the release or the", "    host, then beehive job retry north",
     ]  # fmt: skip
     assert list(wrapped([long], None)) == [long]
     assert list(wrapped(["x" * 70], 60)) == ["x" * 60, "  " + "x" * 10]
@@ -147,6 +147,6 @@ def test_command_detects_terminal_width(width: int, tmp_path: Path) -> None:
     assert done_.returncode == 0, done_.stderr
     lines = os.read(ours, 65536).decode().splitlines()
     os.close(ours)
-    assert lines[0].startswith("agent       does not run")
+    assert lines[0].startswith("agent       not running")
     assert max(map(len, lines)) <= width
     assert " ".join(words(lines)).endswith("reports 0 waiting")

@@ -72,16 +72,16 @@ def test_options_map_to_spec_fields() -> None:
     ("text", "said"),
     [
         ("", "must contain one NodeUpgradeJob, but contains 0 documents"),
-        (GOOD + "---" + GOOD, "it holds 2 documents"),
-        ("- a", "must hold one"),
+        (GOOD + "---" + GOOD, "contains 2 documents"),
+        ("- a", "must contain one"),
         ("a: [", "f.yaml is not valid YAML: line 1"),
-        ("!!python/object:os.system {}", "is no YAML"),
+        ("!!python/object:os.system {}", "is not valid YAML"),
         ("[" * 1000, "nested too deeply"),
         ("kind: Pod\napiVersion: v1", "holds a Pod, not a NodeUpgradeJob"),
         (GOOD.replace("v1alpha2", "v1alpha1"), "is written in operations.kubeedge.io/v1alpha1"),
         (GOOD.replace("spec:", "spce:"), "needs both metadata and spec"),
-        (GOOD.replace("[a]", "[a], concurrency: " + "9" * 5000), "a number or a date that cannot be read"),
-        (GOOD.replace("[a]", '["\\ud800"]'), "half a character"),
+        (GOOD.replace("[a]", "[a], concurrency: " + "9" * 5000), "an invalid number or date"),
+        (GOOD.replace("[a]", '["\\ud800"]'), "unpaired surrogate"),
         ("a: &a [*a]", "holds a document without a kind"),
     ],
 )
@@ -99,7 +99,7 @@ def test_valid_file_is_parsed() -> None:
     [
         ({"version": "latest", "nodeNames": ["a"]}, "* invalid version latest"),
         ({"version": "v1.2.3"}, "both NodeNames and LabelSelector are NOT specified"),
-        ({"version": "v1.2.3", "nodeNames": ["a"], "retry": 1}, "a new job has not been tried"),
+        ({"version": "v1.2.3", "nodeNames": ["a"], "retry": 1}, "it must be 0 in a new job"),
         ({"version": 1.2, "nodeNames": ["a"]}, "* spec.version: Expected `str`, got `float`"),
         ({"version": "v1.2.3", "nodeNames": ["a"], "concurrency": 0}, "spec.concurrency: 0 is out of range"),
     ],
@@ -114,13 +114,13 @@ def test_invalid_spec_is_rejected_locally(wrong: dict[str, Any], said: str) -> N
 @pytest.mark.parametrize(
     ("reply", "verb", "said"),
     [
-        (Reply(401), "list", "does not know these credentials"),
+        (Reply(401), "list", "rejected these credentials"),
         (Reply(403, b'{"message":"jobs is forbidden: User \\"eve\\" cannot list"}'), "list",
-         'Jobs is forbidden: User "eve" cannot list. Ask who runs the cluster for this right'),
+         'Jobs is forbidden: User "eve" cannot list. Ask the cluster administrator for this permission'),
         (Reply(403, b'{"message":"denied by policy"}'), "create", "refused to create north: denied by policy"),
         (Reply(404, b"404 page not found"), "list", "Beehive is not installed there"),
         (Reply(404, b'{"reason":"NotFound"}'), "get", "There is no job north. To list the jobs, run: beehive job list"),
-        (Reply(409, b'{"reason":"AlreadyExists"}'), "create", "There is a job north already"),
+        (Reply(409, b'{"reason":"AlreadyExists"}'), "create", "Job north already exists"),
         (Reply(422, b'{"details":{"causes":[{"field":"spec.version","message":"no"},{"message":"one-of"}]}}'), "create",
          "Job north is invalid:\n* spec.version: no\n* one-of"),
         (Reply(500, b'{"message":"webhook failed"}'), "patch", "refused to patch north: webhook failed"),
@@ -155,6 +155,9 @@ async def test_change_gives_up_after_repeated_conflicts() -> None:
             return Reply(409, b'{"reason":"Conflict"}')
 
     client = Client()
-    with pytest.raises(UnavailableError, match=r"^Others change job north all the time; try again in a moment\.$"):
+    with pytest.raises(
+        UnavailableError,
+        match=r"^Job north keeps being changed by other clients\. Try again",
+    ):
         await Jobs(client).change("north", lambda _: {"suspend": True})  # type: ignore[arg-type] # as far as it is asked
     assert client.tried == 5

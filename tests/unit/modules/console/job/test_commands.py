@@ -140,7 +140,7 @@ def test_job_lifecycle_from_plan_to_retry(api: Embedded, beehive: Run) -> None:
     code, out, err = beehive("create", "north", *words)
     assert (code, out) == (2, "")
     assert "will be upgraded   edge-1" in err
-    assert "Say --yes" in err
+    assert "Add --yes" in err
     assert api.http.get(JOBS).json()["items"] == [], "nobody agreed"
 
     code, out, _ = beehive("create", "north", *words, "--dry-run", "-o", "json")
@@ -150,14 +150,14 @@ def test_job_lifecycle_from_plan_to_retry(api: Embedded, beehive: Run) -> None:
     assert beehive("create", "north", *words, "--yes")[0] == 0
     assert api.job("north")["spec"]["labelSelector"] == {"matchLabels": {"region": "north"}}
     code, _, err = beehive("create", "north", *words, "--yes")
-    assert (code, err) == (1, "There is a job north already. Look at it: beehive job describe north\n")
+    assert (code, err) == (1, "Job north already exists. To inspect it, run: beehive job describe north\n")
 
     for verb, field in (("suspend", True), ("suspend", True), ("resume", False)):
         assert beehive(verb, "north")[0] == 0
         assert api.job("north")["spec"]["suspend"] is field
     code, _, err = beehive("retry", "north", "--yes")
     assert code == 1
-    assert "no node to try again" in err
+    assert "no node to retry" in err
 
     entry = {"nodeName": "edge-1", "phase": "Failure", "reasonCode": "RolledBack", "reason": "exited with code 1"}
     api.status("north", phase="Failure", reason="BudgetExceeded", total=1, failed=1, done="1/1", nodeStatus=[entry])
@@ -281,8 +281,8 @@ def test_missing_kubeconfig_and_unreachable_server(
         assert run([*words, "--config", str(nobody)]) == 70
         assert capsys.readouterr() == (
             "",
-            "The API server at http://127.0.0.1:1: connection refused. Is it up, and the one that you mean? "
-            "The kubeconfig says which it is, or --config FILE.\n",
+            "The API server at http://127.0.0.1:1: connection refused. Check that it is running, "
+            "and that the kubeconfig or --config FILE names the right server.\n",
         )
 
 
@@ -314,7 +314,7 @@ def test_watch_exits_1_on_timeout_deletion_or_failure(
 ) -> None:
     assert beehive("create", "north", "--version", "v1.23.0", "--nodes", "a", "--yes")[0] == 0
     code, _, err = beehive("watch", "north", "--timeout", "200ms")
-    assert (code, "has not ended within 0.2 s; it goes on" in err) == (1, True)
+    assert (code, "has not ended within 0.2 s and is still running" in err) == (1, True)
     once_seen(lambda: api.delete("north"))
     code, _, err = beehive("watch", "north", "--timeout", "60s")
     assert (code, err) == (1, "Job north was deleted.\n")
@@ -364,3 +364,29 @@ def test_logs_prints_each_step_once_and_follows(
         0,
         ["Check done", "Failure: rolled back"],
     )
+
+
+def test_create_passes_the_verification_flags(api: Embedded, beehive: Run) -> None:
+    flags = ("--verify", "Required", "--verify-timeout", "2m", "--min-ready", "45s", "--verify-pods")
+    code, _, err = beehive("create", "v", "--version", "v1.23.0", "--nodes", "a", "--allow-not-ready", *flags, "--yes")
+    spec = api.job("v")["spec"]
+    assert (code, err, spec["allowNotReady"]) == (0, "", True)
+    assert spec["verify"] == {"node": "Required", "timeoutSeconds": 120, "minReadySeconds": 45, "pods": True}
+
+
+def test_rollback_warns_about_the_data_and_needs_confirmation(api: Embedded, beehive: Run) -> None:
+    for name in "ab":
+        api.node(name)
+    beehive("create", "north", "--version", "v1.23.0", "--nodes", "a,b", "--yes")
+    entries = [{"nodeName": name, "phase": "Successful", "historicVersion": "v1.22.0"} for name in "ab"]
+    api.status("north", phase="Completed", nodeStatus=entries)
+    for flags, expected in (((), 2), (("--dry-run",), 0), (("--nodes", " ", "--yes"), 2)):
+        code, _, err = beehive("rollback", "north", "--name", "back", *flags)
+        assert (code, api.http.get(f"{JOBS}/back").status_code) == (expected, 404)
+        assert ("restores the configuration and data of its backup" in err) == ("--nodes" not in flags)
+    code, out, err = beehive("rollback", "north", "--name", "back", "--nodes", "b", "--on-offline", "Wait", "--yes")
+    assert (code, out) == (0, "Created job back. Follow it with: beehive job watch back\n")
+    assert "data of its backup" in err
+    spec = api.job("back")["spec"]
+    assert (spec["version"], spec["nodeNames"], spec["onOffline"]) == ("v1.22.0", ["b"], "Wait")
+    assert spec["rollback"] == {"job": "north"}

@@ -41,12 +41,12 @@ def test_summary_line() -> None:
         (seen(flying("a"), spec={"abort": True}),
          "Aborted: no further node is started; it ends after those in progress (1 node)."),
         (seen(flying("a", "Check", reason_code="WaitingConfirmation")),
-         "Waits for the owners of a: on the host, beehive edge confirm north, or reject."),
+         "Waiting for confirmation on a. On the host, run: beehive edge confirm north"),
         (seen(an_entry("a", "Pending"), waiting="a: not ready"), "Waiting: a: not ready."),
         (seen(an_entry("a", "Failure"), phase="Failure", reason="BudgetExceeded"),
          "It exceeded its failure budget. Tolerates no failure, stops at the first (1 so far)."),
         (seen(an_entry("a", "Failure"), *done(9), phase="Completed"),
-         "Mend 1 node (the table says why), then try again: beehive job retry north"),
+         "Fix 1 node (the table gives the reasons), then run: beehive job retry north"),
         (seen(*done(1), an_entry("b", "Skipped"), phase="Completed"),
          "Skipped: 1 node. To retry those that were offline, run: beehive job retry north"),
         (seen(phase="Completed", reason="NothingSelected"),
@@ -57,7 +57,7 @@ def test_summary_line() -> None:
          "It is invalid: no version. Create a corrected job."),
         (a_job("a", created=NOW - 5), "It is new, and the controller has not reconciled it yet."),
         (a_job("a", created=NOW - 90),
-         "No controller has looked at it for 1m30s: does the cloud side run, and lead? "
+         "No controller has reconciled it for 1m30s. Check that the cloud side has a leader: "
          "kubectl -n kubeedge get lease beehive"),
         (seen(flying("a"), spec={"failure_tolerate": "NaN"}), 'failureTolerate "NaN" cannot be read.'),
     ],

@@ -8,11 +8,25 @@ import pytest
 
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.api.size import base_size
-from beehive.messages.tasks import TaskReport
+from beehive.api.size import MAX_OBJECT_SIZE, base_size
+from beehive.messages.tasks import FEATURES, TaskReport
+from modules.taskmanager.cloud.plan.model import Observation
 from modules.taskmanager.cloud.plan.size import fitted, share_of, size
 from tests.support.admission.reviews import request, verdict
-from tests.support.fakes.jobs import NEW, OLD, a_job, a_node, a_report, an_entry, fleet, result, rolled_back, success
+from tests.support.fakes.jobs import (
+    NEW,
+    OLD,
+    a_job,
+    a_node,
+    a_report,
+    an_entry,
+    fleet,
+    nodes,
+    phases,
+    result,
+    rolled_back,
+    success,
+)
 from tests.support.taskmanager.planning import planned, settled, written
 
 MIB = 1024 * 1024
@@ -145,3 +159,20 @@ def test_admission_and_init_use_the_same_size_limit(letter: str) -> None:
 
 def annotated(job: NodeUpgradeJob, annotations: dict[str, str]) -> NodeUpgradeJob:
     return msgspec.structs.replace(job, metadata=msgspec.structs.replace(job.metadata, annotations=annotations))
+
+
+def test_5000_nodes_fit_through_verification_and_rollback() -> None:
+    known = nodes(*(f"edge-{number:04}.{'x' * 20}" for number in range(5000)))
+    job = a_job(*known, concurrency=5000, failure_tolerate="1")
+    leases = {job.metadata.uid: dict.fromkeys(known, Observation(has_lease=True))}
+    given = {"nodes": known, "online": fleet(*known, features=dict.fromkeys(known, FEATURES)), "observations": leases}
+    job = settled(job, **given)
+    steps = (
+        (dict.fromkeys(known, success(reason="r" * 256)), 1, "InProgress/Verifying"),
+        (None, 400, "InProgress/RollbackRequested"),
+        (None, 800, "Failure/NodeUnhealthy"),
+    )
+    for reports, at, expected in steps:
+        job = settled(job, said=reports, at=at, **given)
+        assert set(phases(job.status).values()) == {expected}
+        assert len(msgspec.json.encode(job)) <= MAX_OBJECT_SIZE
