@@ -15,9 +15,7 @@ from beehive_cli import edge_local
 from beehive_cli.job_options import lines, now, show
 from beehive_cli.serve import read
 from beehive_cli.token import cloud_config_option, with_pki_admin
-from modules.console.output import columns
-from modules.console.output import table
-from modules.console.output import until
+from modules.console.output import columns, table, until
 from modules.registry import MODULES
 
 

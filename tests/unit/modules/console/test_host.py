@@ -84,6 +84,4 @@ def test_problems_are_shown_in_their_rows() -> None:
 
 def test_first_line_reports_missing_agent() -> None:
     text = shown(agent="", trouble="cannot connect to /x")
-    assert text.startswith(
-        "agent       not running     cannot connect to /x; showing its records on disk\n"
-    )
+    assert text.startswith("agent       not running     cannot connect to /x; showing its records on disk\n")
