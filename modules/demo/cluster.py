@@ -71,6 +71,12 @@ class Cluster:
         self._call("POST", "/api/v1/nodes", body)
         self._call("PUT", f"/api/v1/nodes/{name}/status", {**body, "status": {"conditions": [ready], "nodeInfo": info}})
 
+    def set_ready(self, name: str, ready: bool) -> None:
+        """Set a Node's Ready condition, as its kubelet or the node controller would."""
+        condition = {"type": "Ready", "status": str(ready), "reason": "KubeletReady" if ready else "KubeletNotReady"}
+        patch = {"status": {"conditions": [condition]}}
+        self._call("PATCH", f"/api/v1/nodes/{name}/status", patch, "application/merge-patch+json")
+
     def create_job(self, name: str, spec: dict[str, Any]) -> None:
         """Create the job, as `kubectl apply` would."""
         self._call("POST", _JOBS, {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec})

@@ -83,6 +83,7 @@ class ScenarioRunner:
         }
         self.notes: dict[str, str] = {}
         """What the demo did to each host, by host name."""
+        self._not_ready: set[str] = set()
 
     def set_up(self) -> None:
         """Create the image, hosts, Nodes and certificates, and wait until the online agents are connected."""
@@ -122,14 +123,15 @@ class ScenarioRunner:
         raise RuntimeFailedError(f"the job did not finish within {_TIMEOUT:g} s; the logs are in {self._directory}")
 
     def _job_spec(self) -> dict[str, Any]:
+        verify = {"verify": {"node": "Required", "timeoutSeconds": 3}} if self.scenario.never_serves else {}
         return {
             "version": NEW, "nodeNames": [plan.name for plan in self.scenario.hosts],
             "concurrency": self.scenario.concurrency, "failureTolerate": self.scenario.tolerate,
-            "onOffline": self.scenario.on_offline,
+            "onOffline": self.scenario.on_offline, **verify,
         }  # fmt: skip
 
     def _act(self, job: NodeUpgradeJob) -> None:
-        """Trigger the power loss, reconnection or abort that the scenario calls for at this point."""
+        """Trigger the power loss, reconnection, Node status or abort that the scenario calls for at this point."""
         status = job.status
         for plan in self.scenario.hosts:
             host = self.hosts[plan.name]
@@ -140,9 +142,19 @@ class ScenarioRunner:
             if plan.returns and plan.name not in self.notes and status.total and status.successful == status.total - 1:
                 self.notes[plan.name] = "it was offline and reconnected after the others had finished"
                 host.start_agent()
+            if self.scenario.never_serves:
+                self._play_kubelet(host)
         upgrading = any(host.is_upgrading() for host in self.hosts.values())
         if self.scenario.aborted and not job.spec.abort and status.successful and upgrading:
             self.cluster.change_job(JOB, {"abort": True})
+
+    def _play_kubelet(self, host: Host) -> None:
+        """Keep the host's Node NotReady exactly while the new version runs."""
+        broken = host.starts()[-1:] == [NEW]
+        if broken != (host.name in self._not_ready):
+            self._not_ready ^= {host.name}
+            self.cluster.set_ready(host.name, not broken)
+            self.notes[host.name] = "" if broken else "its Node is Ready again"
 
     def _until_cordons_are_undone(self) -> None:
         def all_open() -> bool:

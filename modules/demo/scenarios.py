@@ -35,6 +35,8 @@ class Scenario(Struct, frozen=True):
     on_offline: str = "Skip"
     aborted: bool = False
     """Whether the job is aborted while its second host is being upgraded."""
+    never_serves: bool = False
+    """Whether the new version keeps running but leaves its Node NotReady. The demo then plays the kubelets."""
     phase: str = api.COMPLETED
     """The job's expected final phase."""
 
@@ -69,6 +71,14 @@ SCENARIOS = {
         (_bad(1), _bad(2), *(_bad(number, _SPENT) for number in range(3, 6))),
         concurrency=1,
         tolerate="20%",
+        phase=api.FAILURE,
+    ),
+    "notready": Scenario(
+        "a release that starts but leaves its Node NotReady is rolled back on the first host",
+        (_host(1, ends=("Failure/RolledBack",)), _host(2, ends=(_SPENT,)), _host(3, ends=(_SPENT,))),
+        concurrency=1,
+        tolerate="0",
+        never_serves=True,
         phase=api.FAILURE,
     ),
     "abort": Scenario(

@@ -59,9 +59,17 @@ TOLD = {
     "upgrade": ("Completed", {f"edge-{number}": "Successful" for number in range(1, 5)}),
     "rollback": ("Completed", {"edge-1": "Successful", "edge-2": "Failure/RolledBack", "edge-3": "Successful"}),
     "powercut": ("Completed", {f"edge-{number}": "Successful" for number in range(1, 4)}),
+    "notready": (
+        "Failure",
+        {"edge-1": "Failure/RolledBack"} | dict.fromkeys(("edge-2", "edge-3"), "Skipped/BudgetExceeded"),
+    ),
     "offline": ("Completed", {f"edge-{number}": "Successful" for number in range(1, 4)}),
 }
-NOTES = {"powercut": "its power was cut", "offline": "it was offline and reconnected after the others had finished"}
+NOTES = {
+    "notready": "its Node is Ready again",
+    "powercut": "its power was cut",
+    "offline": "it was offline and reconnected after the others had finished",
+}
 
 
 @pytest.mark.exhaustive

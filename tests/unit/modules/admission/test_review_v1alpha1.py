@@ -40,7 +40,7 @@ def test_abort_cannot_be_undone_through_v1alpha1() -> None:
          "write Skip, Wait or Fail"),
         ("CREATE", only_v1alpha2(more=1), None,
          "operations.kubeedge.io/only-in-v1alpha2 was modified and is invalid: Object contains unknown field `more`; "
-         "leave it alone"),
+         "restore its previous value"),
         ("CREATE", job(imageDigestGatter={"value": "x"}), None,
          'spec.imageDigestGatter: "x" for amd64 is not a digest; write sha256: and 64 digits of 0-9 and a-f; '
          'spec.imageDigestGatter: "x" for arm64 is not a digest; write sha256: and 64 digits of 0-9 and a-f'),

@@ -46,7 +46,7 @@ def test_host_reason_codes_are_documented() -> None:
     given: set[str] = set()
     for path in (*(TOP / "modules/upgrader").rglob("*.py"), TOP / "modules/taskmanager/edge/state_machine.py"):
         text = path.read_text(encoding="utf-8")
-        given |= set(re.findall(r'(?:code=|Objection\(|ROLLED_BACK\b.*= )"([A-Z]\w+)"', text))
+        given |= set(re.findall(r'(?:code=|CheckFailure\(|ROLLED_BACK\b.*= )"([A-Z]\w+)"', text))
     assert {"CheckFailed", "Busy", "Aborted"} <= given
     assert given - REASONS.keys() == set()
 
