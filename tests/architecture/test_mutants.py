@@ -55,7 +55,7 @@ def test_missing_or_duplicate_line_is_rejected() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("mutant", "verdict"),
+    ("mutant", "result"),
     [
         (fault("return 1", "return 3"), "red"),
         (fault("return 2", "return 3"), "green"),

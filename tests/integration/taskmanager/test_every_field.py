@@ -187,7 +187,7 @@ class Host(DemoHost):
             "upgrader.providers": {"copy": {"run": ["install", "{program}", "{executable}"]}},
         }  # fmt: skip
 
-    def _as_upgrader_sees_it(self):
+    def _upgrader_host(self):
         own = {path: json.dumps(value) for path, value in self._overrides.items() if path.startswith("upgrader.")}
         source = Source("edge.yaml", (TOP / "configs/edge.yaml").read_text(), {}, own)
         return UpgraderHost(load({"upgrader": UpgraderConfig}, source, others=True)["upgrader"])
@@ -204,7 +204,7 @@ class Host(DemoHost):
         """Return to the old version."""
         if self.starts()[-1:] == [OLD]:
             return
-        host, program = self._as_upgrader_sees_it(), self.directory / EXECUTABLE
+        host, program = self._upgrader_host(), self.directory / EXECUTABLE
         host.services.stop(host.service)
         program.parent.mkdir(parents=True, exist_ok=True)
         program.unlink(missing_ok=True)

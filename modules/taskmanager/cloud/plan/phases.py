@@ -135,6 +135,7 @@ def _on_hold(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     Beehive started none of them.
     """
     entries = list(context.merged[job.metadata.uid])
+    verify(job, entries, context)
     if job.spec.abort:
         why = codes.explain(SKIPPED, codes.ABORTED, job.spec.version)
         entries = [

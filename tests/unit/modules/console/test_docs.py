@@ -111,7 +111,7 @@ def _exists(kind: Any, parts: list[str]) -> bool:
 def test_documented_settings_exist(name: str) -> None:
     known = sections(MODULES)
     wrong = []
-    for span in _SPAN.findall(TEXTS[name]):
+    for span in _SPAN.findall(TEXTS[name].partition("## Former names")[0]):
         found = None if span.endswith((".sock", ".py", ".md")) else re.match(r"([a-z]+)((?:\.[a-zA-Z]+)+)(?::|$)", span)
         if found and found[1] in known and not _exists(known[found[1]], found[2].split(".")[1:]):
             wrong.append(span)
