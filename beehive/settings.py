@@ -157,8 +157,13 @@ class Reader:
         return values
 
     def text(self, text: str, kind: Any, where: str, path: str) -> Any:
-        """Parse and validate the value of an environment variable or a flag, which is written as YAML."""
+        """Parse and validate the value of an environment variable or a flag, which is written as YAML.
+
+        Text needs no quotes, so a context named `3` or a path with `: ` in it stays as it is.
+        """
         self.lines[path] = where
+        if kind is str and not text.startswith(("'", '"')):
+            return text
         try:
             value = yaml.safe_load(text)
         except _UNREADABLE as error:

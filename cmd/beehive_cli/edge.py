@@ -12,9 +12,9 @@ from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.runtime import sections
 from beehive_cli import edge_local
-from beehive_cli.job_options import lines, now, show
+from beehive_cli.job_options import Cluster, lines, now, show, where
 from beehive_cli.serve import read
-from beehive_cli.token import cloud_config_option, with_pki_admin
+from beehive_cli.token import with_pki_admin
 from modules.console.output import columns, table, until
 from modules.registry import MODULES
 
@@ -47,21 +47,21 @@ def join(url: str, token_file: Path | None, node: str, file: str | None) -> None
 
 
 @edge.command()
-@cloud_config_option
+@where
 @click.argument("node")
 @click.option("--reason", default="", metavar="TEXT", help="A reason that is sent to the node and logged.")
-def revoke(file: str | None, node: str, reason: str) -> None:
+def revoke(where: Cluster, node: str, reason: str) -> None:
     """Revoke NODE's current certificates within two seconds. It can rejoin with a new token."""
-    with_pki_admin(file, lambda admin: admin.revoke_node(node, reason))
+    with_pki_admin(where, lambda admin: admin.revoke_node(node, reason))
     click.echo(f"The certificates of {node} are revoked. To let it rejoin: beehive token create --node {node}")
 
 
 @edge.command()
-@cloud_config_option
+@where
 @click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
-def revoked(file: str | None, output: str | None) -> None:
+def revoked(where: Cluster, output: str | None) -> None:
     """List the nodes whose certificates are revoked."""
-    found = with_pki_admin(file, lambda admin: admin.revoked())
+    found = with_pki_admin(where, lambda admin: admin.revoked())
     if output:
         show([{"node": one.node, "before": rfc3339(one.before), "reason": one.reason} for one in found], output)
         return

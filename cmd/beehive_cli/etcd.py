@@ -5,15 +5,11 @@ import asyncio
 import click
 import msgspec
 
-from beehive.config import load
 from beehive.environment import Environment
 from beehive.errors import EXIT_FAILED, EXIT_OK
-from beehive.runtime import sections
-from beehive_cli.job_options import show
-from beehive_cli.serve import read
+from beehive_cli.job_options import Cluster, show, where
 from modules.console.etcd import fetch, healthy, lines, stale
 from modules.console.output import columns
-from modules.registry import MODULES
 
 
 @click.group()
@@ -22,11 +18,11 @@ def etcd() -> None:
 
 
 @etcd.command()
-@click.option("--config", "file", metavar="FILE", help="The cloud's configuration file, which selects the cluster.")
+@where
 @click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
-def status(file: str | None, output: str | None) -> int:
+def status(where: Cluster, output: str | None) -> int:
     """Print the cloud's latest report on the members. Exit with 1 if it is unhealthy or stale."""
-    settings = load(sections(MODULES), read(file, {}))
+    settings = where.settings()
     report = asyncio.run(fetch(settings["informer"], settings["etcdmanager"].report))
     now = Environment().now()
     if output:

@@ -34,10 +34,17 @@ class Cluster(NamedTuple):
     context: str = ""
     file: str = ""
 
-    def do(self, work: Callable[[Jobs], Awaitable[T]]) -> T:
-        """Connect to the cluster, run `work` with a job client and return its result."""
+    def settings(self) -> dict[str, Any]:
+        """Return all settings, with the cluster that these options select."""
         flags = {f"informer.{name}": getattr(self, name) for name in ("kubeconfig", "context") if getattr(self, name)}
         settings = load(sections(MODULES), read(self.file or None, flags))
+        if self.context and settings["informer"].server:
+            raise click.UsageError("--context cannot be used with informer.server, which the configuration sets")
+        return settings
+
+    def do(self, work: Callable[[Jobs], Awaitable[T]]) -> T:
+        """Connect to the cluster, run `work` with a job client and return its result."""
+        settings = self.settings()
 
         async def go() -> T:
             async with open_jobs(settings["informer"]) as jobs:

@@ -83,6 +83,8 @@ def _module_names() -> list[str]:
 @click.option("--mode", metavar="cloud|edge", callback=_one_of(lambda: ["cloud", "edge"], "mode"),
               help="Run the cloud controller, or the agent on an edge host.")  # fmt: skip
 @click.option("--config", "file", metavar="FILE", help="YAML configuration file. Without it, the defaults apply.")
+@click.option("--kubeconfig", metavar="FILE", help="Kubeconfig file; default $KUBECONFIG or ~/.kube/config.")
+@click.option("--context", "kube_context", metavar="NAME", help="A context in the kubeconfig.")
 @click.option("--modules", metavar="A,B", callback=_one_of(_module_names, "module"),
               help="Run these modules only.")  # fmt: skip
 @click.option("--set", "settings", metavar="PATH=VALUE", multiple=True,
@@ -94,7 +96,7 @@ def _module_names() -> list[str]:
 @click.pass_context
 def beehive(
     context: click.Context, mode: str | None, file: str | None, modules: str | None, settings: tuple[str, ...],
-    log_format: str | None, trace: bool,
+    log_format: str | None, trace: bool, kubeconfig: str | None, kube_context: str | None,
 ) -> None:  # fmt: skip
     """Upgrade thousands of edge nodes from one Kubernetes object, and monitor etcd members.
 
@@ -104,6 +106,11 @@ def beehive(
     beehive --mode edge --config FILE       run the agent on an edge host
     """
     if context.invoked_subcommand:
+        if file and context.invoked_subcommand == "keadm":
+            raise click.UsageError("keadm does not take --config before its name; use keadm's --settings FILE")
+        given = {"--config": file, "--kubeconfig": kubeconfig, "--context": kube_context}
+        _pass_on(context, context.invoked_subcommand, {flag: value for flag, value in given.items() if value})
+        context.meta["--set"] = _pairs(settings)
         return
     if mode is None:
         click.echo(context.get_help())
@@ -111,8 +118,21 @@ def beehive(
     from beehive_cli.serve import serve  # noqa: PLC0415
 
     _check_modules(mode, modules)
-    overrides = {"runtime.logFormat": log_format} if log_format else {}
+    named = {"runtime.logFormat": log_format, "informer.kubeconfig": kubeconfig, "informer.context": kube_context}
+    overrides = {path: value for path, value in named.items() if value}
     serve(mode, file, modules.split(",") if modules else [], {**overrides, **_pairs(settings)}, trace)
+
+
+def _pass_on(context: click.Context, subcommand: str, given: dict[str, str]) -> None:
+    """Make the options that stand before the subcommand the defaults of its own options with the same flags."""
+
+    def defaults(command: click.Command | None) -> dict[str, Any]:
+        if isinstance(command, click.Group):
+            return {name: defaults(child) for name, child in command.commands.items()}
+        parameters = command.params if command else ()
+        return {one.name: given[flag] for one in parameters for flag in one.opts if one.name and flag in given}
+
+    context.default_map = {subcommand: defaults(beehive.get_command(context, subcommand))}
 
 
 def _check_modules(mode: str, modules: str | None) -> None:

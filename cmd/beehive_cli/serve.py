@@ -4,6 +4,8 @@ import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+import click
+
 from beehive import runtime
 from beehive.config import Source
 from beehive.errors import ConfigError, Problem
@@ -14,6 +16,8 @@ from modules.upgrader.config import with_agent_proxy
 
 def read(file: str | None, flags: Mapping[str, str]) -> Source:
     """Return the configuration sources. Raise ConfigError if the file cannot be read."""
+    if context := click.get_current_context(silent=True):
+        flags = {**context.meta.get("--set", {}), **flags}  # given before the subcommand
     if file is None:
         return avoiding_edgecore(with_agent_proxy(Source("the configuration", "", os.environ, flags)))
     try:

@@ -2,25 +2,22 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import click
 
-from beehive.config import Duration, load
+from beehive.config import Duration
 from beehive.environment import Environment, rfc3339
-from beehive.runtime import sections
-from beehive_cli.job_options import lines, now, show
-from beehive_cli.serve import read
+from beehive_cli.job_options import Cluster, lines, now, show, where
 from modules.console.output import table, until
 from modules.console.tokens import PkiAdmin, open_pki_admin
-from modules.registry import MODULES
 
 T = TypeVar("T")
 
 
-def with_pki_admin(file: str | None, do: Callable[[PkiAdmin], Awaitable[T]]) -> T:
-    """Run `do` with a PkiAdmin for the cluster in the cloud's configuration, and return its result."""
-    settings = load(sections(MODULES), read(file, {}))
+def with_pki_admin(where: Cluster, do: Callable[[PkiAdmin], Awaitable[T]]) -> T:
+    """Run `do` with a PkiAdmin for the selected cluster, and return its result."""
+    settings = where.settings()
 
     async def go() -> T:
         async with open_pki_admin(settings["informer"], settings["cloudhub"], Environment()) as admin:
@@ -36,32 +33,27 @@ def _duration(_: click.Context, __: click.Parameter, value: str) -> float:
         raise click.BadParameter(str(error)) from None
 
 
-cloud_config_option: Callable[[Any], Any] = click.option(
-    "--config", "file", metavar="FILE", help="The cloud's configuration file, which selects the cluster."
-)
-
-
 @click.group()
 def token() -> None:
     """Manage the tokens with which edge hosts join."""
 
 
 @token.command()
-@cloud_config_option
+@where
 @click.option("--node", default="", metavar="NAME", help="Only this node may use it.")
 @click.option("--uses", default=1, type=click.IntRange(0), show_default=True, help="Number of nodes; 0 for no limit.")
 @click.option("--ttl", default="24h", callback=_duration, show_default=True, help="How long it is valid.")
-def create(file: str | None, node: str, uses: int, ttl: float) -> None:
+def create(where: Cluster, node: str, uses: int, ttl: float) -> None:
     """Print a new token. It is shown once and is not stored: beehive token create > join.token"""
-    click.echo(with_pki_admin(file, lambda admin: admin.create(node, uses, ttl)))
+    click.echo(with_pki_admin(where, lambda admin: admin.create(node, uses, ttl)))
 
 
 @token.command("list")
-@cloud_config_option
+@where
 @click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
-def list_(file: str | None, output: str | None) -> None:
+def list_(where: Cluster, output: str | None) -> None:
     """List the tokens, without their secret values."""
-    known = with_pki_admin(file, lambda admin: admin.all())
+    known = with_pki_admin(where, lambda admin: admin.all())
     if output:
         fields = [{"id": one.id, "node": one.node, "used": len(one.used) if one.uses else None, "uses": one.uses,
                  "expires": rfc3339(one.expires)} for one in known]  # fmt: skip
@@ -76,9 +68,9 @@ def list_(file: str | None, output: str | None) -> None:
 
 
 @token.command()
-@cloud_config_option
+@where
 @click.argument("token_id", metavar="ID")
-def revoke(file: str | None, token_id: str) -> None:
+def revoke(where: Cluster, token_id: str) -> None:
     """Revoke a token."""
-    with_pki_admin(file, lambda admin: admin.revoke(token_id))
+    with_pki_admin(where, lambda admin: admin.revoke(token_id))
     click.echo(f"Token {token_id} is revoked.")

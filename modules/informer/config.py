@@ -37,8 +37,8 @@ class Lease(Struct, frozen=True, kw_only=True, rename="camel"):
 class Config(Settings, frozen=True, kw_only=True):
     """The address of kube-apiserver, the credentials and the timeouts.
 
-    Without `server` and `kubeconfig`, the informer uses the Pod's ServiceAccount, then `$KUBECONFIG`, then
-    `~/.kube/config`.
+    Without `server` and `kubeconfig`, the informer uses what kubectl would: the files in `$KUBECONFIG` or else
+    `~/.kube/config`, and the Pod's ServiceAccount if they select no context.
     """
 
     FORMER_NAMES: ClassVar = {"writes": "max_concurrent_writes"}

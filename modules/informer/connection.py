@@ -6,7 +6,6 @@ library reads files only once and never reruns a kubeconfig's credential plugin.
 
 import asyncio
 import os
-import re
 import ssl
 import time
 from collections.abc import Mapping
@@ -14,12 +13,12 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import aiohttp
-import yaml
 from kubernetes_asyncio.client.configuration import Configuration
-from kubernetes_asyncio.config import ConfigException, load_kube_config
+from kubernetes_asyncio.config import ConfigException, load_kube_config_from_dict
 
-from beehive.errors import ConfigError, Problem, UnavailableError
+from beehive.errors import UnavailableError
 from beehive.text import shortened
+from modules.informer import kubeconfig
 from modules.informer.config import Config
 from modules.net import trust
 from modules.net.proxy import Proxy, choose, parse
@@ -30,20 +29,23 @@ _CONNECTIONS = 160
 _MAX_RETIRED = 4
 _TOKEN_CHECK_INTERVAL = 0.25
 """Seconds between checks of the token file. A rejected token is reread immediately."""
-_MISSING_ENTRY = re.compile(r"Expected object with name (?P<name>.*) in .*/(?P<kind>context|cluster|user)s list$")
-"""Matches the client library's error for a context, cluster or user that is missing from a kubeconfig."""
 
 
 class Connection:
     """An HTTP session with the API server that `config` specifies. Use `async with` to close it."""
 
     def __init__(self, config: Config, environment: Mapping[str, str] = os.environ) -> None:
-        self._config = _with_discovered_server(config, environment)
+        self._config = config
+        self._files = [] if config.server else kubeconfig.files(config.kubeconfig, environment)
+        self._in_cluster = "" if config.kubeconfig else _in_cluster_server(environment)
+        if not (config.server or self._files or self._in_cluster):
+            raise kubeconfig.not_found(environment)
+        self._impersonation: list[tuple[str, str]] = []
         self._settings: Configuration | None = None
         self._client: aiohttp.ClientSession | None = None
         self._environment = environment
         self._proxy: Proxy | None = None
-        self._token = _TokenFile(self._config.token_file)
+        self._token = _TokenFile(config.token_file) if config.token_file else None
         self._retired: list[aiohttp.ClientSession] = []
         """Replaced clients. They stay open because closing a session makes its in-flight calls fail obscurely."""
         self._fingerprint: tuple[object, ...] = ()
@@ -63,7 +65,7 @@ class Connection:
     def url(self) -> str:
         """The server's base URL. Until the kubeconfig has been loaded, this is the kubeconfig's path."""
         known = self._settings.host if self._settings else None
-        return known or self._config.server or self._config.kubeconfig
+        return known or self._config.server or os.pathsep.join(map(str, self._files)) or self._in_cluster
 
     async def session(self) -> aiohttp.ClientSession:
         """Return the HTTP session, reloading the credentials if necessary.
@@ -77,8 +79,8 @@ class Connection:
     async def _renewed(self) -> aiohttp.ClientSession:
         """Reload the settings. Create a new client only if the address, proxy or TLS configuration has changed."""
         settings = await self._read()
-        fingerprint, old = _settings_fingerprint(settings), self._client
-        client = old if old and fingerprint == self._fingerprint else _client(settings)
+        fingerprint, old = (*_settings_fingerprint(settings), *self._impersonation), self._client
+        client = old if old and fingerprint == self._fingerprint else _client(settings, self._impersonation)
         if old and client is not old:
             self._retired.append(old)
             if len(self._retired) > _MAX_RETIRED:
@@ -90,7 +92,7 @@ class Connection:
 
     def headers(self) -> dict[str, str]:
         """Return the Authorization header, if there is a token."""
-        if self._config.token_file:
+        if self._token:
             return {"Authorization": f"Bearer {self._token.read()}"}
         key = self._settings.api_key.get("BearerToken") if self._settings else None
         return {"Authorization": key} if key else {}
@@ -108,32 +110,30 @@ class Connection:
     def renew(self, generation: int) -> None:
         """Make the next call reload the credentials, unless they were already reloaded after `generation`."""
         if generation == self.generation:
-            self._token.forget()
+            if self._token:
+                self._token.forget()
             self._outdated = True
 
     async def _read(self) -> Configuration:
         settings = Configuration()
-        if not self._config.kubeconfig:
-            settings.host = self._config.server.rstrip("/")
-            settings.ssl_ca_cert = self._config.ca_file or None
+        if self._config.server:
+            settings.host, settings.ssl_ca_cert = self._config.server.rstrip("/"), self._config.ca_file or None
             return settings
-        path = _present(self._config.kubeconfig)
+        selection = kubeconfig.select(self._files, self._config.context)
+        if selection is None and self._in_cluster:
+            settings.host, settings.ssl_ca_cert = self._in_cluster, str(_POD / "ca.crt")
+            self._token = _TokenFile(str(_POD / "token"))
+            return settings
+        if selection is None:
+            raise kubeconfig.invalid(f"{self.url} cannot be used: it has no current context; choose one with --context")
         try:
-            await load_kube_config(path, self._config.context or None, settings, persist_config=False)
-        except (ConfigException, yaml.YAMLError, TypeError, KeyError, AttributeError, AssertionError) as error:
-            missing = _MISSING_ENTRY.search(str(error))
-            text = f"{path} cannot be used: {_error_text(error)}"
-            if missing:
-                text = f"{path} has no {missing['kind']} {missing['name']}; kubectl config view lists its entries"
-            raise ConfigError("configuration", [Problem("setting", "informer.kubeconfig", text)]) from None
+            await load_kube_config_from_dict(selection.document(), client_configuration=settings)
+            self._impersonation = selection.impersonation()
+        except (ConfigException, TypeError, KeyError, AttributeError, AssertionError, ValueError) as error:
+            raise kubeconfig.invalid(f"{self.url} cannot be used: {_error_text(error)}") from None
+        token_file = selection.user.get("tokenFile")
+        self._token = _TokenFile(token_file) if token_file else None
         return settings
-
-
-def _present(kubeconfig: str) -> str:
-    path = Path(kubeconfig).expanduser()
-    if not path.is_file():
-        raise UnavailableError(f"the kubeconfig {path}: no such file")
-    return str(path)
 
 
 class _TokenFile:
@@ -163,29 +163,10 @@ class _TokenFile:
         self._read_at = None
 
 
-def _with_discovered_server(config: Config, environment: Mapping[str, str]) -> Config:
-    """Return the connection settings with `server` or `kubeconfig` set, from the environment if necessary."""
-    if config.server or config.kubeconfig:
-        return config
+def _in_cluster_server(environment: Mapping[str, str]) -> str:
+    """Return the API server's URL if this process runs in a Pod, and otherwise an empty string."""
     host, port = environment.get("KUBERNETES_SERVICE_HOST"), environment.get("KUBERNETES_SERVICE_PORT", "443")
-    if host:
-        bracketed = f"[{host}]" if ":" in host else host
-        return _with(config, f"https://{bracketed}:{port}", str(_POD / "token"), str(_POD / "ca.crt"), "")
-    for path in (*environment.get("KUBECONFIG", "").split(os.pathsep), "~/.kube/config"):
-        if path and Path(path).expanduser().is_file():
-            return _with(config, "", "", "", path)
-    text = "this process is not in a Pod and ~/.kube/config does not exist; give a kubeconfig file or informer.server"
-    raise ConfigError("configuration", [Problem("setting", "informer.kubeconfig", text)])
-
-
-def _with(config: Config, server: str, token_file: str, ca_file: str, kubeconfig: str) -> Config:
-    return Config(
-        server=server,
-        token_file=token_file,
-        ca_file=ca_file,
-        kubeconfig=kubeconfig,
-        context=config.context,
-    )
+    return f"https://{f'[{host}]' if ':' in host else host}:{port}" if host else ""
 
 
 def _settings_fingerprint(settings: Configuration) -> tuple[object, ...]:
@@ -202,7 +183,7 @@ def _state(path: str | None) -> tuple[str, int, int] | None:
     return (path, found.st_mtime_ns, found.st_ino) if path and found else None
 
 
-def _client(settings: Configuration) -> aiohttp.ClientSession:
+def _client(settings: Configuration, headers: list[tuple[str, str]]) -> aiohttp.ClientSession:
     """Create a session that ignores the environment, unlike the client library's, which reads netrc on each request."""
     try:
         context = trust.client_context(filter(None, [settings.ssl_ca_cert]), system=not settings.ssl_ca_cert)
@@ -215,7 +196,9 @@ def _client(settings: Configuration) -> aiohttp.ClientSession:
     hooks = aiohttp.TraceConfig()
     hooks.on_request_headers_sent.append(_before_sending)
     connector = aiohttp.TCPConnector(limit=_CONNECTIONS, ssl=context)
-    return aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar(), trace_configs=[hooks])
+    return aiohttp.ClientSession(
+        connector=connector, headers=headers, cookie_jar=aiohttp.DummyCookieJar(), trace_configs=[hooks]
+    )
 
 
 async def _before_sending(_session: object, context: SimpleNamespace, _request: object) -> None:
