@@ -6,8 +6,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from beehive.environment import Environment
-from tests.support.fakes.virtual_time import VirtualLoop, virtual_world
-from tests.support.servers.spilled import spilled
+from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
+from tests.support.servers.secret_leaks import leaked_secrets
 
 pytest_plugins = ["tests.support.timeouts"]
 
@@ -37,10 +37,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _nothing_spilled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+def _no_leaked_secrets(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Fail the session if one of its logs contains a token or a private key that its tests used."""
     yield
-    told = spilled(tmp_path_factory.getbasetemp())
+    told = leaked_secrets(tmp_path_factory.getbasetemp())
     assert not told, "a secret got into a log:\n  " + "\n  ".join(told)
 
 
@@ -55,7 +55,7 @@ def anyio_backend(request: pytest.FixtureRequest) -> tuple[str, dict[str, object
 @pytest.fixture
 def world() -> Environment:
     """Return the virtual environment, for tests marked `virtual_time`."""
-    return virtual_world()
+    return virtual_environment()
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

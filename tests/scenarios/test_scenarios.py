@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from beehive.environment import Environment
-from tests.support.scenario_runner import Teller
+from tests.support.scenario_runner import ScenarioRunner
 
 STORIES = sorted(Path(__file__).parent.glob("*.txt"))
 _SEPARATOR = "----"
@@ -42,15 +42,15 @@ def test_transcripts_exist() -> None:
 @pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
 async def test_transcript_matches(path: Path, world: Environment, tmp_path: Path, pytestconfig: pytest.Config) -> None:
     parts = read(path.read_text(encoding="utf-8"))
-    teller = Teller(world, tmp_path)
+    runner = ScenarioRunner(world, tmp_path)
     told = []
     for head, _ in parts:
         lines: list[str] = []
         for command in head.splitlines():
             if not command.startswith("#"):
-                lines += await teller.tell(command)
+                lines += await runner.tell(command)
         told.append((head, lines))
-    await teller.house.stop()
+    await runner.simulation.stop()
     if pytestconfig.getoption("--rewrite"):
         path.write_text(written(told), encoding="utf-8")
     assert told == read(path.read_text(encoding="utf-8")), "run pytest tests/scenarios --rewrite, and read the diff"

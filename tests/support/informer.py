@@ -12,11 +12,11 @@ from beehive.messages.kubernetes import (
 )
 from modules.informer import Config
 from modules.informer.client import MERGE_PATCH, Client
+from tests.support.contracts.api_fixture import Object
 from tests.support.contracts.informer import guards, op
-from tests.support.contracts.place import Object
 
 
-def said(number: int) -> RecordEvent:
+def numbered_event(number: int) -> RecordEvent:
     return RecordEvent(kind="Node", name=f"n{number}", uid=f"u{number}", warning=False, reason="Started", note="x")
 
 

@@ -8,16 +8,16 @@ from typing import Any
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJobSpec
 from beehive.environment import Environment
 from tests.support.fakes.kubernetes import MemoryInformer
-from tests.support.fakes.simulation import House, Transcript
+from tests.support.fakes.simulation import Simulation, Transcript
 from tests.support.transcript import line
 
 
-class Teller:
+class ScenarioRunner:
     """The runner of one scenario, which executes its commands and collects the traffic after each."""
 
     def __init__(self, world: Environment, directory: Path) -> None:
         self.lines: list[str] = []
-        self.house = House(world, directory, lambda side: Transcript(side, self.lines, line))
+        self.simulation = Simulation(world, directory, lambda side: Transcript(side, self.lines, line))
         self._begun = world.now()
 
     async def tell(self, command: str) -> list[str]:
@@ -30,24 +30,24 @@ class Teller:
 
     async def do_host(self, name: str, version: str, *more: str) -> None:
         crashes = next((one.partition("=")[2] for one in more if one.startswith("crashes=")), "")
-        self.house.add_host(name, version, crashes_on=crashes, ready="notready" not in more)
+        self.simulation.add_host(name, version, crashes_on=crashes, ready="notready" not in more)
 
     async def do_start(self, name: str) -> None:
-        await (self.house.start_cloud() if name == "cloud" else self.house.start_edge(name))
+        await (self.simulation.start_cloud() if name == "cloud" else self.simulation.start_edge(name))
         await asyncio.sleep(1)
 
     async def do_kill(self, name: str) -> None:
-        await self.house.kill(name)
+        await self.simulation.kill(name)
 
     async def do_wait(self, seconds: str) -> None:
         await asyncio.sleep(float(seconds))
 
     async def do_cut(self, name: str) -> None:
-        self.house.wire.cut(name)
+        self.simulation.wire.cut(name)
         await asyncio.sleep(1)
 
     async def do_connect(self, name: str) -> None:
-        self.house.wire.connect(name)
+        self.simulation.wire.connect(name)
         await asyncio.sleep(1)
 
     async def do_job(self, name: str, version: str, *more: str) -> None:
@@ -57,14 +57,14 @@ class Teller:
             version=version, node_names=nodes, concurrency=int(said.get("concurrency", 1)),
             failure_tolerate=said.get("tolerate", "0.1"), on_offline=said.get("onOffline", "Skip"),
         )  # fmt: skip
-        job = self.house.store.add_job(name, spec)
-        informer = self.house.sides["cloud"].modules["informer"]
+        job = self.simulation.store.add_job(name, spec)
+        informer = self.simulation.sides["cloud"].modules["informer"]
         assert isinstance(informer, MemoryInformer)
         informer.tell(job, name, job.metadata.uid)
         await asyncio.sleep(0.01)
 
     async def do_until(self, name: str, state: str) -> None:
-        store = self.house.store
+        store = self.simulation.store
 
         def holds() -> bool:
             if state == "ended":
@@ -73,17 +73,17 @@ class Teller:
             flow = [one.action for entry in entries if entry.node_name == name for one in entry.action_flow or ()]
             return state in flow or any(entry.node_name == name and entry.phase == state for entry in entries)
 
-        await self.house.until(holds, f"{name} {state}")
+        await self.simulation.until(holds, f"{name} {state}")
         await asyncio.sleep(2 if state == "ended" else 0)
 
     async def do_status(self, name: str) -> None:
-        status = self.house.store.jobs[name].status
+        status = self.simulation.store.jobs[name].status
         self.lines.append(f"{name} {status.phase} {status.done} {status.reason}".rstrip())
         self.lines += [
             f"  {entry.node_name} {entry.phase} {entry.reason_code or '-'} {entry.reason}".rstrip()
             for entry in status.node_status or ()
         ]
-        for node in self.house.store.nodes.values():
+        for node in self.simulation.store.nodes.values():
             history = (node.metadata.annotations or {}).get("nodeupgradejob.operations.kubeedge.io/history", "-")
             cordoned = "cordoned" if node.spec.unschedulable else "open"
             self.lines.append(f"  node {node.metadata.name}: {cordoned}, history {history}")
@@ -91,5 +91,5 @@ class Teller:
     async def do_swaps(self) -> None:
         self.lines += [
             f"{name} runs {disk.version}, was swapped to: {' '.join(disk.swaps) or 'nothing'}"
-            for name, disk in self.house.disks.items()
+            for name, disk in self.simulation.disks.items()
         ]

@@ -20,9 +20,9 @@ from tests.support.hosts.forge import Forge
 @pytest.fixture(scope="session")
 def forge(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Forge]:
     """Yield the host factory after cleaning up aborted sessions. Fail if a mount, loop device or host is leaked."""
-    remains.end_those_of_others(Path(tempfile.gettempdir()))
+    remains.stop_abandoned_hosts(Path(tempfile.gettempdir()))
     folder = Path(tempfile.mkdtemp(prefix=f"{remains.PREFIX}{uuid.uuid4().hex[:6]}-"))
-    remains.write_down(folder / remains.OWNER, os.getpid())
+    remains.record_process(folder / remains.OWNER, os.getpid())
     made = Forge(folder)
     yield made
     made.remove()

@@ -20,7 +20,7 @@ from tests.support.hosts.machine import Machine
 from tests.support.hosts.root import base_image
 
 folder = Path(sys.argv[1])
-remains.write_down(folder / remains.OWNER, os.getpid())
+remains.record_process(folder / remains.OWNER, os.getpid())
 host = Machine(folder / "h0", base_image())
 host.boot()
 print(host.name, flush=True)
@@ -32,7 +32,7 @@ sys.stdin.read()
 def parent() -> Iterator[Path]:
     made = Path(tempfile.mkdtemp(prefix="beehive-remains-"))
     yield made
-    remains.end_those_of_others(made)
+    remains.stop_abandoned_hosts(made)
     shutil.rmtree(made)
 
 
@@ -44,17 +44,17 @@ def test_hosts_of_an_aborted_session_are_cleaned_up(parent: Path) -> None:
         assert session.stdout
         name = session.stdout.readline().strip()
         assert name, "it has booted its host"
-        assert remains.end_those_of_others(parent) == [], "it is at work"
+        assert remains.stop_abandoned_hosts(parent) == [], "it is at work"
         session.kill()
     assert leftovers.found(folder), "killed, it left its host running"
-    assert remains.end_those_of_others(parent) == [str(folder)]
+    assert remains.stop_abandoned_hosts(parent) == [str(folder)]
     assert leftovers.found(folder) == []
     assert groups.left(name) == []
 
 
 def test_reused_pid_is_ignored(tmp_path: Path) -> None:
     place = tmp_path / remains.HOST
-    remains.write_down(place, os.getpid())
+    remains.record_process(place, os.getpid())
     assert remains.living(place) == [os.getpid()]
     head, line = place.read_text().splitlines()
     place.write_text(f"{head}\n{line.split()[0]} {int(line.split()[1]) - 1}\n")

@@ -9,22 +9,22 @@ from tests.support.hosts.edge import OLD as EDGECORE
 from tests.support.hosts.edge import UID
 from tests.support.hosts.forge import Forge
 from tests.support.hosts.machine import wait_until
-from tests.support.hosts.self_upgrade import LIB, NEXT, PACKED, Itself, files_of
+from tests.support.hosts.self_upgrade import LIB, NEXT, PACKED, SelfUpgradingHost, files_of
 from tests.support.hosts.shipped import AGENT
 from tests.support.servers.shipped import tarball, tarball_of
 from tests.support.servers.standins import Variant, edgecore, standin
 
 # After a source change, the first test builds twice.
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
-Make = Callable[[], "Itself"]
+Make = Callable[[], "SelfUpgradingHost"]
 
 
 @pytest.fixture
 def itself(forge: Forge) -> Iterator[Make]:
-    made: list[Itself] = []
+    made: list[SelfUpgradingHost] = []
 
-    def make() -> Itself:
-        host = Itself(forge.machine(), edgecore(EDGECORE), tarball())
+    def make() -> SelfUpgradingHost:
+        host = SelfUpgradingHost(forge.machine(), edgecore(EDGECORE), tarball())
         made.append(host)
         host.machine.boot()
         host.set_up()
@@ -35,7 +35,7 @@ def itself(forge: Forge) -> Iterator[Make]:
         host.machine.remove()
 
 
-def assert_reads_its_journal(host: Itself, uid: str) -> None:
+def assert_reads_its_journal(host: SelfUpgradingHost, uid: str) -> None:
     """Assert that the running version has read the journal that the other version wrote."""
     assert not list(host.machine.path("/var/lib/beehive/journal").rglob("*.bad"))
     assert uid in [one.report.uid for one in host.agent().finished]

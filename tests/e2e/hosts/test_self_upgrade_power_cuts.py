@@ -17,7 +17,7 @@ from modules.upgrader.tool.record import Record, all_records, open_records
 from tests.support.hosts.edge import OLD as EDGECORE
 from tests.support.hosts.forge import Forge
 from tests.support.hosts.machine import wait_until
-from tests.support.hosts.self_upgrade import LIB, NEXT, Itself, files_of
+from tests.support.hosts.self_upgrade import LIB, NEXT, SelfUpgradingHost, files_of
 from tests.support.hosts.shipped import tools_at_work
 from tests.support.servers.shipped import tarball, tarball_of
 from tests.support.servers.standins import standin
@@ -31,12 +31,12 @@ FORWARD = (Phase.PREPARE, Phase.STOP, Phase.SWAP, Phase.START, Phase.VERIFY)
 BACK = (Phase.UNDO_STOP, Phase.UNDO_RESTORE, Phase.UNDO_START, Phase.UNDO_VERIFY)
 
 
-def last(host: Itself) -> Record | None:
+def last(host: SelfUpgradingHost) -> Record | None:
     """Return the record of the most recent attempt."""
     return next(reversed(all_records(host.layout).values()), None)
 
 
-def cut_in(host: Itself, phase: Phase, before: int) -> None:
+def cut_in(host: SelfUpgradingHost, phase: Phase, before: int) -> None:
     """Cut the power and reboot as soon as an attempt numbered above `before` reaches or passes this phase."""
 
     def there() -> bool:
@@ -49,7 +49,7 @@ def cut_in(host: Itself, phase: Phase, before: int) -> None:
     host.machine.boot()
 
 
-def settled(host: Itself, before: int) -> Record:
+def settled(host: SelfUpgradingHost, before: int) -> Record:
     """Wait until an attempt numbered above `before` has finished and the agent responds, and return its record.
 
     A record that was not yet durable may be lost with the power. The agent then starts keadm again.
@@ -66,7 +66,7 @@ def settled(host: Itself, before: int) -> Record:
     return record
 
 
-def wrong(host: Itself, record: Record) -> str:
+def wrong(host: SelfUpgradingHost, record: Record) -> str:
     """Describe the host's problems after an attempt, or return an empty string if there are none."""
     assert record.result
     ended = record.result.to_version
@@ -90,7 +90,7 @@ def wrong(host: Itself, record: Record) -> str:
 class Cuts:
     """A series of power losses on one host, which must always end up running one of two versions."""
 
-    def __init__(self, host: Itself, layer: Mapping[str, Path]) -> None:
+    def __init__(self, host: SelfUpgradingHost, layer: Mapping[str, Path]) -> None:
         self.host = host
         self.layer = layer
         self.tried: list[str] = []
@@ -138,7 +138,7 @@ def test_power_loss_during_self_upgrade_leaves_a_working_build(
 ) -> None:
     machine = forge.machine()
     enlarge(machine.disk)
-    host = Itself(machine, standin(EDGECORE), tarball())
+    host = SelfUpgradingHost(machine, standin(EDGECORE), tarball())
     try:
         host.machine.boot()
         host.set_up()

@@ -7,7 +7,7 @@ from modules.etcdmanager.actions import Evict, Promote
 from modules.etcdmanager.channels import Channels
 from modules.etcdmanager.members import NOT_A_MEMBER
 from modules.etcdmanager.quorum import orphans
-from tests.support.etcd.cycles import config, follower, id_of, reasons, standing, watching
+from tests.support.etcd.cycles import config, follower, id_of, reasons, state_of_node, watching
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import free_ports
 
@@ -29,7 +29,7 @@ async def test_caught_up_learner_becomes_voter_in_same_cycle(etcd_cluster: EtcdC
     async with watching(etcd_cluster) as watch:
         first = await watch.one_pass()
         assert reasons(first, *THREE) == [VOTES] * 3
-        assert standing(first, "server-4") == NOT_A_MEMBER
+        assert state_of_node(first, "server-4") == NOT_A_MEMBER
         learner = etcd_cluster.add_learner("server-4")
         done = await watch.until(lambda result: result.action)
         assert isinstance(done.action, Promote)
@@ -53,7 +53,7 @@ async def test_hung_learner_is_evicted_after_five_minutes_only_with_quorum(
         first = await watch.one_pass()
         assert first.action is None
         assert reasons(first, "server-4") == [LEARNS]
-        assert "accepts connections but does not respond" in standing(first, "server-4").message
+        assert "accepts connections but does not respond" in state_of_node(first, "server-4").message
         voters = etcd_cluster.members[:3]
         for one in voters[1:]:
             one.process.pause()
@@ -65,7 +65,7 @@ async def test_hung_learner_is_evicted_after_five_minutes_only_with_quorum(
         assert isinstance(evicted.action, Evict)
         assert evicted.outcome is not None
         assert evicted.outcome.kind == "done"
-        assert standing(evicted, "server-4") == NOT_A_MEMBER
+        assert state_of_node(evicted, "server-4") == NOT_A_MEMBER
         learner.process.resume()
         after = await watch.one_pass()
         assert reasons(after, *THREE) == [VOTES] * 3
@@ -86,8 +86,8 @@ async def test_new_leader_is_found_after_leader_dies(etcd_cluster: EtcdCluster) 
         later = await watch.until(lambda result: result.evaluation.facts.has_quorum)
         assert later.evaluation.facts.term > first.evaluation.facts.term
         dead = await watch.one_pass()
-        assert standing(dead, leader.name).reason == "Unhealthy"
-        assert standing(dead, leader.name).message.endswith(f"{leader.client_url} connection refused")
+        assert state_of_node(dead, leader.name).reason == "Unhealthy"
+        assert state_of_node(dead, leader.name).message.endswith(f"{leader.client_url} connection refused")
         assert len(dead.evaluation.quorum.critical) == 2
         etcd_cluster.start(leader)
         assert reasons(await watch.until(lambda result: not result.evaluation.memory.silent), *THREE) == [VOTES] * 3
@@ -101,7 +101,7 @@ async def test_hung_member_affects_only_itself(etcd_cluster: EtcdCluster) -> Non
         hung.process.pause()
         await watch.one_pass()
         second = await watch.one_pass()
-        assert standing(second, hung.name).reason == "Unhealthy"
+        assert state_of_node(second, hung.name).reason == "Unhealthy"
         others = [name for name in THREE if name != hung.name]
         assert reasons(second, *others) == [VOTES] * 2
         assert second.observed.endpoint_problems == {hung.client_url: "did not respond in 1 s"}
@@ -133,9 +133,9 @@ async def test_alarm_is_attributed_to_the_member_it_names(etcd_cluster: EtcdClus
     await alarm(etcd_cluster, rpc.NOSPACE, 77)
     async with watching(etcd_cluster) as watch:
         result = await watch.one_pass()
-        assert standing(result, "server-1").reason == VOTES
-        assert standing(result, "server-2").message == "etcd member has status errors: alarm NOSPACE"
-        assert standing(result, "server-3").message == "etcd member has status errors: alarm CORRUPT"
+        assert state_of_node(result, "server-1").reason == VOTES
+        assert state_of_node(result, "server-2").message == "etcd member has status errors: alarm NOSPACE"
+        assert state_of_node(result, "server-3").message == "etcd member has status errors: alarm CORRUPT"
         assert result.evaluation.quorum.why_not_add.startswith("alarm ")
         index = result.evaluation.facts.index
         assert (await watch.one_pass()).evaluation.facts.index == index  # an Alarm GET would be a Raft write
@@ -164,8 +164,8 @@ async def test_orphans_non_members_and_duplicate_names(etcd_cluster: EtcdCluster
         renamed = etcd_cluster.rename(etcd_cluster.members[2], "server-1")
         etcd_cluster.wait_healthy(renamed)
         twice = await watch.until(lambda result: len(result.evaluation.facts.alive) == 3)
-        assert standing(twice, "server-1").reason == "MembershipMismatch"
-        assert standing(twice, "server-1").message == "2 members are named server-1"
+        assert state_of_node(twice, "server-1").reason == "MembershipMismatch"
+        assert state_of_node(twice, "server-1").message == "2 members are named server-1"
         watch.named = ["server-3"]
         assert reasons(await watch.one_pass(), "server-3") == ["NotAMember"]
 

@@ -8,7 +8,7 @@ from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition
 from modules.etcdmanager.module import EtcdManager
 from tests.support.etcd.cycles import config
-from tests.support.etcd.nodes import ApiSide, node
+from tests.support.etcd.nodes import FakeInformer, node
 from tests.support.fakes.peers import Peers, alone
 from tests.support.servers.etcd import EtcdCluster
 
@@ -18,8 +18,8 @@ pytestmark = pytest.mark.exhaustive
 ALL = tuple(node(f"node-of-server-{number}", f"server-{number}") for number in range(1, 5))
 
 
-async def begin(peers: Peers) -> ApiSide:
-    side = ApiSide(*ALL, node("node-of-nobody", "nobody"))
+async def begin(peers: Peers) -> FakeInformer:
+    side = FakeInformer(*ALL, node("node-of-nobody", "nobody"))
     side.behind(peers)
     peers.publish(LeadershipChanged(until=1e12))
     return side

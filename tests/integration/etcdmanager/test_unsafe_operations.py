@@ -14,7 +14,7 @@ from modules.etcdmanager.executor import Result
 from modules.etcdmanager.learners import MAX_SNAPSHOT_SECONDS
 from modules.etcdmanager.members import NOT_A_MEMBER
 from modules.etcdmanager.snapshot import Member
-from tests.support.etcd.cycles import Watch, config, follower, id_of, reasons, standing, watching
+from tests.support.etcd.cycles import Watch, config, follower, id_of, reasons, state_of_node, watching
 from tests.support.hub.throttle import Throttle
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import wait_until
@@ -183,7 +183,7 @@ async def test_learner_receiving_long_snapshot_is_not_evicted(one_voter: EtcdClu
             in_flight = await watch.until(lambda result: reasons(result, "server-2") == ["MemberIsLearner"])
             assert in_flight.observed.progress is not None
             assert in_flight.observed.progress.snapshot
-            assert "it is being sent a snapshot" in standing(in_flight, "server-2").message
+            assert "it is being sent a snapshot" in state_of_node(in_flight, "server-2").message
             for _ in range(3):
                 again = await watch.one_pass(400)
                 if again.observed.progress and again.observed.progress.snapshot:
@@ -232,7 +232,7 @@ async def test_etcd_3_4_is_supported(tmp_path_factory: pytest.TempPathFactory) -
             learner.process.pause()
             await watch.one_pass()
             hung = await watch.one_pass()
-            assert standing(hung, "server-2").reason in ("Unhealthy", "LeaderMissing")
+            assert state_of_node(hung, "server-2").reason in ("Unhealthy", "LeaderMissing")
             assert hung.evaluation.quorum.critical != ()
             learner.process.resume()
             await watch.until(lambda result: len(result.evaluation.facts.alive) == 2 and result.observed.fenced)
@@ -266,7 +266,7 @@ async def test_unstarted_learner_has_no_name_and_is_evicted(one_voter: EtcdClust
         first = await watch.one_pass()
         unstarted = [one for one in first.observed.members if one.is_learner]
         if unstarted[0].name == "":
-            assert standing(first, "server-2") == NOT_A_MEMBER
+            assert state_of_node(first, "server-2") == NOT_A_MEMBER
         assert first.evaluation.quorum.why_not_add.endswith("members join one at a time")
         assert (await watch.one_pass(300)).action is None
         evicted = await watch.one_pass(1)

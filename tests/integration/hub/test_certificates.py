@@ -24,7 +24,7 @@ from modules.demo.children import COMMAND
 from modules.edgehub import identity
 from modules.edgehub.join import Through, renew
 from tests.support.hub.certificates import certificate, client, csr
-from tests.support.hub.channel import anyio_backend, closed, credulous, forbidden
+from tests.support.hub.channel import anyio_backend, closed, forbidden, trusting_any_hub
 from tests.support.hub.loopback import Hub, edge, hub, raw, report, until
 from tests.support.hub.peers import change_ca
 
@@ -250,7 +250,7 @@ async def test_ca_is_rotated_with_overlap_and_then_retired(tmp_path: Path) -> No
         assert end.rcvd is not None
         assert end.rcvd.code == 1012
         with pytest.raises((OSError, EOFError, InvalidHandshake)):
-            await raw(cloud.server, tmp_path / "left behind", context=credulous(tmp_path / "left behind"))
+            await raw(cloud.server, tmp_path / "left behind", context=trusting_any_hub(tmp_path / "left behind"))
         await until(lambda: metrics.refused(cloud.module.counters, 0)["unknown_ca",] == 1, "it is the hub that refuses")
         async with edge(tmp_path / "a", cloud.server) as (_, host):
             await host.heard(CloudReached)

@@ -18,7 +18,7 @@ from beehive.messages.uplink import CloudReached, LinkState
 from modules.cloudhub import pki, tls
 from modules.edgehub import identity
 from modules.edgehub.join import join
-from tests.support.hub.channel import anyio_backend, credulous, forbidden, on_both_loops
+from tests.support.hub.channel import anyio_backend, forbidden, on_both_loops, trusting_any_hub
 from tests.support.hub.loopback import edge, hub, raw, report, until
 from tests.support.hub.peers import UPGRADE
 
@@ -44,7 +44,7 @@ async def test_messages_of_rejected_peer_are_not_delivered(tmp_path: Path) -> No
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
-        context = credulous(tmp_path / "a")
+        context = trusting_any_hub(tmp_path / "a")
         reader, writer = await asyncio.open_connection("127.0.0.1", cloud.module.websocket_port, ssl=context)
         headers = "".join(f"{name}: {value}\r\n" for name, value in (UPGRADE | {"node_id": "edge-b"}).items())
         frame = Frame(Opcode.TEXT, wire.to_cloud(report(1), "edge-b", "m", 1.0)).serialize(mask=True)

@@ -13,7 +13,7 @@ from beehive.config import Duration
 from beehive.environment import Environment
 from modules.cloudhub import pki
 from tests.support.hub.certificates import csr
-from tests.support.hub.channel import anyio_backend, closed, credulous
+from tests.support.hub.channel import anyio_backend, closed, trusting_any_hub
 from tests.support.hub.loopback import Hub, hub, raw
 from tests.support.hub.peers import UPGRADE, change_ca
 
@@ -49,7 +49,7 @@ class Holder:
     def __init__(self, cloud: Hub, directory: Path, what: str) -> None:
         self.what = what
         self.port = cloud.module.websocket_port if what == "upgrade" else cloud.module.https_port
-        self.context = credulous(directory)
+        self.context = trusting_any_hub(directory)
         self.context.maximum_version = ssl.TLSVersion.TLSv1_2
         self.at_first = status(shaken(self.port, self.context), what)
         self.kept = shaken(self.port, self.context)

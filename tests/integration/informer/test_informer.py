@@ -24,10 +24,10 @@ from beehive.messages.kubernetes import (
     PatchNode,
 )
 from modules.informer import Config
+from tests.support.contracts.api_fixture import EDGE, NODES, ApiFixture, until
 from tests.support.contracts.faults import Proxy, hangs, watches
-from tests.support.contracts.informer import INIT, InformerContract, guards, hear, job_of, leading, op
+from tests.support.contracts.informer import INIT, InformerContract, guards, job_of, leading, op, receive
 from tests.support.contracts.informer_others import InformerOthersContract
-from tests.support.contracts.place import EDGE, NODES, Place, until
 from tests.support.fakes.peers import alone
 from tests.support.informer_account import ACCOUNT, NAMESPACE, RBAC, install, reached
 from tests.support.servers.apiserver import ApiServer
@@ -39,16 +39,16 @@ def reach(apiserver: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> tup
 
 
 @pytest.fixture
-async def place(reach: tuple[Config, Config], apiserver: ApiServer) -> AsyncIterator[Place]:
+async def kube(reach: tuple[Config, Config], apiserver: ApiServer) -> AsyncIterator[ApiFixture]:
     admin, account = reach
-    async with Place(admin, account) as opened:
+    async with ApiFixture(admin, account) as opened:
         yield opened
         await _clear(opened)
 
 
-async def _clear(place: Place) -> None:
+async def _clear(kube: ApiFixture) -> None:
     for path in (NODES, "/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs"):
-        await place.ok(place.client.delete(path))
+        await kube.ok(kube.client.delete(path))
 
 
 @pytest.fixture
@@ -57,8 +57,8 @@ def own_reach(own_apiserver: ApiServer, tmp_path: Path) -> tuple[Config, Config]
 
 
 @pytest.fixture
-async def own_place(own_reach: tuple[Config, Config]) -> AsyncIterator[Place]:
-    async with Place(*own_reach) as opened:
+async def own_place(own_reach: tuple[Config, Config]) -> AsyncIterator[ApiFixture]:
+    async with ApiFixture(*own_reach) as opened:
         yield opened
 
 
@@ -66,15 +66,15 @@ class TestOnKubeApiserver(InformerContract, InformerOthersContract):
     """The same tests as on the embedded server, under RBAC."""
 
 
-async def test_connects_with_kubeconfig(place: Place, apiserver: ApiServer) -> None:
-    job = await place.job()
+async def test_connects_with_kubeconfig(kube: ApiFixture, apiserver: ApiServer) -> None:
+    job = await kube.job()
     kubeconfig = Config(kubeconfig=str(apiserver.kubeconfig), namespace=NAMESPACE)
-    async with alone(Place(kubeconfig).informer()) as peers:
+    async with alone(ApiFixture(kubeconfig).informer()) as peers:
         assert job["metadata"]["uid"] in {one.metadata.uid for one in (await peers.ask(ListJobs())).items}
 
 
 async def test_reports_missing_permissions_and_waits(
-    own_apiserver: ApiServer, own_place: Place, own_reach: tuple[Config, Config]
+    own_apiserver: ApiServer, own_place: ApiFixture, own_reach: tuple[Config, Config]
 ) -> None:
     own_apiserver.kubectl("delete", "clusterrolebinding", ACCOUNT)
     async with alone(own_place.informer(), ready=False) as peers:
@@ -88,17 +88,17 @@ async def test_reports_missing_permissions_and_waits(
 @pytest.mark.exhaustive
 async def test_waits_until_crd_is_installed(own_apiserver: ApiServer, tmp_path: Path) -> None:
     admin, account = reached(own_apiserver, tmp_path, definition=False)
-    async with Place(admin, account) as place, alone(place.informer(), ready=False) as peers:
+    async with ApiFixture(admin, account) as kube, alone(kube.informer(), ready=False) as peers:
         await until(lambda: "kubectl apply -f configs/crd" in peers.module.waits_for, "it says what to install")
         assert not peers.module.is_ready.is_set()
         install(own_apiserver)
         await until(peers.module.is_ready.is_set, "ready after the installation", 30)
-        job = await place.job()
-        await hear(peers, JobChanged, lambda said: said.job.metadata.uid == job["metadata"]["uid"])
+        job = await kube.job()
+        await receive(peers, JobChanged, lambda said: said.job.metadata.uid == job["metadata"]["uid"])
 
 
 @pytest.mark.exhaustive
-async def test_server_restart_during_watch_loses_nothing(own_apiserver: ApiServer, own_place: Place) -> None:
+async def test_server_restart_during_watch_loses_nothing(own_apiserver: ApiServer, own_place: ApiFixture) -> None:
     node, job = await own_place.node(), await own_place.job()
     async with leading(own_place) as peers:
         await asyncio.to_thread(own_apiserver.process.stop, 2)
@@ -108,7 +108,7 @@ async def test_server_restart_during_watch_loses_nothing(own_apiserver: ApiServe
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until == 0.0, "it is no longer the leader")
         await asyncio.to_thread(own_apiserver.start)
         await own_place.label(node["metadata"]["name"], "after")
-        await hear(peers, NodeChanged, lambda said: (said.node.metadata.labels or {}).get("step") == "after")
+        await receive(peers, NodeChanged, lambda said: (said.node.metadata.labels or {}).get("step") == "after")
         await until(lambda: not peers.module.waits_for, "it is ready again")
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until > 0.0, "it leads again")
         answer = await peers.ask(PatchJobStatus(**guards(job), operations=INIT))
@@ -116,7 +116,7 @@ async def test_server_restart_during_watch_loses_nothing(own_apiserver: ApiServe
 
 
 async def test_relists_after_compaction(
-    own_apiserver: ApiServer, own_place: Place, own_reach: tuple[Config, Config]
+    own_apiserver: ApiServer, own_place: ApiFixture, own_reach: tuple[Config, Config]
 ) -> None:
     """Changes made while the informer is disconnected are compacted. After the 410 it relists and publishes them
     all.
@@ -124,7 +124,7 @@ async def test_relists_after_compaction(
     kept, doomed = await own_place.node(), await own_place.node()
     async with Proxy(own_apiserver.url, own_apiserver.tls()) as proxy:
         config = msgspec.structs.replace(own_reach[1], server=proxy.address, ca_file="")
-        async with alone(Place(config).informer(watch_timeout=Duration(20))) as peers:
+        async with alone(ApiFixture(config).informer(watch_timeout=Duration(20))) as peers:
             hanging = proxy.fail(watches("/nodes"), hangs)
             proxy.cut()
             await until(lambda: hanging.hits > 0, "it is cut off")
@@ -136,7 +136,7 @@ async def test_relists_after_compaction(
             proxy.heal()
             start = len(proxy.seen)
             proxy.cut()
-            await hear(peers, NodeGone, lambda said: said.uid == doomed["metadata"]["uid"])
+            await receive(peers, NodeGone, lambda said: said.uid == doomed["metadata"]["uid"])
             await until(lambda: len(peers.all_of(NodeChanged)) == 4, "the changed and the new one are told")
             told = {said.node.metadata.name: said.node for said in peers.all_of(NodeChanged)}
             assert (told[kept["metadata"]["name"]].metadata.labels or {}).get("step") == "changed"
@@ -149,15 +149,15 @@ async def test_relists_after_compaction(
 
 @pytest.mark.exhaustive
 async def test_disconnected_leader_stops_before_another_leads(
-    place: Place, reach: tuple[Config, Config], apiserver: ApiServer
+    kube: ApiFixture, reach: tuple[Config, Config], apiserver: ApiServer
 ) -> None:
     """Both informers report their leases on the same clock. The first lease ends before the second begins."""
-    lease = place.config().lease
+    lease = kube.config().lease
     first, second = (msgspec.structs.replace(lease, identity=name) for name in ("first", "second"))
     clock = asyncio.get_running_loop().time
     async with Proxy(apiserver.url, apiserver.tls()) as proxy:
         there = msgspec.structs.replace(reach[1], server=proxy.address, ca_file="")
-        async with leading(Place(there), lease=first) as leader, alone(place.informer(lease=second)) as follower:
+        async with leading(ApiFixture(there), lease=first) as leader, alone(kube.informer(lease=second)) as follower:
             await leader.heard(LeadershipChanged)
             proxy.fail(lambda _: True, hangs)
             proxy.cut()
@@ -173,7 +173,7 @@ async def test_disconnected_leader_stops_before_another_leads(
 
 
 @pytest.mark.exhaustive
-async def test_a_thousand_nodes_in_pages(own_place: Place, record_property: Any) -> None:
+async def test_a_thousand_nodes_in_pages(own_place: ApiFixture, record_property: Any) -> None:
     names = [f"edge-{number:04}" for number in range(1000)]
     for start in range(0, 1000, 50):
         body = (
@@ -208,7 +208,7 @@ async def test_a_thousand_nodes_in_pages(own_place: Place, record_property: Any)
 
 
 @pytest.mark.exhaustive
-async def test_leader_steps_down_in_time_when_server_hangs(own_apiserver: ApiServer, own_place: Place) -> None:
+async def test_leader_steps_down_in_time_when_server_hangs(own_apiserver: ApiServer, own_place: ApiFixture) -> None:
     """While the server is paused, the lease expires on time and the informer publishes the loss."""
     clock = asyncio.get_running_loop().time
     async with leading(own_place) as peers:
@@ -222,7 +222,7 @@ async def test_leader_steps_down_in_time_when_server_hangs(own_apiserver: ApiSer
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until > clock(), "it leads again")
 
 
-async def test_shipped_permissions_cause_no_403(own_apiserver: ApiServer, own_place: Place) -> None:
+async def test_shipped_permissions_cause_no_403(own_apiserver: ApiServer, own_place: ApiFixture) -> None:
     """The informer needs only the shipped permissions, and attempts nothing beyond them."""
     async with leading(own_place) as peers:
         node = await own_place.node()

@@ -15,7 +15,7 @@ from modules.demo.children import COMMAND, command, wait_until
 from modules.demo.cluster import NAMESPACE, Cluster, running
 from modules.demo.runner import ScenarioRunner
 from modules.demo.scenarios import SCENARIOS
-from tests.support.servers.spilled import secrets, spilled
+from tests.support.servers.secret_leaks import leaked_secrets, secrets
 
 
 def test_a_secret_in_a_log_would_be_found(tmp_path: Path) -> None:
@@ -28,9 +28,9 @@ def test_a_secret_in_a_log_would_be_found(tmp_path: Path) -> None:
     assert len(secrets(tmp_path)) == 4
     for word in (token, token.partition(".")[2], "MIddleOfTheKeyMIddleOfTheKey", "abcdefghijklmnopqrstuvwxyz"):
         (tmp_path / "cloud.log").write_text(f"INFO a line\nWARN this was said: {word}\n")
-        assert spilled(tmp_path) != [], word
+        assert leaked_secrets(tmp_path) != [], word
     (tmp_path / "cloud.log").write_text("INFO a line\n")
-    assert spilled(tmp_path) == []
+    assert leaked_secrets(tmp_path) == []
 
 
 @pytest.fixture(scope="module")
@@ -71,7 +71,7 @@ def test_logs_contain_no_token_or_key(played: tuple[Path, Cluster]) -> None:
     assert len(logs) >= 5
     assert any(b"node upgraded" in text for text in logs.values()), "they are the logs of this upgrade"
     assert len(secrets(folder)) >= 5, "the API's token, the join token, the hosts' and the server's keys"
-    assert spilled(folder) == []
+    assert leaked_secrets(folder) == []
     for name, value in held.items():
         for form in (value, base64.b64encode(value), value.hex().encode()):
             assert [str(path) for path, text in logs.items() if len(form) > 20 and form in text] == [], name

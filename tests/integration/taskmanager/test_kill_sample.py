@@ -15,18 +15,18 @@ from beehive.environment import Environment
 from modules.informer.client import MERGE_PATCH, Client
 from modules.informer.config import Config
 from modules.informer.connection import Connection
+from tests.support.contracts.api_fixture import JOBS, NODES
 from tests.support.contracts.faults import Proxy, breaks
-from tests.support.contracts.place import JOBS, NODES
-from tests.support.fakes.killable_cloud import Deeds, Pace, Theatre
+from tests.support.fakes.killable_cloud import CloudHarness, EffectLog, Timing
 from tests.support.rollout import LEASE, Field
 from tests.support.servers.apiserver import ApiServer
-from tests.support.taskmanager.kill_points import FAILING, TWENTY, must_be_right
+from tests.support.taskmanager.kill_points import FAILING, TWENTY, assert_consistent
 
 pytestmark = pytest.mark.exhaustive
 
 
 _POINTS = 20
-_PACE = Pace(work=0.3, repeat=0.5, look=0.2, flush=0.2)
+_PACE = Timing(work=0.3, repeat=0.5, look=0.2, flush=0.2)
 
 
 @pytest.fixture(scope="module")
@@ -43,7 +43,7 @@ def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         server.remove()
 
 
-class RealTheatre(Theatre):
+class RealTheatre(CloudHarness):
     """The kill scenario on a real API server."""
 
     def __init__(self, folder: Path) -> None:
@@ -57,8 +57,8 @@ class RealTheatre(Theatre):
         )
         return Client(self.connection, 30)
 
-    def client_of(self, deeds: Deeds) -> type[Client]:
-        del deeds  # the proxy counts them
+    def client_of(self, effects: EffectLog) -> type[Client]:
+        del effects  # the proxy counts them
         return Client
 
     async def clear(self) -> None:
@@ -68,16 +68,16 @@ class RealTheatre(Theatre):
             await self.admin.delete(path)
 
 
-def through(proxy: Proxy, deeds: Deeds) -> None:
+def through(proxy: Proxy, effects: EffectLog) -> None:
     """Count the cloud's requests, and block all of them from the kill point on."""
 
     async def act(request: web.Request) -> web.StreamResponse:
-        if deeds.killed.is_set():
+        if effects.killed.is_set():
             return await breaks(request)
-        if request.method == "GET" or not deeds.begins(f"{request.method} {request.path}"):
+        if request.method == "GET" or not effects.begins(f"{request.method} {request.path}"):
             return await proxy.forward(request)
-        deeds.killed.set()
-        return await (proxy.forward(request) if deeds.after else breaks(request))
+        effects.killed.set()
+        return await (proxy.forward(request) if effects.after else breaks(request))
 
     proxy.heal()
     proxy.fail(lambda _: True, act)
@@ -85,22 +85,22 @@ def through(proxy: Proxy, deeds: Deeds) -> None:
 
 async def played(folder: Path, kill_at: int, after: bool) -> list[str]:
     """Run and check one scenario. Return the first cloud's requests."""
-    theatre = RealTheatre(folder)
+    harness = RealTheatre(folder)
     trust = ssl.create_default_context(cafile=str(folder / "ca"))
-    async with theatre.connection, Proxy((folder / "url").read_text(), trust) as proxy:
-        theatre.reach = Config(server=proxy.address, token_file=str(folder / "token"), namespace="kubeedge")
-        await theatre.furnish(concurrency=7)
-        deeds, rest = Deeds(kill_at, after), Deeds(0, False)
+    async with harness.connection, Proxy((folder / "url").read_text(), trust) as proxy:
+        harness.reach = Config(server=proxy.address, token_file=str(folder / "token"), namespace="kubeedge")
+        await harness.furnish(concurrency=7)
+        effects, rest = EffectLog(kill_at, after), EffectLog(0, False)
         try:
-            through(proxy, deeds)
-            if not await theatre.life(deeds, 60):
-                await theatre.admin.delete(LEASE)  # as if the Lease had expired
+            through(proxy, effects)
+            if not await harness.life(effects, 60):
+                await harness.admin.delete(LEASE)  # as if the Lease had expired
                 through(proxy, rest)
-                assert await theatre.life(rest, 60)
-            await must_be_right(theatre, f"killed {'after' if after else 'before'} {deeds.done[-1]} ({kill_at})")
+                assert await harness.life(rest, 60)
+            await assert_consistent(harness, f"killed {'after' if after else 'before'} {effects.done[-1]} ({kill_at})")
         finally:
-            await theatre.clear()
-        return deeds.done
+            await harness.clear()
+        return effects.done
 
 
 def test_killed_at_twenty_points(place: Path) -> None:

@@ -14,7 +14,7 @@ from modules.admission.module import Admission
 from tests import TOP
 from tests.support.admission.serving import Secrets, answering, listens, until
 from tests.support.fakes.peers import alone
-from tests.support.servers.apiserver import Answer, ApiServer
+from tests.support.servers.apiserver import ApiServer, HttpResponse
 from tests.support.servers.processes import free_ports, wait_until
 
 CONFIGS = TOP / "configs"
@@ -26,7 +26,7 @@ HOOKS = "/apis/admissionregistration.k8s.io/v1"
 MERGE = "application/merge-patch+json"
 
 
-async def call(server: ApiServer, method: str, path: str, body: object = None, **more: Any) -> Answer:
+async def call(server: ApiServer, method: str, path: str, body: object = None, **more: Any) -> HttpResponse:
     """Send a request from a thread, so that the webhook can respond in the meantime."""
     return await asyncio.to_thread(server.request, method, path, body, **more)
 
@@ -85,11 +85,11 @@ async def webhook(
         peers.answer(PatchObject, patched)
         await until(lambda: module.ca and listens(port) and len(done) >= 3)
         assert done[:3] == [Patched()] * 3, done
-        await asked(server, module)
+        await until_called(server, module)
         yield module
 
 
-async def asked(server: ApiServer, module: Admission) -> None:
+async def until_called(server: ApiServer, module: Admission) -> None:
     """Wait until the API server calls the webhook for both validation and conversion."""
     async with asyncio.timeout(30):
         while True:

@@ -1,6 +1,6 @@
 """The informer's contract, which runs against both the embedded API server and kube-apiserver.
 
-A subclass provides the fixture `place`. The server may be shared, so each test looks only at its own objects.
+A subclass provides the fixture `kube`. The server may be shared, so each test looks only at its own objects.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from beehive.messages.kubernetes import (
     Rejected,
     WriteResult,
 )
-from tests.support.contracts.place import JOBS, NODES, Object, Place, fresh
+from tests.support.contracts.api_fixture import JOBS, NODES, ApiFixture, Object, fresh
 from tests.support.fakes.peers import Peers, alone
 
 M = TypeVar("M", bound=Message)
@@ -61,7 +61,7 @@ def node_of(answer: WriteResult) -> Node:
     return answer.object
 
 
-async def hear(peers: Peers, kind: type[M], fits: Callable[[M], bool]) -> M:
+async def receive(peers: Peers, kind: type[M], fits: Callable[[M], bool]) -> M:
     """Wait for the next message of this type that matches `fits`."""
     while True:
         message = await peers.heard(kind)
@@ -70,9 +70,9 @@ async def hear(peers: Peers, kind: type[M], fits: Callable[[M], bool]) -> M:
 
 
 @asynccontextmanager
-async def leading(place: Place, **changes: Any) -> AsyncIterator[Peers]:
+async def leading(kube: ApiFixture, **changes: Any) -> AsyncIterator[Peers]:
     """Run an informer, and wait until it is ready and is the leader."""
-    async with alone(place.informer(**changes)) as peers:
+    async with alone(kube.informer(**changes)) as peers:
         assert (await peers.heard(LeadershipChanged)).until > asyncio.get_running_loop().time()
         yield peers
 
@@ -82,127 +82,127 @@ class InformerContract:
 
     # ---- lists and watches ------------------------------------------------------------------------------------------
 
-    async def test_what_is_there_at_the_start_is_told_and_listed(self, place: Place) -> None:
-        node, job = await place.node(), await place.job()
-        async with alone(place.informer()) as peers:
+    async def test_what_is_there_at_the_start_is_told_and_listed(self, kube: ApiFixture) -> None:
+        node, job = await kube.node(), await kube.job()
+        async with alone(kube.informer()) as peers:
             jobs, nodes = await peers.ask(ListJobs()), await peers.ask(ListNodes())
             assert job["metadata"]["uid"] in {one.metadata.uid for one in jobs.items}
             assert node["metadata"]["uid"] in {one.metadata.uid for one in nodes.items}
-            told = await hear(peers, JobChanged, lambda said: said.job.metadata.name == job["metadata"]["name"])
+            told = await receive(peers, JobChanged, lambda said: said.job.metadata.name == job["metadata"]["name"])
             assert told.job.spec.node_names == ("edge-1",)
-            seen = await hear(peers, NodeChanged, lambda said: said.node.metadata.name == node["metadata"]["name"])
+            seen = await receive(peers, NodeChanged, lambda said: said.node.metadata.name == node["metadata"]["name"])
             assert is_ready(seen.node)
 
-    async def test_a_life_of_a_job_is_told(self, place: Place) -> None:
-        async with alone(place.informer()) as peers:
-            made = await place.job()
+    async def test_a_life_of_a_job_is_told(self, kube: ApiFixture) -> None:
+        async with alone(kube.informer()) as peers:
+            made = await kube.job()
             name, uid = made["metadata"]["name"], made["metadata"]["uid"]
-            await hear(peers, JobChanged, lambda said: said.job.metadata.uid == uid)
-            await place.suspend(name)
-            await hear(peers, JobChanged, lambda said: said.job.metadata.uid == uid and said.job.spec.suspend)
-            await place.delete(f"{JOBS}/{name}")
-            assert await hear(peers, JobGone, lambda said: said.name == name) == JobGone(name=name, uid=uid)
-            again = await place.job(name)
-            reborn = await hear(peers, JobChanged, lambda said: said.job.metadata.uid == again["metadata"]["uid"])
+            await receive(peers, JobChanged, lambda said: said.job.metadata.uid == uid)
+            await kube.suspend(name)
+            await receive(peers, JobChanged, lambda said: said.job.metadata.uid == uid and said.job.spec.suspend)
+            await kube.delete(f"{JOBS}/{name}")
+            assert await receive(peers, JobGone, lambda said: said.name == name) == JobGone(name=name, uid=uid)
+            again = await kube.job(name)
+            reborn = await receive(peers, JobChanged, lambda said: said.job.metadata.uid == again["metadata"]["uid"])
             assert not reborn.job.spec.suspend
             listed = {one.metadata.uid for one in (await peers.ask(ListJobs())).items}
             assert again["metadata"]["uid"] in listed
             assert uid not in listed
 
-    async def test_heartbeats_are_no_news_and_a_lost_node_is(self, place: Place) -> None:
-        name = (await place.node())["metadata"]["name"]
-        async with alone(place.informer()) as peers:
+    async def test_heartbeats_are_no_news_and_a_lost_node_is(self, kube: ApiFixture) -> None:
+        name = (await kube.node())["metadata"]["name"]
+        async with alone(kube.informer()) as peers:
             for beat in range(5):
-                await place.standing(name, "True", f"2026-01-01T00:0{beat + 1}:00Z")
-            await place.standing(name, "Unknown", "2026-01-01T00:05:00Z", "NodeStatusUnknown")
-            lost = await hear(
+                await kube.standing(name, "True", f"2026-01-01T00:0{beat + 1}:00Z")
+            await kube.standing(name, "Unknown", "2026-01-01T00:05:00Z", "NodeStatusUnknown")
+            lost = await receive(
                 peers, NodeChanged, lambda said: said.node.metadata.name == name and not is_ready(said.node)
             )
             told = [said for said in peers.all_of(NodeChanged) if said.node.metadata.name == name]
             assert [is_ready(said.node) for said in told] == [True, False]
             assert lost.node.status.conditions
-            await place.delete(f"{NODES}/{name}")
-            await hear(peers, NodeGone, lambda said: said.name == name)
+            await kube.delete(f"{NODES}/{name}")
+            await receive(peers, NodeGone, lambda said: said.name == name)
 
-    async def test_watches_that_end_are_opened_again(self, place: Place) -> None:
+    async def test_watches_that_end_are_opened_again(self, kube: ApiFixture) -> None:
         """The test outlasts two watches, and no change is missed or published twice."""
-        name = (await place.node())["metadata"]["name"]
-        async with alone(place.informer(watch_timeout=1.0)) as peers:
+        name = (await kube.node())["metadata"]["name"]
+        async with alone(kube.informer(watch_timeout=1.0)) as peers:
             for step in range(6):
-                await place.label(name, str(step))
-                await hear(peers, NodeChanged, lambda said: (said.node.metadata.labels or {}).get("step") == str(step))  # noqa: B023
+                await kube.label(name, str(step))
+                await receive(peers, NodeChanged, lambda got: (got.node.metadata.labels or {}).get("step") == str(step))  # noqa: B023
                 await asyncio.sleep(0.35)
             told = [said for said in peers.all_of(NodeChanged) if said.node.metadata.name == name]
             assert len(told) == 7
 
     # ---- guarded writes ----------------------------------------------------------------------------------------
 
-    async def test_a_status_stands_in_the_server_and_in_the_cache_before_the_answer(self, place: Place) -> None:
-        job = await place.job()
+    async def test_a_status_stands_in_the_server_and_in_the_cache_before_the_answer(self, kube: ApiFixture) -> None:
+        job = await kube.job()
         name = job["metadata"]["name"]
-        async with leading(place) as peers:
+        async with leading(kube) as peers:
             for total in range(1, 6):
-                job = await place.get(f"{JOBS}/{name}")
+                job = await kube.get(f"{JOBS}/{name}")
                 status = (op("add", "/status", {"phase": "Init", "total": total}),)
                 answer = await peers.ask(PatchJobStatus(**guards(job), operations=status))
                 listed = {one.metadata.name: one for one in (await peers.ask(ListJobs())).items}[name]
                 assert isinstance(answer, Patched)
                 assert listed == job_of(answer)
                 assert listed.status.total == total
-                assert (await place.get(f"{JOBS}/{name}"))["status"]["total"] == total
+                assert (await kube.get(f"{JOBS}/{name}"))["status"]["total"] == total
 
-    async def test_what_somebody_else_changed_is_not_overwritten(self, place: Place) -> None:
-        job = await place.job()
+    async def test_what_somebody_else_changed_is_not_overwritten(self, kube: ApiFixture) -> None:
+        job = await kube.job()
         name = job["metadata"]["name"]
-        async with leading(place) as peers:
-            await place.suspend(name)
+        async with leading(kube) as peers:
+            await kube.suspend(name)
             answer = await peers.ask(PatchJobStatus(**guards(job), operations=INIT))
             assert isinstance(answer, Conflict)
             assert job_of(answer).spec.suspend
-            now = await place.get(f"{JOBS}/{name}")
+            now = await kube.get(f"{JOBS}/{name}")
             assert "status" not in now
             answer = await peers.ask(PatchJobStatus(**guards(now), operations=INIT))
             assert isinstance(answer, Patched)
 
-    async def test_a_heartbeat_does_not_spoil_a_decision(self, place: Place) -> None:
-        node = await place.node()
+    async def test_a_heartbeat_does_not_spoil_a_decision(self, kube: ApiFixture) -> None:
+        node = await kube.node()
         name = node["metadata"]["name"]
-        async with leading(place) as peers:
-            await place.standing(name, "True", "2026-01-01T00:09:00Z")
+        async with leading(kube) as peers:
+            await kube.standing(name, "True", "2026-01-01T00:09:00Z")
             cordon = (op("add", "/spec/unschedulable", True),)
             answer = await peers.ask(PatchNode(**guards(node), operations=cordon))
             assert isinstance(answer, Patched)
             assert node_of(answer).spec.unschedulable
-            await place.merge(f"{NODES}/{name}", {"spec": {"unschedulable": False}})
+            await kube.merge(f"{NODES}/{name}", {"spec": {"unschedulable": False}})
             answer = await peers.ask(PatchNode(**guards(node), operations=cordon))
             assert isinstance(answer, Conflict)
 
-    async def test_a_failed_test_of_the_asker_answers_what_is_true(self, place: Place) -> None:
-        node = await place.node()
-        async with leading(place) as peers:
+    async def test_a_failed_test_of_the_asker_answers_what_is_true(self, kube: ApiFixture) -> None:
+        node = await kube.node()
+        async with leading(kube) as peers:
             operations = (op("test", "/metadata/labels/step", "never"), op("add", "/spec/unschedulable", True))
             answer = await peers.ask(PatchNode(**guards(node), operations=operations))
             assert isinstance(answer, Conflict)
             assert not node_of(answer).spec.unschedulable
 
-    async def test_a_job_made_again_under_its_name_is_another_job(self, place: Place) -> None:
-        old = await place.job()
+    async def test_a_job_made_again_under_its_name_is_another_job(self, kube: ApiFixture) -> None:
+        old = await kube.job()
         name = old["metadata"]["name"]
-        async with leading(place) as peers:
-            await place.delete(f"{JOBS}/{name}")
+        async with leading(kube) as peers:
+            await kube.delete(f"{JOBS}/{name}")
             gone = await peers.ask(PatchJobStatus(**guards(old), operations=INIT))
             assert gone == NotFound()
-            new = await place.job(name)
+            new = await kube.job(name)
             for version in (old["metadata"]["resourceVersion"], new["metadata"]["resourceVersion"], ""):
                 request = PatchJobStatus(
                     name=name, uid=old["metadata"]["uid"], resource_version=version, operations=INIT
                 )
                 assert await peers.ask(request) == NotFound()
-            assert "status" not in await place.get(f"{JOBS}/{name}")
+            assert "status" not in await kube.get(f"{JOBS}/{name}")
 
-    async def test_what_the_schema_forbids_is_denied_for_good(self, place: Place) -> None:
-        job = await place.job()
-        async with leading(place) as peers:
+    async def test_what_the_schema_forbids_is_denied_for_good(self, kube: ApiFixture) -> None:
+        job = await kube.job()
+        async with leading(kube) as peers:
             wrong = (op("add", "/status", {"phase": "Init", "total": "many"}),)
             answer = await peers.ask(PatchJobStatus(**guards(job), operations=wrong))
             assert isinstance(answer, Rejected)
@@ -211,15 +211,15 @@ class InformerContract:
             answer = await peers.ask(PatchJobStatus(**guards(job), operations=broken))
             assert isinstance(answer, Rejected | Conflict), answer
 
-    async def test_finalizers_go_to_the_object_and_not_to_its_status(self, place: Place) -> None:
-        job = await place.job()
+    async def test_finalizers_go_to_the_object_and_not_to_its_status(self, kube: ApiFixture) -> None:
+        job = await kube.job()
         name = job["metadata"]["name"]
-        async with leading(place) as peers:
+        async with leading(kube) as peers:
             add = (op("add", "/metadata/finalizers", ["kubeedge.io/nodeupgradejob-controller"]),)
             held = job_of(await peers.ask(PatchJob(**guards(job), operations=add)))
             assert held.metadata.finalizers == ("kubeedge.io/nodeupgradejob-controller",)
-            await place.delete(f"{JOBS}/{name}")
-            going = await hear(
+            await kube.delete(f"{JOBS}/{name}")
+            going = await receive(
                 peers,
                 JobChanged,
                 lambda said: said.job.metadata.name == name and bool(said.job.metadata.deletion_timestamp),
@@ -233,19 +233,19 @@ class InformerContract:
             )
             answer = await peers.ask(request)
             assert isinstance(answer, Patched)
-            await hear(peers, JobGone, lambda said: said.name == name)
+            await receive(peers, JobGone, lambda said: said.name == name)
 
-    async def test_a_job_patch_tests_the_stored_status(self, place: Place) -> None:
-        job = await place.job()
-        async with leading(place) as peers:
+    async def test_a_job_patch_tests_the_stored_status(self, kube: ApiFixture) -> None:
+        job = await kube.job()
+        async with leading(kube) as peers:
             status = (op("add", "/status", {"phase": "Init", "observedGeneration": 1}),)
             meta = job_of(await peers.ask(PatchJobStatus(**guards(job), operations=status))).metadata
             hold = (op("test", "/status/observedGeneration", 0), op("add", "/spec/suspend", True))
             request = PatchJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=hold)
             assert isinstance(await peers.ask(request), Conflict)
 
-    async def test_one_condition_is_written_and_the_others_stay(self, place: Place) -> None:
-        name = (await place.node())["metadata"]["name"]
+    async def test_one_condition_is_written_and_the_others_stay(self, kube: ApiFixture) -> None:
+        name = (await kube.node())["metadata"]["name"]
         voter = NodeCondition(
             type="EtcdIsVoter",
             status="True",
@@ -254,15 +254,15 @@ class InformerContract:
             last_heartbeat_time="2026-01-01T00:00:00Z",
             last_transition_time="2026-01-01T00:00:00Z",
         )
-        async with leading(place) as peers:
+        async with leading(kube) as peers:
             node = node_of(await peers.ask(PatchNodeCondition(name=name, condition=voter)))
             assert {one.type for one in node.status.conditions or ()} == {"Ready", "EtcdIsVoter"}
             assert voter in (node.status.conditions or ())
             assert await peers.ask(PatchNodeCondition(name=fresh("none"), condition=voter)) == NotFound()
 
-    async def test_many_writes_at_once_are_all_answered(self, place: Place) -> None:
-        nodes = [await place.node() for _ in range(60)]
-        async with leading(place, max_concurrent_writes=16) as peers:
+    async def test_many_writes_at_once_are_all_answered(self, kube: ApiFixture) -> None:
+        nodes = [await kube.node() for _ in range(60)]
+        async with leading(kube, max_concurrent_writes=16) as peers:
             cordon = (op("add", "/spec/unschedulable", True),)
             asks = [peers.ask(PatchNode(**guards(node), operations=cordon), timeout=30) for node in nodes]
             answers = await asyncio.gather(*asks)

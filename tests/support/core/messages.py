@@ -21,7 +21,7 @@ class Double(Request[int], frozen=True, kw_only=True, gc=False, tag="talk.double
     n: int
 
 
-class Unsaid(Command, frozen=True, kw_only=True, gc=False, tag="talk.unsaid"):
+class Undeclared(Command, frozen=True, kw_only=True, gc=False, tag="talk.unsaid"):
     """A command that no module declares."""
 
 

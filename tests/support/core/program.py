@@ -46,14 +46,14 @@ class Plain:
             pass
 
 
-class Deaf(Plain):
+class IgnoresClose(Plain):
     """A module that ignores the closing of its inbox."""
 
     async def live(self, endpoint: Endpoint) -> None:
         await asyncio.Event().wait()
 
 
-class Stubborn(Plain):
+class IgnoresCancel(Plain):
     """A module that ignores cancellation."""
 
     async def live(self, endpoint: Endpoint) -> None:
@@ -88,7 +88,7 @@ class Broken(Plain):
         raise OSError("no such device")
 
 
-class Making(Plain):
+class MakesCycle(Plain):
     """A module that creates a reference cycle in the oldest generation and reports when it is collected."""
 
     async def live(self, endpoint: Endpoint) -> None:
@@ -109,8 +109,8 @@ def _old_cycle() -> Plain:
 
 
 KINDS: dict[str, type[Plain]] = {
-    "good": Plain, "deaf": Deaf, "stubborn": Stubborn, "blocking": Blocking, "threaded": Threaded, "broken": Broken,
-    "making": Making,
+    "good": Plain, "deaf": IgnoresClose, "stubborn": IgnoresCancel, "blocking": Blocking,
+    "threaded": Threaded, "broken": Broken, "making": MakesCycle,
 }  # fmt: skip
 
 

@@ -11,10 +11,10 @@ from beehive.restart import Policy
 from beehive.router import Declaration, Kinds
 from beehive.supervisor import Supervisor
 from tests.support.core.messages import Do, Double
-from tests.support.fakes.virtual_time import virtual_world
+from tests.support.fakes.virtual_time import virtual_environment
 
 
-class Heard:
+class RecordingObserver:
     """An observer that records its calls."""
 
     def __init__(self) -> None:
@@ -65,7 +65,7 @@ class Plain:
         self.diary.append(f"{self.name} takes {type(envelope.body).__name__}")
 
 
-class House:
+class Harness:
     """A supervisor with some modules, and a caller that can send them Do and Double."""
 
     def __init__(self, *makes: tuple[str, Callable[[], Any], Kinds], policy: Policy | None = None) -> None:
@@ -75,8 +75,8 @@ class House:
         asked = tuple(kind for kind in (Double,) if kind in accepted)
         declared.append(Declaration("caller", sends=said, asks=asked))
         self.bus = Bus(declared, {one.name: 16 for one in declared})
-        self.heard = Heard()
-        self.supervisor = Supervisor(self.bus, virtual_world(), policy, self.heard)
+        self.heard = RecordingObserver()
+        self.supervisor = Supervisor(self.bus, virtual_environment(), policy, self.heard)
         self.caller = Endpoint("caller", self.bus)
         self.stop = asyncio.Event()
         for name, make, _ in makes:

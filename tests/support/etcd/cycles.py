@@ -64,14 +64,14 @@ class Watch:
             raise AssertionError(f"it did not hold within {seconds:g} s; last: {told}") from None
 
 
-def standing(result: Result, member: str) -> MemberState:
+def state_of_node(result: Result, member: str) -> MemberState:
     """Return the state of this member's Node."""
     return result.evaluation.states[f"node-of-{member}"]
 
 
 def reasons(result: Result, *members: str) -> list[str]:
     """Return the condition reasons of these members' Nodes."""
-    return [standing(result, member).reason for member in members]
+    return [state_of_node(result, member).reason for member in members]
 
 
 def id_of(cluster: EtcdCluster, name: str) -> int:

@@ -38,7 +38,7 @@ def observed(
     return ClusterSnapshot(members, known, NODES if nodes is None else nodes, **{"fenced": True, **more})  # type: ignore[arg-type]
 
 
-def judged(look: ClusterSnapshot, memory: Memory | None = None, now: float = NOW) -> Evaluation:
+def evaluated(look: ClusterSnapshot, memory: Memory | None = None, now: float = NOW) -> Evaluation:
     return evaluate(look, memory or Memory(), now, PATIENCE)
 
 

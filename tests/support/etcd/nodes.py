@@ -32,7 +32,7 @@ def node(name: str, member: str, *conditions: NodeCondition, role: str = "true",
     return Node(metadata=metadata, status=NodeStatus(conditions=conditions))
 
 
-class ApiSide:
+class FakeInformer:
     """A fake informer that answers requests from its own Nodes."""
 
     def __init__(self, *nodes: Node) -> None:

@@ -61,7 +61,7 @@ class Settings(Struct, frozen=True):
     """The path to which the records are written."""
 
 
-class Seen(Struct, frozen=True):
+class ReceivedCommand(Struct, frozen=True):
     """One command that a node received."""
 
     at: float
@@ -78,7 +78,7 @@ class Seen(Struct, frozen=True):
 class Records(Struct):
     """What all nodes received and did."""
 
-    orders: list[Seen] = []
+    orders: list[ReceivedCommand] = []
     runs: list[tuple[str, str, int]] = []
     """The node, job UID and attempt of each upgrade that actually began."""
     unseen: int = 0
@@ -94,7 +94,7 @@ class Records(Struct):
         """Return the number of upgrades that each node began."""
         return {node: sum(one[0] == node for one in self.runs) for node in {one[0] for one in self.runs}}
 
-    def starts(self) -> list[Seen]:
+    def starts(self) -> list[ReceivedCommand]:
         return [one for one in self.orders if one.order == "StartTask"]
 
 
@@ -198,7 +198,7 @@ class Edges:
         if not isinstance(body, StartTask | CancelTask | ReportAck):
             return
         key = (node, body.uid, body.attempt)
-        seen = Seen(time.monotonic(), node, type(body).__name__, body.uid, body.attempt, server)
+        seen = ReceivedCommand(time.monotonic(), node, type(body).__name__, body.uid, body.attempt, server)
         if isinstance(body, ReportAck):
             self.records.acknowledgements += 1
             if key in self._said and body.revision >= self._said[key].revision:

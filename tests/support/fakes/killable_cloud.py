@@ -27,17 +27,17 @@ from modules.informer.connection import Connection
 from modules.informer.module import Informer
 from modules.taskmanager.cloud import CloudTaskManager
 from modules.taskmanager.config import CloudConfig
-from tests.support.contracts.place import JOBS, NODES, Object
+from tests.support.contracts.api_fixture import JOBS, NODES, Object
 from tests.support.fakes.edges import edge_node
 from tests.support.fakes.jobs import NEW, rolled_back, success
 from tests.support.fakes.memory_api import MemoryClient
-from tests.support.fakes.simulation import Side
+from tests.support.fakes.simulation import SimulatedProcess
 from tests.support.fakes.wire import MemoryHub, Wire
 
 ADDRESS = "http://127.0.0.1:1"
 
 
-class Pace(msgspec.Struct, frozen=True):
+class Timing(msgspec.Struct, frozen=True):
     """The timing of a scenario, in seconds."""
 
     work: float = 3.0
@@ -53,7 +53,7 @@ class Pace(msgspec.Struct, frozen=True):
 class ScriptedHost:
     """A fake node that runs an attempt once and repeats its final report until that is acknowledged."""
 
-    def __init__(self, node: str, wire_: Wire, fails: bool, pace: Pace) -> None:
+    def __init__(self, node: str, wire_: Wire, fails: bool, pace: Timing) -> None:
         self.node, self.wire, self.fails, self.pace = node, wire_, fails, pace
         self.work = pace.work
         self.epoch = 0
@@ -107,7 +107,7 @@ class ScriptedHost:
         asyncio.get_running_loop().call_later(self.pace.repeat, self._repeat)
 
 
-class Deeds:
+class EffectLog:
     """The log of one cloud's external effects. The cloud is killed at number `kill_at` of those that `counts`."""
 
     def __init__(self, kill_at: int, after: bool, counts: Callable[[str], bool] = lambda _: True) -> None:
@@ -142,9 +142,9 @@ class Deeds:
 class KillableHub(MemoryHub):
     """A MemoryHub that sends nothing once the cloud is killed."""
 
-    def __init__(self, wire_: Wire, deeds: Deeds) -> None:
+    def __init__(self, wire_: Wire, effects: EffectLog) -> None:
         super().__init__(wire_)
-        self._deeds = deeds
+        self._deeds = effects
 
     def _tell(self, tell: SendToNode) -> None:
         if self._deeds.killed.is_set():
@@ -156,13 +156,13 @@ class KillableHub(MemoryHub):
             self._deeds.killed.set()
 
 
-class Theatre:
+class CloudHarness:
     """An API server and hosts, against which one cloud process after another is run."""
 
     def __init__(
-        self, world: Environment, nodes: tuple[str, ...], failing: tuple[str, ...] = (), pace: Pace | None = None
+        self, world: Environment, nodes: tuple[str, ...], failing: tuple[str, ...] = (), pace: Timing | None = None
     ) -> None:
-        self.world, self.pace = world, pace or Pace()
+        self.world, self.pace = world, pace or Timing()
         self.wire = Wire(world)
         self.hosts = {node: ScriptedHost(node, self.wire, node in failing, self.pace) for node in nodes}
         self.hosts[nodes[-1]].work = self.pace.late or self.pace.work
@@ -211,9 +211,9 @@ class Theatre:
         self.application = application.asgi()
         return MemoryClient(Connection(self.reach), 30.0, self.application, _plainly)
 
-    def client_of(self, deeds: Deeds) -> Callable[[Connection, float], Client]:
+    def client_of(self, effects: EffectLog) -> Callable[[Connection, float], Client]:
         """Return a factory for the API clients of one cloud process."""
-        return lambda connection, timeout: MemoryClient(connection, timeout, self.application, deeds.request)
+        return lambda connection, timeout: MemoryClient(connection, timeout, self.application, effects.request)
 
     async def furnish(self, **spec: Any) -> None:
         """Create the Nodes and the job."""
@@ -231,22 +231,22 @@ class Theatre:
         body: Object = msgspec.json.decode((await self.admin.get(path)).body)
         return body
 
-    async def life(self, deeds: Deeds, limit: float = 900.0) -> bool:
+    async def life(self, effects: EffectLog, limit: float = 900.0) -> bool:
         """Run one cloud process until it is killed or the job is over. Return whether the job is over."""
         self.lives += 1
         lease = Lease(identity=f"life-{self.lives}", retry_period=Duration(self.pace.look))
         config = msgspec.structs.replace(self.reach, lease=lease, watch_timeout=Duration(30))
         planner = CloudConfig(flush=Duration(self.pace.flush), offline_after=Duration(self.pace.offline_after))
         modules: dict[str, Any] = {
-            "informer": Informer(config, self.world, self.client_of(deeds)),
+            "informer": Informer(config, self.world, self.client_of(effects)),
             "taskmanager": CloudTaskManager(planner, self.world),
-            "cloudhub": KillableHub(self.wire, deeds),
+            "cloudhub": KillableHub(self.wire, effects),
         }
-        side = Side("cloud", modules, self.world, None)
+        side = SimulatedProcess("cloud", modules, self.world, None)
         try:
             await side.start()
             end = self.world.now() + limit
-            while not deeds.killed.is_set():
+            while not effects.killed.is_set():
                 side.must_live()
                 if await self.is_over():
                     return True

@@ -15,7 +15,7 @@ Guard = Callable[[str, str, Callable[[], Awaitable[None]]], Awaitable[None]]
 """A hook that gets a request's method, its path and a function that performs it. Its exceptions reach the caller."""
 
 
-class Answer:
+class FakeResponse:
     """The part of aiohttp's response that the client uses."""
 
     def __init__(self) -> None:
@@ -27,7 +27,7 @@ class Answer:
         self.task: asyncio.Task[None] | None = None
 
     @property
-    def content(self) -> "Answer":
+    def content(self) -> "FakeResponse":
         return self
 
     async def iter_any(self) -> AsyncIterator[bytes]:
@@ -79,7 +79,7 @@ class MemoryClient(Client):
         limits: aiohttp.ClientTimeout,
         check: object = None,
     ) -> aiohttp.ClientResponse:
-        answer = Answer()
+        answer = FakeResponse()
 
         async def carry_out() -> None:
             answer.task = asyncio.create_task(self._through(answer, method, path, query, body, kind))
@@ -93,7 +93,7 @@ class MemoryClient(Client):
         return cast(aiohttp.ClientResponse, answer)
 
     async def _through(
-        self, answer: Answer, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str
+        self, answer: FakeResponse, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str
     ) -> None:
         asked = urlencode({key: value for key, value in query.items() if value})
         scope = {

@@ -27,7 +27,7 @@ from tests.support.fakes.kubernetes import MemoryInformer, Store
 from tests.support.fakes.wire import MemoryHub, MemoryUplink, Wire
 
 
-class Side:
+class SimulatedProcess:
     """The modules of one simulated process, on their own bus."""
 
     def __init__(self, name: str, modules: Mapping[str, Module], world: Environment, tracer: Tracer | None) -> None:
@@ -72,7 +72,7 @@ class Side:
                 task.result()
 
 
-class House:
+class Simulation:
     """One cloud, the nodes by name, and the wire between them."""
 
     def __init__(
@@ -81,7 +81,7 @@ class House:
         self.world, self.directory = world, directory
         self.store, self.wire = Store(world), Wire(world)
         self.disks: dict[str, Disk] = {}
-        self.sides: dict[str, Side] = {}
+        self.sides: dict[str, SimulatedProcess] = {}
         self._tracer = tracer
         self._outboxes: dict[str, dict[tuple[str, int], TaskReport]] = {}
         self.settings = CloudConfig()
@@ -112,7 +112,7 @@ class House:
         await self._start(name, modules)
 
     async def _start(self, name: str, modules: dict[str, Module]) -> None:
-        side = Side(name, modules, self.world, self._tracer(name))
+        side = SimulatedProcess(name, modules, self.world, self._tracer(name))
         self.sides[name] = side
         await side.start()
 

@@ -28,7 +28,7 @@ class Deadlock(AssertionError):  # noqa: N818 - the standard term
     """Every task is waiting, and no timer is set."""
 
 
-class _Leaping(selectors.DefaultSelector):
+class _SkippingSelector(selectors.DefaultSelector):
     def __init__(self) -> None:
         super().__init__()
         self.now = 0.0
@@ -53,7 +53,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     """An event loop whose `time()` is virtual and starts at 0."""
 
     def __init__(self) -> None:
-        self._leaping = _Leaping()
+        self._leaping = _SkippingSelector()
         super().__init__(self._leaping)
 
     def time(self) -> float:
@@ -69,7 +69,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self._leaping.threads -= 1
 
 
-def virtual_world() -> Environment:
+def virtual_environment() -> Environment:
     """Return an Environment with the loop's clock, sequential IDs, and a `random` that always returns 0.5."""
     ids = iter(range(1, 1_000_000))
     return Environment(

@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.support.hosts import groups, remains
 from tests.support.hosts.network import Network
 from tests.support.hosts.root import HostsError
-from tests.support.servers import spilled
+from tests.support.servers import secret_leaks
 
 _BOOT = 60.0
 _END = 20.0
@@ -118,7 +118,7 @@ class Machine:
         """Record the host's PIDs, so that a later session can stop it if this one is aborted."""
         assert self._nspawn is not None
         ours = [pid for pid in (self._nspawn.pid, self._leader) if pid]
-        remains.write_down(self.folder / remains.HOST, *ours, name=self.name)
+        remains.record_process(self.folder / remains.HOST, *ours, name=self.name)
 
     def pull_the_plug(self) -> None:
         """Simulate a power loss, discarding all writes that have not reached the disk."""
@@ -161,7 +161,7 @@ class Machine:
     def remove(self) -> None:
         """Stop and delete the host. Raises HostsError if one of its secrets appears in its journal or a log."""
         self._kill()
-        told = self._spilled()
+        told = self._leaked_secrets()
         self.unmount()
         if self.network:
             self.network.close()
@@ -169,15 +169,19 @@ class Machine:
         if told:
             raise HostsError("a secret got into a log:\n  " + "\n  ".join(told))
 
-    def _spilled(self) -> list[str]:
+    def _leaked_secrets(self) -> list[str]:
         places = [self.root / place for place in ("etc/beehive", "var/lib/beehive", "root")]
-        known = {word: path for place in places for word, path in spilled.secrets(place).items()}
+        known = {word: path for place in places for word, path in secret_leaks.secrets(place).items()}
         if not known:
             return []
         journal = subprocess.run(["journalctl", "-q", "-o", "cat", "-D", self.root / "var/log/journal"],
                                  capture_output=True, check=False)  # fmt: skip
-        texts = [("its journal", journal.stdout), *spilled.logs(self.root / "var/log"), *spilled.logs(places[1])]
-        return spilled.told(known, texts)
+        texts = [
+            ("its journal", journal.stdout),
+            *secret_leaks.logs(self.root / "var/log"),
+            *secret_leaks.logs(places[1]),
+        ]
+        return secret_leaks.find_leaks(known, texts)
 
     def _kill(self) -> None:
         if self._nspawn is None:

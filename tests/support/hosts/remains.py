@@ -21,7 +21,7 @@ OWNER, HOST = "owner.process", "host.process"
 _PATIENCE = 20.0
 
 
-def write_down(place: Path, *pids: int, name: str = "") -> None:
+def record_process(place: Path, *pids: int, name: str = "") -> None:
     """Write a PID file. `name` is the name of the host that the processes belong to."""
     lines = [f"{boot_id()} {name}", *(f"{pid} {start_ticks(pid)}" for pid in pids)]
     place.write_text("\n".join(lines) + "\n")
@@ -37,7 +37,7 @@ def living(place: Path) -> list[int]:
     return []
 
 
-def end_those_of_others(parent: Path) -> list[str]:
+def stop_abandoned_hosts(parent: Path) -> list[str]:
     """Clean up every session below `parent` whose process is gone, and return the removed directories."""
     return [str(folder) for folder in parent.glob(f"{PREFIX}*") if _end_session(folder)]
 

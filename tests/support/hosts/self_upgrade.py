@@ -31,7 +31,7 @@ TARGET = {
 }  # fmt: skip
 
 
-class Itself(Bare):
+class SelfUpgradingHost(Bare):
     """A host whose upgrade target is the Beehive agent, installed by the tarball's script."""
 
     def set_up(self) -> None:

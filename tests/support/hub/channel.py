@@ -38,7 +38,7 @@ async def forbidden(connecting: Awaitable[ClientConnection]) -> str:
     return refusal.value.response.body.decode().strip()
 
 
-def credulous(directory: Path) -> ssl.SSLContext:
+def trusting_any_hub(directory: Path) -> ssl.SSLContext:
     """Return a TLS context that presents this identity and trusts any hub, so that only the hub can reject."""
     _, context = identity.load(directory)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

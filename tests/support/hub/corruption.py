@@ -8,7 +8,7 @@ PIECES = st.binary(max_size=6) | st.sampled_from(
 FAULTS = st.lists(st.tuples(st.integers(0, 2000), st.integers(0, 30), PIECES), max_size=5)
 
 
-def spoiled(data: bytes, faults: list[tuple[int, int, bytes]]) -> bytes:
+def corrupted(data: bytes, faults: list[tuple[int, int, bytes]]) -> bytes:
     """Return the data with each (offset, length, piece) replacement applied."""
     for at, length, piece in faults:
         data = data[: at % (len(data) + 1)] + piece + data[at % (len(data) + 1) + length :]

@@ -59,7 +59,7 @@ class Wire:
         return "the test ended it", self.spread
 
 
-class Played(Network):
+class ScriptedNetwork(Network):
     """A scripted network. Each item of `script` is a number of failed connection attempts or a connection."""
 
     script: "list[int | Wire]"
@@ -68,9 +68,9 @@ class Played(Network):
         super().__init__(config, world)
         self.node = "edge-a"
         self.dials: list[float] = []
-        Played.last = self
+        ScriptedNetwork.last = self
 
-    last: "Played"
+    last: "ScriptedNetwork"
 
     async def await_identity(self, endpoint: Endpoint) -> None:
         pass
@@ -87,5 +87,5 @@ class Played(Network):
 
 
 def hub_with(tmp_path: Path, world: Environment, *script: "int | Wire") -> EdgeHub:
-    Played.script = list(script)
-    return EdgeHub(Config(), world, Journal(tmp_path), Played)
+    ScriptedNetwork.script = list(script)
+    return EdgeHub(Config(), world, Journal(tmp_path), ScriptedNetwork)

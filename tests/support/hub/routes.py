@@ -20,7 +20,7 @@ VERDICT = (
 NAME = (("commonName", "system:node:edge-a"),)
 
 
-class Nobody:
+class AlwaysStored:
     """A fake PendingPosts that reports every POST as stored."""
 
     def __init__(self) -> None:
@@ -45,7 +45,7 @@ def offline_application() -> Any:
     cert_store = CertStore(secret_store, config, world)
     asyncio.run(cert_store.load())
     enrolment = Enrolment(secret_store, cert_store, world, 86400.0, Counter(), lambda _, __: None)
-    return application(Services(enrolment, cert_store, Nobody(), knows, world, lambda *_: None))  # type: ignore[arg-type]
+    return application(Services(enrolment, cert_store, AlwaysStored(), knows, world, lambda *_: None))  # type: ignore[arg-type]
 
 
 async def answer(app: Any, scope: dict[str, Any], body: bytes) -> int:

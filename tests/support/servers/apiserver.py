@@ -35,7 +35,7 @@ class KubectlError(AssertionError):
 
 
 @dataclass(frozen=True)
-class Answer:
+class HttpResponse:
     """An HTTP response."""
 
     status: int
@@ -116,7 +116,7 @@ class ApiServer:
 
     def request(
         self, method: str, path: str, body: object = None, *, token: str | None = None, kind: str = "application/json"
-    ) -> Answer:
+    ) -> HttpResponse:
         """Send a request with content type ``kind``, as the admin or with ``token``. No status raises an error."""
         headers = {
             "Authorization": f"Bearer {token or self.admin_token}",
@@ -127,10 +127,10 @@ class ApiServer:
         request = urllib.request.Request(self.url + path, data, headers, method=method)
         try:
             with urllib.request.urlopen(request, timeout=30, context=self.tls()) as answer:
-                return Answer(answer.status, answer.read())
+                return HttpResponse(answer.status, answer.read())
         except urllib.error.HTTPError as refusal:
             with refusal:
-                return Answer(refusal.code, refusal.read())
+                return HttpResponse(refusal.code, refusal.read())
 
     def tls(self) -> ssl.SSLContext:
         """Return a TLS context that trusts only this server."""

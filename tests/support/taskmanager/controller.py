@@ -108,7 +108,7 @@ class Cluster:
         self.hear()
         self.dead_at = len(self.peers.said)
         await self._over.wait()
-        return away(None)
+        return unreachable(None)
 
     def lead(self, seconds: float = 1e9) -> None:
         """Give the controller a leader lease of this length. 0 ends the lease."""
@@ -287,6 +287,6 @@ class Cluster:
         await asyncio.sleep(seconds)
 
 
-def away(_: object) -> Unreachable:
+def unreachable(_: object) -> Unreachable:
     """Return the response for an unreachable API server."""
     return Unreachable("the API server at 127.0.0.1 refuses connections")

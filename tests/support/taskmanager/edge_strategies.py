@@ -35,7 +35,7 @@ messages = st.one_of(
 )  # fmt: skip
 
 
-def in_hand_ends(record: Record, ok: bool) -> StepDone | None:
+def attempt_endings(record: Record, ok: bool) -> StepDone | None:
     """Build the result of the record's current action, if there is one."""
     attempt = record.attempt
     return done(attempt.step, ok=ok, uid=attempt.uid, attempt=attempt.attempt) if attempt else None

@@ -24,7 +24,7 @@ async def joined(cloud: Hub, host: Host, node: str = "edge-a") -> None:
     await cloud.join(node, host.layout.identity)
 
 
-def asked(host: EdgeHost, **cloud: Any) -> str:
+def write_upgrade_request(host: EdgeHost, **cloud: Any) -> str:
     """Stage the new binary, write the agent's request to keadm, and return the request's path."""
     config = msgspec.structs.replace(host.config, cloud=Cloud(**cloud))
     artefact = host.layout.artefact(NEW)

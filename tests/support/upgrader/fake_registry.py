@@ -14,14 +14,14 @@ from tests.support.fakes.listener import listening
 from tests.support.upgrader.image_builder import REPOSITORY
 
 
-class Asked(msgspec.Struct, frozen=True):
+class ReceivedRequest(msgspec.Struct, frozen=True):
     """A received request."""
 
     path: str
     headers: dict[str, str]
 
 
-class Answer(msgspec.Struct):
+class FakeResponse(msgspec.Struct):
     """A response, which a test may modify before it is sent."""
 
     status: int = 200
@@ -35,7 +35,7 @@ class Answer(msgspec.Struct):
     """An event to wait for before sending the body."""
 
 
-Change = Callable[[Asked, Answer], Answer]
+Change = Callable[[ReceivedRequest, FakeResponse], FakeResponse]
 
 
 class FakeRegistry:
@@ -45,12 +45,12 @@ class FakeRegistry:
         self.directory = directory
         self.repository = repository
         self.address = ""
-        self.asked: list[Asked] = []
+        self.asked: list[ReceivedRequest] = []
         self.sent = 0
         """The number of blob bytes sent."""
         self.change: Change = lambda _, answer: answer
 
-    def requests(self, kind: str) -> list[Asked]:
+    def requests(self, kind: str) -> list[ReceivedRequest]:
         """Return the requests whose path has this component, such as `manifests` or `blobs`."""
         return [asked for asked in self.asked if f"/{kind}/" in asked.path]
 
@@ -63,7 +63,7 @@ class FakeRegistry:
         try:
             first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n")
             headers = {key.lower(): value for key, _, value in (line.partition(": ") for line in lines)}
-            asked = Asked(first.split(" ")[1], headers)
+            asked = ReceivedRequest(first.split(" ")[1], headers)
             self.asked.append(asked)
             await self._send(writer, asked, self.change(asked, self._answer(asked)))
         except (ConnectionError, asyncio.IncompleteReadError):
@@ -71,7 +71,7 @@ class FakeRegistry:
         finally:
             writer.close()
 
-    async def _send(self, writer: asyncio.StreamWriter, asked: Asked, answer: Answer) -> None:
+    async def _send(self, writer: asyncio.StreamWriter, asked: ReceivedRequest, answer: FakeResponse) -> None:
         length = len(answer.body) if answer.length is None else answer.length
         headers = answer.headers | {"Connection": "close"} | ({"Content-Length": str(length)} if length >= 0 else {})
         head = "".join(f"{key}: {value}\r\n" for key, value in headers.items())
@@ -85,27 +85,27 @@ class FakeRegistry:
         if "/blobs/" in asked.path:
             self.sent += len(body)
 
-    def _answer(self, asked: Asked) -> Answer:
+    def _answer(self, asked: ReceivedRequest) -> FakeResponse:
         prefix = f"/v2/{self.repository}/"
         kind, _, name = asked.path.removeprefix(prefix).partition("/")
         if not asked.path.startswith(prefix) or kind not in ("manifests", "blobs"):
-            return Answer(404)
+            return FakeResponse(404)
         digest = name if name.startswith("sha256:") else self._tagged(name)
         file = self.directory / "blobs" / "sha256" / digest.removeprefix("sha256:")
         if not digest or not file.exists():
-            return Answer(404, {"Content-Type": "application/json"}, b'{"errors":[]}')
+            return FakeResponse(404, {"Content-Type": "application/json"}, b'{"errors":[]}')
         return self._file(asked, kind, file.read_bytes())
 
-    def _file(self, asked: Asked, kind: str, body: bytes) -> Answer:
+    def _file(self, asked: ReceivedRequest, kind: str, body: bytes) -> FakeResponse:
         if kind == "manifests":
             document = json.loads(body)
             digest = f"sha256:{hashlib.sha256(body).hexdigest()}"
             media_type = document.get("mediaType", "")
-            return Answer(200, {"Content-Type": media_type, "Docker-Content-Digest": digest}, body)
+            return FakeResponse(200, {"Content-Type": media_type, "Docker-Content-Digest": digest}, body)
         if start := asked.headers.get("range", "").removeprefix("bytes=").removesuffix("-"):
             extent = f"bytes {start}-{len(body) - 1}/{len(body)}"
-            return Answer(206, {"Content-Range": extent}, body[int(start) :])
-        return Answer(200, {}, body)
+            return FakeResponse(206, {"Content-Range": extent}, body[int(start) :])
+        return FakeResponse(200, {}, body)
 
     def _tagged(self, tag: str) -> str:
         entries = json.loads((self.directory / "index.json").read_bytes())["manifests"]

@@ -114,7 +114,7 @@ def leave_copy(host: MemoryHost) -> None:
     migrate(host.layout.database, "a year ago")
 
 
-def run_command(root: Path, plan: Plan, target: Target) -> CutHost:
+def execute_plan(root: Path, plan: Plan, target: Target) -> CutHost:
     """Run the attempt from its current state to its result, recording all changes."""
     host = CutHost(root, target=target)
     host.memory.running, host.memory.serving, host.memory.dependent = host.installed(), True, "running"
@@ -244,7 +244,7 @@ def sweep(
 ) -> Sweep:
     """Cut the power at every point of the attempt, and up to `again` more times during recovery."""
     plan = prepared(place / "host", new, target, rollback=rollback, wanted=wanted, data=data, failed=failed)
-    host = run_command(place / "host", plan, target)
+    host = execute_plan(place / "host", plan, target)
     assert_recorded(host)
     made = Sweep(place / "cut", plan, target)
     hosts = [host]

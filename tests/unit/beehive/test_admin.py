@@ -25,7 +25,7 @@ def fetch(port: int, path: str, host: str = "127.0.0.1") -> tuple[int, str]:
 
 
 @pytest.fixture
-async def house() -> AsyncIterator[tuple[Supervisor, Admin]]:
+async def harness() -> AsyncIterator[tuple[Supervisor, Admin]]:
     caller, _, bus = pair()
     supervisor = Supervisor(bus, Environment())
     supervisor.add("owner", lambda: pytest.fail("not started in this test"))
@@ -39,8 +39,8 @@ async def get(admin: Admin, path: str) -> tuple[int, str]:
     return await asyncio.to_thread(fetch, admin.port, path)
 
 
-async def test_readyz_shows_wait_reasons(house: tuple[Supervisor, Admin]) -> None:
-    supervisor, admin = house
+async def test_readyz_shows_wait_reasons(harness: tuple[Supervisor, Admin]) -> None:
+    supervisor, admin = harness
     supervisor.runners[0].endpoint.waiting_for("the API server at https://127.0.0.1:1: connection refused")
     said = "[-] owner waits for the API server at https://127.0.0.1:1: connection refused\nnot ready\n"
     assert await get(admin, "/readyz?verbose") == (503, said)
@@ -49,50 +49,52 @@ async def test_readyz_shows_wait_reasons(house: tuple[Supervisor, Admin]) -> Non
     assert await get(admin, "/readyz?verbose") == (200, "[+] owner ready\nready\n")
 
 
-async def test_metrics_include_inbox_statistics(house: tuple[Supervisor, Admin]) -> None:
-    status, text = await get(house[1], "/metrics")
+async def test_metrics_include_inbox_statistics(harness: tuple[Supervisor, Admin]) -> None:
+    status, text = await get(harness[1], "/metrics")
     assert status == 200
     assert 'beehive_inbox_depth{module="owner"} 1.0' in text.splitlines()
     assert 'beehive_messages_taken_total{module="owner"} 0.0' in text.splitlines()
 
 
-async def test_verbose_readyz_shows_warnings(house: tuple[Supervisor, Admin]) -> None:
+async def test_verbose_readyz_shows_warnings(harness: tuple[Supervisor, Admin]) -> None:
     class Warned:
         warning = "cloudcore also writes the status of job north"
 
-    house[0].runners[0].module = Warned()  # type: ignore[assignment]
-    house[0].runners[0].endpoint.ready()
-    status, text = await get(house[1], "/readyz?verbose")
+    harness[0].runners[0].module = Warned()  # type: ignore[assignment]
+    harness[0].runners[0].endpoint.ready()
+    status, text = await get(harness[1], "/readyz?verbose")
     said = "[+] owner ready\n[!] owner cloudcore also writes the status of job north\nready\n"
     assert (status, text) == (200, said)
-    assert await get(house[1], "/readyz") == (200, "ready\n")
+    assert await get(harness[1], "/readyz") == (200, "ready\n")
 
 
 async def test_livez_fails_while_loop_is_blocked(
-    house: tuple[Supervisor, Admin], monkeypatch: pytest.MonkeyPatch
+    harness: tuple[Supervisor, Admin], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert await get(house[1], "/livez") == (200, "ok\n")
+    assert await get(harness[1], "/livez") == (200, "ok\n")
     monkeypatch.setattr(admin_module, "_LOOP_TIMEOUT", 0.1)
     with ThreadPoolExecutor() as pool:  # waiting for the result blocks the event loop
-        asked = pool.submit(fetch, house[1].port, "/livez")
+        asked = pool.submit(fetch, harness[1].port, "/livez")
         assert asked.result() == (503, "the event loop did not respond for 0.1 s\n")
 
 
-async def test_unknown_path_lists_routes(house: tuple[Supervisor, Admin]) -> None:
+async def test_unknown_path_lists_routes(harness: tuple[Supervisor, Admin]) -> None:
     said = (
         "the paths are /livez, /readyz?verbose, /metrics and, for local clients, "
         "/trace, POST /trace?on|off, /story?id=N\n"
     )
-    assert await get(house[1], "/") == (404, said)
+    assert await get(harness[1], "/") == (404, said)
 
 
 @pytest.mark.parametrize(
     ("address", "shown", "asked"),
     [("::1", "[::1]", "[::1]"), ("::", "[::]", "[::1]"), ("0.0.0.0", "0.0.0.0", "127.0.0.1")],
 )
-async def test_listens_on_ipv4_and_ipv6(house: tuple[Supervisor, Admin], address: str, shown: str, asked: str) -> None:
+async def test_listens_on_ipv4_and_ipv6(
+    harness: tuple[Supervisor, Admin], address: str, shown: str, asked: str
+) -> None:
     """A Pod in an IPv6-only cluster has no IPv4 address."""
-    admin = Admin(house[0], asyncio.get_running_loop(), address, 0)
+    admin = Admin(harness[0], asyncio.get_running_loop(), address, 0)
     try:
         assert admin.address == f"{shown}:{admin.port}"
         assert await asyncio.to_thread(fetch, admin.port, "/livez", asked) == (200, "ok\n")
@@ -100,8 +102,8 @@ async def test_listens_on_ipv4_and_ipv6(house: tuple[Supervisor, Admin], address
         admin.close()
 
 
-async def test_port_in_use_is_named(house: tuple[Supervisor, Admin]) -> None:
-    supervisor, admin = house
+async def test_port_in_use_is_named(harness: tuple[Supervisor, Admin]) -> None:
+    supervisor, admin = harness
     with pytest.raises(
         RuntimeFailedError, match=rf"Port {admin.port} on 127.0.0.1 is taken .* set runtime\.admin\.port"
     ):

@@ -8,7 +8,7 @@ import pytest
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Envelope, Lagged
 from beehive.tracing import TraceBuffer
-from tests.support.core.messages import Do, Done, Double, Unsaid, drain, pair, settle
+from tests.support.core.messages import Do, Done, Double, Undeclared, drain, pair, settle
 
 pytestmark = pytest.mark.virtual_time
 
@@ -218,7 +218,7 @@ async def test_queued_request_fails_when_owner_stops() -> None:
 async def test_undeclared_message_is_rejected() -> None:
     caller, owner, _ = pair()
     with pytest.raises(UndeliverableError, match="caller does not declare that it sends Unsaid"):
-        await caller.send(Unsaid())
+        await caller.send(Undeclared())
     with pytest.raises(UndeliverableError, match="owner does not declare that it sends Done"):
         owner.publish(Done(n=1))
 

@@ -13,7 +13,7 @@ from beehive.endpoint import Endpoint
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.router import Declaration
 from beehive.tracing import TraceBuffer
-from tests.support.core.messages import Do, Done, Double, Unsaid, drain, pair, settle
+from tests.support.core.messages import Do, Done, Double, Undeclared, drain, pair, settle
 
 pytestmark = pytest.mark.virtual_time
 
@@ -47,7 +47,7 @@ async def test_sender_waits_and_times_out_like_send() -> None:
 async def test_sender_for_undeclared_type_is_rejected() -> None:
     caller, owner, _ = pair()
     with pytest.raises(UndeliverableError, match="caller does not declare that it sends Unsaid"):
-        caller.sender(Unsaid)
+        caller.sender(Undeclared)
     with pytest.raises(UndeliverableError, match="owner does not declare that it sends Do"):
         owner.sender(Do)
 

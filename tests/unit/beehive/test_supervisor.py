@@ -9,7 +9,7 @@ from beehive.message import Draining, Envelope, ModuleFailed
 from beehive.module import Endpoint
 from beehive.restart import Policy
 from tests.support.core.messages import Do, Double, settle
-from tests.support.core.supervised import House, Plain
+from tests.support.core.supervised import Harness, Plain
 
 pytestmark = pytest.mark.virtual_time
 
@@ -25,11 +25,11 @@ async def test_modules_start_in_order_and_stop_in_reverse() -> None:
             await asyncio.sleep(5)
             self.diary.append(f"{self.name} is ready")
 
-    house = House(*((name, lambda name=name: Slow(name), ()) for name in ("one", "two", "three")))
-    running = house.start()
+    harness = Harness(*((name, lambda name=name: Slow(name), ()) for name in ("one", "two", "three")))
+    running = harness.start()
     await asyncio.sleep(20)
-    assert house.supervisor.was_ready
-    house.stop.set()
+    assert harness.supervisor.was_ready
+    harness.stop.set()
     await running
     assert Plain.diary == [
         "one starts", "one is ready", "two starts", "two is ready", "three starts", "three is ready",
@@ -38,10 +38,10 @@ async def test_modules_start_in_order_and_stop_in_reverse() -> None:
 
 
 async def test_draining_is_published_on_stop() -> None:
-    house = House(("one", lambda: Plain("one"), (Draining,)))
-    running = house.start()
+    harness = Harness(("one", lambda: Plain("one"), (Draining,)))
+    running = harness.start()
     await settle()
-    house.stop.set()
+    harness.stop.set()
     await running
     assert Plain.diary == ["one starts", "one takes Draining", "one ends"]
 
@@ -58,56 +58,56 @@ class Brittle(Plain):
 
 
 async def test_poison_message_fails_once_and_inbox_is_kept() -> None:
-    house = House(("one", lambda: Brittle("one"), (Do,)), ("watcher", lambda: Plain("watcher"), (ModuleFailed,)))
-    running = house.start()
+    harness = Harness(("one", lambda: Brittle("one"), (Do,)), ("watcher", lambda: Plain("watcher"), (ModuleFailed,)))
+    running = harness.start()
     await settle()
     for n in (1, 13, 2):
-        await house.caller.send(Do(n=n))
+        await harness.caller.send(Do(n=n))
     await asyncio.sleep(10)
-    house.stop.set()
+    harness.stop.set()
     await running
     assert Plain.diary.count("one takes Do") == 3
     assert Plain.diary.count("one starts") == 2
     assert Plain.diary.count("watcher takes ModuleFailed") == 1
-    assert house.heard.failures == [("one", "thirteen", Do(n=13))]
+    assert harness.heard.failures == [("one", "thirteen", Do(n=13))]
 
 
 async def test_poison_request_fails_immediately() -> None:
-    house = House(("one", lambda: Brittle("one"), (Double,)))
-    running = house.start()
+    harness = Harness(("one", lambda: Brittle("one"), (Double,)))
+    running = harness.start()
     await settle()
     with pytest.raises(PeerFailedError, match="one failed on Double: ZeroDivisionError: thirteen"):
-        await house.caller.ask(Double(n=13), timeout=1000)
+        await harness.caller.ask(Double(n=13), timeout=1000)
     assert asyncio.get_running_loop().time() < 1
-    assert await house.caller.ask(Double(n=4)) == 8
-    house.stop.set()
+    assert await harness.caller.ask(Double(n=4)) == 8
+    harness.stop.set()
     await running
 
 
 async def test_backoff_grows_until_supervisor_gives_up() -> None:
-    house = House(("one", lambda: Brittle("one"), (Do,)), policy=Policy(most=3, period=60))
-    running = house.start()
+    harness = Harness(("one", lambda: Brittle("one"), (Do,)), policy=Policy(most=3, period=60))
+    running = harness.start()
     await settle()
     for _ in range(4):
-        await house.caller.send(Do(n=13))
+        await harness.caller.send(Do(n=13))
     with pytest.raises(
         RuntimeFailedError, match="one is no longer restarted: it failed 4 times within 60 s; last error: Zero"
     ):
         await running
-    assert house.heard.pauses == [0.5, 1.0, 2.0]
+    assert harness.heard.pauses == [0.5, 1.0, 2.0]
 
 
 async def test_infrequent_failures_are_tolerated() -> None:
-    house = House(("one", lambda: Brittle("one"), (Do,)), policy=Policy(most=2, period=60))
-    running = house.start()
+    harness = Harness(("one", lambda: Brittle("one"), (Do,)), policy=Policy(most=2, period=60))
+    running = harness.start()
     for _ in range(20):
         await asyncio.sleep(31)
-        await house.caller.send(Do(n=13))
+        await harness.caller.send(Do(n=13))
     await asyncio.sleep(31)
     assert not running.done()
-    house.stop.set()
+    harness.stop.set()
     await running
-    assert len(house.heard.failures) == 20
+    assert len(harness.heard.failures) == 20
 
 
 async def test_failure_before_ready_stops_process() -> None:
@@ -115,9 +115,9 @@ async def test_failure_before_ready_stops_process() -> None:
         async def prepare(self, endpoint: Endpoint) -> None:
             raise OSError("no such device")
 
-    house = House(("good", lambda: Plain("good"), ()), ("bad", lambda: Broken("bad"), ()))
+    harness = Harness(("good", lambda: Plain("good"), ()), ("bad", lambda: Broken("bad"), ()))
     with pytest.raises(RuntimeFailedError, match="bad failed before the process was ready: OSError: no such device"):
-        await house.start()
+        await harness.start()
     assert Plain.diary == ["good starts", "bad starts", "good ends"]
 
 
@@ -130,9 +130,9 @@ async def test_runtime_failed_error_stops_process_with_its_message() -> None:
         async def bind(self) -> None:
             raise RuntimeFailedError("Port 10000 is taken.")
 
-    house = House(("hub", lambda: Taken("hub"), ()))
+    harness = Harness(("hub", lambda: Taken("hub"), ()))
     with pytest.raises(RuntimeFailedError, match=r"^Port 10000 is taken\.$"):
-        await house.start()
+        await harness.start()
 
 
 async def test_module_config_error_propagates() -> None:
@@ -140,9 +140,9 @@ async def test_module_config_error_propagates() -> None:
         async def prepare(self, endpoint: Endpoint) -> None:
             raise ConfigError("cloud.yaml", [Problem("setting", "one.port", "is taken by another setting")])
 
-    house = House(("one", lambda: Misconfigured("one"), ()))
+    harness = Harness(("one", lambda: Misconfigured("one"), ()))
     with pytest.raises(ConfigError, match=r"one\.port: is taken by another setting"):
-        await house.start()
+        await harness.start()
 
 
 async def test_start_timeout_reports_wait_reason() -> None:
@@ -151,10 +151,10 @@ async def test_start_timeout_reports_wait_reason() -> None:
             endpoint.waiting_for("a miracle")
             await asyncio.Event().wait()
 
-    house = House(("one", lambda: Never("one"), ()))
+    harness = Harness(("one", lambda: Never("one"), ()))
     with pytest.raises(RuntimeFailedError, match="one was not ready after 30 s; it waits for a miracle"):
-        await house.start()
-    assert house.heard.stuck_ones == ["one"]
+        await harness.start()
+    assert harness.heard.stuck_ones == ["one"]
 
 
 async def test_reporting_wait_reason_extends_start_timeout() -> None:
@@ -164,13 +164,13 @@ async def test_reporting_wait_reason_extends_start_timeout() -> None:
                 endpoint.waiting_for("the API server")
                 await asyncio.sleep(20)
 
-    house = House(("one", lambda: Patient("one"), ()))
-    running = house.start()
+    harness = Harness(("one", lambda: Patient("one"), ()))
+    running = harness.start()
     await asyncio.sleep(600)
-    assert house.supervisor.waits() == {"one": "the API server"}
+    assert harness.supervisor.waits() == {"one": "the API server"}
     await asyncio.sleep(700)
-    assert house.supervisor.waits() == {"one": ""}
-    house.stop.set()
+    assert harness.supervisor.waits() == {"one": ""}
+    harness.stop.set()
     await running
 
 
@@ -179,10 +179,10 @@ async def test_stop_during_startup_starts_no_more_modules() -> None:
         async def prepare(self, endpoint: Endpoint) -> None:
             await asyncio.sleep(25)
 
-    house = House(("one", lambda: Slow("one"), ()), ("two", lambda: Plain("two"), ()))
-    running = house.start()
+    harness = Harness(("one", lambda: Slow("one"), ()), ("two", lambda: Plain("two"), ()))
+    running = harness.start()
     await asyncio.sleep(1)
-    house.stop.set()
+    harness.stop.set()
     await running
     assert "two starts" not in Plain.diary
 
@@ -193,13 +193,13 @@ async def test_module_is_cancelled_after_stop_timeout() -> None:
             endpoint.ready()
             await asyncio.Event().wait()
 
-    house = House(("one", lambda: Plain("one"), ()), ("deaf", lambda: Deaf("deaf"), (Double,)))
-    running = house.start()
+    harness = Harness(("one", lambda: Plain("one"), ()), ("deaf", lambda: Deaf("deaf"), (Double,)))
+    running = harness.start()
     await settle()
-    asked = house.caller.ask(Double(n=1), timeout=1000)
-    house.stop.set()
+    asked = harness.caller.ask(Double(n=1), timeout=1000)
+    harness.stop.set()
     await running
-    assert house.heard.stuck_ones == ["deaf"]
+    assert harness.heard.stuck_ones == ["deaf"]
     assert Plain.diary == ["one starts", "one ends"]
     assert asyncio.get_running_loop().time() == pytest.approx(10, abs=1)
     with pytest.raises(PeerFailedError, match="deaf has stopped"):
@@ -213,10 +213,10 @@ async def test_module_that_returns_early_is_restarted() -> None:
             self.diary.append("lives")
             await asyncio.sleep(100)
 
-    house = House(("one", lambda: Weary("one"), ()))
-    running = house.start()
+    harness = Harness(("one", lambda: Weary("one"), ()))
+    running = harness.start()
     await asyncio.sleep(150)
-    house.stop.set()
+    harness.stop.set()
     await running
     assert Plain.diary == ["lives", "lives"]
-    assert house.heard.failures[0][1] == "it returned although it was not stopped"
+    assert harness.heard.failures[0][1] == "it returned although it was not stopped"

@@ -9,7 +9,7 @@ from beehive.message import Envelope, ModuleFailed
 from beehive.module import Endpoint
 from beehive.restart import Policy
 from tests.support.core.messages import Do, Double, settle
-from tests.support.core.supervised import House, Plain
+from tests.support.core.supervised import Harness, Plain
 
 pytestmark = pytest.mark.virtual_time
 
@@ -30,16 +30,16 @@ class FailsAtTheEnd(Plain):
 
 
 async def test_failure_during_stop_is_reported_without_restart() -> None:
-    house = House(
+    harness = Harness(
         ("first", lambda: Plain("first"), (ModuleFailed,)), ("bad", lambda: FailsAtTheEnd("bad"), ()),
         ("last", lambda: Plain("last"), ()),
     )  # fmt: skip
-    running = house.start()
+    running = harness.start()
     await settle()
-    house.stop.set()
+    harness.stop.set()
     await running
-    assert house.heard.failures == [("bad", "cannot flush", None)]
-    assert house.heard.pauses == []
+    assert harness.heard.failures == [("bad", "cannot flush", None)]
+    assert harness.heard.pauses == []
     assert Plain.diary == [
         "first starts", "bad starts", "last starts", "last ends", "bad ends", "first takes ModuleFailed", "first ends",
     ]  # fmt: skip
@@ -49,12 +49,12 @@ async def test_fatal_error_during_stop_is_only_reported() -> None:
     class Fatal(FailsAtTheEnd):
         error = RuntimeFailedError("the port is gone")
 
-    house = House(("one", lambda: Fatal("one"), ()))
-    running = house.start()
+    harness = Harness(("one", lambda: Fatal("one"), ()))
+    running = harness.start()
     await settle()
-    house.stop.set()
+    harness.stop.set()
     await running
-    assert [text for _, text, _ in house.heard.failures] == ["the port is gone"]
+    assert [text for _, text, _ in harness.heard.failures] == ["the port is gone"]
 
 
 async def test_failure_during_stop_fails_pending_requests() -> None:
@@ -63,12 +63,12 @@ async def test_failure_during_stop_fails_pending_requests() -> None:
             if endpoint.inbox.closed:
                 raise ValueError("too late")
 
-    house = House(("one", lambda: Handles("one"), (Double,)))
-    running = house.start()
+    harness = Harness(("one", lambda: Handles("one"), (Double,)))
+    running = harness.start()
     await settle()
-    first, second = (house.caller.ask(Double(n=n), timeout=1000) for n in (1, 2))
-    house.supervisor.runners[0].endpoint.inbox.closed = True
-    house.stop.set()
+    first, second = (harness.caller.ask(Double(n=n), timeout=1000) for n in (1, 2))
+    harness.supervisor.runners[0].endpoint.inbox.closed = True
+    harness.stop.set()
     await running
     errors = await asyncio.gather(first, second, return_exceptions=True)
     assert [str(error) for error in errors] == [
@@ -81,16 +81,16 @@ async def test_stop_during_backoff_cancels_restart() -> None:
         async def handle(self, endpoint: Endpoint, envelope: Envelope) -> None:
             raise ValueError("no")
 
-    house = House(("one", lambda: Fails("one"), (Do,)), policy=Policy(first_pause=30))
-    running = house.start()
+    harness = Harness(("one", lambda: Fails("one"), (Do,)), policy=Policy(first_pause=30))
+    running = harness.start()
     await settle()
-    await house.caller.send(Do(n=1))
+    await harness.caller.send(Do(n=1))
     await asyncio.sleep(10)
-    house.stop.set()
+    harness.stop.set()
     await running
     assert asyncio.get_running_loop().time() == pytest.approx(10, abs=0.1)
     assert Plain.diary == ["one starts"]
-    assert house.supervisor.runners[0].restarts == 0
+    assert harness.supervisor.runners[0].restarts == 0
 
 
 class HangsAfterAFailure(Plain):
@@ -112,10 +112,10 @@ class HangsAfterAFailure(Plain):
 
 async def test_restart_timeout_counts_as_failure() -> None:
     lives: list[str] = []
-    house = House(("one", lambda: HangsAfterAFailure("one", lives, 1e9), (Do,)), policy=Policy(most=2, period=600))
-    running = house.start()
+    harness = Harness(("one", lambda: HangsAfterAFailure("one", lives, 1e9), (Do,)), policy=Policy(most=2, period=600))
+    running = harness.start()
     await settle()
-    await house.caller.send(Do(n=1))
+    await harness.caller.send(Do(n=1))
     with pytest.raises(
         RuntimeFailedError, match=r"one is no longer restarted: it failed 3 times .*not ready after 30 s; .* a miracle"
     ):
@@ -126,14 +126,14 @@ async def test_restart_timeout_counts_as_failure() -> None:
 
 async def test_reporting_wait_reason_extends_restart_timeout() -> None:
     lives: list[str] = []
-    house = House(("one", lambda: HangsAfterAFailure("one", lives, 20), (Do,)))
-    running = house.start()
+    harness = Harness(("one", lambda: HangsAfterAFailure("one", lives, 20), (Do,)))
+    running = harness.start()
     await settle()
-    await house.caller.send(Do(n=1))
+    await harness.caller.send(Do(n=1))
     await asyncio.sleep(1000)
     assert lives == ["life"] * 2
-    assert house.supervisor.waits() == {"one": "a miracle"}
-    house.stop.set()
+    assert harness.supervisor.waits() == {"one": "a miracle"}
+    harness.stop.set()
     await running
 
 
@@ -144,16 +144,16 @@ async def test_ready_module_may_wait_indefinitely() -> None:
                 raise ValueError("no")
             endpoint.waiting_for("the API server")
 
-    house = House(("one", lambda: Waits("one"), (Do,)))
-    running = house.start()
+    harness = Harness(("one", lambda: Waits("one"), (Do,)))
+    running = harness.start()
     await settle()
-    await house.caller.send(Do(n=1))
+    await harness.caller.send(Do(n=1))
     await asyncio.sleep(1)
-    await house.caller.send(Do(n=2))
+    await harness.caller.send(Do(n=2))
     await asyncio.sleep(1000)
-    assert house.supervisor.runners[0].failed == 1
-    assert house.supervisor.runners[0].restarts == 1
-    house.stop.set()
+    assert harness.supervisor.runners[0].failed == 1
+    assert harness.supervisor.runners[0].restarts == 1
+    harness.stop.set()
     await running
 
 
@@ -163,15 +163,15 @@ async def test_module_timeout_error_is_not_mistaken_for_start_timeout() -> None:
             async with asyncio.timeout(3):
                 await asyncio.Event().wait()
 
-    house = House(("one", lambda: TimesOut("one"), (Do,)))
-    running = house.start()
+    harness = Harness(("one", lambda: TimesOut("one"), (Do,)))
+    running = harness.start()
     for _ in range(2):
         await settle()
-        await house.caller.send(Do(n=1))
+        await harness.caller.send(Do(n=1))
         await asyncio.sleep(5)
-    house.stop.set()
+    harness.stop.set()
     await running
-    assert [text for _, text, _ in house.heard.failures] == ["", ""]
+    assert [text for _, text, _ in harness.heard.failures] == ["", ""]
 
 
 async def test_uncancellable_module_does_not_block_shutdown() -> None:
@@ -186,14 +186,14 @@ async def test_uncancellable_module_does_not_block_shutdown() -> None:
                 except asyncio.CancelledError:
                     self.diary.append("no")
 
-    house = House(("one", lambda: Plain("one"), ()), ("stubborn", lambda: Stubborn("stubborn"), ()))
-    running = house.start()
+    harness = Harness(("one", lambda: Plain("one"), ()), ("stubborn", lambda: Stubborn("stubborn"), ()))
+    running = harness.start()
     await settle()
-    house.stop.set()
+    harness.stop.set()
     await running
     assert Plain.diary == ["one starts", "no", "one ends"]
-    assert (house.heard.stuck_ones, house.heard.left) == (["stubborn"], ["stubborn"])
-    assert house.supervisor.left_behind == ["stubborn"]
+    assert (harness.heard.stuck_ones, harness.heard.left) == (["stubborn"], ["stubborn"])
+    assert harness.supervisor.left_behind == ["stubborn"]
     assert asyncio.get_running_loop().time() == pytest.approx(15, abs=0.1)
     release.set()
     await settle()
@@ -206,15 +206,15 @@ async def test_stray_cancellation_restarts_module() -> None:
             task.cancel()
             await task
 
-    house = House(("one", lambda: Cancels("one"), (Do,)))
-    running = house.start()
+    harness = Harness(("one", lambda: Cancels("one"), (Do,)))
+    running = harness.start()
     await settle()
-    await house.caller.send(Do(n=1))
+    await harness.caller.send(Do(n=1))
     await asyncio.sleep(5)
-    house.stop.set()
+    harness.stop.set()
     await running
     assert Plain.diary == ["one starts", "one starts", "one ends"]
-    assert house.supervisor.runners[0].failed == 1
+    assert harness.supervisor.runners[0].failed == 1
 
 
 class Gone(Plain):
@@ -233,15 +233,15 @@ async def test_request_to_failed_module_does_not_delay_shutdown() -> None:
             async for _ in endpoint.messages():
                 """Wait for shutdown, whose final step needs the failed module."""
             try:
-                await house.caller.ask(Double(n=1), timeout=1000)
+                await harness.caller.ask(Double(n=1), timeout=1000)
             except PeerFailedError as error:
                 told.append(str(error))
 
-    house = House(("gone", lambda: Gone("gone"), (Do, Double)), ("asks", lambda: Asks("asks"), ()))
-    running = house.start()
+    harness = Harness(("gone", lambda: Gone("gone"), (Do, Double)), ("asks", lambda: Asks("asks"), ()))
+    running = harness.start()
     await settle()
-    await house.caller.send(Do(n=1))
-    before = house.caller.ask(Double(n=2), timeout=1000)
+    await harness.caller.send(Do(n=1))
+    before = harness.caller.ask(Double(n=2), timeout=1000)
     with pytest.raises(RuntimeFailedError, match="the device is gone"):
         await running
     with pytest.raises(PeerFailedError, match="gone has stopped"):
@@ -255,11 +255,11 @@ async def test_request_to_unstarted_module_fails_on_stop() -> None:
         async def prepare(self, endpoint: Endpoint) -> None:
             await asyncio.sleep(25)
 
-    house = House(("slow", lambda: Slow("slow"), ()), ("next", lambda: Plain("next"), (Double,)))
-    running = house.start()
+    harness = Harness(("slow", lambda: Slow("slow"), ()), ("next", lambda: Plain("next"), (Double,)))
+    running = harness.start()
     await settle()
-    asked = house.caller.ask(Double(n=1), timeout=1000)
-    house.stop.set()
+    asked = harness.caller.ask(Double(n=1), timeout=1000)
+    harness.stop.set()
     with pytest.raises(PeerFailedError, match="next has stopped"):
         await asked
     assert asyncio.get_running_loop().time() < 1
@@ -273,11 +273,11 @@ async def test_fatal_error_is_noticed_while_later_module_starts() -> None:
                 endpoint.waiting_for("the API server")
                 await asyncio.sleep(20)
 
-    house = House(("gone", lambda: Gone("gone"), (Do,)), ("patient", lambda: Patient("patient"), ()))
-    running = house.start()
+    harness = Harness(("gone", lambda: Gone("gone"), (Do,)), ("patient", lambda: Patient("patient"), ()))
+    running = harness.start()
     await settle()
-    await house.caller.send(Do(n=1))
+    await harness.caller.send(Do(n=1))
     with pytest.raises(RuntimeFailedError, match="the device is gone"):
         await asyncio.wait_for(running, timeout=3600)
-    assert not house.supervisor.was_ready
+    assert not harness.supervisor.was_ready
     assert asyncio.get_running_loop().time() == pytest.approx(10, abs=0.1)  # the stop timeout of `patient`

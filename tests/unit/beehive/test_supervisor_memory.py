@@ -10,7 +10,7 @@ from beehive.errors import PeerFailedError
 from beehive.message import Envelope, Request
 from beehive.module import Endpoint
 from tests.support.core.messages import Do, Double
-from tests.support.core.supervised import House, Plain
+from tests.support.core.supervised import Harness, Plain
 
 pytestmark = pytest.mark.virtual_time
 
@@ -34,19 +34,19 @@ async def test_failed_instance_is_freed_after_restart(asked: bool) -> None:
         made.append(weakref.ref(one))
         return one
 
-    house = House(("one", make, (Do, Double)))
-    running = house.start()
+    harness = Harness(("one", make, (Do, Double)))
+    running = harness.start()
     await asyncio.sleep(1)
     for _ in range(20):
         if asked:
             with pytest.raises(PeerFailedError):
-                await house.caller.ask(Double(n=13))
+                await harness.caller.ask(Double(n=13))
         else:
-            await house.caller.send(Do(n=13))
+            await harness.caller.send(Do(n=13))
         await asyncio.sleep(100)
     gc.collect()
     alive = [number for number, one in enumerate(made) if one()]
-    house.heard.failures.clear()
-    house.stop.set()
+    harness.heard.failures.clear()
+    harness.stop.set()
     await running
     assert alive == [20]

@@ -20,8 +20,8 @@ from beehive.message import Command, Message, Request
 from beehive.restart import Policy
 from beehive.router import Declaration, Kinds, routing_errors
 from beehive.supervisor import Supervisor
-from tests.support.core.supervised import Heard
-from tests.support.fakes.virtual_time import VirtualLoop, virtual_world
+from tests.support.core.supervised import RecordingObserver
+from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
 
 NAMES = ("back", "middle", "front")
 """The start order. Each module sends requests to the one before it."""
@@ -126,9 +126,9 @@ class Living(RuleBasedStateMachine):
         declared.append(Declaration("caller", sends=said, asks=asked))
         assert routing_errors(declared) == []
         self.bus = Bus(declared, {**dict.fromkeys(NAMES, capacity), "caller": 1})
-        self.observer = Heard()
+        self.observer = RecordingObserver()
         policy = Policy(most=3, period=60)
-        self.supervisor = Supervisor(self.bus, virtual_world(), policy, self.observer)
+        self.supervisor = Supervisor(self.bus, virtual_environment(), policy, self.observer)
         for name in NAMES:
             self.supervisor.add(name, lambda name=name: Floor(name, self._hears))  # type: ignore[misc]
         self.caller = Endpoint("caller", self.bus)

@@ -12,8 +12,8 @@ from beehive.module import Endpoint
 from beehive.router import Declaration
 from beehive.tracing import TraceBuffer
 from tests.support.core.messages import Do, Done, Double
-from tests.support.fakes.simulation import House
-from tests.support.scenario_runner import Teller
+from tests.support.fakes.simulation import Simulation
+from tests.support.scenario_runner import ScenarioRunner
 
 pytestmark = pytest.mark.virtual_time
 
@@ -140,13 +140,13 @@ async def test_dropped_message_is_no_longer_a_cause() -> None:
 async def test_task_trace_leads_from_start_to_final_report(world: Environment, tmp_path: Path) -> None:
     """Use the real edge task manager and bus, where each step runs in a task of the upgrader."""
     record = TraceBuffer()
-    teller = Teller(world, tmp_path)
-    teller.house = House(world, tmp_path, lambda side: record if side == "a" else None)
+    runner = ScenarioRunner(world, tmp_path)
+    runner.simulation = Simulation(world, tmp_path, lambda side: record if side == "a" else None)
     for command in ("host a v1.23.0", "start cloud", "start a", "job north v1.24.0 a", "until north ended"):
-        await teller.tell(command)
+        await runner.tell(command)
     start = next(entry.id for entry in record.entries if entry.text.startswith("StartTask"))
     story = "\n".join(record.format_trace(start))
     for step in ("Check", "BackUp", "Upgrade"):
         assert f'"attempt":1,"step":"{step}","ok":true' in story
     assert '"final":true' in story
-    await teller.house.stop()
+    await runner.simulation.stop()

@@ -36,7 +36,7 @@ class House:
 
 
 @pytest.fixture
-async def house() -> AsyncIterator[House]:
+async def harness() -> AsyncIterator[House]:
     caller, owner, bus = pair(capacity=64)
     admin = Admin(Supervisor(bus, Environment()), asyncio.get_running_loop(), "127.0.0.1", 0)
     taking = asyncio.create_task(drain(owner))
@@ -46,43 +46,43 @@ async def house() -> AsyncIterator[House]:
     admin.close()
 
 
-async def test_trace_can_be_toggled_and_stays_readable(house: House) -> None:
-    assert await house.request("GET", "/trace") == (
+async def test_trace_can_be_toggled_and_stays_readable(harness: House) -> None:
+    assert await harness.request("GET", "/trace") == (
         200,
         "tracing is off, and nothing was recorded; POST /trace?on starts it\n",
     )
-    await house.say(1)
-    assert await house.request("POST", "/trace?on") == (200, "tracing is on\n")
-    await house.say(2)
-    assert await house.request("POST", "/trace?off") == (200, "tracing is off\n")
-    await house.say(3)
-    assert await house.request("GET", "/trace") == (
+    await harness.say(1)
+    assert await harness.request("POST", "/trace?on") == (200, "tracing is on\n")
+    await harness.say(2)
+    assert await harness.request("POST", "/trace?off") == (200, "tracing is off\n")
+    await harness.say(3)
+    assert await harness.request("GET", "/trace") == (
         200,
         'tracing is off; the last messages:\n#1 caller -> owner  Do {"type":"talk.do","n":2}\n',
     )
-    status, story = await house.request("GET", "/story?id=1")
+    status, story = await harness.request("GET", "/story?id=1")
     assert (status, story) == (200, '#1 +0.000s caller -> owner  Do {"type":"talk.do","n":2}\n')
 
 
-async def test_trace_includes_reply(house: House) -> None:
-    await house.request("POST", "/trace?on")
-    assert await house.caller.ask(Double(n=21)) == 42
-    _, story = await house.request("GET", "/story?id=1")
+async def test_trace_includes_reply(harness: House) -> None:
+    await harness.request("POST", "/trace?on")
+    assert await harness.caller.ask(Double(n=21)) == 42
+    _, story = await harness.request("GET", "/story?id=1")
     first, second = story.splitlines()
     assert first == '#1 +0.000s caller -> owner  Double {"type":"talk.double","n":21}'
     assert second.startswith("  = +0.0")
     assert second.endswith("s int 42")
 
 
-async def test_enabling_twice_keeps_buffer(house: House) -> None:
-    await house.request("POST", "/trace?on")
-    await house.say(1)
-    await house.request("POST", "/trace?on")
-    _, text = await house.request("GET", "/trace")
+async def test_enabling_twice_keeps_buffer(harness: House) -> None:
+    await harness.request("POST", "/trace?on")
+    await harness.say(1)
+    await harness.request("POST", "/trace?on")
+    _, text = await harness.request("GET", "/trace")
     assert "#1 caller" in text
-    await house.request("POST", "/trace?off")
-    await house.request("POST", "/trace?on")
-    _, text = await house.request("GET", "/trace")
+    await harness.request("POST", "/trace?off")
+    await harness.request("POST", "/trace?on")
+    _, text = await harness.request("GET", "/trace")
     assert "#1 caller" not in text
 
 
@@ -93,16 +93,16 @@ async def test_enabling_twice_keeps_buffer(house: House) -> None:
         ("GET", "/story?id=1", 404), ("POST", "/story?id=1", 404), ("POST", "/metrics", 404), ("POST", "/livez", 404),
     ],
 )  # fmt: skip
-async def test_other_requests_do_not_enable_tracing(house: House, method: str, path: str, status: int) -> None:
-    assert (await house.request(method, path))[0] == status
-    assert house.caller._watch.tracer is None
+async def test_other_requests_do_not_enable_tracing(harness: House, method: str, path: str, status: int) -> None:
+    assert (await harness.request(method, path))[0] == status
+    assert harness.caller._watch.tracer is None
 
 
 @pytest.mark.parametrize("number", ["", "x", "-1", "1.5", "%D9%A1", "9" * 30, "1&id=2", "%31"])
-async def test_invalid_message_id_is_rejected(house: House, number: str) -> None:
-    await house.request("POST", "/trace?on")
-    assert (await house.request("GET", f"/story?id={number}"))[0] == 400
-    assert await house.request("GET", "/story?id=99999") == (200, "#99999 (no longer in the buffer)\n")
+async def test_invalid_message_id_is_rejected(harness: House, number: str) -> None:
+    await harness.request("POST", "/trace?on")
+    assert (await harness.request("GET", f"/story?id={number}"))[0] == 400
+    assert await harness.request("GET", "/story?id=99999") == (200, "#99999 (no longer in the buffer)\n")
 
 
 @pytest.mark.parametrize(
@@ -113,11 +113,11 @@ async def test_invalid_message_id_is_rejected(house: House, number: str) -> None
         ("Origin", "http://evil.example"), ("Origin", "null"), ("Origin", "http://127.0.0.1:10350"),
     ],
 )  # fmt: skip
-async def test_browser_origin_and_dns_rebinding_are_rejected(house: House, header: str, value: str) -> None:
+async def test_browser_origin_and_dns_rebinding_are_rejected(harness: House, header: str, value: str) -> None:
     for method, path in (("POST", "/trace?on"), ("GET", "/trace"), ("GET", "/story?id=1")):
-        assert (await house.request(method, path, **{header: value}))[0] == 403
-    assert house.caller._watch.tracer is None
-    assert (await house.request("GET", "/livez", **{header: value}))[0] == 200
+        assert (await harness.request(method, path, **{header: value}))[0] == 403
+    assert harness.caller._watch.tracer is None
+    assert (await harness.request("GET", "/livez", **{header: value}))[0] == 200
 
 
 def asked(remote: str, host: str) -> AdminRequest:
@@ -139,9 +139,9 @@ def test_local_request_detection(remote: str, host: str, is_local: bool) -> None
     assert asked(remote, host).is_local is is_local
 
 
-async def test_trace_routes_return_503_while_loop_is_blocked(house: House, monkeypatch: pytest.MonkeyPatch) -> None:
-    await house.request("POST", "/trace?on")
+async def test_trace_routes_return_503_while_loop_is_blocked(harness: House, monkeypatch: pytest.MonkeyPatch) -> None:
+    await harness.request("POST", "/trace?on")
     monkeypatch.setattr(admin_module, "_LOOP_TIMEOUT", 0.1)
     with ThreadPoolExecutor() as pool:  # waiting for the results blocks the event loop
-        asking = [pool.submit(house.fetch, *asked, {}) for asked in (("GET", "/trace"), ("GET", "/story?id=1"))]
+        asking = [pool.submit(harness.fetch, *asked, {}) for asked in (("GET", "/trace"), ("GET", "/story?id=1"))]
         assert [one.result() for one in asking] == [(503, "the event loop did not respond for 0.1 s\n")] * 2

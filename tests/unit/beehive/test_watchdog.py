@@ -23,12 +23,12 @@ from beehive.module import Endpoint
 from beehive.router import Declaration, Kinds
 from beehive.supervisor import Supervisor
 from beehive.watchdog import Ages, Starved, Watchdog
-from tests.support.contracts.place import until
+from tests.support.contracts.api_fixture import until
 from tests.support.core.messages import Do
-from tests.support.core.supervised import Heard
+from tests.support.core.supervised import RecordingObserver
 
 
-class Blocks(Heard):
+class Blocks(RecordingObserver):
     """An observer that records stalls. `named` is set once a stall is attributed to `holder`."""
 
     def __init__(self) -> None:

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from beehive.messages import wire
-from tests.support.hub.corruption import FAULTS, spoiled
+from tests.support.hub.corruption import FAULTS, corrupted
 from tests.support.hub.loopback import report
 from tests.support.hub.registry import Connected, fleet
 from tests.vectors import KUBEEDGE
@@ -23,7 +23,7 @@ FRAMES.append(wire.to_cloud(report(1), "edge-a", "m-1", 1.0))
 def test_no_frame_causes_an_internal_error(data: bytes, faults: list[tuple[int, int, bytes]], legacy: bool) -> None:
     async def say() -> None:
         made, node = fleet(), Connected("edge-a", legacy=legacy)
-        made.frame(node, spoiled(data, faults))  # type: ignore[arg-type]
+        made.frame(node, corrupted(data, faults))  # type: ignore[arg-type]
         assert made.counters["failed"] == 0
         assert {heard.node for heard in node.heard} <= {"edge-a"}
         assert len(node.heard) + len(node.told) <= 1
@@ -42,7 +42,7 @@ def test_bad_frames_leak_no_memory() -> None:
         def all_of_them() -> int:
             for data, number in zip(FRAMES * 40, numbers, strict=False):  # every frame is unique
                 for bad in (
-                    spoiled(data, [(number * 37, 5, b"%d" % number)]),
+                    corrupted(data, [(number * 37, 5, b"%d" % number)]),
                     data.replace(b"edge-a", b"edge-%d" % number),
                 ):
                     made.frame(node, bad)  # type: ignore[arg-type]

@@ -7,13 +7,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.hub.certificates import csr
-from tests.support.hub.corruption import FAULTS, spoiled
+from tests.support.hub.corruption import FAULTS, corrupted
 from tests.support.hub.routes import NAME, VERDICT, answer
 
 TEXTS = st.text(max_size=20)
 BYTES = st.binary(max_size=80) | st.sampled_from([b"", b"{", b"[" * 20_000, csr(), csr()[:-3]])
 POSTED = st.tuples(st.sampled_from([VERDICT, b'{"NodeName":"edge-a","Event":"Upgrade","Action":"Success"}']), FAULTS)
-BODIES = BYTES | POSTED.map(lambda both: spoiled(*both))
+BODIES = BYTES | POSTED.map(lambda both: corrupted(*both))
 NAMES = st.sampled_from([b"authorization", b"nodename", b"content-length", b"transfer-encoding", b"x"])
 VALUES = st.binary(max_size=30) | st.sampled_from([b"Bearer x.y.z", b"edge-a", b"-1", b"9" * 30, b"a" * 20_000])
 HEADERS = st.lists(st.tuples(NAMES, VALUES), max_size=5)

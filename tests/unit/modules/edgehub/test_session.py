@@ -21,7 +21,7 @@ from modules.edgehub.module import EdgeHub
 from tests import TOP
 from tests.support.fakes.peers import alone
 from tests.support.hub.loopback import TASK, UID, report
-from tests.support.hub.memory_socket import Played, Wire, hub_with
+from tests.support.hub.memory_socket import ScriptedNetwork, Wire, hub_with
 
 pytestmark = pytest.mark.virtual_time
 
@@ -76,7 +76,7 @@ async def test_backoff_grows_and_state_reports_the_error(tmp_path: Path, world: 
         assert state.trouble == "the cloud cannot be reached: 127.0.0.1:10000: connection refused"
         assert "connection refused" in host.module.waits_for
         await host.heard(CloudReached, timeout=120)
-        gaps = [round(later - earlier, 3) for earlier, later in itertools.pairwise(Played.last.dials)]
+        gaps = [round(later - earlier, 3) for earlier, later in itertools.pairwise(ScriptedNetwork.last.dials)]
         assert gaps == [0.25, 0.5, 1.0, 2.0, 4.0, 8.0]  # The test's random source returns 0.5.
         assert host.module.waits_for == ""
 
@@ -87,7 +87,7 @@ async def test_route_change_connects_immediately(tmp_path: Path, world: Environm
         await asyncio.sleep(5)  # The next attempt is due at 7.75 s.
         hub.nudge()
         await asyncio.sleep(0.01)
-        assert Played.last.dials[-1] == pytest.approx(5.0)
+        assert ScriptedNetwork.last.dials[-1] == pytest.approx(5.0)
 
 
 async def test_route_change_checks_the_connection(tmp_path: Path, world: Environment) -> None:
@@ -138,7 +138,7 @@ async def test_route_change_while_connected_keeps_the_reconnect_window(tmp_path:
         began = asyncio.get_running_loop().time()
         first.say(None)
         await host.heard(CloudReached, timeout=200)
-        assert Played.last.dials[-1] - began == pytest.approx(100 * world.random(), abs=0.1)
+        assert ScriptedNetwork.last.dials[-1] - began == pytest.approx(100 * world.random(), abs=0.1)
 
 
 async def test_route_change_while_connecting_keeps_the_reconnect_window(tmp_path: Path, world: Environment) -> None:
@@ -154,7 +154,7 @@ async def test_route_change_while_connecting_keeps_the_reconnect_window(tmp_path
         first.spread = 100.0
         first.say(None)
         await host.heard(CloudReached, timeout=200)
-        assert Played.last.dials == pytest.approx([0.0, 3600.5 + 100 * world.random()])
+        assert ScriptedNetwork.last.dials == pytest.approx([0.0, 3600.5 + 100 * world.random()])
 
 
 async def test_reconnect_window_is_respected(tmp_path: Path, world: Environment) -> None:
@@ -165,7 +165,7 @@ async def test_reconnect_window_is_respected(tmp_path: Path, world: Environment)
         link.say(None)
         await host.heard(CloudLost)
         await host.heard(CloudReached, timeout=60)
-        assert Played.last.dials == [0.0, 20.0]
+        assert ScriptedNetwork.last.dials == [0.0, 20.0]
 
 
 async def test_report_is_resent_every_20_seconds_and_on_reconnect(tmp_path: Path, world: Environment) -> None:
@@ -195,15 +195,15 @@ async def test_report_is_sent_after_a_month_offline(tmp_path: Path, world: Envir
     """The agent restarts halfway through the month, and keeps retrying at the maximum backoff."""
     config = Config(max_backoff=Duration(3600))
     done = report(7, final=True)
-    Played.script = []
-    async with alone(EdgeHub(config, world, Journal(tmp_path), Played), world=world) as host:
+    ScriptedNetwork.script = []
+    async with alone(EdgeHub(config, world, Journal(tmp_path), ScriptedNetwork), world=world) as host:
         await host.send(SendToCloud(body=done))
         await asyncio.sleep(15 * 86400)
-        assert 15 * 24 < len(Played.last.dials) < 15 * 24 * 4
+        assert 15 * 24 < len(ScriptedNetwork.last.dials) < 15 * 24 * 4
         assert (await host.ask(LinkState())).waiting == 1
     link = Wire()
-    Played.script = [700, link]
-    async with alone(EdgeHub(config, world, Journal(tmp_path), Played), world=world) as host:
+    ScriptedNetwork.script = [700, link]
+    async with alone(EdgeHub(config, world, Journal(tmp_path), ScriptedNetwork), world=world) as host:
         await host.heard(CloudReached, timeout=30 * 86400)
         assert asyncio.get_running_loop().time() > 25 * 86400
         await asyncio.sleep(1)
@@ -231,8 +231,8 @@ def test_connection_reset_message_names_likely_causes(error: OSError) -> None:
 async def test_report_is_sent_despite_a_journal_error(tmp_path: Path, world: Environment) -> None:
     (tmp_path / "file").write_bytes(b"")
     link = Wire()
-    Played.script = [link]
-    hub = EdgeHub(Config(), world, Journal(tmp_path / "file" / "journal"), Played)
+    ScriptedNetwork.script = [link]
+    hub = EdgeHub(Config(), world, Journal(tmp_path / "file" / "journal"), ScriptedNetwork)
     async with alone(hub, world=world) as host:
         await host.heard(CloudReached)
         await host.send(SendToCloud(body=report(1)))

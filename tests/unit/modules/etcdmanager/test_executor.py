@@ -14,7 +14,7 @@ from modules.etcdmanager.module import EtcdManager
 from modules.etcdmanager.node_writer import REFUSED
 from modules.etcdmanager.progress import key, read_k3s, write_own
 from modules.etcdmanager.snapshot import SILENT, Probe, Progress
-from tests.support.etcd.nodes import ApiSide, node
+from tests.support.etcd.nodes import FakeInformer, node
 from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster
 from tests.support.fakes.peers import Peers, alone
 from tests.support.fakes.virtual_time import START
@@ -28,8 +28,8 @@ DEAD = Probe(problem="it is dead", state=SILENT)
 FOUR = tuple(node(f"server-{number}", f"m-{number}") for number in range(1, 5))
 
 
-async def begin(peers: Peers, *nodes: object) -> ApiSide:
-    side = ApiSide(*(nodes or FOUR))  # type: ignore[arg-type]
+async def begin(peers: Peers, *nodes: object) -> FakeInformer:
+    side = FakeInformer(*(nodes or FOUR))  # type: ignore[arg-type]
     side.behind(peers)
     peers.publish(LeadershipChanged(until=1e12))
     await asyncio.sleep(1)
@@ -188,7 +188,7 @@ class TestOpenOutcome:
 
         monkeypatch.setattr(cluster, "probe_cluster", slow)
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-            ApiSide(*FOUR).behind(peers)
+            FakeInformer(*FOUR).behind(peers)
             peers.publish(LeadershipChanged(until=asyncio.get_running_loop().time() + 5))
             await asyncio.sleep(30)
             assert cluster.actions == []

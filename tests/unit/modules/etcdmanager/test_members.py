@@ -14,15 +14,15 @@ from modules.etcdmanager.members import (
     recall,
 )
 from modules.etcdmanager.snapshot import BUSY, ClusterSnapshot, Member, Probe, Progress, leader
-from tests.support.etcd.members import DEAD, HUNG, NODES, NOW, THREE, URL, WELL, answer, judged, member, observed
+from tests.support.etcd.members import DEAD, HUNG, NODES, NOW, THREE, URL, WELL, answer, evaluated, member, observed
 
 
 def standing(look: ClusterSnapshot, node: str, memory: Memory | None = None) -> MemberState:
-    return judged(look, memory).states[node]
+    return evaluated(look, memory).states[node]
 
 
 def test_three_healthy_voters_have_no_critical_node() -> None:
-    evaluation = judged(observed())
+    evaluation = evaluated(observed())
     assert evaluation.states == {"server-1": VOTER, "server-2": VOTER, "server-3": VOTER}
     assert evaluation.quorum.critical == ()
     assert evaluation.quorum.reason == "3 of 3 voters respond, 2 are needed"
@@ -54,13 +54,13 @@ def test_member_without_client_urls_is_unhealthy() -> None:
 
 def test_member_is_unhealthy_after_two_failed_probes() -> None:
     look = observed(probes={**WELL, 3: DEAD})
-    first = judged(look, Memory(states={"server-3": VOTER}, last_seen={3: NOW - 15}))
+    first = evaluated(look, Memory(states={"server-3": VOTER}, last_seen={3: NOW - 15}))
     assert first.states["server-3"] == VOTER
     assert first.memory.silent == {3: Unresponsive(1, NOW - 15)}
-    second = judged(look, first.memory)
+    second = evaluated(look, first.memory)
     assert second.states["server-3"] == MemberState("False", "Unhealthy", DEAD.problem)
     assert second.memory.silent == {3: Unresponsive(2, NOW - 15)}
-    assert judged(observed(), second.memory).memory.silent == {}
+    assert evaluated(observed(), second.memory).memory.silent == {}
 
 
 def test_unknown_member_is_unhealthy_after_one_failed_probe() -> None:
@@ -150,7 +150,7 @@ def test_members_with_the_same_name_are_unknown() -> None:
 
 def test_two_nodes_claiming_one_member_are_unknown() -> None:
     """K3s accepts the first claim and reports the second node as not a member."""
-    found = judged(observed(nodes={**NODES, "copy": "m-3"})).states
+    found = evaluated(observed(nodes={**NODES, "copy": "m-3"})).states
     assert found["copy"] == found["server-3"]
     assert found["copy"].message == "copy and server-3 both claim the member m-3"
     assert found["server-1"] == VOTER
@@ -169,15 +169,15 @@ def test_alarm_affects_only_the_member_it_names(space: str) -> None:
 def test_alarm_without_a_member_affects_no_state() -> None:
     """etcd 3.4 does not say which member's data is corrupt."""
     look = observed(probes={number: answer(number, errors=("alarm:CORRUPT ",)) for number in (1, 2, 3)})
-    assert set(judged(look).states.values()) == {VOTER}
+    assert set(evaluated(look).states.values()) == {VOTER}
 
 
 def test_lower_term_means_a_rebuilt_cluster() -> None:
     memory = Memory(term=9, silent={3: Unresponsive(7)}, states={"server-3": VOTER})
-    evaluation = judged(observed(probes={**WELL, 3: DEAD}), memory)
+    evaluation = evaluated(observed(probes={**WELL, 3: DEAD}), memory)
     assert evaluation.rebuilt
     assert evaluation.memory.silent == {3: Unresponsive(1)}
-    assert not judged(observed(), Memory(term=2)).rebuilt
+    assert not evaluated(observed(), Memory(term=2)).rebuilt
 
 
 def test_member_may_have_several_client_urls() -> None:

@@ -20,7 +20,7 @@ from modules.etcdmanager.snapshot import (
     majority,
     state_of,
 )
-from tests.support.etcd.members import DEAD, HUNG, NOW, answer, judged
+from tests.support.etcd.members import DEAD, HUNG, NOW, answer, evaluated
 
 EXAMPLES = settings(max_examples=150, deadline=None)
 BUSY_PROBE = Probe(problem="busy", state=BUSY)
@@ -83,8 +83,8 @@ def passes(
     memory, now, found = Memory(leaving=leaving), NOW, []
     for look, pause in draws:
         now += pause
-        evaluation = judged(look, memory, now)
-        assert judged(look, memory, now) == evaluation
+        evaluation = evaluated(look, memory, now)
+        assert evaluated(look, memory, now) == evaluation
         found.append((look, evaluation))
         memory = evaluation.memory
     return found
@@ -178,9 +178,9 @@ def test_invariants_hold_over_successive_probes(
 @EXAMPLES
 @given(looks())
 def test_unchanged_cluster_gives_a_stable_report(look: ClusterSnapshot) -> None:
-    first = judged(look)
-    second = judged(look, first.memory, NOW + 15)
-    third = judged(look, second.memory, NOW + 30)
+    first = evaluated(look)
+    second = evaluated(look, first.memory, NOW + 15)
+    third = evaluated(look, second.memory, NOW + 30)
     assert second.states == third.states
     evaluation = first
     told = report(look, evaluation, ReportContext(NOW, "me"))

@@ -11,7 +11,7 @@ from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import LeadershipChanged, PatchNode, PatchNodeCondition, Unreachable
 from modules.etcdmanager.config import Config, checked
 from modules.etcdmanager.module import EtcdManager
-from tests.support.etcd.nodes import ApiSide, node
+from tests.support.etcd.nodes import FakeInformer, node
 from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster
 from tests.support.fakes.peers import Peers, alone
 
@@ -33,7 +33,7 @@ def written(peers: Peers) -> list[tuple[str, str, str]]:
 
 async def test_only_lease_holder_probes(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-        ApiSide(*NODES).behind(peers)
+        FakeInformer(*NODES).behind(peers)
         await asyncio.sleep(60)
         assert (peers.said, cluster.looks) == ([], 0)
         lead(peers, asyncio.get_running_loop().time() + 20)
@@ -46,7 +46,7 @@ async def test_unchanged_conditions_are_rewritten_only_as_heartbeat(
     world: Environment, cluster: ScriptedCluster
 ) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-        side = ApiSide(node("server-1", "m-1"), node("gone", "m-9"), node("worker", "m-1", role="false"))
+        side = FakeInformer(node("server-1", "m-1"), node("gone", "m-9"), node("worker", "m-1", role="false"))
         side.behind(peers)
         lead(peers)
         await asyncio.sleep(290)
@@ -62,7 +62,7 @@ async def test_unchanged_conditions_are_rewritten_only_as_heartbeat(
 
 async def test_failed_write_is_retried_next_cycle(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-        side = ApiSide(NODES[0])
+        side = FakeInformer(NODES[0])
         side.refuses = lambda _: Unreachable("503")
         side.behind(peers)
         lead(peers)
@@ -74,7 +74,7 @@ async def test_etcd_outage_marks_conditions_stale_after_three_periods(
     world: Environment, cluster: ScriptedCluster
 ) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-        side = ApiSide(*NODES)
+        side = FakeInformer(*NODES)
         side.behind(peers)
         lead(peers)
         await peers.heard(QuorumEvaluated)
@@ -103,7 +103,7 @@ async def test_idle_without_endpoints(world: Environment) -> None:
 
 async def test_new_leader_evaluates_immediately(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-        ApiSide(*NODES).behind(peers)
+        FakeInformer(*NODES).behind(peers)
         for _ in range(3):
             await asyncio.sleep(16)
             lead(peers, asyncio.get_running_loop().time() + 10)
@@ -112,7 +112,7 @@ async def test_new_leader_evaluates_immediately(world: Environment, cluster: Scr
 
 async def test_lost_etcd_leader_is_reported_in_first_cycle(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-        side = ApiSide(*NODES)
+        side = FakeInformer(*NODES)
         side.behind(peers)
         lead(peers)
         await asyncio.sleep(1)
@@ -134,7 +134,7 @@ async def test_stable_cluster_causes_only_heartbeat_writes(
     config = Config(endpoints=("https://x:1",), period=Duration(15), heartbeat=Duration(300))
     module = EtcdManager(config, world)
     async with alone(module, world=world) as peers:
-        side = ApiSide(NODES[0])
+        side = FakeInformer(NODES[0])
         side.behind(peers)
         lead(peers)
         await asyncio.sleep(seconds)
@@ -146,7 +146,7 @@ async def test_stable_cluster_causes_only_heartbeat_writes(
 
 async def test_expired_lease_stops_writes(world: Environment, cluster: ScriptedCluster) -> None:
     async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-        ApiSide(*NODES).behind(peers)
+        FakeInformer(*NODES).behind(peers)
         lead(peers, asyncio.get_running_loop().time() + 20)
         await asyncio.sleep(1000)
         assert len(written(peers)) == 3

@@ -14,7 +14,7 @@ from modules.etcdmanager.conditions import OBSERVER_ANNOTATION
 from modules.etcdmanager.config import OWN_NAME, Config
 from modules.etcdmanager.module import EtcdManager
 from modules.etcdmanager.snapshot import SILENT, Probe
-from tests.support.etcd.nodes import ApiSide, node
+from tests.support.etcd.nodes import FakeInformer, node
 from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster
 from tests.support.fakes.peers import Peers, alone
 from tests.support.fakes.virtual_time import START
@@ -47,7 +47,7 @@ class TestBesideK3s:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
         cluster.add(4, learner=True)
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-            side = ApiSide(*(node(f"server-{n}", f"m-{n}", theirs(START)) for n in range(1, 5)))
+            side = FakeInformer(*(node(f"server-{n}", f"m-{n}", theirs(START)) for n in range(1, 5)))
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(590)
@@ -64,7 +64,7 @@ class TestBesideK3s:
 
     async def test_stops_writing_when_k3s_starts(self, world: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-            side = ApiSide(*THREE)
+            side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(20)
@@ -79,7 +79,7 @@ class TestBesideK3s:
     async def test_new_beehive_process_takes_over_immediately(
         self, world: Environment, cluster: ScriptedCluster
     ) -> None:
-        side, last = ApiSide(*THREE), [theirs(START)]
+        side, last = FakeInformer(*THREE), [theirs(START)]
         for _ in range(2):
             async with alone(EtcdManager(CONFIG, world), world=world) as peers:
                 side.behind(peers)
@@ -96,7 +96,7 @@ class TestBesideK3s:
 
     async def test_other_replica_is_not_mistaken_for_k3s(self, world: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-            side = ApiSide(*THREE)
+            side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(16)
@@ -112,7 +112,7 @@ class TestBesideK3s:
         cluster.add(4, learner=True)
         config = Config(endpoints=CONFIG.endpoints, observe_only=True)
         async with alone(EtcdManager(config, world), world=world) as peers:
-            side = ApiSide(*THREE)
+            side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(100)
@@ -126,7 +126,7 @@ class TestOnePerServer:
     async def test_acts_when_local_member_leads(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         async with alone(EtcdManager(LOCAL, world), world=world) as peers:
-            side = ApiSide(*THREE)
+            side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(1)
@@ -142,7 +142,7 @@ class TestOnePerServer:
         cluster.local = local
         cluster.add(4, learner=True)
         async with alone(EtcdManager(LOCAL, world), world=world) as peers:
-            side = ApiSide(*THREE)
+            side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(1_000)
@@ -154,7 +154,7 @@ class TestOnePerServer:
     ) -> None:
         cluster.local = 2
         async with alone(EtcdManager(LOCAL, world), world=world) as peers:
-            side = ApiSide(*THREE)
+            side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(1)
@@ -167,7 +167,7 @@ class TestOnePerServer:
     async def test_follower_marks_old_conditions_stale(self, world: Environment, cluster: ScriptedCluster) -> None:
         cluster.local = 2
         async with alone(EtcdManager(LOCAL, world), world=world) as peers:
-            side = ApiSide(*(node(f"server-{n}", f"m-{n}", theirs(START)) for n in range(1, 4)))
+            side = FakeInformer(*(node(f"server-{n}", f"m-{n}", theirs(START)) for n in range(1, 4)))
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(900)
@@ -177,7 +177,7 @@ class TestOnePerServer:
         cluster.local = 2
         cluster.add(4, learner=True)
         async with alone(EtcdManager(LOCAL, world), world=world) as peers:
-            side = ApiSide(*THREE)
+            side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(10)
@@ -204,7 +204,7 @@ class TestNames:
             assert made.metadata.annotations is not None
             made.metadata.annotations[annotation] = "m-1"
         async with alone(EtcdManager(config, world), world=world) as peers:
-            side = ApiSide(made)
+            side = FakeInformer(made)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(1)
@@ -214,7 +214,7 @@ class TestNames:
 class TestReport:
     async def test_report_is_written_on_change(self, world: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-            side = ApiSide(*THREE)
+            side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(100)
@@ -234,7 +234,7 @@ class TestReport:
     ) -> None:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-            side = ApiSide(*THREE)
+            side = FakeInformer(*THREE)
             side.no_config_map = True
             side.behind(peers)
             lead(peers)
@@ -251,7 +251,7 @@ class TestReport:
         cluster.probes[4] = cluster.probes[3] = DEAD
         module = EtcdManager(CONFIG, world)
         async with alone(module, world=world) as peers:
-            ApiSide(*THREE).behind(peers)
+            FakeInformer(*THREE).behind(peers)
             lead(peers)
             await asyncio.sleep(16)
             assert module.gauges == {
@@ -271,7 +271,7 @@ class TestReport:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
         cluster.endpoint_problems = {"nonsense": "nonsense is not a client URL of etcd"}
         async with alone(EtcdManager(CONFIG, world), world=world) as peers:
-            side = ApiSide(*THREE)
+            side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(100)

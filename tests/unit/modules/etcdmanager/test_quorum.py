@@ -5,7 +5,7 @@ import pytest
 from modules.etcdmanager.members import Memory, Unresponsive
 from modules.etcdmanager.quorum import orphans
 from modules.etcdmanager.snapshot import Alarm, ClusterSnapshot, alarms, majority
-from tests.support.etcd.members import DEAD, HUNG, NODES, THREE, WELL, answer, judged, member, observed
+from tests.support.etcd.members import DEAD, HUNG, NODES, THREE, WELL, answer, evaluated, member, observed
 
 FIVE = tuple(member(number) for number in range(1, 6))
 WELL_FIVE = {number: answer(number) for number in range(1, 6)}
@@ -35,14 +35,14 @@ def test_majority(voters: int, needed: int) -> None:
     ],
 )  # fmt: skip
 def test_critical_nodes(look: ClusterSnapshot, critical: tuple[str, ...]) -> None:
-    assert judged(look).quorum.critical == critical
+    assert evaluated(look).quorum.critical == critical
 
 
 def test_reason_names_the_unresponsive_members() -> None:
-    assert judged(observed(probes={**WELL, 3: DEAD})).quorum.reason == (
+    assert evaluated(observed(probes={**WELL, 3: DEAD})).quorum.reason == (
         "2 of 3 voters respond, 2 are needed (unresponsive: m-3): losing another one would lose the quorum"
     )
-    assert judged(observed(probes={1: answer(1), 2: DEAD, 3: DEAD})).quorum.reason == (
+    assert evaluated(observed(probes={1: answer(1), 2: DEAD, 3: DEAD})).quorum.reason == (
         "1 of 3 voters respond, 2 are needed (unresponsive: m-2, m-3); no majority of them agrees on a leader"
     )
 
@@ -65,7 +65,7 @@ def test_reason_names_the_unresponsive_members() -> None:
     ],
 )  # fmt: skip
 def test_when_a_member_may_be_added(look: ClusterSnapshot, memory: Memory, why: str) -> None:
-    assert judged(look, memory).quorum.why_not_add == why
+    assert evaluated(look, memory).quorum.why_not_add == why
 
 
 def test_orphans_are_members_that_no_node_claims() -> None:

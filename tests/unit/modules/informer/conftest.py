@@ -8,8 +8,8 @@ from beehive.api.crd import crd
 from modules.demo.apiserver.server import Config as ServerConfig
 from modules.demo.apiserver.server import Server
 from modules.informer import Config
+from tests.support.contracts.api_fixture import ApiFixture
 from tests.support.contracts.faults import Proxy
-from tests.support.contracts.place import Place
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ async def proxy(server: Server) -> AsyncIterator[Proxy]:
 
 
 @pytest.fixture
-async def place(server: Server, proxy: Proxy) -> AsyncIterator[Place]:
+async def kube(server: Server, proxy: Proxy) -> AsyncIterator[ApiFixture]:
     """Connect the admin client directly to the server, and the informer through the proxy."""
-    async with Place(Config(server=server.address), Config(server=proxy.address)) as opened:
+    async with ApiFixture(Config(server=server.address), Config(server=proxy.address)) as opened:
         yield opened

@@ -6,14 +6,14 @@ import pytest
 
 from modules.demo.apiserver.server import Server
 from modules.informer import Config
+from tests.support.contracts.api_fixture import ApiFixture
 from tests.support.contracts.informer import InformerContract
 from tests.support.contracts.informer_others import InformerOthersContract
-from tests.support.contracts.place import Place
 
 
 @pytest.fixture
-async def place(server: Server) -> AsyncIterator[Place]:
-    async with Place(Config(server=server.address)) as opened:
+async def kube(server: Server) -> AsyncIterator[ApiFixture]:
+    async with ApiFixture(Config(server=server.address)) as opened:
         yield opened
 
 

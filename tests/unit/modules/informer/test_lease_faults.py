@@ -13,9 +13,9 @@ from beehive.messages.kubernetes import (
     Unreachable,
 )
 from beehive.messages.runtime import Draining
+from tests.support.contracts.api_fixture import NODES, ApiFixture, Object, until
 from tests.support.contracts.faults import Proxy, calls, hangs
 from tests.support.contracts.informer import guards, leading, op
-from tests.support.contracts.place import NODES, Object, Place, until
 from tests.support.fakes.peers import alone
 
 CORDON = (op("add", "/spec/unschedulable", True),)
@@ -25,10 +25,10 @@ def cordon(node: Object) -> PatchNode:
     return PatchNode(**guards(node), operations=CORDON)
 
 
-async def test_leader_stops_without_renewal_and_recovers(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
+async def test_leader_stops_without_renewal_and_recovers(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
     clock = asyncio.get_running_loop().time
-    async with leading(place) as peers:
+    async with leading(kube) as peers:
         proxy.fail(lambda request: "/leases" in request.path, hangs)
         hung = clock()
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until == 0.0, "the loss is told")
@@ -44,10 +44,10 @@ async def test_leader_stops_without_renewal_and_recovers(place: Place, proxy: Pr
         assert isinstance(answer, Patched)
 
 
-async def test_in_flight_write_is_abandoned_when_leadership_ends(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
+async def test_in_flight_write_is_abandoned_when_leadership_ends(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
     clock = asyncio.get_running_loop().time
-    async with leading(place, request_timeout=Duration(60)) as peers:
+    async with leading(kube, request_timeout=Duration(60)) as peers:
         proxy.fail(lambda request: request.method in {"PATCH", "PUT"}, hangs)
         began = clock()
         answer = await peers.ask(cordon(node), timeout=30)
@@ -55,91 +55,91 @@ async def test_in_flight_write_is_abandoned_when_leadership_ends(place: Place, p
         assert clock() - began < 3.0
 
 
-async def test_slow_write_survives_lease_renewal(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
+async def test_slow_write_survives_lease_renewal(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
 
     async def slowly(request: web.Request) -> web.StreamResponse:
-        await asyncio.sleep(float(place.config().lease.duration) + 1)
+        await asyncio.sleep(float(kube.config().lease.duration) + 1)
         return await proxy.forward(request)
 
-    async with leading(place, request_timeout=Duration(60)) as peers:
+    async with leading(kube, request_timeout=Duration(60)) as peers:
         proxy.fail(calls("PATCH", NODES), slowly)
         answer = await peers.ask(cordon(node), timeout=30)
         assert isinstance(answer, Patched)
 
 
-async def test_draining_process_does_not_acquire_lease(place: Place, proxy: Proxy) -> None:
-    lease = place.config().lease
-    path = f"/apis/coordination.k8s.io/v1/namespaces/{place.namespace}/leases"
+async def test_draining_process_does_not_acquire_lease(kube: ApiFixture, proxy: Proxy) -> None:
+    lease = kube.config().lease
+    path = f"/apis/coordination.k8s.io/v1/namespaces/{kube.namespace}/leases"
     held = {"holderIdentity": "somebody", "leaseDurationSeconds": 3600}
-    await place.make(path, {"metadata": {"name": lease.name}, "spec": held})
-    async with alone(place.informer(lease=lease)) as peers:
+    await kube.make(path, {"metadata": {"name": lease.name}, "spec": held})
+    async with alone(kube.informer(lease=lease)) as peers:
         peers.publish(Draining())
-        await place.merge(f"{path}/{lease.name}", {"spec": {"holderIdentity": ""}})
+        await kube.merge(f"{path}/{lease.name}", {"spec": {"holderIdentity": ""}})
         looked = proxy.count("/leases/")
         await until(lambda: proxy.count("/leases/") > looked + 3, "it looked again")
         assert not peers.all_of(LeadershipChanged)
-    assert (await place.get(f"{path}/{lease.name}"))["spec"]["holderIdentity"] == ""
+    assert (await kube.get(f"{path}/{lease.name}"))["spec"]["holderIdentity"] == ""
 
 
-async def test_shutdown_finishes_write_before_releasing_lease(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
-    lease = place.config().lease
-    path = f"/apis/coordination.k8s.io/v1/namespaces/{place.namespace}/leases/{lease.name}"
+async def test_shutdown_finishes_write_before_releasing_lease(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
+    lease = kube.config().lease
+    path = f"/apis/coordination.k8s.io/v1/namespaces/{kube.namespace}/leases/{lease.name}"
     holders: list[str] = []
 
     async def slowly(request: web.Request) -> web.StreamResponse:
         await asyncio.sleep(1)
-        holders.append((await place.get(path))["spec"].get("holderIdentity", ""))
+        holders.append((await kube.get(path))["spec"].get("holderIdentity", ""))
         return await proxy.forward(request)
 
-    async with leading(place, lease=lease) as peers:
+    async with leading(kube, lease=lease) as peers:
         proxy.fail(calls("PATCH", NODES), slowly)
         asked = asyncio.create_task(peers.ask(cordon(node)))
         await until(lambda: proxy.count("PATCH"), "the write is under way")
     assert isinstance(await asked, Patched), "who asked hears that it stands"
     assert len(holders) == 1
     assert holders[0], "not before nobody writes any more"
-    assert (await place.get(path))["spec"]["holderIdentity"] == ""
+    assert (await kube.get(path))["spec"]["holderIdentity"] == ""
 
 
-async def test_deleted_lease_is_recreated(place: Place, proxy: Proxy) -> None:
-    lease = place.config().lease
-    path = f"/apis/coordination.k8s.io/v1/namespaces/{place.namespace}/leases/{lease.name}"
-    async with leading(place, lease=lease) as peers:
-        await place.delete(path)
+async def test_deleted_lease_is_recreated(kube: ApiFixture, proxy: Proxy) -> None:
+    lease = kube.config().lease
+    path = f"/apis/coordination.k8s.io/v1/namespaces/{kube.namespace}/leases/{lease.name}"
+    async with leading(kube, lease=lease) as peers:
+        await kube.delete(path)
         renewals = len(peers.all_of(LeadershipChanged))
         await until(lambda: len(peers.all_of(LeadershipChanged)) > renewals + 1, "it is renewed again")
-        assert (await place.get(path))["spec"]["holderIdentity"]
+        assert (await kube.get(path))["spec"]["holderIdentity"]
         assert 0.0 not in [one.until for one in peers.all_of(LeadershipChanged)]
 
 
-async def test_stolen_lease_ends_leadership(place: Place, proxy: Proxy) -> None:
-    lease = place.config().lease
-    path = f"/apis/coordination.k8s.io/v1/namespaces/{place.namespace}/leases/{lease.name}"
-    async with leading(place, lease=lease) as peers:
-        await place.merge(path, {"spec": {"holderIdentity": "thief", "leaseDurationSeconds": 3600}})
+async def test_stolen_lease_ends_leadership(kube: ApiFixture, proxy: Proxy) -> None:
+    lease = kube.config().lease
+    path = f"/apis/coordination.k8s.io/v1/namespaces/{kube.namespace}/leases/{lease.name}"
+    async with leading(kube, lease=lease) as peers:
+        await kube.merge(path, {"spec": {"holderIdentity": "thief", "leaseDurationSeconds": 3600}})
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until == 0.0, "the loss is told")
-    assert (await place.get(path))["spec"]["holderIdentity"] == "thief"
+    assert (await kube.get(path))["spec"]["holderIdentity"] == "thief"
 
 
-async def test_new_term_waits_for_previous_expiry(place: Place, proxy: Proxy) -> None:
-    lease = place.config().lease
-    path = f"/apis/coordination.k8s.io/v1/namespaces/{place.namespace}/leases/{lease.name}"
+async def test_new_term_waits_for_previous_expiry(kube: ApiFixture, proxy: Proxy) -> None:
+    lease = kube.config().lease
+    path = f"/apis/coordination.k8s.io/v1/namespaces/{kube.namespace}/leases/{lease.name}"
     clock = asyncio.get_running_loop().time
-    async with leading(place, lease=msgspec.structs.replace(lease, renew_deadline=Duration(1.4))) as peers:
-        await place.merge(path, {"spec": {"holderIdentity": "thief"}})
+    async with leading(kube, lease=msgspec.structs.replace(lease, renew_deadline=Duration(1.4))) as peers:
+        await kube.merge(path, {"spec": {"holderIdentity": "thief"}})
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until == 0.0, "the loss is told")
         former = peers.all_of(LeadershipChanged)[-2].until
         assert clock() < former, "before its time"
-        await place.merge(path, {"spec": {"holderIdentity": ""}})
+        await kube.merge(path, {"spec": {"holderIdentity": ""}})
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until > 0.0, "it leads again")
         assert clock() >= former
 
 
-async def test_disabled_election_leads_without_lease(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
-    async with leading(place, leader_election=False) as peers:
+async def test_disabled_election_leads_without_lease(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
+    async with leading(kube, leader_election=False) as peers:
         answer = await peers.ask(cordon(node))
         assert isinstance(answer, Patched)
     assert proxy.count("/leases") == 0

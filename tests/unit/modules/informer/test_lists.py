@@ -14,8 +14,8 @@ from modules.informer.cache import Change
 from modules.informer.kinds import JOBS
 from modules.informer.reflector import Reflector
 from modules.informer.responses import Reply
+from tests.support.contracts.api_fixture import ApiFixture, until
 from tests.support.contracts.faults import Proxy, streams, watches
-from tests.support.contracts.place import Place, until
 from tests.support.fakes.peers import alone
 
 LARGE = tuple(f"edge-{number:040}" for number in range(5000))
@@ -24,12 +24,12 @@ LARGE = tuple(f"edge-{number:040}" for number in range(5000))
 class Reader:
     """A job reflector that records each decoded job and the number of event loop iterations before it."""
 
-    def __init__(self, place: Place) -> None:
+    def __init__(self, kube: ApiFixture) -> None:
         self.read: list[tuple[str, int]] = []
         self.turns = 0
         self.told: list[Change[NodeUpgradeJob]] = []
         kind = replace(JOBS, read=self._read)
-        self.reflector = Reflector(kind, place.client, place.config(), Environment(), self.told.extend)
+        self.reflector = Reflector(kind, kube.client, kube.config(), Environment(), self.told.extend)
 
     def _read(self, raw: bytes | msgspec.Raw) -> NodeUpgradeJob:
         job = JOBS.read(raw)
@@ -51,10 +51,10 @@ class Reader:
 
 
 @pytest.fixture
-async def reader(place: Place) -> Reader:
+async def reader(kube: ApiFixture) -> Reader:
     for name in ("a", "b", "c"):
-        await place.job(name, *LARGE)
-    return Reader(place)
+        await kube.job(name, *LARGE)
+    return Reader(kube)
 
 
 async def test_list_yields_between_large_objects(reader: Reader) -> None:
@@ -62,22 +62,22 @@ async def test_list_yields_between_large_objects(reader: Reader) -> None:
     assert len(set(turns)) == 3, turns
 
 
-async def test_only_changed_objects_are_decoded(reader: Reader, place: Place) -> None:
+async def test_only_changed_objects_are_decoded(reader: Reader, kube: ApiFixture) -> None:
     assert [name for name, _ in await reader.list()] == ["a", "b", "c"]
-    await place.suspend("b")
+    await kube.suspend("b")
     assert [name for name, _ in await reader.list()] == ["b"]
     assert len(reader.reflector.cache) == 3
     assert len(reader.told) == 4
 
 
 @pytest.mark.parametrize("body", [b"<html>Log in</html>", b"{}", b'{"metadata": {"resourceVersion": "x"}}'])
-async def test_invalid_list_with_status_200_is_unavailable(reader, place, monkeypatch, body) -> None:
+async def test_invalid_list_with_status_200_is_unavailable(reader, kube, monkeypatch, body) -> None:
     await reader.list()
 
     async def from_a_proxy(*_, **__):
         return Reply(200, body)
 
-    monkeypatch.setattr(place.client, "list", from_a_proxy)
+    monkeypatch.setattr(kube.client, "list", from_a_proxy)
     with pytest.raises(UnavailableError, match=r"not Kubernetes JSON|not a number"):
         await reader.reflector.fresh()
     assert len(reader.reflector.cache) == 3
@@ -90,11 +90,11 @@ async def test_all_objects_are_decoded_after_etcd_restore(reader: Reader) -> Non
     assert [name for name, _ in await reader.list()] == ["a", "b", "c"]
 
 
-async def test_watch_resumes_from_bookmark_without_list(place: Place, proxy: Proxy) -> None:
+async def test_watch_resumes_from_bookmark_without_list(kube: ApiFixture, proxy: Proxy) -> None:
     bookmark = '{"type":"BOOKMARK","object":{"kind":"Node","metadata":{"resourceVersion":"4711"}}}\n'
     proxy.fail(watches("/nodes"), streams(close=False))
     proxy.fail(watches("/nodes"), streams(bookmark), times=1)
-    async with alone(place.informer()) as peers:
+    async with alone(kube.informer()) as peers:
         await until(lambda: proxy.count("/nodes?watch") == 2, "it watches again")
         assert proxy.count("/nodes?watch=true&resourceVersion=4711&allowWatchBookmarks=true") == 1
         assert proxy.count("/nodes?limit") == 1

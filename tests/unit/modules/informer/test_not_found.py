@@ -5,9 +5,9 @@ import json
 import pytest
 
 from beehive.messages.kubernetes import GetSecret, NotFound, PatchJobStatus, PatchNode, Unreachable
+from tests.support.contracts.api_fixture import ApiFixture
 from tests.support.contracts.faults import Act, Proxy, answers, refuses
 from tests.support.contracts.informer import INIT, guards, leading, op
-from tests.support.contracts.place import Place
 
 NO_ROUTE = answers(404, "404 page not found")
 DEFINITION = "nodeupgradejobs.operations.kubeedge.io"
@@ -19,9 +19,9 @@ def not_found(name: str) -> Act:
 
 @pytest.mark.parametrize("act", [NO_ROUTE, refuses(404, "NotFound", "could not find the requested resource")])
 @pytest.mark.parametrize("conflict", [False, True], ids=["the write", "the reading after a conflict"])
-async def test_404_without_object_name_is_unavailable(place: Place, proxy: Proxy, act: Act, conflict: bool) -> None:
-    job, node = await place.job(), await place.node()
-    async with leading(place) as peers:
+async def test_404_without_object_name_is_unavailable(kube: ApiFixture, proxy: Proxy, act: Act, conflict: bool) -> None:
+    job, node = await kube.job(), await kube.node()
+    async with leading(kube) as peers:
         proxy.fail(lambda request: request.method == "PATCH", refuses(409, "Conflict") if conflict else act)
         proxy.fail(lambda request: request.method == "GET" and "/leases" not in request.path, act)
         cordon = PatchNode(**guards(node), operations=(op("add", "/spec/unschedulable", True),))
@@ -33,17 +33,17 @@ async def test_404_without_object_name_is_unavailable(place: Place, proxy: Proxy
         assert isinstance(of_secret, Unreachable)
 
 
-async def test_missing_status_subresource_is_not_deletion(place: Place, proxy: Proxy) -> None:
-    job = await place.job()
-    async with leading(place) as peers:
+async def test_missing_status_subresource_is_not_deletion(kube: ApiFixture, proxy: Proxy) -> None:
+    job = await kube.job()
+    async with leading(kube) as peers:
         proxy.fail(lambda request: request.path.endswith("/status"), not_found(job["metadata"]["name"]))
         answer = await peers.ask(PatchJobStatus(**guards(job), operations=INIT))
         assert isinstance(answer, Unreachable)
 
 
-async def test_job_is_missing_when_crd_is_deleted(place: Place, proxy: Proxy) -> None:
-    job = await place.job()
-    async with leading(place) as peers:
+async def test_job_is_missing_when_crd_is_deleted(kube: ApiFixture, proxy: Proxy) -> None:
+    job = await kube.job()
+    async with leading(kube) as peers:
         proxy.fail(lambda request: "/nodeupgradejobs/" in request.path, NO_ROUTE)
         proxy.fail(lambda request: request.path.endswith(DEFINITION), not_found(DEFINITION))
         assert await peers.ask(PatchJobStatus(**guards(job), operations=INIT)) == NotFound()

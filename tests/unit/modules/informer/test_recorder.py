@@ -12,7 +12,7 @@ from beehive.environment import Environment
 from modules.informer.client import Client
 from modules.informer.recorder import Recorder
 from modules.informer.responses import Reply
-from tests.support.informer import said
+from tests.support.informer import numbered_event
 
 pytestmark = pytest.mark.virtual_time
 
@@ -42,7 +42,7 @@ async def recording(world: Environment, busy: Any) -> AsyncIterator[tuple[Record
 async def test_events_wait_for_urgent_writes(world: Environment) -> None:
     loop = asyncio.get_running_loop()
     async with recording(world, lambda: loop.time() < 0.7) as (recorder, server):
-        recorder.record(said(0))
+        recorder.record(numbered_event(0))
         await asyncio.sleep(5)
     assert 0.7 <= server.at[0] <= 0.8
 
@@ -50,7 +50,7 @@ async def test_events_wait_for_urgent_writes(world: Environment) -> None:
 async def test_small_batches_are_written_under_constant_load(world: Environment) -> None:
     async with recording(world, lambda: True) as (recorder, server):
         for number in range(100):
-            recorder.record(said(number))
+            recorder.record(numbered_event(number))
         await asyncio.sleep(3.5)
         assert 16 <= len(server.at) <= 32, "a batch a second"
         await recorder.flush()
@@ -61,6 +61,6 @@ async def test_queue_holds_events_of_largest_fleet(world: Environment) -> None:
     """Queue two Events for each of 10,000 nodes before any is written."""
     async with recording(world, lambda: True) as (recorder, server):
         for number in range(20_000):
-            recorder.record(said(number))
+            recorder.record(numbered_event(number))
         await recorder.flush()
     assert (len(server.at), recorder.dropped) == (20_000, 0)

@@ -10,8 +10,8 @@ from beehive.environment import Environment
 from beehive.messages.kubernetes import JobChanged, ListJobs, ListNodes, NodeChanged, StoreRestored
 from modules.informer.client import MERGE_PATCH
 from modules.informer.module import Informer
-from tests.support.contracts.place import JOBS, NODES
-from tests.support.fakes.killable_cloud import Deeds, Theatre
+from tests.support.contracts.api_fixture import JOBS, NODES
+from tests.support.fakes.killable_cloud import CloudHarness, EffectLog
 from tests.support.fakes.peers import alone
 from tests.support.informer import cordon
 
@@ -20,27 +20,27 @@ pytestmark = pytest.mark.virtual_time
 
 async def with_backup(
     world: Environment, monkeypatch: pytest.MonkeyPatch
-) -> tuple[Theatre, Theatre, Callable[[], None]]:
+) -> tuple[CloudHarness, CloudHarness, Callable[[], None]]:
     """Return a cluster, its backup, and a function that routes the informer's new calls to the backup."""
-    theatre, backup = Theatre(world, ("a",)), Theatre(world, ("a",))
-    for one in (theatre, backup):
+    harness, backup = CloudHarness(world, ("a",)), CloudHarness(world, ("a",))
+    for one in (harness, backup):
         await one.furnish()
-    serving = [theatre.application]
+    serving = [harness.application]
 
     async def either(*call: Any) -> None:
         await serving[-1](*call)
 
-    monkeypatch.setattr(theatre, "application", either)
-    return theatre, backup, lambda: serving.append(backup.application)
+    monkeypatch.setattr(harness, "application", either)
+    return harness, backup, lambda: serving.append(backup.application)
 
 
 @pytest.mark.parametrize("found_by", ["a fresh list", "a write"])
 async def test_restore_restarts_all_watches(world: Environment, monkeypatch: pytest.MonkeyPatch, found_by: str) -> None:
-    theatre, backup, restore = await with_backup(world, monkeypatch)
+    harness, backup, restore = await with_backup(world, monkeypatch)
     for number in range(20):
-        await theatre.admin.patch(f"{NODES}/a", b'{"metadata":{"labels":{"lost":"%d"}}}' % number, MERGE_PATCH)
-    node = await theatre.get(f"{NODES}/a")
-    async with alone(Informer(theatre.reach, world, theatre.client_of(Deeds(0, False)))) as peers:
+        await harness.admin.patch(f"{NODES}/a", b'{"metadata":{"labels":{"lost":"%d"}}}' % number, MERGE_PATCH)
+    node = await harness.get(f"{NODES}/a")
+    async with alone(Informer(harness.reach, world, harness.client_of(EffectLog(0, False)))) as peers:
         await asyncio.sleep(1)
         restore()
         await (peers.ask(cordon(node)) if found_by == "a write" else peers.ask(ListJobs(fresh=True)))
@@ -59,8 +59,8 @@ async def test_fresh_list_detects_restore_after_only_bookmarks(
     world: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No job has changed since the backup, which is normal between upgrades."""
-    theatre, backup, restore = await with_backup(world, monkeypatch)
-    async with alone(Informer(theatre.reach, world, theatre.client_of(Deeds(0, False)))) as peers:
+    harness, backup, restore = await with_backup(world, monkeypatch)
+    async with alone(Informer(harness.reach, world, harness.client_of(EffectLog(0, False)))) as peers:
         await asyncio.sleep(600)  # only Lease renewals raise the revision
         restore()
         await peers.ask(ListJobs(fresh=True))  # as a new leader does

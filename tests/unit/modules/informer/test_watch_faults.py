@@ -20,6 +20,7 @@ from beehive.messages.kubernetes import (
 )
 from modules.demo.apiserver.server import Server
 from modules.informer import Config
+from tests.support.contracts.api_fixture import JOBS, NODES, ApiFixture, until
 from tests.support.contracts.faults import (
     Act,
     Proxy,
@@ -32,18 +33,17 @@ from tests.support.contracts.faults import (
     streams,
     watches,
 )
-from tests.support.contracts.informer import guards, hear, leading, op
-from tests.support.contracts.place import JOBS, NODES, Place, until
+from tests.support.contracts.informer import guards, leading, op, receive
 from tests.support.fakes.peers import Peers, alone
 
 GONE = '{"type":"ERROR","object":{"kind":"Status","code":410,"reason":"Expired","message":"too old"}}\n'
 BROKEN = '{"type":"ERROR","object":{"kind":"Status","code":500,"reason":"InternalError","message":"etcd"}}\n'
 
 
-async def sees(peers: Peers, place: Place, name: str, value: str) -> None:
+async def sees(peers: Peers, kube: ApiFixture, name: str, value: str) -> None:
     """Label the Node and wait until the change is published on the bus."""
-    await place.label(name, value)
-    await hear(peers, NodeChanged, lambda said: (said.node.metadata.labels or {}).get("step") == value)
+    await kube.label(name, value)
+    await receive(peers, NodeChanged, lambda said: (said.node.metadata.labels or {}).get("step") == value)
 
 
 @pytest.mark.parametrize(
@@ -79,60 +79,60 @@ async def sees(peers: Peers, place: Place, name: str, value: str) -> None:
         "breaks",
     ],
 )
-async def test_failed_watch_recovers(place: Place, proxy: Proxy, act: Act, lists_anew: bool) -> None:
+async def test_failed_watch_recovers(kube: ApiFixture, proxy: Proxy, act: Act, lists_anew: bool) -> None:
     """One Node changes and another is deleted while the watch is broken. Both are published afterwards."""
-    name, doomed = await _two(place)
-    async with alone(place.informer()) as peers:
+    name, doomed = await _two(kube)
+    async with alone(kube.informer()) as peers:
         fault = proxy.fail(watches("/nodes"), act, times=2)
         proxy.cut()
         await until(lambda: fault.hits > 0, "the fault was met")
         before = proxy.count("GET /api/v1/nodes?limit")
-        await place.delete(f"{NODES}/{doomed}")
-        await sees(peers, place, name, "after")
-        await hear(peers, NodeGone, lambda said: said.name == doomed)
+        await kube.delete(f"{NODES}/{doomed}")
+        await sees(peers, kube, name, "after")
+        await receive(peers, NodeGone, lambda said: said.name == doomed)
         assert {one.metadata.name for one in (await peers.ask(ListNodes())).items} == {name}
         if lists_anew:
             assert proxy.count("GET /api/v1/nodes?limit") > min(before, 1)
 
 
-async def _two(place: Place) -> tuple[str, str]:
-    return (await place.node())["metadata"]["name"], (await place.node())["metadata"]["name"]
+async def _two(kube: ApiFixture) -> tuple[str, str]:
+    return (await kube.node())["metadata"]["name"], (await kube.node())["metadata"]["name"]
 
 
-async def test_expired_continue_token_causes_unpaged_list(place: Place, proxy: Proxy) -> None:
+async def test_expired_continue_token_causes_unpaged_list(kube: ApiFixture, proxy: Proxy) -> None:
     for _ in range(3):
-        await place.node()
+        await kube.node()
     page = {"metadata": {"resourceVersion": "1", "continue": "expired"}, "items": []}
     proxy.fail(
         lambda r: lists("/nodes")(r) and "limit" in r.query and "continue" not in r.query,
         answers(200, json.dumps(page)),
     )
     proxy.fail(lambda r: "continue" in r.query, refuses(410, "Expired"))
-    async with alone(place.informer()) as peers:
+    async with alone(kube.informer()) as peers:
         assert len((await peers.ask(ListNodes())).items) == 3
     asked = [one for one in proxy.seen if one.startswith("GET /api/v1/nodes") and "watch" not in one]
     assert asked == ["GET /api/v1/nodes?limit=500", "GET /api/v1/nodes?limit=500&continue=expired", "GET /api/v1/nodes"]
 
 
-async def test_large_list_is_paginated(place: Place, proxy: Proxy) -> None:
+async def test_large_list_is_paginated(kube: ApiFixture, proxy: Proxy) -> None:
     names = [f"edge-{number:03}" for number in range(600)]
     for start in range(0, 600, 50):
         body = ({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}} for name in names[start : start + 50])
-        await asyncio.gather(*(place.make(NODES, one) for one in body))
-    async with alone(place.informer()) as peers:
+        await asyncio.gather(*(kube.make(NODES, one) for one in body))
+    async with alone(kube.informer()) as peers:
         assert sorted(one.metadata.name for one in (await peers.ask(ListNodes())).items) == names
     assert proxy.count("continue=") == 1
 
 
-async def test_half_open_watch_is_detected(place: Place, proxy: Proxy) -> None:
+async def test_half_open_watch_is_detected(kube: ApiFixture, proxy: Proxy) -> None:
     """A watch that stays silent for 1.5 times its timeout counts as dead."""
-    name = (await place.node())["metadata"]["name"]
+    name = (await kube.node())["metadata"]["name"]
     fault = proxy.fail(watches("/nodes"), streams(close=False), times=1)
     clock = asyncio.get_running_loop().time
-    async with alone(place.informer(watch_timeout=Duration(1))) as peers:
+    async with alone(kube.informer(watch_timeout=Duration(1))) as peers:
         await until(lambda: fault.hits > 0, "the watch is open")
         began = clock()
-        await sees(peers, place, name, "late")
+        await sees(peers, kube, name, "late")
         assert clock() - began < 4
 
 
@@ -141,9 +141,9 @@ def test_half_open_watch_default_limit_is_45_seconds() -> None:
 
 
 @pytest.mark.parametrize("act", [streams(), refuses(410, "Expired")], ids=["ends", "410"])
-async def test_immediately_closed_watches_back_off(place: Place, proxy: Proxy, act: Act) -> None:
+async def test_immediately_closed_watches_back_off(kube: ApiFixture, proxy: Proxy, act: Act) -> None:
     proxy.fail(watches("/nodes"), act)
-    async with alone(place.informer()):
+    async with alone(kube.informer()):
         await until(lambda: proxy.count("watch=true&resourceVersion") > 0, "it watches")
         start = len(proxy.seen)
         await asyncio.sleep(2)
@@ -151,25 +151,25 @@ async def test_immediately_closed_watches_back_off(place: Place, proxy: Proxy, a
     assert 2 <= len(asked) <= 13, asked
 
 
-async def test_unreachable_server_is_shown_as_wait_reason(place: Place, proxy: Proxy, server: Server) -> None:
+async def test_unreachable_server_is_shown_as_wait_reason(kube: ApiFixture, proxy: Proxy, server: Server) -> None:
     gone = Proxy("http://127.0.0.1:1")
     async with gone:
         pass
-    async with Place(Config(server=gone.address)) as nowhere, alone(nowhere.informer(), ready=False) as peers:
+    async with ApiFixture(Config(server=gone.address)) as nowhere, alone(nowhere.informer(), ready=False) as peers:
         said = f"the API server at {gone.address}: connection refused"
         await until(lambda: peers.module.waits_for == said, f"it says {said!r}")
         assert not peers.module.is_ready.is_set()
 
 
-async def test_ready_only_after_all_lists(place: Place, proxy: Proxy) -> None:
-    await place.node()
+async def test_ready_only_after_all_lists(kube: ApiFixture, proxy: Proxy) -> None:
+    await kube.node()
     proxy.fail(lists("/nodeupgradejobs"), refuses(503, "ServiceUnavailable", "etcd is away"))
-    async with alone(place.informer(), ready=False) as peers:
+    async with alone(kube.informer(), ready=False) as peers:
         await until(lambda: "etcd is away" in peers.module.waits_for, "it says why")
         await peers.heard(NodeChanged)
         assert not peers.module.is_ready.is_set()
         early = asyncio.ensure_future(peers.ask(ListJobs(), timeout=20))
-        job = await place.job()
+        job = await kube.job()
         await asyncio.sleep(0)
         assert not early.done()
         proxy.heal()
@@ -190,63 +190,63 @@ async def test_ready_only_after_all_lists(place: Place, proxy: Proxy) -> None:
     ],
     ids=["no definition", "no right", "no identity", "no JSON", "no version", "breaks"],
 )
-async def test_list_error_is_shown_as_wait_reason(place: Place, proxy: Proxy, act: Act, said: str) -> None:
+async def test_list_error_is_shown_as_wait_reason(kube: ApiFixture, proxy: Proxy, act: Act, said: str) -> None:
     proxy.fail(lists("/nodeupgradejobs"), act)
-    async with alone(place.informer(), ready=False) as peers:
+    async with alone(kube.informer(), ready=False) as peers:
         await until(lambda: said in peers.module.waits_for, f"it says {said!r}")
         proxy.heal()
         await asyncio.wait_for(peers.module.is_ready.wait(), 20)
 
 
-async def test_hung_list_times_out(place: Place, proxy: Proxy) -> None:
+async def test_hung_list_times_out(kube: ApiFixture, proxy: Proxy) -> None:
     proxy.fail(lists("/nodes"), hangs, times=1)
-    async with alone(place.informer(list_timeout=Duration(0.5)), ready=False) as peers:
+    async with alone(kube.informer(list_timeout=Duration(0.5)), ready=False) as peers:
         await until(lambda: "the request timed out" in peers.module.waits_for, "it says so")
         await asyncio.wait_for(peers.module.is_ready.wait(), 20)
 
 
-async def test_outage_is_reported_and_cleared(place: Place, proxy: Proxy) -> None:
-    name = (await place.node())["metadata"]["name"]
-    async with alone(place.informer()) as peers:
+async def test_outage_is_reported_and_cleared(kube: ApiFixture, proxy: Proxy) -> None:
+    name = (await kube.node())["metadata"]["name"]
+    async with alone(kube.informer()) as peers:
         assert peers.module.waits_for == ""
         proxy.fail(lambda _: True, refuses(503, "ServiceUnavailable", "starting"))
         proxy.cut()
         await until(lambda: "starting" in peers.module.waits_for, "the outage shows")
         assert peers.module.is_ready.is_set()  # it stays ready, so other modules keep running
         proxy.heal()
-        await sees(peers, place, name, "back")
+        await sees(peers, kube, name, "back")
         await until(lambda: peers.module.waits_for == "", "it is over")
 
 
-async def test_invalid_object_does_not_affect_others(place: Place, proxy: Proxy) -> None:
+async def test_invalid_object_does_not_affect_others(kube: ApiFixture, proxy: Proxy) -> None:
     """The invalid object appears in both a list and a watch, and the other objects are still published."""
-    name = (await place.node())["metadata"]["name"]
+    name = (await kube.node())["metadata"]["name"]
     strange = {"metadata": {"name": "strange", "uid": "u", "resourceVersion": "2"}, "spec": {"unschedulable": "maybe"}}
-    good = (await place.get(f"{NODES}/{name}")) | {"kind": "Node"}
+    good = (await kube.get(f"{NODES}/{name}")) | {"kind": "Node"}
     version = good["metadata"]["resourceVersion"]
     page = {"metadata": {"resourceVersion": version}, "items": [strange, good, {"no": "metadata"}, 7]}
     proxy.fail(lists("/nodes"), answers(200, json.dumps(page)), times=1)
     event = {"type": "MODIFIED", "object": strange | {"metadata": {"name": "strange", "resourceVersion": version}}}
     proxy.fail(watches("/nodes"), streams(json.dumps(event) + "\n"), times=1)
-    async with alone(place.informer()) as peers:
+    async with alone(kube.informer()) as peers:
         assert [one.metadata.name for one in (await peers.ask(ListNodes())).items] == [name]
-        await sees(peers, place, name, "fine")
+        await sees(peers, kube, name, "fine")
 
 
-async def test_delayed_watch_does_not_revert_write(place: Place, proxy: Proxy) -> None:
+async def test_delayed_watch_does_not_revert_write(kube: ApiFixture, proxy: Proxy) -> None:
     """Events from before a write arrive after its response. The cache keeps the response and publishes it once."""
-    node = await place.node()
+    node = await kube.node()
     name = node["metadata"]["name"]
-    async with leading(place, watch_timeout=Duration(20)) as peers:
+    async with leading(kube, watch_timeout=Duration(20)) as peers:
         proxy.held.clear()
-        await place.label(name, "one")
-        node = await place.label(name, "two")
+        await kube.label(name, "one")
+        node = await kube.label(name, "two")
         cordon = (op("add", "/spec/unschedulable", True),)
         answer = await peers.ask(PatchNode(**guards(node), operations=cordon))
         assert isinstance(answer, Patched)
         proxy.held.set()
-        await place.node("witness")
-        await hear(peers, NodeChanged, lambda said: said.node.metadata.name == "witness")
+        await kube.node("witness")
+        await receive(peers, NodeChanged, lambda said: said.node.metadata.name == "witness")
         told = [said.node for said in peers.all_of(NodeChanged) if said.node.metadata.name == name]
         assert told[-1] == answer.object
         assert [(one.metadata.labels or {}).get("step") for one in told] == [None, "two"]
@@ -254,35 +254,35 @@ async def test_delayed_watch_does_not_revert_write(place: Place, proxy: Proxy) -
         assert kept[name] == answer.object
 
 
-async def test_fresh_list_sees_changes_before_watch(place: Place, proxy: Proxy) -> None:
-    async with alone(place.informer(watch_timeout=Duration(20))) as peers:
+async def test_fresh_list_sees_changes_before_watch(kube: ApiFixture, proxy: Proxy) -> None:
+    async with alone(kube.informer(watch_timeout=Duration(20))) as peers:
         proxy.held.clear()
-        doomed = await place.job()
+        doomed = await kube.job()
         proxy.held.set()
-        await hear(peers, JobChanged, lambda said: said.job.metadata.uid == doomed["metadata"]["uid"])
+        await receive(peers, JobChanged, lambda said: said.job.metadata.uid == doomed["metadata"]["uid"])
         proxy.held.clear()
-        await place.delete(f"{JOBS}/{doomed['metadata']['name']}")
-        made = await place.job()
+        await kube.delete(f"{JOBS}/{doomed['metadata']['name']}")
+        made = await kube.job()
         assert [one.metadata.uid for one in (await peers.ask(ListJobs())).items] == [doomed["metadata"]["uid"]]
         fresh = await peers.ask(ListJobs(fresh=True))
         assert [one.metadata.uid for one in fresh.items] == [made["metadata"]["uid"]]
         proxy.held.set()
-        witness = await place.job()
-        await hear(peers, JobChanged, lambda said: said.job.metadata.uid == witness["metadata"]["uid"])
+        witness = await kube.job()
+        await receive(peers, JobChanged, lambda said: said.job.metadata.uid == witness["metadata"]["uid"])
         told = [said.job.metadata.uid for said in peers.all_of(JobChanged)]
         assert told.count(made["metadata"]["uid"]) == 1
         listed = {one.metadata.uid for one in (await peers.ask(ListJobs())).items}
         assert listed == {made["metadata"]["uid"], witness["metadata"]["uid"]}
 
 
-async def test_overtaken_list_is_discarded(place: Place, proxy: Proxy) -> None:
+async def test_overtaken_list_is_discarded(kube: ApiFixture, proxy: Proxy) -> None:
     """A list read before a job's creation arrives after a newer list. The job must not be reported as deleted."""
-    async with alone(place.informer(watch_timeout=Duration(20))) as peers:
+    async with alone(kube.informer(watch_timeout=Duration(20))) as peers:
         await until(lambda: proxy.count("/nodeupgradejobs?watch"), "the watch is open, so that it can be cut")
         arrive = asyncio.Event()
 
         async def slowly(request: web.Request) -> web.StreamResponse:
-            listed = await place.get(request.path)
+            listed = await kube.get(request.path)
             await arrive.wait()
             return web.json_response(listed)
 
@@ -290,18 +290,18 @@ async def test_overtaken_list_is_discarded(place: Place, proxy: Proxy) -> None:
         proxy.fail(watches("/nodeupgradejobs"), refuses(410, "Expired"), times=1)
         proxy.cut()
         await until(lambda: late.hits > 0, "the list is being read anew")
-        job = await place.job()
+        job = await kube.job()
         fresh = await peers.ask(ListJobs(fresh=True))
         assert [one.metadata.uid for one in fresh.items] == [job["metadata"]["uid"]]
         arrive.set()
-        witness = await place.job()
-        await hear(peers, JobChanged, lambda said: said.job.metadata.uid == witness["metadata"]["uid"])
+        witness = await kube.job()
+        await receive(peers, JobChanged, lambda said: said.job.metadata.uid == witness["metadata"]["uid"])
         assert not peers.all_of(JobGone)
         assert len((await peers.ask(ListJobs())).items) == 2
 
 
-async def test_failed_fresh_list_fails_request(place: Place, proxy: Proxy) -> None:
-    async with alone(place.informer()) as peers:
+async def test_failed_fresh_list_fails_request(kube: ApiFixture, proxy: Proxy) -> None:
+    async with alone(kube.informer()) as peers:
         proxy.fail(lists("/nodeupgradejobs"), refuses(503, "ServiceUnavailable", "starting"))
         with pytest.raises(PeerFailedError, match="starting"):
             await peers.ask(ListJobs(fresh=True))

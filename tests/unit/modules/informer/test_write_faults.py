@@ -26,9 +26,9 @@ from modules.demo.apiserver.server import Server
 from modules.informer import Config
 from modules.informer.config import Lease
 from modules.informer.module import Informer
+from tests.support.contracts.api_fixture import NODES, ApiFixture, until
 from tests.support.contracts.faults import Act, Proxy, answers, breaks, calls, hangs, refuses
 from tests.support.contracts.informer import leading
-from tests.support.contracts.place import NODES, Place, until
 from tests.support.fakes.peers import alone
 from tests.support.informer import cordon
 
@@ -54,10 +54,10 @@ SLOW = Lease(duration=Duration(15), renew_deadline=Duration(10), retry_period=Du
     ids=["500", "503", "504", "401", "429", "302", "403", "400", "413", "no object", "breaks", "hangs"],
 )
 async def test_write_result_by_fault(
-    place: Place, proxy: Proxy, act: Act, kind: type[Unreachable | Rejected], said: str
+    kube: ApiFixture, proxy: Proxy, act: Act, kind: type[Unreachable | Rejected], said: str
 ) -> None:
-    node = await place.node()
-    async with leading(place, request_timeout=Duration(1)) as peers:
+    node = await kube.node()
+    async with leading(kube, request_timeout=Duration(1)) as peers:
         proxy.fail(calls("PATCH", NODES), act)
         answer = await peers.ask(cordon(node))
         assert isinstance(answer, kind), answer
@@ -67,9 +67,9 @@ async def test_write_result_by_fault(
         assert isinstance(again, Patched)
 
 
-async def test_retry_after_delay_is_excluded_from_latency(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
-    async with leading(place) as peers:
+async def test_retry_after_delay_is_excluded_from_latency(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
+    async with leading(kube) as peers:
         proxy.fail(calls("PATCH", NODES), refuses(429, "TooManyRequests", "later", retry_after="1"), times=2)
         begun = asyncio.get_running_loop().time()
         answer = await peers.ask(cordon(node))
@@ -78,10 +78,10 @@ async def test_retry_after_delay_is_excluded_from_latency(place: Place, proxy: P
     assert 0 < answer.took < took - 1.9, "the two delays of one second do not count"
 
 
-async def test_429_is_retried_after_requested_delay(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
+async def test_429_is_retried_after_requested_delay(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
     clock = asyncio.get_running_loop().time
-    async with leading(place, request_timeout=Duration(6), lease=SLOW) as peers:
+    async with leading(kube, request_timeout=Duration(6), lease=SLOW) as peers:
         fault = proxy.fail(calls("PATCH", NODES), refuses(429, "TooManyRequests", retry_after="1"), times=2)
         began = clock()
         answer = await peers.ask(cordon(node))
@@ -90,28 +90,28 @@ async def test_429_is_retried_after_requested_delay(place: Place, proxy: Proxy) 
         assert clock() - began >= 2
 
 
-async def test_conflict_with_failed_reread_is_unavailable(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
-    async with leading(place) as peers:
-        await place.label(node["metadata"]["name"], "changed")
+async def test_conflict_with_failed_reread_is_unavailable(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
+    async with leading(kube) as peers:
+        await kube.label(node["metadata"]["name"], "changed")
         proxy.fail(calls("GET", f"{NODES}/"), refuses(500, "InternalError", "etcd is away"))
         answer = await peers.ask(cordon(node))
         assert answer == Unreachable("etcd is away")
 
 
-async def test_conflict_retries_are_limited(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
-    async with leading(place) as peers:
+async def test_conflict_retries_are_limited(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
+    async with leading(kube) as peers:
         fault = proxy.fail(calls("PATCH", NODES), refuses(409, "Conflict"))
         answer = await peers.ask(cordon(node))
         assert isinstance(answer, Conflict)
         assert fault.hits <= 3
 
 
-async def test_timeout_grows_after_slow_write(place: Place, proxy: Proxy) -> None:
+async def test_timeout_grows_after_slow_write(kube: ApiFixture, proxy: Proxy) -> None:
     """The server abandons a write when the client times out, so a fixed timeout could block a large job forever."""
-    node = await place.node()
-    async with leading(place, request_timeout=Duration(1), lease=SLOW) as peers:
+    node = await kube.node()
+    async with leading(kube, request_timeout=Duration(1), lease=SLOW) as peers:
 
         async def slowly(request: web.Request) -> web.StreamResponse:
             await asyncio.sleep(1.5)
@@ -126,10 +126,10 @@ async def test_timeout_grows_after_slow_write(place: Place, proxy: Proxy) -> Non
         assert isinstance(second, Patched)
 
 
-async def test_slow_write_does_not_block_others(place: Place, proxy: Proxy) -> None:
-    slow, quick = await place.node(), await place.node()
+async def test_slow_write_does_not_block_others(kube: ApiFixture, proxy: Proxy) -> None:
+    slow, quick = await kube.node(), await kube.node()
     path = f"{NODES}/{slow['metadata']['name']}"
-    async with leading(place, request_timeout=Duration(5), lease=SLOW) as peers:
+    async with leading(kube, request_timeout=Duration(5), lease=SLOW) as peers:
         gate = asyncio.Event()
 
         async def later(request: web.Request) -> web.StreamResponse:
@@ -147,9 +147,9 @@ async def test_slow_write_does_not_block_others(place: Place, proxy: Proxy) -> N
         assert isinstance(await waiting, Patched)
 
 
-async def test_cancelled_write_is_not_sent(place: Place, proxy: Proxy) -> None:
-    first, second = await place.node(), await place.node()
-    async with leading(place, max_concurrent_writes=1, request_timeout=Duration(5), lease=SLOW) as peers:
+async def test_cancelled_write_is_not_sent(kube: ApiFixture, proxy: Proxy) -> None:
+    first, second = await kube.node(), await kube.node()
+    async with leading(kube, max_concurrent_writes=1, request_timeout=Duration(5), lease=SLOW) as peers:
         gate = asyncio.Event()
 
         async def later(request: web.Request) -> web.StreamResponse:
@@ -165,21 +165,21 @@ async def test_cancelled_write_is_not_sent(place: Place, proxy: Proxy) -> None:
         two.cancel()
         gate.set()
         assert isinstance(await one, Patched)
-        third = await peers.ask(cordon(await place.node()))
+        third = await peers.ask(cordon(await kube.node()))
         assert isinstance(third, Patched)
-        assert not (await place.get(f"{NODES}/{second['metadata']['name']}"))["spec"].get("unschedulable")
+        assert not (await kube.get(f"{NODES}/{second['metadata']['name']}"))["spec"].get("unschedulable")
         assert proxy.count("PATCH") == 2
 
 
-async def test_shutdown_finishes_in_flight_writes(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
+async def test_shutdown_finishes_in_flight_writes(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
     gate = asyncio.Event()
 
     async def later(request: web.Request) -> web.StreamResponse:
         await gate.wait()
         return await proxy.forward(request)
 
-    async with leading(place, request_timeout=Duration(5)) as peers:
+    async with leading(kube, request_timeout=Duration(5)) as peers:
         proxy.fail(calls("PATCH", NODES), later)
         asked = asyncio.ensure_future(peers.ask(cordon(node)))
         await until(lambda: proxy.count("PATCH"), "the write is on its way")
@@ -194,7 +194,7 @@ async def test_rejected_token_is_reloaded(tmp_path: Path) -> None:
     settings = ServerConfig(crds=[crd()], namespaces=["kubeedge"], token="right")
     async with Server(settings) as server:
         reach = Config(server=server.address, token_file=str(token))
-        async with Place(reach) as place, alone(place.informer(), ready=False) as peers:
+        async with ApiFixture(reach) as kube, alone(kube.informer(), ready=False) as peers:
             await until(lambda: "no such file" in peers.module.waits_for, "it misses the token file")
             token.write_text("wrong\n")
             await until(lambda: "nauthorized" in peers.module.waits_for, "the token is refused")
@@ -205,23 +205,26 @@ async def test_rejected_token_is_reloaded(tmp_path: Path) -> None:
 
 
 async def test_missing_namespace_is_reported(server: Server, proxy: Proxy) -> None:
-    async with Place(Config(server=server.address, namespace="nowhere")) as place, alone(place.informer()) as peers:
+    async with (
+        ApiFixture(Config(server=server.address, namespace="nowhere")) as kube,
+        alone(kube.informer()) as peers,
+    ):
         advice = "kubectl create namespace nowhere"
         await until(lambda: advice in peers.module.waits_for, "the advice about the Lease")
         answer = await peers.ask(PutSecret(name="a", data={}, resource_version=""))
         assert isinstance(answer, Unreachable)
         assert advice in answer.reason
-        await place.make("/api/v1/namespaces", {"metadata": {"name": "nowhere"}})
+        await kube.make("/api/v1/namespaces", {"metadata": {"name": "nowhere"}})
         await until(lambda: not peers.module.waits_for, "all is well")
 
 
 # ---- Events --------------------------------------------------------------------------------------------------------
 
 
-async def test_event_flood_does_not_block_writes(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
+async def test_event_flood_does_not_block_writes(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
     name, uid = node["metadata"]["name"], node["metadata"]["uid"]
-    async with leading(place, lease=SLOW) as peers:
+    async with leading(kube, lease=SLOW) as peers:
         proxy.fail(calls("POST", "/events"), hangs)
         for number in range(4000):
             said = RecordEvent(kind="Node", name=name, uid=f"{uid}{number}", reason="Started", note="x")
@@ -231,9 +234,9 @@ async def test_event_flood_does_not_block_writes(place: Place, proxy: Proxy) -> 
         assert proxy.count("/events") <= 16, "one batch"
 
 
-async def test_failed_event_is_retried(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
-    async with alone(place.informer()) as peers:
+async def test_failed_event_is_retried(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
+    async with alone(kube.informer()) as peers:
         proxy.fail(calls("POST", "/events"), breaks, times=1)
         await peers.send(
             RecordEvent(
@@ -242,7 +245,7 @@ async def test_failed_event_is_retried(place: Place, proxy: Proxy) -> None:
         )
 
         async def there() -> bool:
-            return bool((await place.get("/api/v1/namespaces/default/events"))["items"])
+            return bool((await kube.get("/api/v1/namespaces/default/events"))["items"])
 
         await until(there, "the Event")
 
@@ -250,19 +253,19 @@ async def test_failed_event_is_retried(place: Place, proxy: Proxy) -> None:
 # ---- failure -------------------------------------------------------------------------------------------------------
 
 
-async def test_task_exception_fails_module_unwrapped(place: Place) -> None:
+async def test_task_exception_fails_module_unwrapped(kube: ApiFixture) -> None:
     def broken() -> float:
         raise ZeroDivisionError("chance is out of order")
 
     world = Environment(random=broken)
     with pytest.raises(ExceptionGroup) as failed:
-        async with alone(Informer(place.config(), world), ready=False) as peers:
+        async with alone(Informer(kube.config(), world), ready=False) as peers:
             await asyncio.wait_for(peers.heard(LeadershipChanged), 20)
     assert failed.group_contains(ZeroDivisionError, match="chance is out of order", depth=1)
 
 
-async def test_patch_of_deleted_object_returns_missing(place: Place, proxy: Proxy) -> None:
-    node = await place.node()
-    await place.delete(f"{NODES}/{node['metadata']['name']}")
-    async with leading(place) as peers:
+async def test_patch_of_deleted_object_returns_missing(kube: ApiFixture, proxy: Proxy) -> None:
+    node = await kube.node()
+    await kube.delete(f"{NODES}/{node['metadata']['name']}")
+    async with leading(kube) as peers:
         assert await peers.ask(cordon(node)) == NotFound()

@@ -17,7 +17,7 @@ from modules.upgrader.download import Download
 from modules.upgrader.host.host import Host
 from modules.upgrader.images import architecture_of, host_architecture
 from tests.support.fakes.edge_host import NEW, EdgeHost
-from tests.support.upgrader.fake_registry import Answer, FakeRegistry
+from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse
 from tests.support.upgrader.image_builder import REPOSITORY, Layout
 
 AUTH = base64.b64encode(b"bee:hi:ve").decode()
@@ -30,7 +30,7 @@ async def test_host_uses_the_configured_auth_file(edge: Callable[..., EdgeHost],
         registry.change = lambda asked, answer: (
             answer
             if asked.headers.get("authorization") == f"Basic {AUTH}"
-            else Answer(401, {"WWW-Authenticate": 'Basic realm="private"'})
+            else FakeResponse(401, {"WWW-Authenticate": 'Basic realm="private"'})
         )
         file = tmp_path / "registries.json"
         file.write_text(json.dumps({"auths": {registry.address: {"auth": AUTH}}}))

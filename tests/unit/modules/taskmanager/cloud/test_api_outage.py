@@ -13,7 +13,7 @@ from modules.informer.responses import Reply, write_failure
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import a_report, phases, success
-from tests.support.taskmanager.controller import Cluster, Write, away
+from tests.support.taskmanager.controller import Cluster, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -53,7 +53,7 @@ async def test_writes_resume_soon_after_an_outage(world: Environment, kind: type
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
         await cluster.rest()
-        cluster.tampers = lambda request: away(request) if isinstance(request, kind) else None
+        cluster.tampers = lambda request: unreachable(request) if isinstance(request, kind) else None
         await cluster.say("a", success(**MINE))
         await cluster.rest(outage)
         cluster.tampers = None
@@ -83,7 +83,7 @@ async def must_have_their_whole_time(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize(
     ("answer", "outage"),
-    [(answer, outage) for answer in (away(None), FORBIDDEN) for outage in (275, 298, 300.5, 306, 402, 407)],
+    [(answer, outage) for answer in (unreachable(None), FORBIDDEN) for outage in (275, 298, 300.5, 306, 402, 407)],
 )
 async def test_outage_before_cordon_fails_no_node(world: Environment, answer: object, outage: float) -> None:
     cluster = connected(world, "a", "b")
@@ -101,8 +101,8 @@ async def test_assignment_found_after_outage_fails_no_node(world: Environment) -
         if cluster.status().phase != "Init":
             return None
         cluster.store.patched(request)
-        cluster.tampers = away
-        return away(request)
+        cluster.tampers = unreachable
+        return unreachable(request)
 
     cluster.tampers = stores_the_marks_and_goes
     async with cluster.planner(SHIPPED):
@@ -113,7 +113,7 @@ async def test_assignment_found_after_outage_fails_no_node(world: Environment) -
 
 async def test_abort_ends_a_job_whose_cordon_hangs(world: Environment) -> None:
     cluster = connected(world, "a")
-    cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
+    cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
         await cluster.rest(400)
@@ -129,7 +129,7 @@ async def test_outage_before_cordon_spares_a_previously_busy_node(world: Environ
         await cluster.rest()
         await cluster.say("a", a_report(1, code="Busy", **MINE))
         await cluster.rest()
-        fail_from_the_first_cordon(cluster, away(None))
+        fail_from_the_first_cordon(cluster, unreachable(None))
         await cluster.rest(400)
         cluster.tampers = None
         await cluster.rest(BACK)
@@ -139,11 +139,11 @@ async def test_outage_before_cordon_spares_a_previously_busy_node(world: Environ
 @pytest.mark.parametrize("end", ["it passes", "the job is deleted"])
 async def test_node_patch_warning_lasts_only_while_it_applies(world: Environment, end: str) -> None:
     cluster = connected(world, "a", "b")
-    cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
+    cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
     async with cluster.planner(SHIPPED):
         cluster.apply("a", "b", concurrency=2)
         await cluster.rest(60)
-        assert cluster.manager.warning == f"node a cannot be written (and 1 more): {away(None).reason}"
+        assert cluster.manager.warning == f"node a cannot be written (and 1 more): {unreachable(None).reason}"
         if end == "it passes":
             cluster.tampers = None
         else:
@@ -160,7 +160,7 @@ async def test_long_outage_does_not_accumulate_statuses(world: Environment) -> N
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
         await cluster.rest()
-        cluster.tampers, before = away, statuses()
+        cluster.tampers, before = unreachable, statuses()
         await cluster.say("a", success(**MINE))
         await cluster.rest(3600)
         assert statuses() - before <= 1
@@ -171,8 +171,8 @@ async def test_first_of_many_unanswered_writes_is_recognised(world: Environment)
 
     def stores_and_goes(request: Write) -> object:
         cluster.store.patched(request)
-        cluster.tampers = away
-        return away(request)
+        cluster.tampers = unreachable
+        return unreachable(request)
 
     async with cluster.planner(SHIPPED):
         cluster.apply("a")

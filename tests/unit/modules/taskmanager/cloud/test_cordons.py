@@ -11,7 +11,7 @@ from beehive.environment import Environment
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import JobChanged, NodeGone, PatchJob, PatchNode, Rejected
 from tests.support.fakes.jobs import NEW, OLD, phases, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, Write, away
+from tests.support.taskmanager.controller import Cluster, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -105,7 +105,7 @@ async def test_next_leader_finishes_uncordon_and_history(world: Environment) -> 
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
-        cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
+        cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
         await cluster.say("a", success(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
     cluster.tampers = None
@@ -207,7 +207,7 @@ async def test_rejected_cordon_fails_node_at_its_deadline(world: Environment) ->
 
 async def test_delayed_cordon_starts_the_node(world: Environment) -> None:
     cluster = Cluster(world, "a")
-    cluster.tampers = lambda request: away(request) if isinstance(request, PatchNode) else None
+    cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=600)

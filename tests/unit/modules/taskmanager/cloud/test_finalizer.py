@@ -7,7 +7,7 @@ from beehive.api.nodeupgradejob import FINALIZER
 from beehive.environment import Environment
 from beehive.messages.kubernetes import JobChanged, PatchJob, PatchNode, Rejected
 from tests.support.fakes.jobs import rolled_back, success
-from tests.support.taskmanager.controller import Cluster, Write, away
+from tests.support.taskmanager.controller import Cluster, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 
@@ -103,7 +103,7 @@ async def test_lost_release_response_leaves_no_warning(world: Environment) -> No
     cluster = Cluster(world, "a")
 
     def lose_the_response(request: Write) -> object:
-        return away(cluster.commit(request)) if isinstance(request, PatchJob) else None
+        return unreachable(cluster.commit(request)) if isinstance(request, PatchJob) else None
 
     async with cluster.planner():
         job = await start(cluster)

@@ -11,7 +11,7 @@ from beehive.messages.kubernetes import Jobs, PatchJob, PatchNode, RecordEvent
 from modules.console.job import actions
 from modules.console.job.explain import reasons
 from tests.support.fakes.jobs import phases
-from tests.support.taskmanager.controller import Cluster, away
+from tests.support.taskmanager.controller import Cluster, unreachable
 from tests.vectors import vector
 
 pytestmark = pytest.mark.virtual_time
@@ -90,7 +90,7 @@ async def test_hold_and_release_survive_leader_changes(world, begun):
 @both_kinds
 async def test_a_release_before_the_first_status_write_counts(world, begun):
     cluster = left_over(world, begun)
-    cluster.tampers = lambda write: None if isinstance(write, PatchJob | PatchNode) else away(write)
+    cluster.tampers = lambda write: None if isinstance(write, PatchJob | PatchNode) else unreachable(write)
     async with cluster.planner():
         await cluster.rest()
         assert (cluster.store.jobs["north"].spec.suspend, touched(cluster)) == (True, False)
@@ -104,7 +104,7 @@ async def test_a_release_before_the_first_status_write_counts(world, begun):
 @both_kinds
 async def test_no_node_is_touched_while_the_hold_cannot_be_written(world, begun):
     cluster = left_over(world, begun)
-    cluster.tampers = lambda write: away(write) if isinstance(write, PatchJob) else None
+    cluster.tampers = lambda write: unreachable(write) if isinstance(write, PatchJob) else None
     async with cluster.planner():
         await cluster.rest(100)
         assert cluster.store.writes == []

@@ -10,7 +10,7 @@ from beehive.environment import Environment
 from beehive.messages.kubernetes import Patched, PatchJobStatus
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import NEW, OLD, phases, success
-from tests.support.taskmanager.controller import Cluster, Write, away
+from tests.support.taskmanager.controller import Cluster, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -30,12 +30,12 @@ class Deaf:
             return None
         self.writes += 1
         if self.refuses:
-            return away(request)
+            return unreachable(request)
         if self.writes not in self.numbers:
             return None
         answer = self.cluster.commit(request) if self.watched else self.cluster.store.patched(request)
         self.lost += isinstance(answer, Patched)
-        return away(request)
+        return unreachable(request)
 
     def next(self) -> None:
         """Drop the response to the next write."""

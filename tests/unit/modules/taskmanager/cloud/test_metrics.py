@@ -6,7 +6,7 @@ from beehive.environment import Environment
 from beehive.messages.kubernetes import PatchJobStatus, Rejected
 from modules.taskmanager.cloud import metrics
 from tests.support.fakes.jobs import START, a_report, result, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, away
+from tests.support.taskmanager.controller import Cluster, unreachable
 
 pytestmark = pytest.mark.virtual_time
 
@@ -63,7 +63,7 @@ async def test_pending_reports_and_write_errors_are_counted(world: Environment) 
         await cluster.until(lambda: len(cluster.started()) == 1, "it is told")
         read = cluster.manager.figures
         assert read.numbers(metrics.ERRORS) == {("plan",): 0, ("refused",): 0, ("unanswered",): 0, ("unread",): 0}
-        cluster.tampers = lambda request: away(request) if isinstance(request, PatchJobStatus) else None
+        cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
         await cluster.say("a", success(uid="uid-of-north"))
         await cluster.rest(60)
         assert read.numbers(metrics.PENDING_REPORTS) == {(): 1}

@@ -6,7 +6,7 @@ import pytest
 
 from beehive.messages.kubernetes import PatchNode, RecordEvent
 from tests.support.fakes.jobs import NEW, OLD, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, away
+from tests.support.taskmanager.controller import Cluster, unreachable
 
 pytestmark = pytest.mark.virtual_time
 UID = "uid-of-north"
@@ -45,7 +45,7 @@ async def test_success_is_recorded_once(cluster, caplog, when):
         if when in ("verifying", "unwritten"):
             await cluster.say("a", success(uid=UID))
             await cluster.rest(2 if when == "verifying" else 0)
-        cluster.tampers = away if when == "deleting" else None
+        cluster.tampers = unreachable if when == "deleting" else None
         cluster.delete()
         await cluster.rest()
         if when in ("deleting", "gone"):
@@ -69,7 +69,7 @@ async def test_failure_is_recorded_by_a_leader_that_never_saw_the_job(cluster, c
 
 async def test_success_is_acknowledged_only_once_the_history_is_written(cluster):
     async with cluster.planner():
-        cluster.tampers = lambda write: away(write) if isinstance(write, PatchNode) else None
+        cluster.tampers = lambda write: unreachable(write) if isinstance(write, PatchNode) else None
         await cluster.say("a", success(uid=UID))
         await cluster.rest(30)
         assert cluster.seen() == []

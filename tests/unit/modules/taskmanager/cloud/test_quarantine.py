@@ -11,7 +11,7 @@ from beehive.messages.kubernetes import PatchJob, PatchJobStatus, Rejected
 from modules.taskmanager.cloud.plan import Planner
 from modules.taskmanager.cloud.plan.phases import next_status
 from tests.support.fakes.jobs import success
-from tests.support.taskmanager.controller import Cluster, Write, away
+from tests.support.taskmanager.controller import Cluster, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 
@@ -83,7 +83,7 @@ async def test_quarantine_condition_is_retried_until_stored(
         if not isinstance(request, PatchJobStatus) or len(lost) == 3:
             return None
         lost.append(request)
-        return away(request)
+        return unreachable(request)
 
     async with cluster.planner():
         cluster.apply("a")

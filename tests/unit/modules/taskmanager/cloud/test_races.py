@@ -8,7 +8,7 @@ from beehive.environment import Environment
 from beehive.messages.kubernetes import PatchJobStatus, PatchNode, StoreRestored
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import NEW, OLD, a_report, phases, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, Write, away
+from tests.support.taskmanager.controller import Cluster, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 UID = "uid-of-north"
@@ -67,9 +67,9 @@ async def test_success_during_uncordon_is_recorded_once(cluster: Cluster, fate: 
         patches.append(write)
         await asyncio.sleep(2)
         if fate == "first one lost" and len(patches) == 1:
-            return away(write)
+            return unreachable(write)
         answer = cluster.commit(write)
-        return away(write) if fate == "answers lost" else answer
+        return unreachable(write) if fate == "answers lost" else answer
 
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=10)

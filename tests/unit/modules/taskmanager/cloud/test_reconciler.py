@@ -11,7 +11,7 @@ from beehive.messages.fleet import SendToNode
 from beehive.messages.kubernetes import Conflict, PatchJob, PatchJobStatus, PatchNode, Rejected
 from beehive.messages.tasks import LeaseRequest, StartTask
 from tests.support.fakes.jobs import NEW, OLD, a_report, phases, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, away
+from tests.support.taskmanager.controller import Cluster, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -180,7 +180,7 @@ async def test_failed_slow_writes_do_not_lower_the_write_rate(
 
     async def hang(_: object) -> object:
         await asyncio.sleep(20)
-        return away(None)
+        return unreachable(None)
 
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=3600)

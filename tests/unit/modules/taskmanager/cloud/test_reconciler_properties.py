@@ -14,7 +14,7 @@ import pytest
 from beehive.environment import Environment
 from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
 from tests.support.fakes.jobs import a_report, success
-from tests.support.taskmanager.controller import Cluster, Write, away
+from tests.support.taskmanager.controller import Cluster, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 NODES = ("a", "b", "c")
@@ -96,7 +96,7 @@ class Play:
         fate = self.dice.choice(["answered", "answered", "refused", "unanswered"])
         if fate == "unanswered":
             self.cluster.commit(request)
-        return None if fate == "answered" else away(request)
+        return None if fate == "answered" else unreachable(request)
 
     def cut(self) -> None:
         """Randomly drop or restore one node's session."""

@@ -12,7 +12,7 @@ from beehive.messages.fleet import SendToNode
 from beehive.messages.kubernetes import Jobs, ListJobs, PatchJobStatus, PatchNode
 from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, StartTask, TaskReport
 from tests.support.fakes.jobs import NEW, OLD, a_report, phases, result, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, away
+from tests.support.taskmanager.controller import Cluster, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -32,7 +32,7 @@ async def test_report_is_acked_only_after_it_is_stored(world: Environment) -> No
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
-        cluster.tampers = lambda request: away(request) if isinstance(request, PatchJobStatus) else None
+        cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
         await cluster.say("a", success(**MINE))
         await cluster.rest(300)
         assert cluster.seen() == []
@@ -71,7 +71,7 @@ async def test_pending_reports_per_node_are_limited(world: Environment) -> None:
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
-        cluster.tampers = lambda request: away(request) if isinstance(request, PatchJobStatus) else None
+        cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
         for number in range(200):
             await cluster.say("a", success(4 + number, **MINE), f"m{number}", ticket=number + 1)
         await cluster.rest(1)
@@ -292,7 +292,7 @@ async def test_hello_gets_no_lease_if_timeout_may_be_stored(world: Environment) 
     cluster = Cluster(world, "a")
     async with cluster.planner():
         await in_flight(cluster, "a", timeout_seconds=30)
-        cluster.tampers = lambda request: away(request) if isinstance(request, PatchJobStatus) else None
+        cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
         await cluster.rest(40)
         assert await greeted(cluster, "a") == []
 

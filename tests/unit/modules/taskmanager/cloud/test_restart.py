@@ -11,7 +11,7 @@ from beehive.messages.fleet import ListOnline, Online
 from beehive.messages.kubernetes import JobChanged, Jobs, ListJobs, Nodes, PatchJobStatus, PatchNode, Rejected
 from beehive.messages.tasks import CancelTask, StartTask, TaskReport
 from tests.support.fakes.jobs import NEW, OLD, phases, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, Write, away
+from tests.support.taskmanager.controller import Cluster, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -164,7 +164,7 @@ async def test_write_with_lost_response_is_not_duplicated(world: Environment) ->
         if isinstance(request, PatchJobStatus) and cluster.status().phase == "Init" and not lost:
             lost.append(request)
             cluster.commit(request)
-            return away(request)
+            return unreachable(request)
         return None
 
     cluster.tampers = stands_but_says_nothing
@@ -185,7 +185,7 @@ async def test_reports_stored_by_an_unanswered_write_are_acked(world: Environmen
         if isinstance(request, PatchJobStatus) and cluster.status().phase == "InProgress" and not lost:
             lost.append(request)
             cluster.commit(request)
-            return away(request)
+            return unreachable(request)
         return None
 
     cluster.tampers = stands_but_says_nothing
@@ -220,7 +220,7 @@ async def test_job_survives_a_five_minute_api_outage(world: Environment) -> None
     async with cluster.planner():
         cluster.apply(*NODES, concurrency=4)
         await cluster.until(lambda: len(cluster.started()) == 4, "all are told")
-        cluster.tampers = away
+        cluster.tampers = unreachable
         living = asyncio.ensure_future(hosts.live())
         await cluster.rest(300)
         assert cluster.seen() == []
@@ -238,7 +238,7 @@ async def test_writes_back_off_during_an_outage(world: Environment) -> None:
     async with cluster.planner():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        cluster.tampers = away
+        cluster.tampers = unreachable
         before = len(cluster.peers.all_of(PatchJobStatus))
         await cluster.say("a", success(**MINE))
         await cluster.rest(600)

@@ -18,7 +18,7 @@ from beehive.messages.kubernetes import (
 from beehive.messages.tasks import FEATURES, RollBackTask, StartTask
 from modules.taskmanager.cloud.dispatcher import ROLLBACK_RESEND_SECONDS
 from tests.support.fakes.jobs import NEW, OLD, a_report, phases, result, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, away
+from tests.support.taskmanager.controller import Cluster, unreachable
 
 pytestmark = pytest.mark.virtual_time
 UID = "uid-of-north"
@@ -174,7 +174,7 @@ async def test_unhealthy_node_is_rolled_back_and_stops_the_job(cluster):
 async def test_rollback_is_sent_only_once_it_is_stored(cluster):
     async with started(cluster):
         await succeed(cluster)
-        cluster.tampers = away
+        cluster.tampers = unreachable
         await cluster.rest(2 * TIMEOUT)
         assert sent(cluster, RollBackTask) == []
         cluster.tampers = None
@@ -276,7 +276,7 @@ async def test_new_leader_continues_and_does_not_count_the_time_without_one(clus
 
 async def test_unanswered_lease_lookup_never_fails_a_node(cluster):
     async with started(cluster):
-        cluster.peers.answer(GetNodeLease, away)
+        cluster.peers.answer(GetNodeLease, unreachable)
         await succeed(cluster)
         await cluster.rest(3 * TIMEOUT)
         assert state(cluster) == "InProgress/Verifying"

@@ -17,8 +17,8 @@ from modules.taskmanager.edge.handlers import step
 from modules.taskmanager.edge.module import EdgeTaskManager
 from modules.taskmanager.edge.recovery import resume
 from modules.taskmanager.edge.state import Moment, Policy, Record
-from tests.support.fakes.virtual_time import virtual_world
-from tests.support.taskmanager.edge_strategies import in_hand_ends, messages
+from tests.support.fakes.virtual_time import virtual_environment
+from tests.support.taskmanager.edge_strategies import attempt_endings, messages
 
 
 class Memory(Journal):
@@ -81,7 +81,7 @@ evidence = st.builds(
 @given(st.lists(st.one_of(messages, evidence), max_size=30))
 def test_record_is_saved_before_any_action(heard: list[object]) -> None:
     journal = Memory()
-    module = EdgeTaskManager(EdgeConfig(), virtual_world(), journal, lambda wall: Moment(wall, "boot", 1.0))
+    module = EdgeTaskManager(EdgeConfig(), virtual_environment(), journal, lambda wall: Moment(wall, "boot", 1.0))
     endpoint: Any = Watching(journal)
 
     async def play() -> None:
@@ -92,7 +92,7 @@ def test_record_is_saved_before_any_action(heard: list[object]) -> None:
                 known = word if record.attempt else None
                 await module._do(endpoint, resume(record, known, now, Policy()))
                 continue
-            message = in_hand_ends(record, word == "it goes well") if isinstance(word, str) else word
+            message = attempt_endings(record, word == "it goes well") if isinstance(word, str) else word
             await module._do(endpoint, step(record, message, now, Policy()))  # type: ignore[arg-type]
 
     asyncio.run(play())

@@ -10,7 +10,7 @@ from beehive.messages.uplink import SendToCloud
 from modules.taskmanager.edge.handlers import pause, step
 from modules.taskmanager.edge.state import Moment, Policy, Record
 from tests.support.taskmanager.edge_logic import start
-from tests.support.taskmanager.edge_strategies import in_hand_ends, messages
+from tests.support.taskmanager.edge_strategies import attempt_endings, messages
 
 POLICY = Policy()
 
@@ -25,7 +25,7 @@ def test_invariants_hold_for_any_message_order(heard: list[tuple[object, float]]
     for word, seconds in heard:
         uptime += seconds
         now = Moment(1e9, "boot", uptime)
-        message = in_hand_ends(record, word == "it goes well") if isinstance(word, str) else word
+        message = attempt_endings(record, word == "it goes well") if isinstance(word, str) else word
         decision = step(record, message, now, POLICY)  # type: ignore[arg-type]
         for effect in decision.effects:
             if isinstance(effect, RunStep):

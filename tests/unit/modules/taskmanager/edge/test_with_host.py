@@ -36,7 +36,7 @@ from modules.taskmanager.edge.module import EdgeTaskManager
 from modules.upgrader.host import process_supervisor
 from modules.upgrader.module import Upgrader
 from tests.support.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program, until
-from tests.support.fakes.simulation import Side
+from tests.support.fakes.simulation import SimulatedProcess
 
 UID = "6b1f2c34-0000-4000-8000-000000000000"
 CRASHING = program(NEW, suits="9")
@@ -94,7 +94,7 @@ def host(tmp_path: Path) -> Iterator[EdgeHost]:
 
 
 @asynccontextmanager
-async def agent(host: EdgeHost) -> AsyncIterator[tuple[Cloud, Side]]:
+async def agent(host: EdgeHost) -> AsyncIterator[tuple[Cloud, SimulatedProcess]]:
     """Run the host's agent for the duration of the block, then kill it."""
     world, cloud = Environment(), Cloud()
     modules: dict[str, Module] = {
@@ -103,7 +103,7 @@ async def agent(host: EdgeHost) -> AsyncIterator[tuple[Cloud, Side]]:
         "edgehub": cloud,
         "control": Control(ControlConfig(), host.root / "control.sock"),
     }
-    side = Side("edge", modules, world, None)
+    side = SimulatedProcess("edge", modules, world, None)
     await side.start()
     try:
         yield cloud, side

@@ -26,7 +26,7 @@ from modules.upgrader.images import (
     fetch,
     resolve,
 )
-from tests.support.upgrader.fake_registry import Answer, Asked, Change, FakeRegistry
+from tests.support.upgrader.fake_registry import Change, FakeRegistry, FakeResponse, ReceivedRequest
 from tests.support.upgrader.image_builder import KEADM, Layout, file, program, request, tar, tree, wanted
 
 PROGRAM = program(text=random.Random(1).randbytes(3_000_000))
@@ -77,20 +77,20 @@ def blobs_only(change: Change) -> Change:
     return lambda asked, answer: change(asked, answer) if _is_layer(asked, answer) else answer
 
 
-def _is_layer(asked: Asked, answer: Answer) -> bool:
+def _is_layer(asked: ReceivedRequest, answer: FakeResponse) -> bool:
     return "/blobs/" in asked.path and not answer.body.startswith(b"{")
 
 
 def bearer(token: str, realm: str) -> Change:
     """Return a response hook that requires a bearer token and issues it at `{realm}/token/`."""
 
-    def change(asked: Asked, answer: Answer) -> Answer:
+    def change(asked: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
         if asked.path.startswith("/token/"):
-            return Answer(200, {}, json.dumps({"token": token}).encode())
+            return FakeResponse(200, {}, json.dumps({"token": token}).encode())
         if asked.headers.get("authorization") == f"Bearer {token}":
             return answer
         challenge = f'Bearer realm="{realm}/token/",service="registry.test",scope="repository:x:pull"'
-        return Answer(401, {"WWW-Authenticate": challenge})
+        return FakeResponse(401, {"WWW-Authenticate": challenge})
 
     return change
 
@@ -152,8 +152,8 @@ async def test_wrong_document_for_a_pin_is_rejected(layout: Layout, tmp_path: Pa
     pin = "sha256:" + "5" * 64
     other = layout.path(str(json.loads((layout.directory / "index.json").read_bytes())["manifests"][0]["digest"]))
 
-    def lie(asked: Asked, answer: Answer) -> Answer:
-        return Answer(200, {}, other.read_bytes()) if asked.path.endswith(pin) else answer
+    def lie(asked: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
+        return FakeResponse(200, {}, other.read_bytes()) if asked.path.endswith(pin) else answer
 
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = lie
@@ -185,7 +185,7 @@ async def test_expired_token_is_replaced(layout: Layout, tmp_path: Path) -> None
         realm = f"http://{registry.address}"
         valid = bearer(next(tokens), realm)
 
-        def change(asked: Asked, answer: Answer) -> Answer:
+        def change(asked: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
             nonlocal valid
             if "/blobs/" in asked.path and not registry.requests("blobs")[1:]:
                 valid = bearer(next(tokens, "second"), realm)
@@ -199,9 +199,9 @@ async def test_expired_token_is_replaced(layout: Layout, tmp_path: Path) -> None
 async def test_basic_authentication(layout: Layout, tmp_path: Path) -> None:
     expected = f"Basic {base64.b64encode(b'bee:hive').decode()}"
 
-    def change(asked: Asked, answer: Answer) -> Answer:
+    def change(asked: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
         right = asked.headers.get("authorization") == expected
-        return answer if right else Answer(401, {"WWW-Authenticate": 'Basic realm="test"'})
+        return answer if right else FakeResponse(401, {"WWW-Authenticate": 'Basic realm="test"'})
 
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = change
@@ -243,7 +243,7 @@ CHALLENGES = [
 @pytest.mark.parametrize(("challenge", "reason"), CHALLENGES)
 async def test_unusable_challenge_is_rejected(layout: Layout, tmp_path: Path, challenge: str, reason: str) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
-        registry.change = lambda *_: Answer(401, {"WWW-Authenticate": challenge} if challenge else {})
+        registry.change = lambda *_: FakeResponse(401, {"WWW-Authenticate": challenge} if challenge else {})
         assert reason in await refusal(tmp_path, registry)
 
 
@@ -252,7 +252,7 @@ async def test_invalid_token_response_is_rejected(layout: Layout, tmp_path: Path
     async with FakeRegistry(layout.directory).running() as registry:
         realm = f'Bearer realm="http://{registry.address}/token/"'
         registry.change = lambda asked, _: (
-            Answer(200, {}, body) if "/token/" in asked.path else Answer(401, {"WWW-Authenticate": realm})
+            FakeResponse(200, {}, body) if "/token/" in asked.path else FakeResponse(401, {"WWW-Authenticate": realm})
         )
         assert "invalid token" in await refusal(tmp_path, registry)
 
@@ -265,10 +265,10 @@ async def test_authorization_is_not_forwarded_on_redirect(layout: Layout, tmp_pa
     ):
         ask = bearer("t0ken", f"http://{registry.address}")
 
-        def change(asked: Asked, answer: Answer) -> Answer:
+        def change(asked: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
             answer = ask(asked, answer)
             if "/blobs/" in asked.path and answer.status == 200:
-                return Answer(307, {"Location": f"http://{storage.address}{asked.path}"})
+                return FakeResponse(307, {"Location": f"http://{storage.address}{asked.path}"})
             return answer
 
         registry.change = change
@@ -283,8 +283,8 @@ async def test_redirect_target_gets_no_credentials(layout: Layout, tmp_path: Pat
         FakeRegistry(layout.directory).running() as registry,
         FakeRegistry(layout.directory).running() as storage,
     ):
-        registry.change = lambda asked, _: Answer(307, {"Location": f"http://{storage.address}{asked.path}"})
-        storage.change = lambda *_: Answer(401, {"WWW-Authenticate": 'Basic realm="x"'})
+        registry.change = lambda asked, _: FakeResponse(307, {"Location": f"http://{storage.address}{asked.path}"})
+        storage.change = lambda *_: FakeResponse(401, {"WWW-Authenticate": 'Basic realm="x"'})
         how = access(registry, storage, auth_file=login(tmp_path, registry.address))
         assert "HTTP 401" in await refusal(tmp_path, registry, how)
     assert not any("authorization" in asked.headers for asked in storage.asked)
@@ -295,7 +295,7 @@ async def test_redirect_target_cannot_name_a_token_server(layout: Layout, tmp_pa
         FakeRegistry(layout.directory).running() as registry,
         FakeRegistry(layout.directory).running() as storage,
     ):
-        registry.change = lambda asked, _: Answer(307, {"Location": f"http://{storage.address}{asked.path}"})
+        registry.change = lambda asked, _: FakeResponse(307, {"Location": f"http://{storage.address}{asked.path}"})
         storage.change = bearer("t0ken", f"http://{storage.address}")
         how = access(registry, storage, auth_file=login(tmp_path, registry.address))
         assert "HTTP 401" in await refusal(tmp_path, registry, how)
@@ -318,7 +318,7 @@ async def test_unsafe_or_endless_redirect_is_rejected(
     layout: Layout, tmp_path: Path, location: str, reason: str
 ) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
-        registry.change = lambda *_: Answer(302, {"Location": location})
+        registry.change = lambda *_: FakeResponse(302, {"Location": location})
         assert reason in await refusal(tmp_path, registry)
     assert len(registry.asked) < 10
 
@@ -360,14 +360,14 @@ async def test_redirect_from_https_to_http_is_rejected(layout: Layout, tmp_path:
     authority, ca_file = trustme.CA(), tmp_path / "ca.crt"
     authority.cert_pem.write_to_path(str(ca_file))
     async with FakeRegistry(layout.directory).running(tls(authority, "127.0.0.1")) as registry:
-        registry.change = lambda asked, _: Answer(302, {"Location": f"http://127.0.0.1:1{asked.path}"})
+        registry.change = lambda asked, _: FakeResponse(302, {"Location": f"http://127.0.0.1:1{asked.path}"})
         assert "without TLS" in await refusal(tmp_path, registry, access(ca_file=ca_file))
 
 
 async def test_interrupted_transfer_is_resumed(layout: Layout, tmp_path: Path) -> None:
     cuts = iter([1_000_000, 700_001, 1, 900_000])
 
-    def change(_: Asked, answer: Answer) -> Answer:
+    def change(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
         answer.cut_after = next(cuts, None)
         return answer
 
@@ -383,7 +383,7 @@ async def test_interrupted_transfer_is_resumed(layout: Layout, tmp_path: Path) -
 async def test_later_call_resumes_a_failed_download(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
 
-        def dying(_: Asked, answer: Answer) -> Answer:
+        def dying(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
             answer.cut_after = 2_000_000 if answer.status == 200 else 0
             return answer
 
@@ -409,7 +409,7 @@ async def test_next_source_resumes_a_mirrors_partial_layer(layout: Layout, tmp_p
         FakeRegistry(layout.directory).running() as registry,
     ):
 
-        def dying(_: Asked, answer: Answer) -> Answer:
+        def dying(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
             answer.cut_after = 2_000_000 if answer.status == 200 else 0
             return answer
 
@@ -424,7 +424,7 @@ async def test_next_source_resumes_a_mirrors_partial_layer(layout: Layout, tmp_p
 async def test_corrupt_partial_download_is_restarted(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
 
-        def dying(_: Asked, answer: Answer) -> Answer:
+        def dying(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
             answer.cut_after = 2_000_000 if answer.status == 200 else 0
             return answer
 
@@ -464,9 +464,9 @@ async def test_symlink_in_the_work_directory_is_not_followed(layout: Layout, tmp
 async def test_download_restarts_without_range_support(layout: Layout, tmp_path: Path) -> None:
     cuts = iter([1_500_000])
 
-    def change(asked: Asked, _: Answer) -> Answer:
+    def change(asked: ReceivedRequest, _: FakeResponse) -> FakeResponse:
         whole = layout.path(asked.path.rpartition("/")[2]).read_bytes()
-        return Answer(200, {}, whole, cut_after=next(cuts, None))
+        return FakeResponse(200, {}, whole, cut_after=next(cuts, None))
 
     async with FakeRegistry(layout.directory).running() as registry:
         registry.change = blobs_only(change)
@@ -478,7 +478,7 @@ async def test_download_restarts_without_range_support(layout: Layout, tmp_path:
 async def test_wrong_content_range_is_an_error(layout: Layout, tmp_path: Path) -> None:
     cuts = iter([1_500_000])
 
-    def change(asked: Asked, answer: Answer) -> Answer:
+    def change(asked: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
         answer.cut_after = next(cuts, None)
         if answer.status == 206:
             answer.headers["Content-Range"] = "bytes 0-9/10"
@@ -490,23 +490,23 @@ async def test_wrong_content_range_is_an_error(layout: Layout, tmp_path: Path) -
             await pull(tmp_path, registry)
 
 
-def flipped(_: Asked, answer: Answer) -> Answer:
+def flipped(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
     answer.body = answer.body[:-1] + bytes([answer.body[-1] ^ 1])
     return answer
 
 
-def longer(_: Asked, answer: Answer) -> Answer:
+def longer(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
     answer.body += b"x"
     return answer
 
 
-def longer_unsaid(_: Asked, answer: Answer) -> Answer:
+def longer_unsaid(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
     answer.body += b"x"
     answer.length = -1
     return answer
 
 
-def shorter(_: Asked, answer: Answer) -> Answer:
+def shorter(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
     answer.body = answer.body[:-1]
     return answer
 
@@ -530,7 +530,7 @@ async def test_layer_that_differs_from_its_descriptor_is_rejected(
 
 
 async def test_early_eof_without_content_length_is_resumed(layout: Layout, tmp_path: Path) -> None:
-    def change(_: Asked, answer: Answer) -> Answer:
+    def change(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
         answer.length, answer.cut_after = -1, 1_000_000
         return answer
 
@@ -540,14 +540,14 @@ async def test_early_eof_without_content_length_is_resumed(layout: Layout, tmp_p
     assert done.received == done.image.size
 
 
-def respaced(_: Asked, answer: Answer) -> Answer:
+def respaced(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
     """Change the JSON's whitespace and drop the digest header."""
     answer.body = answer.body.replace(b": ", b":\t", 1)
     answer.headers.pop("Docker-Content-Digest", None)
     return answer
 
 
-def padded(_: Asked, answer: Answer) -> Answer:
+def padded(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
     answer.body += b" "
     answer.headers.pop("Docker-Content-Digest", None)
     return answer
@@ -555,7 +555,7 @@ def padded(_: Asked, answer: Answer) -> Answer:
 
 @pytest.mark.parametrize("lie", [flipped, shorter, respaced, padded])
 async def test_manifests_and_configurations_are_verified(layout: Layout, tmp_path: Path, lie: Change) -> None:
-    parts: list[Callable[[Asked, Answer], bool]] = [
+    parts: list[Callable[[ReceivedRequest, FakeResponse], bool]] = [
         lambda asked, _: "/manifests/sha256" in asked.path,
         lambda asked, answer: "/blobs/" in asked.path and not _is_layer(asked, answer),
     ]
@@ -567,7 +567,7 @@ async def test_manifests_and_configurations_are_verified(layout: Layout, tmp_pat
 
 @pytest.mark.parametrize("lie", [flipped, shorter, padded])
 async def test_document_must_match_the_digest_header(layout: Layout, tmp_path: Path, lie: Change) -> None:
-    def change(asked: Asked, answer: Answer) -> Answer:
+    def change(asked: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
         stated = dict(answer.headers)
         answer = lie(asked, answer) if "/manifests/v" in asked.path else answer
         answer.headers = stated
@@ -580,19 +580,19 @@ async def test_document_must_match_the_digest_header(layout: Layout, tmp_path: P
 
 async def test_oversized_manifest_is_rejected(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
-        registry.change = lambda *_: Answer(200, {}, b" " * (5 << 20), length=-1)
+        registry.change = lambda *_: FakeResponse(200, {}, b" " * (5 << 20), length=-1)
         assert "more than the 4,194,304 bytes" in await refusal(tmp_path, registry)
 
 
 @pytest.mark.parametrize("status", [429, 500, 503, 504])
 async def test_transient_status_is_retried(layout: Layout, tmp_path: Path, status: int) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
-        registry.change = lambda *_: Answer(status, {"Retry-After": "0"})
+        registry.change = lambda *_: FakeResponse(status, {"Retry-After": "0"})
         with pytest.raises(UnavailableError, match=f"temporarily unavailable .HTTP {status}.") as caught:
             await pull(tmp_path, registry)
         assert caught.value.retry_after == 0
         assert len(registry.asked) == 3
-        hiccups = iter([Answer(status), Answer(status)])
+        hiccups = iter([FakeResponse(status), FakeResponse(status)])
         registry.change = lambda _, answer: next(hiccups, answer)
         await pull(tmp_path, registry)
     assert (tmp_path / "out" / "keadm").exists()
@@ -601,7 +601,7 @@ async def test_transient_status_is_retried(layout: Layout, tmp_path: Path, statu
 @pytest.mark.parametrize("status", [400, 403, 405, 451, 501])
 async def test_permanent_status_is_not_retried(layout: Layout, tmp_path: Path, status: int) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
-        registry.change = lambda *_: Answer(status)
+        registry.change = lambda *_: FakeResponse(status)
         assert f"HTTP {status}" in await refusal(tmp_path, registry)
     assert len(registry.asked) == 1
 
@@ -617,7 +617,7 @@ async def test_stalled_transfer_is_retried(layout: Layout, tmp_path: Path) -> No
     async with FakeRegistry(layout.directory).running() as registry:
         never = asyncio.Event()
 
-        def change(_: Asked, answer: Answer) -> Answer:
+        def change(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
             answer.wait_for = never if not registry.requests("blobs")[2:] else None
             return answer
 
@@ -632,7 +632,7 @@ async def test_cancellation_keeps_the_download_and_installs_nothing(layout: Layo
         never, waiting = asyncio.Event(), asyncio.Event()
         cuts = iter([1_234_567])
 
-        def change(_: Asked, answer: Answer) -> Answer:
+        def change(_: ReceivedRequest, answer: FakeResponse) -> FakeResponse:
             answer.cut_after = next(cuts, None)
             if answer.cut_after is None:
                 answer.wait_for = never
@@ -679,7 +679,7 @@ async def test_sources_are_tried_in_order_and_all_errors_reported(layout: Layout
 
 async def test_combined_error_of_unavailable_sources_is_transient(layout: Layout, tmp_path: Path) -> None:
     async with FakeRegistry(layout.directory).running() as registry:
-        registry.change = lambda *_: Answer(503)
+        registry.change = lambda *_: FakeResponse(503)
         with pytest.raises(UnavailableError, match=r"There is no .*HTTP 503"):
             await take(
                 tmp_path,

@@ -32,7 +32,7 @@ from tests.support.fakes.edge_host import NEW, OLD, EdgeHost
 from tests.support.fakes.jobs import a_job
 from tests.support.fakes.memory_host import MemoryHost
 from tests.support.hub.loopback import UID, hub
-from tests.support.upgrader.cloud_report import GOOD, ORDER, asked, joined
+from tests.support.upgrader.cloud_report import GOOD, ORDER, joined, write_upgrade_request
 from tests.vectors import KUBEEDGE
 
 Make = Callable[..., EdgeHost]
@@ -252,7 +252,7 @@ async def test_result_is_stored_and_lock_released_before_posting(edge: Make, tmp
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await joined(cloud, host.host)
-        request = asked(host, timeout=Duration(30))
+        request = write_upgrade_request(host, timeout=Duration(30))
         tool = asyncio.create_task(asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]))
         heard = await cloud.peers.heard(NodeMessage, 30)
         record = load_record(host.layout, attempt_key(UID, 2))

@@ -22,7 +22,7 @@ from modules.upgrader.tool.request import Request, write_request
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, until
 from tests.support.fakes.memory_host import MemoryHost
 from tests.support.hub.loopback import TASK, UID, hub
-from tests.support.upgrader.cloud_report import GOOD, ORDER, asked, joined
+from tests.support.upgrader.cloud_report import GOOD, ORDER, joined, write_upgrade_request
 from tests.support.upgrader.recovery import given_up
 from tests.support.upgrader.recovery import run as run_recovery
 
@@ -120,7 +120,7 @@ async def test_restarted_keadm_only_posts_the_result(edge: Make, tmp_path: Path)
         await cloud.lead()
         await joined(cloud, host.host)
         cloud.grant(0)  # A standby rejects all requests.
-        request = asked(host, timeout=Duration(30))
+        request = write_upgrade_request(host, timeout=Duration(30))
         argv = (sys.executable, "-m", "modules.upgrader.tool", "upgrade", "edge", "--force", "--request", request)
         tool = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         await asyncio.to_thread(wait_for, lambda: (record_of(host) or TOLD).reported and host.layout.report.exists())
@@ -177,7 +177,7 @@ async def test_the_result_of_a_cloudcores_job_is_not_posted(edge, tmp_path):
         await cloud.lead()
         await joined(cloud, host.host)
         usual = msgspec.json.decode(
-            await asyncio.to_thread(Path(asked(host, timeout=Duration(1))).read_bytes), type=Request
+            await asyncio.to_thread(Path(write_upgrade_request(host, timeout=Duration(1))).read_bytes), type=Request
         )
         write_request(host.host.files, host.layout, replace(usual, uid=plan.uid, attempt=plan.attempt))
         request = str(host.layout.request(unit_key(plan.uid, plan.attempt)))

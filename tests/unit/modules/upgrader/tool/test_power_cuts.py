@@ -34,7 +34,7 @@ from tests.support.upgrader.power_cuts import (
     MIGRATING,
     NONE,
     CutHost,
-    carried_out,
+    execute_plan,
     prepared,
     sweep,
 )
@@ -186,7 +186,7 @@ def test_no_cut_lets_a_version_pass_that_never_serves(place: Path) -> None:
 @pytest.mark.parametrize("field", ["revert", "from_backup"])
 def test_any_cut_in_a_rollback_that_the_cloud_requested_restores_the_backup(place: Path, field: str) -> None:
     plan = prepared(place / "host", MIGRATING, FILE, rollback=False, wanted="", data="any file", failed=False)
-    carried_out(place / "host", plan, FILE)
+    execute_plan(place / "host", plan, FILE)
     host = CutHost(place / "host")
     host.memory.running, host.memory.serving = NEW, True
     request = replace(request_of(plan, host.config), undo=True, revert=True)

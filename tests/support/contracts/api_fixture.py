@@ -29,7 +29,7 @@ def fresh(prefix: str) -> str:
     return f"{prefix}-{uuid.uuid4().hex[:8]}"
 
 
-class Place:
+class ApiFixture:
     """An API server. `reach` has the connection settings (server, tokenFile, caFile) of the admin or the informer."""
 
     def __init__(self, admin: Config, reach: Config | None = None) -> None:
@@ -38,7 +38,7 @@ class Place:
         self._connection = Connection(admin)
         self.client = Client(self._connection, timeout=30)
 
-    async def __aenter__(self) -> "Place":
+    async def __aenter__(self) -> "ApiFixture":
         return self
 
     async def __aexit__(self, *_: object) -> None:

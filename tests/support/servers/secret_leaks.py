@@ -35,9 +35,9 @@ def secrets(folder: Path) -> dict[bytes, Path]:
     return found
 
 
-def spilled(folder: Path) -> list[str]:
+def leaked_secrets(folder: Path) -> list[str]:
     """Return a message for each secret found in a log below the directory. The messages omit the secrets."""
-    return told(secrets(folder), logs(folder))
+    return find_leaks(secrets(folder), logs(folder))
 
 
 def logs(folder: Path) -> Iterator[tuple[str, bytes]]:
@@ -45,6 +45,6 @@ def logs(folder: Path) -> Iterator[tuple[str, bytes]]:
     return ((str(path), path.read_bytes()) for path in _files(folder) if _LOGS.search(path.name))
 
 
-def told(known: Mapping[bytes, Path], texts: Iterable[tuple[str, bytes]]) -> list[str]:
+def find_leaks(known: Mapping[bytes, Path], texts: Iterable[tuple[str, bytes]]) -> list[str]:
     """Return a message for each of these secrets that occurs in one of these texts."""
     return [f"{log} holds the secret of {path}" for log, text in texts for word, path in known.items() if word in text]
