@@ -21,7 +21,7 @@ analysis = Analysis(  # noqa: F821
     datas=[*copy_metadata("beehive")],
     # The CRD's descriptions are the docstrings of fields, which only the source has.
     module_collection_mode={"beehive.api": "pyz+py"},
-    excludes=["tkinter", "pip", "setuptools", "pkg_resources", "lib2to3", "idlelib", "curses", "pydantic", "pydantic_core",
+    excludes=["tkinter", "pip", "setuptools", "pkg_resources", "lib2to3", "idlelib", "curses", "cel.cli",
               "readline", *(("beehive_cli.root", "beehive_cli.edge", "modules.registry") if one_file else ())],
 )  # fmt: skip
 # pip's installation records contain paths of the build machine.

@@ -5,10 +5,15 @@ values, so a rule that needs them is rejected at startup. Its `size()` of a stri
 """
 
 import re
+import sys
 from collections.abc import Iterator
+from types import ModuleType
 from typing import Any, Final, NamedTuple
 
-import cel
+# The package imports its own command line, which would add typer and prompt-toolkit to each start and to the tarball.
+sys.modules.setdefault("cel.cli", ModuleType("cel.cli"))
+
+import cel  # noqa: E402
 
 from modules.demo.apiserver.kinds import Schema
 from modules.demo.apiserver.schema import type_name

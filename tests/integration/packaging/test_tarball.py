@@ -93,7 +93,7 @@ def test_sbom_is_cyclonedx_and_complete(unpacked: Path) -> None:
         (told,) = part["licenses"]
         assert may_be_shipped(told["expression"]), part
     named = {part["purl"].partition("/")[2].partition("@")[0] for part in parts}
-    locked = set(re.findall(r"^([a-z0-9-]+)==", (TOP / "requirements.lock").read_text(), re.MULTILINE))
+    locked = set(re.findall(r"^([a-z0-9-]+)==(?!.*win32)", (TOP / "requirements.lock").read_text(), re.MULTILINE))
     build_only = {"editables", "hatchling", "packaging", "pathspec", "pluggy", "tomlkit", "trove-classifiers"}
     assert named >= locked - build_only
     system = {path.name.partition(".so")[0] for path in (tree / "beehive" / "lib").glob("lib*.so*")}

@@ -136,7 +136,7 @@ async def test_stall_just_over_limit_is_counted(library: type[ctypes.CDLL]) -> N
 async def test_stall_right_after_check_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     loop, blocks, stalls = asyncio.get_running_loop(), Blocks(), [400_000]
     hold = ctypes.PyDLL(None).usleep
-    monkeypatch.setattr(Ages, "mark", lambda *_: stalls and loop.call_soon(hold, stalls.pop()))
+    monkeypatch.setattr(Ages, "sample", lambda *_: stalls and loop.call_soon(hold, stalls.pop()))
     with closing(Watchdog(Supervisor(Bus((), {}), Environment(), observer=blocks), loop, limit=0.2)) as watchdog:
         await until(lambda: watchdog.stalls, "the stall is counted", 5)
 
