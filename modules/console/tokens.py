@@ -41,15 +41,15 @@ class PkiAdmin:
         ca = (await self._store.authority(self._environment.now())).ca
         now = self._environment.now()
         token = Token(id=self._environment.new_id(), expires=now + lifetime, node=node, uses=uses, made=now)
-        made: list[str] = []
+        created: list[str] = []
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
             token_list, text = tokens.create(self._token_list(data), token, ca.certificate)
-            made.append(text)
+            created.append(text)
             return tokens.write(token_list, self._environment.now())
 
         await self._store.update(self._store.names.tokens, change)
-        return made[-1]
+        return created[-1]
 
     async def all(self) -> tuple[Token, ...]:
         """Return the metadata of all tokens. The tokens themselves are not included."""

@@ -80,7 +80,7 @@ def is_reported_by_node(phase: str, code: str) -> bool:
 
 
 def one_line(text: str, max_length: int = MAX_REASON_LENGTH) -> str:
-    """Reduce untrusted text to one line of at most `longest` characters."""
+    """Reduce untrusted text to one line of at most `max_length` characters."""
     if not text:
         return ""
     line = (text if text.isprintable() else _CONTROL.sub(" ", text)).strip()

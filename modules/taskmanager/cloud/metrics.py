@@ -28,7 +28,7 @@ INITIAL_SERIES = (
 
 
 def steps(results: Iterable[ActionResult], started_at: float | None) -> Iterator[tuple[str, str, float]]:
-    """Yield (step, result, seconds). `told` is when the start was sent, or None if another process sent it."""
+    """Yield (step, result, seconds). `started_at` is when the start was sent, or None if that is unknown."""
     results = tuple(results)
     before = (
         started_at if results and results[0].action == CHECK else None

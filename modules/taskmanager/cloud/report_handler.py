@@ -42,8 +42,8 @@ def classify(state: JobState, node: str, body: TaskReport | LeaseRequest) -> Dis
     """Classify a node's message by its attempt, and then by whether it would change the entry."""
     if state.deleting:
         entry = state.entry(node)
-        is_news = isinstance(body, TaskReport) and entry is not None and applies(entry, body, state.job)
-        return Disposition.ORPHAN if is_news else Disposition.ACKNOWLEDGE
+        changes_entry = isinstance(body, TaskReport) and entry is not None and applies(entry, body, state.job)
+        return Disposition.ORPHAN if changes_entry else Disposition.ACKNOWLEDGE
     if state.job.status.phase == NEW:
         return Disposition.LIST_JOBS
     entry = state.entry(node)

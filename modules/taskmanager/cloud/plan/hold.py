@@ -52,7 +52,7 @@ def hold_message(job: NodeUpgradeJob) -> str:
 def hold_patch(job: NodeUpgradeJob, now: float) -> tuple[PatchOperation, ...]:
     """Return the patch that holds the job.
 
-    The test fails for a job of ours that was cached under KubeEdge's CRD, which hides `observedGeneration`.
+    The test fails for a Beehive job that was cached under KubeEdge's CRD, which hides `observedGeneration`.
     """
     unobserved = PatchOperation(op="test", path="/status/observedGeneration", value=0)
     annotations = {**(job.metadata.annotations or {}), HELD_AT: rfc3339(now)}
