@@ -111,7 +111,7 @@ class Dispatcher:
         if session is None or (session.legacy and key in self.legacy_started):
             return
         if command.spec.rollback and ROLLBACK_FEATURE not in session.features:
-            return  # this agent would download the version; the next plan fails the entry
+            return  # this agent would download the version instead
         if await self._once(entry.node_name, command, "start"):
             begun = (state.uid, entry.attempt)
             if self._started_at.get(entry.node_name, (("", 0), 0.0))[0] != begun:

@@ -401,3 +401,12 @@ async def test_rollback_job_never_reaches_an_old_agent(cluster, after_assignment
         cluster.apply("a", version=OLD, rollback=Rollback())
         await cluster.rest()
         assert (state(cluster), cluster.started()) == ("Failure/RollbackUnsupported", [])
+
+
+async def test_running_rollback_is_not_sent_again_to_an_old_agent(cluster):
+    async with started(cluster, version=OLD, rollback=Rollback()):
+        await cluster.say("a", a_report(2, uid=UID))
+        await cluster.rest()
+        cluster.connect("a")
+        await cluster.rest()
+        assert (state(cluster), cluster.started()) == ("InProgress", ["a#1"])
