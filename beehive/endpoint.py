@@ -193,7 +193,7 @@ class Endpoint:
 
     # ---- receiving --------------------------------------------------------------------------------------------------
 
-    def may_hear(self, event: type[Event]) -> bool:
+    def has_publisher(self, event: type[Event]) -> bool:
         """Return whether a module in this process publishes the event. If none does, waiting for it never ends."""
         return self._bus.publishes(event)
 

@@ -21,7 +21,7 @@ class ErrorBoundary:
     """
 
     def __init__(self, item: str, world: Environment, log: logging.Logger) -> None:
-        self.set_aside = 0
+        self.failures = 0
         """The number of items that raised."""
         self._item, self._environment, self._log = item, world, log
 
@@ -29,10 +29,10 @@ class ErrorBoundary:
         """Return a context manager for one item. `about` is added to the log line if the item raises."""
         return Guard(self, about)
 
-    def sets_aside(self, error: Exception, **about: object) -> str:
+    def record_failure(self, error: Exception, **about: object) -> str:
         """Count and log an exception that the caller has caught, and return its incident ID."""
         incident = self._environment.new_id()
-        self.set_aside += 1
+        self.failures += 1
         self._log.error(
             "internal error while handling %s (incident %s)", self._item, incident, exc_info=error, extra=about
         )
@@ -56,5 +56,5 @@ class Guard:
     def __exit__(self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None) -> bool:
         if not isinstance(error, Exception):
             return False
-        self.error, self.incident = error, self._boundary.sets_aside(error, **self._about)
+        self.error, self.incident = error, self._boundary.record_failure(error, **self._about)
         return True

@@ -58,14 +58,14 @@ class Files:
 
     def replace(self, path: Path, data: bytes, mode: int = 0o600) -> None:
         """Replace a file's content atomically and durably. After an error the old content is unchanged."""
-        self.beside(path, lambda new: self.write(new, data, mode))
+        self.replace_with(path, lambda new: self.write(new, data, mode))
 
     def discard(self, path: Path) -> None:
         """Remove a file durably."""
         self.remove(path)
         self.sync(path.parent)
 
-    def beside(self, path: Path, write: Callable[[Path], None]) -> None:
+    def replace_with(self, path: Path, write: Callable[[Path], None]) -> None:
         """Call `write` with a temporary path and rename that to `path` durably. An error leaves `path` unchanged."""
         new = path.with_name(f".{path.name}.new")
         self.remove(new)

@@ -27,7 +27,7 @@ class Journal:
 
     def __init__(self, directory: Path, files: Files | None = None) -> None:
         self.directory = directory
-        self.faults: list[str] = []
+        self.problems: list[str] = []
         """A message for each record that could not be used, oldest first."""
         self._files = files or Files()
 
@@ -44,7 +44,7 @@ class Journal:
         """
         record, problem = self.peek(key, kind)
         if problem:
-            self.set_aside(key, problem)
+            self.quarantine(key, problem)
         return record
 
     def peek(self, key: str, kind: type[T]) -> tuple[T | None, str]:
@@ -61,20 +61,20 @@ class Journal:
         except msgspec.MsgspecError:
             return None, f"{path} is not a valid record"
 
-    def set_aside(self, key: str, problem: str) -> None:
+    def quarantine(self, key: str, problem: str) -> None:
         """Rename an unusable record to `KEY.bad` for inspection and note the problem in `faults`. Never raises."""
         path = self._path(key)
-        aside = path.with_suffix(".bad")
+        target = path.with_suffix(".bad")
         try:
-            if aside.is_dir() and not aside.is_symlink():
-                self._files.rename(aside, aside.with_suffix(".bad.old"))
-            self._files.rename(path, aside)
+            if target.is_dir() and not target.is_symlink():
+                self._files.rename(target, target.with_suffix(".bad.old"))
+            self._files.rename(path, target)
             self._files.sync(self.directory)
         except OSError as error:
             problem = f"{problem}; it cannot be renamed: {error.strerror}"
         else:
-            problem = f"{problem}; it is kept as {aside.name}"
-        self.faults.append(problem)
+            problem = f"{problem}; it is kept as {target.name}"
+        self.problems.append(problem)
 
     def forget(self, key: str) -> None:
         """Remove a record durably, if it exists."""

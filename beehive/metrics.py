@@ -52,7 +52,7 @@ _COUNTED = Metric(
     ("module", "what"),
 )  # fmt: skip
 
-KERNEL: tuple[Metric, ...] = (_BUILD, *_OF_MODULE, _OLDEST, *_OF_LOOP, _COUNTED)
+CORE_METRICS: tuple[Metric, ...] = (_BUILD, *_OF_MODULE, _OLDEST, *_OF_LOOP, _COUNTED)
 """The metrics that every process exports, whatever its modules."""
 
 

@@ -11,7 +11,7 @@ from beehive.message import Command, Draining, Event, Lagged, Message, ModuleFai
 Kinds = tuple[type[Message], ...]
 
 
-KERNELS_OWN = frozenset({Lagged, ModuleFailed, Draining})
+CORE_EVENTS = frozenset({Lagged, ModuleFailed, Draining})
 """The events that only the core publishes."""
 
 
@@ -96,7 +96,7 @@ def _unowned(known: tuple[Declaration, ...], absent: Kinds) -> list[str]:
             if kind not in owned and issubclass(kind, Command | Request):
                 verb = "asks" if issubclass(kind, Request) else "sends"
                 errors.append(f"{one.name} {verb} {kind.__name__}, but no module in this mode accepts it.")
-    published = {kind for one in known for kind in one.sends} | KERNELS_OWN | set(absent)
+    published = {kind for one in known for kind in one.sends} | CORE_EVENTS | set(absent)
     errors += [
         f"{one.name} waits for {kind.__name__}, but no module in this mode publishes it."
         for one in known

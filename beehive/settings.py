@@ -23,7 +23,7 @@ _DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)(ms|s|m|h|d)")
 class Duration(float):
     """A number of seconds that is written with a unit: `250ms`, `30s`, `5m`, `1h` or `7d`."""
 
-    def spoken(self) -> str:
+    def formatted(self) -> str:
         """Format the duration in the largest unit that gives a whole number."""
         for unit in ("d", "h", "m", "s"):
             if self >= _UNITS[unit] and self % _UNITS[unit] == 0:

@@ -196,7 +196,7 @@ class Supervisor:
         self, bus: Bus, world: Environment, policy: Policy | None = None, observer: Observer | None = None
     ) -> None:
         self.bus = bus
-        self.world = world
+        self.environment = world
         self.policy = policy or Policy()
         self.observer = observer or LogObserver()
         self.runners: list[ModuleRunner] = []
@@ -217,7 +217,7 @@ class Supervisor:
         early: bool = False,
     ) -> None:
         """Append a module to the start order."""
-        runner = ModuleRunner(Endpoint(name, self.bus, self.world), make, self)
+        runner = ModuleRunner(Endpoint(name, self.bus, self.environment), make, self)
         runner.start_timeout, runner.stop_timeout, runner.early = start_timeout, stop_timeout, early
         self.runners.append(runner)
 

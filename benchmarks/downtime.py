@@ -15,7 +15,7 @@ from tests.support.cluster.cluster import SLEEP, Cluster
 from tests.support.cluster.node import Node
 from tests.support.cluster.quickstart import PAGE
 from tests.support.docs import blocks
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.shipped import tarball
 
@@ -76,7 +76,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="beehive-bench-") as name:
         directory = Path(name)
         (directory / "hosts").mkdir()
-        cluster = Cluster(directory, Forge(directory / "hosts"))
+        cluster = Cluster(directory, HostFactory(directory / "hosts"))
         try:
             cluster.start()
             seconds = measure(cluster)

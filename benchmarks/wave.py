@@ -36,7 +36,7 @@ from benchmarks.wave_floor import floor
 from modules.demo.cloud import Cloud, reserved_port
 from modules.informer import kinds
 from tests.support.fakes.edges import names
-from tests.support.rollout import JOBS, TOP, Field, job_for
+from tests.support.rollout import JOBS, TOP, RolloutEnvironment, job_for
 from tests.support.servers.apiserver import ApiServer
 
 WORK = 2.3
@@ -104,7 +104,7 @@ def measured(count: int, webhooks: bool = False) -> Wave:
     """Run one round with a fleet of `count` nodes."""
     directory = Path(tempfile.mkdtemp(prefix="beehive-wave-"))
     server = ApiServer.started(directory)
-    field = Field(server, directory, names(count))
+    field = RolloutEnvironment(server, directory, names(count))
     try:
         cloud = field.add_cloud(lease={}, taskmanager={})
         settings = json.loads(cloud.config.read_text())
@@ -127,7 +127,7 @@ def measured(count: int, webhooks: bool = False) -> Wave:
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def wave(field: Field, cloud: Cloud) -> Wave:
+def wave(field: RolloutEnvironment, cloud: Cloud) -> Wave:
     """Upgrade the fleet at full concurrency, with as many concurrent jobs as its size requires."""
     count = len(field.nodes)
     jobs = {f"wave-{at}": field.nodes[at : at + MAX_NODES] for at in range(0, count, MAX_NODES)}
@@ -201,7 +201,7 @@ def until_completed(lines: Iterable[bytes], left: set[str]) -> list[int]:
     raise AssertionError(f"the watch ended before {sorted(left)}")
 
 
-def until_quiet(field: Field) -> Counter[str]:
+def until_quiet(field: RolloutEnvironment) -> Counter[str]:
     """Wait until all nodes are uncordoned and no Node or Event is written for 2 s. Return the request counts."""
     before = requests(field.server)
     for _ in range(300):

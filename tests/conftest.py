@@ -53,7 +53,7 @@ def anyio_backend(request: pytest.FixtureRequest) -> tuple[str, dict[str, object
 
 
 @pytest.fixture
-def world() -> Environment:
+def environment() -> Environment:
     """Return the virtual environment, for tests marked `virtual_time`."""
     return virtual_environment()
 

@@ -21,7 +21,7 @@ class Tolerance(NamedTuple):
         """Return whether too many nodes failed. Unlike KubeEdge, which rounds to 1%, 1 of 1000 exceeds 0."""
         return failed * self.den > self.num * total
 
-    def most(self, total: int) -> int:
+    def max_failures(self, total: int) -> int:
         """Return how many of `total` nodes may fail."""
         return self.num * total // self.den
 

@@ -119,5 +119,5 @@ def completion(shell: str) -> None:
 def _encode_duration(value: object) -> object:
     """Encode a Duration as it is written in a configuration file."""
     if isinstance(value, Duration):
-        return value.spoken()
+        return value.formatted()
     raise TypeError(f"a setting cannot have the type {type(value).__name__}")

@@ -31,12 +31,12 @@ class Holder(Struct, frozen=True):
 class CertStore:
     """The cached content of the certificate and revocation Secrets. `load` and `load_revocations` refresh it."""
 
-    def __init__(self, secret_store: SecretStore, config: Config, world: Environment) -> None:
+    def __init__(self, secret_store: SecretStore, config: Config, environment: Environment) -> None:
         self.authority: Authority | None = None
         self.revocations = Revocations()
         self.websocket = Contexts(ssl.CERT_REQUIRED)
         self.https = Contexts(ssl.CERT_OPTIONAL)
-        self._secret_store, self._config, self._world = secret_store, config, world
+        self._secret_store, self._config, self._environment = secret_store, config, environment
         self._server: bytes = b""
         self.ends: dict[str, float] = {}
         """When the CA (`hub_ca`) and the hub's own certificate (`hub`) expire, in seconds since the epoch."""
@@ -56,7 +56,7 @@ class CertStore:
         revoked.
         """
         found = Holder(identity.node_of(certificate), *identity.lifetime_of(certificate))
-        if self._world.now() > found.ends:
+        if self._environment.now() > found.ends:
             raise RejectedError(identity.EXPIRED)
         self.revocations.check(found.node, found.begins)
         return found
@@ -72,7 +72,7 @@ class CertStore:
         Raise UnavailableError if the API server is unreachable, and RejectedError if a Secret is unusable. Nothing
         changes in either case.
         """
-        now = self._world.now()
+        now = self._environment.now()
         authority = await self._secret_store.authority(now)
         server = await self._secret_store.server(authority.ca, self._config.advertise, now)
         before = self.authority

@@ -203,7 +203,7 @@ class NodeConnection(WSListener):
             self._registry.frame(self, data)
             return
         self._parts.append(data)
-        if sum(map(len, self._parts)) > wire.MOST_BYTES or len(self._parts) > 1024:
+        if sum(map(len, self._parts)) > wire.MAX_BYTES or len(self._parts) > 1024:
             self.close(WSCloseCode.MESSAGE_TOO_BIG, "a message must not exceed 1 MiB")
         elif frame.fin:
             whole, self._parts = b"".join(self._parts), []

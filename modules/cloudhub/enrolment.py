@@ -52,13 +52,13 @@ class Enrolment:
         self,
         secret_store: SecretStore,
         cert_store: CertStore,
-        world: Environment,
+        environment: Environment,
         lifetime: float,
         counters: Counter[str],
         warn: Warn,
     ) -> None:
         self._cert_store = cert_store
-        self._world = world
+        self._environment = environment
         self._secret_store = secret_store
         self._lifetime = lifetime
         self._counters = counters
@@ -106,7 +106,7 @@ class Enrolment:
         authority = self._cert_store.authority
         assert authority is not None
         begins = self._cert_store.revocations.not_before(node)
-        return Issued(pki.sign_node(authority.ca, csr, node, self._world.now(), self._lifetime, begins))
+        return Issued(pki.sign_node(authority.ca, csr, node, self._environment.now(), self._lifetime, begins))
 
     def _same_node(self, certificate: Mapping[str, Any], node: str) -> None:
         try:
@@ -123,7 +123,7 @@ class Enrolment:
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             no.clear()
-            now, stored = self._world.now(), tokens.read(data)
+            now, stored = self._environment.now(), tokens.read(data)
             self._tokens, self._tokens_until = stored, asyncio.get_running_loop().time() + _REMEMBERED
             try:
                 updated = tokens.redeem(stored, text, use, now, self._cert_store.revocations.not_before(use.node))
@@ -150,7 +150,7 @@ class Enrolment:
         if asyncio.get_running_loop().time() < self._tokens_until:
             with contextlib.suppress(tokens.UnlistedTokenError):
                 tokens.redeem(
-                    self._tokens, text, use, self._world.now(), self._cert_store.revocations.not_before(use.node)
+                    self._tokens, text, use, self._environment.now(), self._cert_store.revocations.not_before(use.node)
                 )
 
     def _refuse(self, status: int, who: Applicant, text: str) -> Issued:

@@ -44,7 +44,7 @@ class Forwarder:
             try:
                 await sent
             except InboxFullError:
-                sent = self._endpoint.send(message, patience=60.0)
+                sent = self._endpoint.send(message, timeout=60.0)
             except UndeliverableError:
                 self._counters["undeliverable"] += 1
                 return

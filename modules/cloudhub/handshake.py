@@ -53,7 +53,7 @@ class _Websocket(WSProtocol):  # type: ignore[misc]
         super().__init__(
             None, None, False, answer, _QUIET, True, timeout,
             False, 0.0, 0.0, WSAutoPingStrategy.PING_WHEN_IDLE, False,
-            wire.MOST_BYTES, None, _READ_BUFFER,
+            wire.MAX_BYTES, None, _READ_BUFFER,
         )  # fmt: skip
 
     def connection_lost(self, exc: Exception | None) -> None:

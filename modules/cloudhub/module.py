@@ -49,9 +49,9 @@ class CloudHub:
     sends = (NodeMessage, NodeOnline, NodeOffline, RecordEvent)
     asks = (GetSecret, PutSecret, ListNodes)
 
-    def __init__(self, config: Config, world: Environment, journal: Journal) -> None:
+    def __init__(self, config: Config, environment: Environment, journal: Journal) -> None:
         self._config = config
-        self._world = world
+        self._environment = environment
         self._journal = journal
         self.fleet: NodeRegistry | None = None
         """The registry of connected nodes, once the module runs."""
@@ -59,7 +59,7 @@ class CloudHub:
         self.https_port = 0
         """The actual port numbers, once the ports are bound."""
         self._listeners: list[Listener] = []
-        self.figures = ModuleMetrics(*metrics.ALL)
+        self.metrics = ModuleMetrics(*metrics.ALL)
 
     @property
     def counters(self) -> dict[str, int]:
@@ -107,23 +107,25 @@ class _Running:
     """The state of one run of the hub, which must not survive a restart of the module."""
 
     def __init__(self, hub: CloudHub, endpoint: Endpoint, listeners: list[Listener], group: asyncio.TaskGroup) -> None:
-        self._config, self._world, self._journal = hub._config, hub._world, hub._journal
+        self._config, self._environment, self._journal = hub._config, hub._environment, hub._journal
         self._endpoint = endpoint
         self._group = group
         self._listeners = listeners
         self._clock = asyncio.get_running_loop().time
         self._secret_store = SecretStore(endpoint.ask, self._config.secrets)
-        self._cert_store = CertStore(self._secret_store, self._config, self._world)
+        self._cert_store = CertStore(self._secret_store, self._config, self._environment)
         stored = self._journal.load(_EPOCHS, Epochs)
-        first = first_epoch(self._world.now(), stored.reserved if stored else 0)
+        first = first_epoch(self._environment.now(), stored.reserved if stored else 0)
         limit = RateLimit(self._config.messages_per_second, float(self._config.message_burst))
-        self._registry = hub.fleet = NodeRegistry(endpoint, self._world, Sessions(first), group.create_task, limit)
+        self._registry = hub.fleet = NodeRegistry(
+            endpoint, self._environment, Sessions(first), group.create_task, limit
+        )
         self._posts = PendingPosts(endpoint, self._registry.counters, self._registry.leads)
         lifetime, fleet = self._config.certificate_lifetime, self._registry
         self._enrolment = Enrolment(
-            self._secret_store, self._cert_store, self._world, lifetime, fleet.counters, fleet.warn
+            self._secret_store, self._cert_store, self._environment, lifetime, fleet.counters, fleet.warn
         )
-        self._register_metrics(hub.figures)
+        self._register_metrics(hub.metrics)
         self._reserved = 0
         self._open_since = 0.0
         self._next_sweep = 0.0
@@ -137,7 +139,7 @@ class _Running:
 
     def _register_metrics(self, figures: ModuleMetrics) -> None:
         """Register the metrics that are computed at scrape time."""
-        fleet, cert_store, now = self._registry, self._cert_store, self._world.now
+        fleet, cert_store, now = self._registry, self._cert_store, self._environment.now
         figures.derived(metrics.CONNECTED, lambda: metrics.connected(fleet.sessions.all()))
         figures.derived(
             metrics.REFUSED,
@@ -248,7 +250,9 @@ class _Running:
     def _open(self) -> None:
         config, fleet = self._config, self._registry
         timeout = float(config.handshake_timeout)
-        services = Services(self._enrolment, self._cert_store, self._posts, self._knows, self._world, fleet.refused)
+        services = Services(
+            self._enrolment, self._cert_store, self._posts, self._knows, self._environment, fleet.refused
+        )
         web = self._web = HttpsServer(application(services), self._cert_store.https, timeout, fleet.handshake_failed)
         handshakes = HandshakeHandler(fleet, self._cert_store, timeout, config.write_timeout)
         websocket, https = self._listeners
@@ -256,7 +260,7 @@ class _Running:
         capacity = Capacity(config.max_handshakes, config.max_handshakes_per_address)
         websocket.open(capacity, HandshakeLimiter(handshakes.receive, limit, fleet.handshake_failed).receive)
         https.open(CAPACITY, HandshakeLimiter(web.receive, limit, fleet.handshake_failed).receive)
-        self._open_since = self._world.now()
+        self._open_since = self._environment.now()
         log.info("accepting nodes")
 
     async def _knows(self, node: str) -> bool | None:

@@ -57,7 +57,7 @@ class NodeRegistry:
     def __init__(
         self,
         endpoint: Endpoint,
-        world: Environment,
+        environment: Environment,
         sessions: Sessions,
         start: Callable[[Any], object],
         limit: RateLimit,
@@ -69,14 +69,14 @@ class NodeRegistry:
         self.frames_in = self.frames_out = 0
         self.sessions = sessions
         self._endpoint = endpoint
-        self._world = world
-        self._boundary = ErrorBoundary("a message from a node", world, log)
-        self._unencodable = ErrorBoundary("a message for a node", world, log)
+        self._environment = environment
+        self._boundary = ErrorBoundary("a message from a node", environment, log)
+        self._unencodable = ErrorBoundary("a message for a node", environment, log)
         self._start = start
         self.forwarder = Forwarder(endpoint, self.counters, start)
         self._limit = limit
         self._refilled_at = 0.0
-        self._new_id = message_ids(world.new_id())
+        self._new_id = message_ids(environment.new_id())
         self._clock = asyncio.get_running_loop().time
         self.duplicates = DuplicateDetector(self._clock)
         self._peers: dict[str, NodeConnection] = {}
@@ -129,7 +129,7 @@ class NodeRegistry:
 
     def _begin(self, peer: NodeConnection, node: str) -> None:
         session, replaced = self.sessions.begin(
-            node, self._world.now(), peer.legacy, peer.features, node in self.duplicates
+            node, self._environment.now(), peer.legacy, peer.features, node in self.duplicates
         )
         former = self._peers.get(node)
         peer.admitted(node, session.epoch)
@@ -208,7 +208,7 @@ class NodeRegistry:
         """Refill the allowances, and disconnect nodes that are silent for `keepalive` seconds, have not read for
         `unread` seconds, or have an expired certificate.
         """
-        now, wall = self._clock(), self._world.now()
+        now, wall = self._clock(), self._environment.now()
         passed, self._refilled_at = min(1.0, now - self._refilled_at), now
         for peer in list(self._peers.values()):
             peer.refill(passed * self._limit.rate, self._limit.burst)
@@ -255,7 +255,7 @@ class NodeRegistry:
         except RejectedError as error:
             self._drop_frame(peer, None, "refused_frames", error.reason)
         except Exception as error:  # a `with` block would add a tenth to the cost of a message
-            self._drop_frame(peer, None, "failed", f"internal error {self._boundary.sets_aside(error, node=node)}")
+            self._drop_frame(peer, None, "failed", f"internal error {self._boundary.record_failure(error, node=node)}")
 
     def _other(self, peer: NodeConnection, read: wire.FromEdge, other: wire.Other) -> None:
         """Handle a non-task frame: ignore keepalives, acknowledge control operations, and reject the rest."""
@@ -283,7 +283,7 @@ class NodeRegistry:
 
     def _answer(self, peer: NodeConnection, read: wire.FromEdge, operation: str, text: str) -> None:
         if self.leads():
-            self._write(peer, wire.answer(read, operation, text, self._new_id(), self._world.now()))
+            self._write(peer, wire.answer(read, operation, text, self._new_id(), self._environment.now()))
 
     def _write(self, peer: NodeConnection, data: bytes) -> None:
         if peer.unread_since and not peer.has_room():
@@ -310,16 +310,18 @@ class NodeRegistry:
                 else:
                     self._write(
                         peer,
-                        wire.to_edge(command.body, command.node, self._new_id(), self._world.now(), command.answers),
+                        wire.to_edge(
+                            command.body, command.node, self._new_id(), self._environment.now(), command.answers
+                        ),
                     )
             except (TypeError, ValueError, OverflowError, msgspec.EncodeError) as error:
                 # Only this attempt is affected: the node stays silent, and its deadline ends the attempt.
                 self.counters["unencodable"] += 1
-                self._unencodable.sets_aside(error, node=command.node, job=command.body.job)
+                self._unencodable.record_failure(error, node=command.node, job=command.body.job)
 
     async def announce_ca(self, digest: str) -> None:
         """Notify all connected Beehive agents of a new CA, so that they renew before the old one is retired."""
-        data = wire.ca_changed(digest, self._new_id(), self._world.now())
+        data = wire.ca_changed(digest, self._new_id(), self._environment.now())
         for nth, peer in enumerate([one for one in self._peers.values() if not one.legacy], 1):
             self._write(peer, data)
             if nth % YIELD_EVERY == 0:
@@ -333,7 +335,7 @@ class NodeRegistry:
             self.counters["kept_from_legacy"] += 1
             return
         self._sent_to_legacy[command.node] = (command.body.uid, command.body.attempt)
-        self._write(peer, wire.to_legacy_edge(command.body, command.node, self._new_id(), self._world.now()))
+        self._write(peer, wire.to_legacy_edge(command.body, command.node, self._new_id(), self._environment.now()))
 
     def refused(self, counter: str, peer_name: str, text: str) -> None:
         """Count and log the rejection of a peer."""

@@ -37,7 +37,7 @@ class PendingPosts:
         try:
             async with asyncio.timeout(POST_TIMEOUT):
                 message = NodeMessage(node=node, epoch=0, body=report, ticket=ticket)
-                await self._endpoint.send(message, patience=POST_TIMEOUT)
+                await self._endpoint.send(message, timeout=POST_TIMEOUT)
                 return await answer
         except (TimeoutError, InboxFullError, UndeliverableError):
             self._counters["posts_unanswered"] += 1

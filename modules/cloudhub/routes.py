@@ -45,7 +45,7 @@ class Services(Struct, frozen=True):
     posts: PendingPosts
     knows: Callable[[str], Awaitable[bool | None]]
     """Returns whether a Node with this name exists, or None if the API server is unavailable."""
-    world: Environment
+    environment: Environment
     refused: Callable[[str, str, str], None]
     """Records a rejection, given the counter's name, the peer and the message."""
 
@@ -103,7 +103,7 @@ class _Routes:
             except _Answer as answer:
                 return answer.response
             except Exception:
-                incident = self._services.world.new_id()
+                incident = self._services.environment.new_id()
                 log.exception("a request failed (%s)", incident)
                 return PlainTextResponse(f"internal error {incident}\n", 500)
 
@@ -138,7 +138,7 @@ class _Routes:
     # ---- reports from keadm -----------------------------------------------------------------------------------------
 
     async def verdict(self, request: Request) -> Response:
-        return await self._post(request, wire.verdict)
+        return await self._post(request, wire.upgrade_result)
 
     async def task(self, request: Request) -> Response:
         path = request.path_params
@@ -176,7 +176,7 @@ class _Routes:
 
     async def _handle(self, caller: str, read: Callable[[float], wire.Post]) -> Response:
         try:
-            post = read(self._services.world.now())
+            post = read(self._services.environment.now())
         except RejectedError as error:
             raise _Answer(400, error.reason) from None
         if post.node != caller:

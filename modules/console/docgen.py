@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from beehive.api.reasons import REASONS
-from beehive.metrics import KERNEL
+from beehive.metrics import CORE_METRICS
 from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime import sections
@@ -45,7 +45,7 @@ have no code. `beehive job describe NAME` shows each node's message. `make docs`
 
 def metrics(registry: Sequence[ModuleSpec]) -> str:
     """Return the text of docs/metrics.md."""
-    parts = [_METRICS, "\n## Every process\n", *_table(KERNEL)]
+    parts = [_METRICS, "\n## Every process\n", *_table(CORE_METRICS)]
     for spec in registry:
         found = declared(spec)
         if found:

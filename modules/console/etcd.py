@@ -11,7 +11,7 @@ from modules.console.kube_client import reached
 from modules.console.output import table, wrapped
 from modules.etcdmanager.report import KEY, MemberLine, Report
 from modules.informer.config import Config as ApiConfig
-from modules.informer.responses import sentence, succeeded
+from modules.informer.responses import error_message, succeeded
 
 HEADER = ("NODE", "MEMBER", "ROLE", "VOTER", "LAG", "DB", "WHY")
 _PROBE = re.compile(r"failed to check etcd member status: https?://\S+ ")
@@ -33,7 +33,7 @@ async def fetch(api: ApiConfig, where: str) -> Report:
     if reply.status == 404:
         raise RejectedError(f"there is no ConfigMap {where}; kubectl apply -f configs/rbac.yaml creates it")
     if not succeeded(reply):
-        raise UnavailableError(f"ConfigMap {where}: {sentence(reply)}")
+        raise UnavailableError(f"ConfigMap {where}: {error_message(reply)}")
     return read(reply.body, where)
 
 

@@ -25,11 +25,11 @@ def table(
     drawn = []
     for row in rows:
         start = "".join(f"{text:<{size + gap}}" for text, size in zip(row, widths, strict=False))
-        drawn += beside(start, row[-1], screen) if screen else [cut(f"{start}{row[-1]}".rstrip(), width)]
+        drawn += hanging_indent(start, row[-1], screen) if screen else [cut(f"{start}{row[-1]}".rstrip(), width)]
     return drawn
 
 
-def beside(start: str, text: str, width: int) -> list[str]:
+def hanging_indent(start: str, text: str, width: int) -> list[str]:
     """Return `start` followed by `text`, wrapping the text in its own column to fit `width`."""
     available = width - len(start)
     if len(text) <= available:

@@ -7,7 +7,7 @@ from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Command, Event, Message, Request
 from beehive.module import ModuleSpec
-from beehive.router import KERNELS_OWN, Declaration, routes
+from beehive.router import CORE_EVENTS, Declaration, routes
 from beehive.runtime import chosen, declarations
 
 
@@ -27,7 +27,7 @@ def lines(registry: Sequence[ModuleSpec], mode: str) -> Iterator[tuple[str, str,
     for message in sorted({*table_.owners, *table_.subscribers}, key=lambda one: one.__name__):
         senders = [one.name for one in known if message in (*one.sends, *one.asks)]
         receivers = table_.subscribers[message] if message in table_.subscribers else (table_.owners[message],)
-        no_sender = "kernel" if message in KERNELS_OWN else "-"
+        no_sender = "kernel" if message in CORE_EVENTS else "-"
         yield _kind(message), message.__name__, ", ".join(senders) or no_sender, ", ".join(receivers) or "-"
 
 

@@ -71,7 +71,7 @@ def _default_of(field: Any) -> str:
 
 def _written(value: Any) -> str:
     if isinstance(value, Duration):
-        return f"`{value.spoken()}`"
+        return f"`{value.formatted()}`"
     if value in ("", None, (), {}):
         return "none"
     return f"`{json.dumps(msgspec.to_builtins(value), ensure_ascii=False)}`".replace("|", "\\|")

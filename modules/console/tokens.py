@@ -17,7 +17,7 @@ from modules.cloudhub.secret_store import SecretStore
 from modules.cloudhub.tokens import Token
 from modules.console.kube_client import reached
 from modules.informer.config import Config as ApiConfig
-from modules.informer.uncached import Others
+from modules.informer.uncached import UncachedObjects
 
 
 class PkiAdmin:
@@ -116,13 +116,13 @@ class PkiAdmin:
 async def open_pki_admin(api: ApiConfig, hub: HubConfig, environment: Environment) -> AsyncIterator[PkiAdmin]:
     """Open a PkiAdmin for the configured cluster."""
     async with reached(api) as client:
-        others = Others(client, api.namespace)
+        objects = UncachedObjects(client, api.namespace)
 
         async def ask(request: Request[Any]) -> Any:
             if isinstance(request, GetSecret):
-                return await others.get_secret(request)
+                return await objects.get_secret(request)
             if isinstance(request, PutSecret):
-                return await others.put_secret(request)
+                return await objects.put_secret(request)
             raise TypeError(f"PkiAdmin cannot send {type(request).__name__}")
 
         yield PkiAdmin(SecretStore(ask, hub.secrets), environment)

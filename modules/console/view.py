@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from beehive.api import nodeupgradejob as api
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
-from modules.console.output import beside, cut, parse_time, relative
+from modules.console.output import cut, hanging_indent, parse_time, relative
 from modules.taskmanager.cloud.plan.summary import step_of
 
 COLOURS = {
@@ -63,7 +63,7 @@ def whole(rows: Sequence[Row], width: int) -> list[list[str]]:
     table: Sequence[tuple[str, ...]] = [HEADER, *rows]
     if width - max(len(start) for start, _ in _starts(table)) < _MIN_MESSAGE_WIDTH:
         table = narrowed([HEADER, *rows])
-    return [beside(start, why, width) for start, why in _starts(table)]
+    return [hanging_indent(start, why, width) for start, why in _starts(table)]
 
 
 def _starts(table: Sequence[tuple[str, ...]]) -> Iterator[tuple[str, str]]:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from modules.console.output import beside, columns, wrapped
+from modules.console.output import columns, hanging_indent, wrapped
 from modules.console.view import summary
 from modules.demo.cluster import running
 from modules.demo.display import Display, Lines, LiveTable, ended, rows, wants_terminal
@@ -79,7 +79,7 @@ def _print_result(name: str, outcome: Outcome, runner: ScenarioRunner, as_json: 
     if not outcome.deviations():
         suggestions = [(f"--scenario {scenario}", SCENARIOS[scenario].title) for scenario in _next_scenarios(name)]
         for option, what in (*suggestions, ("--keep", "leave it running, with a kubeconfig for kubectl")):
-            for text in beside(f"   beehive demo {option:<19}  ", what, columns() or _UNCUT):
+            for text in hanging_indent(f"   beehive demo {option:<19}  ", what, columns() or _UNCUT):
                 console.print(text)
 
 

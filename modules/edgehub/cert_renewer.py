@@ -26,19 +26,21 @@ _FIRST_DELAY, _MAX_DELAY = 30.0, 3600.0
 class CertificateRenewer:
     """The background task that renews the certificate. It calls `renewed` once a new one is on disk."""
 
-    def __init__(self, config: Config, world: Environment, counters: Counter[str], renewed: Callable[[], None]) -> None:
-        self.trouble = ""
+    def __init__(
+        self, config: Config, environment: Environment, counters: Counter[str], renewed: Callable[[], None]
+    ) -> None:
+        self.problem = ""
         """The current problem with the identity, or empty if there is none."""
-        self._config, self._world, self._counters, self._renewed = config, world, counters, renewed
+        self._config, self._environment, self._counters, self._renewed = config, environment, counters, renewed
         self._directory = Path(config.identity)
-        self._draw = world.random()
+        self._draw = environment.random()
         self._other: OtherCa | None = None
         self._changed = asyncio.Event()
         self._offset: float | None = None
         """The offset from the loop's clock to the cloud's, set if the last certificate showed a wrong wall clock."""
 
     def _now(self) -> float:
-        return self._world.now() if self._offset is None else _steady() + self._offset
+        return self._environment.now() if self._offset is None else _steady() + self._offset
 
     def ca_announced(self, ca: str) -> None:
         """Record the CA digest that the cloud announced. An empty digest is ignored."""
@@ -56,12 +58,12 @@ class CertificateRenewer:
                 what = renewal.decide(about, self._now(), self._draw, self._other, _steady() - began)
                 if what is not Action.WAIT:
                     await self._do(what, about)
-                self.trouble = ""
+                self.problem = ""
                 pause = self._until_due()
                 delays = doubling(_FIRST_DELAY, _MAX_DELAY)
-            except BeehiveError as trouble:
-                self._log_failure(str(trouble))
-                pause = next(delays) * (0.5 + self._world.random() / 2)
+            except BeehiveError as problem:
+                self._log_failure(str(problem))
+                pause = next(delays) * (0.5 + self._environment.random() / 2)
             await self._sleep(pause)
 
     def _until_due(self) -> float:
@@ -75,11 +77,11 @@ class CertificateRenewer:
             async with asyncio.timeout(seconds):
                 await self._changed.wait()
 
-    def _log_failure(self, trouble: str) -> None:
-        if not trouble.startswith("there is no"):  # The connect loop already reports a host that has not joined.
-            if trouble != self.trouble:
-                log.warning("%s", trouble)
-            self.trouble = trouble
+    def _log_failure(self, problem: str) -> None:
+        if not problem.startswith("there is no"):  # The connect loop already reports a host that has not joined.
+            if problem != self.problem:
+                log.warning("%s", problem)
+            self.problem = problem
             self._counters["renewal_failures"] += 1
 
     async def _do(self, what: Action, about: About) -> None:
@@ -90,8 +92,8 @@ class CertificateRenewer:
         for way, url in product(ways, renewal.places(self._config.cloud or about.cloud, self._config.servers)):
             try:
                 await self._ask(way, url, about)
-            except (RejectedError, UnavailableError) as trouble:
-                errors.append(str(trouble))
+            except (RejectedError, UnavailableError) as problem:
+                errors.append(str(problem))
             else:
                 self._adopt(identity.read(self._directory))
                 return
@@ -102,7 +104,7 @@ class CertificateRenewer:
         self._counters["renewals"] += 1
         log.info("%s has a new certificate", new.node)
         self._offset, self._other = None, None  # The next connection announces the cloud's CA again.
-        if renewal.is_wrong(self._world.now(), new):
+        if renewal.is_wrong(self._environment.now(), new):
             self._offset = renewal.made_at(new) - _steady()
             log.warning("the clock of this host is wrong: the cloud's time is about %s", rfc3339(self._now()))
         self._renewed()
@@ -112,7 +114,7 @@ class CertificateRenewer:
 
         config = self._config
         if what is Action.RENEW:
-            _, context = identity.load(self._directory, self._world.now(), config.ca_file)
+            _, context = identity.load(self._directory, self._environment.now(), config.ca_file)
             await join.renew(self._directory, url, join.Through(context, proxy=config.proxy))
         else:
             token = self._token(about)

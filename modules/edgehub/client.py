@@ -100,7 +100,7 @@ async def dial(to: Dial, context: ssl.SSLContext) -> Connection:
             ping_interval=None,
             close_timeout=1,
             ssl_shutdown_timeout=1,
-            max_size=wire.MOST_BYTES,
+            max_size=wire.MAX_BYTES,
             logger=_QUIET,
             **proxy_tls,
         )

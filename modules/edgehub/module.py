@@ -42,27 +42,27 @@ class EdgeHub:
     asks = ()
 
     def __init__(
-        self, config: Config, world: Environment, journal: Journal, dialling: "type[Network] | None" = None
+        self, config: Config, environment: Environment, journal: Journal, dialling: "type[Network] | None" = None
     ) -> None:
         self._config = config
-        self._world = world
-        self._network = (dialling or Network)(config, world)
+        self._environment = environment
+        self._network = (dialling or Network)(config, environment)
         self.counters: Counter[str] = Counter()
         self._store = OutboxStore(journal, self.counters)
         self._outbox = Outbox()
-        self._boundary = ErrorBoundary("a message for the cloud", world, log)
+        self._boundary = ErrorBoundary("a message for the cloud", environment, log)
         self._session: Session | None = None
-        self._since = world.now()
+        self._since = environment.now()
         self._url = ""
         self._error = _UNTRIED
         self.warning = ""
         """For `/readyz?verbose`: the server last connected to is a CloudCore. It stays between connections."""
         self._nudge = asyncio.Event()
-        self._renewer = CertificateRenewer(config, world, self.counters, self._renewed)
-        self.figures = ModuleMetrics(*metrics.ALL)
-        self.figures.derived(metrics.CONNECTED, lambda: float(self._session is not None))
-        self.figures.derived(metrics.PENDING, lambda: float(len(self._outbox)))
-        self.figures.derived(CERTIFICATE_EXPIRY, self._certificate_ends)
+        self._renewer = CertificateRenewer(config, environment, self.counters, self._renewed)
+        self.metrics = ModuleMetrics(*metrics.ALL)
+        self.metrics.derived(metrics.CONNECTED, lambda: float(self._session is not None))
+        self.metrics.derived(metrics.PENDING, lambda: float(len(self._outbox)))
+        self.metrics.derived(CERTIFICATE_EXPIRY, self._certificate_ends)
 
     async def run(self, endpoint: Endpoint) -> None:
         """Run until the inbox is closed, then close the connection to the cloud gracefully."""
@@ -85,38 +85,38 @@ class EdgeHub:
         if self._session is not None:
             await self._session.end()
 
-    async def _send_to_cloud(self, say: SendToCloud) -> None:
+    async def _send_to_cloud(self, command: SendToCloud) -> None:
         """Send a message to the cloud if connected. Reports are persisted first; lease requests are not stored."""
-        with self._boundary.guarding(job=say.body.job) as guard:
-            wire.to_cloud(say.body, "", "", 0.0)
+        with self._boundary.guarding(job=command.body.job) as guard:
+            wire.to_cloud(command.body, "", "", 0.0)
         if guard.incident:  # A report that cannot be encoded must not enter the outbox, or it would fail every session.
             self.counters["unencodable"] += 1
             return
-        if isinstance(say.body, TaskReport):
-            kept = self._outbox.put(say.body)
+        if isinstance(command.body, TaskReport):
+            kept = self._outbox.put(command.body)
             if kept is None:
                 self.counters["superseded"] += 1
                 return
             self._store.save(kept)
         if self._session is not None:
-            await self._session.say(say.body)
+            await self._session.send_message(command.body)
 
     def _state(self) -> Link:
         connected = self._session is not None
         about = identity.read_or_none(Path(self._config.identity))
-        trouble = "" if connected else self._error
-        if trouble == _UNTRIED and not about.node:
-            trouble = "this host has not joined"
+        problem = "" if connected else self._error
+        if problem == _UNTRIED and not about.node:
+            problem = "this host has not joined"
         latency = self._session.latency if self._session else 0.0
         waiting = len(self._outbox)
-        return Link(connected, self._since, self._url, waiting, trouble, about.node, about.ends, about.joined, latency)
+        return Link(connected, self._since, self._url, waiting, problem, about.node, about.ends, about.joined, latency)
 
     def _certificate_ends(self) -> dict[Labels, float]:
         try:
             ends = identity.read(Path(self._config.identity)).ends
         except UnavailableError:
             return {}
-        return {("node",): ends - self._world.now()} if ends else {}
+        return {("node",): ends - self._environment.now()} if ends else {}
 
     # ---- Connection -------------------------------------------------------------------------------------------------
 
@@ -137,7 +137,7 @@ class EdgeHub:
         """Drive the state machine in `reconnect.py`, with one connection attempt at a time."""
         config = self._config
         delays = reconnect.Delays(
-            self._world.random, config.initial_backoff, config.max_backoff, config.backoff_reset_after
+            self._environment.random, config.initial_backoff, config.max_backoff, config.backoff_reset_after
         )
         clock = asyncio.get_running_loop().time
         state: reconnect.State = reconnect.begin(clock())
@@ -169,10 +169,10 @@ class EdgeHub:
         for server in self._config.servers:
             try:
                 connection = await self._network.dial(server)
-            except UnavailableError as trouble:
+            except UnavailableError as problem:
                 self.counters["dial_failures"] += 1
-                errors.append(str(trouble))
-                about = f"; {self._renewer.trouble}" if self._renewer.trouble else ""
+                errors.append(str(problem))
+                about = f"; {self._renewer.problem}" if self._renewer.problem else ""
                 self._error = f"the cloud cannot be reached: {'; '.join(errors)}{about}"
                 log.info("%s", self._error)
             else:
@@ -184,10 +184,10 @@ class EdgeHub:
     async def _run_session(self, endpoint: Endpoint, connection: Connection) -> float | None:
         """Run a session until the connection closes, and return the reconnect window that the cloud requested."""
         session = Session(
-            self._network.node, connection, self._outbox, self._store, self._world, self.counters,
+            self._network.node, connection, self._outbox, self._store, self._environment, self.counters,
             self._renewer.ca_announced,
         )  # fmt: skip
-        self._session, self._since = session, self._world.now()
+        self._session, self._since = session, self._environment.now()
         self._nudge.clear()  # A wake-up left from the connection attempt would skip the delay before the next one.
         endpoint.ready()
         endpoint.publish(CloudReached(url=self._url))
@@ -196,7 +196,7 @@ class EdgeHub:
         try:
             await session.run(endpoint, self._config)
         finally:
-            self._session, self._since = None, self._world.now()
+            self._session, self._since = None, self._environment.now()
             connection.cut()
         why, spread = connection.why()
         self._error = f"the connection to {self._url} was lost: {why}"
@@ -225,8 +225,8 @@ class EdgeHub:
 class Network:
     """The production network adapter, which opens websockets with this host's identity."""
 
-    def __init__(self, config: Config, world: Environment) -> None:
-        self._config, self._world = config, world
+    def __init__(self, config: Config, environment: Environment) -> None:
+        self._config, self._environment = config, environment
         self.node = ""
 
     async def await_identity(self, endpoint: Endpoint) -> None:
@@ -236,12 +236,12 @@ class Network:
         while True:
             try:
                 self.node, self._context = identity.load(
-                    Path(self._config.identity), self._world.now(), self._config.ca_file
+                    Path(self._config.identity), self._environment.now(), self._config.ca_file
                 )
-            except UnavailableError as trouble:
-                endpoint.waiting_for(f"its identity: {trouble}")
-                if str(trouble) != logged:
-                    logged = str(trouble)
+            except UnavailableError as problem:
+                endpoint.waiting_for(f"its identity: {problem}")
+                if str(problem) != logged:
+                    logged = str(problem)
                     _log.warning("this host cannot connect to the cloud", extra={"reason": logged})
                 await asyncio.sleep(next(pauses))
             else:

@@ -7,7 +7,7 @@ its revision or a later one.
 from collections.abc import Iterable
 from itertools import takewhile
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import ActionResult
@@ -21,7 +21,7 @@ class Kept(Struct, frozen=True, omit_defaults=True):
     """A report as stored in the journal."""
 
     report: TaskReport
-    said: int = 0
+    sent: int = field(default=0, name="said")
     """The number of its results already sent to a KubeEdge CloudCore, which does not acknowledge them."""
 
 
@@ -70,13 +70,13 @@ class Outbox:
     def unsent(self, of: Key) -> tuple[TaskReport, ActionResult] | None:
         """Return the newest report and its first unsent result, or None if all results were sent."""
         kept = self._kept.get(of)
-        left = wire.legacy_results(kept.report)[kept.said :] if kept else ()
+        left = wire.legacy_results(kept.report)[kept.sent :] if kept else ()
         return (kept.report, left[0]) if kept and left else None
 
-    def said(self, of: Key) -> Kept:
+    def mark_sent(self, of: Key) -> Kept:
         """Count one more result as sent, and return the record to persist."""
         kept = self._kept[of]
-        logged = self._kept[of] = replace(kept, said=kept.said + 1)
+        logged = self._kept[of] = replace(kept, sent=kept.sent + 1)
         return logged
 
     def over(self, of: Key) -> ReportAck | None:
@@ -92,6 +92,6 @@ def _already_sent(former: Kept | None, report: TaskReport) -> int:
     """Return how many of the results already sent are also a prefix of the newer report's results."""
     if former is None:
         return 0
-    logged = wire.legacy_results(former.report)[: former.said]
+    logged = wire.legacy_results(former.report)[: former.sent]
     pairs = zip(logged, wire.legacy_results(report), strict=False)
     return sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))

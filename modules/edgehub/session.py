@@ -38,17 +38,17 @@ class Session:
     """The state of one connection. `ca_announced` is called with the CA's digest whenever the cloud announces it."""
 
     def __init__(
-        self, node: str, connection: Connection, pending: Outbox, store: OutboxStore, world: Environment,
+        self, node: str, connection: Connection, pending: Outbox, store: OutboxStore, environment: Environment,
         counters: Counter[str], ca_announced: Callable[[str], None],
     ) -> None:  # fmt: skip
         self._node = node
         self._connection = connection
         self._outbox = pending
         self._store = store
-        self._world = world
+        self._environment = environment
         self._counters = counters
         self._ca_announced = ca_announced
-        self._boundary = ErrorBoundary("a message from the cloud", world, log)
+        self._boundary = ErrorBoundary("a message from the cloud", environment, log)
         self._more = asyncio.Event()
         self._delivering = 0
         self._close_requested = asyncio.Event()
@@ -92,7 +92,7 @@ class Session:
 
     # ---- To the cloud -----------------------------------------------------------------------------------------------
 
-    async def say(self, body: Upstream) -> None:
+    async def send_message(self, body: Upstream) -> None:
         """Send a message once; `_repeat` resends reports. For a CloudCore, only wake `_send_to_cloudcore` to send them.
 
         Send errors are ignored, because the read loop detects a broken connection.
@@ -101,7 +101,7 @@ class Session:
             self._more.set()
             return
         self._more.set()
-        await self._send(wire.to_cloud(body, self._node, self._world.new_id(), self._world.now()))
+        await self._send(wire.to_cloud(body, self._node, self._environment.new_id(), self._environment.now()))
 
     async def _send(self, data: bytes) -> bool:
         try:
@@ -117,7 +117,7 @@ class Session:
             await self._send_to_cloudcore(endpoint)
         while True:
             for report in self._outbox.all():
-                await self.say(report)
+                await self.send_message(report)
             self._more.clear()
             if not len(self._outbox):
                 await self._more.wait()
@@ -133,20 +133,20 @@ class Session:
 
     async def _send_results(self, endpoint: Endpoint, of: outbox.Key) -> None:
         while unsent := self._outbox.unsent(of):
-            data = wire.to_legacy_cloud(*unsent, self._node, self._world.new_id(), self._world.now())
+            data = wire.to_legacy_cloud(*unsent, self._node, self._environment.new_id(), self._environment.now())
             if not await self._send(data):
                 return
-            self._store.save(self._outbox.said(of))
+            self._store.save(self._outbox.mark_sent(of))
             await asyncio.sleep(_BETWEEN_LEGACY_REPORTS)
         if seen := self._outbox.over(of):
             await self._acknowledge(endpoint, seen)
 
     async def _heartbeat(self, config: Config) -> None:
         """Send KubeEdge's keepalive and a websocket ping periodically, and abort the connection if no pong arrives."""
-        patience = max(1.0, config.dead_after - config.heartbeat)
+        timeout = max(1.0, config.dead_after - config.heartbeat)
         while True:
             began = asyncio.get_running_loop().time()
-            limit = min(patience, _SHORT_PING_TIMEOUT) if self._network_changed.is_set() else patience
+            limit = min(timeout, _SHORT_PING_TIMEOUT) if self._network_changed.is_set() else timeout
             self._network_changed.clear()  # A network change during this ping triggers another ping.
             if not await self._is_alive(limit):
                 self._counters["dead_peers"] += 1
@@ -156,13 +156,13 @@ class Session:
                 async with asyncio.timeout_at(began + config.heartbeat):
                     await self._network_changed.wait()
 
-    async def _is_alive(self, patience: float) -> bool:
+    async def _is_alive(self, timeout: float) -> bool:
         """Ping the peer. A missing pong is not a failure while reading is paused because taskmanager is full."""
         answered = False
         clock = asyncio.get_running_loop().time
         try:
-            async with asyncio.timeout(patience) as self._asking:
-                await self._send(wire.keepalive(self._world.new_id(), self._world.now()))
+            async with asyncio.timeout(timeout) as self._asking:
+                await self._send(wire.keepalive(self._environment.new_id(), self._environment.now()))
                 pinged = clock()
                 answered = await self._connection.alive()
                 if answered:
@@ -221,7 +221,7 @@ class Session:
 
     async def _try_deliver(self, endpoint: Endpoint, body: Downstream | RejectTask) -> bool:
         try:
-            await endpoint.send(body, patience=10.0)
+            await endpoint.send(body, timeout=10.0)
         except InboxFullError:
             return False
         except UndeliverableError:
@@ -229,7 +229,7 @@ class Session:
         return True
 
     async def _other(self, endpoint: Endpoint, data: bytes, read: wire.FromCloud, other: wire.Other) -> None:
-        message_id, now = self._world.new_id(), self._world.now()
+        message_id, now = self._environment.new_id(), self._environment.now()
         if other.operation in (wire.ERROR, wire.RESPONSE):  # Replying could start an endless exchange.
             self._counters["errors_from_cloud"] += other.operation == wire.ERROR
             return
@@ -251,7 +251,7 @@ class Session:
         self._counters[counter] += 1
         log.warning("dropped a message from the cloud: %s", reason)
         if not self._connection.legacy:
-            await self._send(wire.answer(read, wire.ERROR, reason, self._world.new_id(), self._world.now()))
+            await self._send(wire.answer(read, wire.ERROR, reason, self._environment.new_id(), self._environment.now()))
 
 
 _NOTHING = wire.Other("", "", wire.Frame())

@@ -37,7 +37,7 @@ class Stream:
 
     def __init__(self, response: aiohttp.ClientResponse, rejection: Reply | None, where: str) -> None:
         self._response = response
-        self.rejection = self.refused = rejection
+        self.rejection = rejection
         self._where = where
 
     async def lines(self) -> AsyncIterator[list[bytes]]:

@@ -95,6 +95,3 @@ def warning(recent: Mapping[str, str]) -> str:
         f"{recent[name]} also writes the status of job {name}{more}; the two controllers overwrite each other, "
         "so disable the other one (docs/beside-kubeedge.md)"
     )
-
-
-ANOTHER = ANOTHER_CONTROLLER

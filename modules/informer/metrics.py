@@ -103,7 +103,7 @@ def budgets(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
     remaining: dict[Labels, float] = {}
     for job in _oldest_open(jobs):
         try:
-            tolerated = tolerance(job.spec.failure_tolerate).most(job.status.total)
+            tolerated = tolerance(job.spec.failure_tolerate).max_failures(job.status.total)
         except ValueError:
             continue
         remaining[job.metadata.name,] = tolerated - _lost(job)

@@ -9,7 +9,7 @@ from beehive.api.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import GetNodeLease, ListPods, Pods, Rejected, Unreachable
 from modules.informer.client import Client
-from modules.informer.responses import is_missing, sentence, succeeded
+from modules.informer.responses import error_message, is_missing, succeeded
 
 _LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 _NO_LEASE_ACCESS = "Beehive may not get Leases in kube-node-lease; upgrade the chart or apply configs/rbac.yaml"
@@ -47,7 +47,7 @@ async def get_node_lease(client: Client, request: GetNodeLease) -> bool | Reject
         return Unreachable(error.reason)
     if succeeded(reply) or is_missing(reply):
         return succeeded(reply)
-    return Rejected(_NO_LEASE_ACCESS, may_pass=True) if reply.status == 403 else Unreachable(sentence(reply))
+    return Rejected(_NO_LEASE_ACCESS, may_pass=True) if reply.status == 403 else Unreachable(error_message(reply))
 
 
 async def list_pods(client: Client, request: ListPods) -> Pods | Rejected | Unreachable:
@@ -56,7 +56,7 @@ async def list_pods(client: Client, request: ListPods) -> Pods | Rejected | Unre
     try:
         reply = await client.get(f"/api/v1/pods?{urlencode(query)}")
         if not succeeded(reply):
-            return Rejected(_NO_POD_ACCESS, may_pass=True) if reply.status == 403 else Unreachable(sentence(reply))
+            return Rejected(_NO_POD_ACCESS, may_pass=True) if reply.status == 403 else Unreachable(error_message(reply))
         pods = _decode_pods(reply.body).items if request.node else None
     except UnavailableError as error:
         return Unreachable(error.reason)

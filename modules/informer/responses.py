@@ -96,6 +96,3 @@ def retry_after(header: str | None, now: datetime) -> float | None:
         return min(_MAX_RETRY_AFTER, max(0.0, (until - now).total_seconds()))
     except (ValueError, TypeError):
         return None
-
-
-sentence = error_message

@@ -107,6 +107,3 @@ def is_api_path(path: str) -> bool:
 
 def _encoded(data: dict[str, bytes]) -> dict[str, str]:
     return {key: base64.b64encode(value).decode() for key, value in data.items()}
-
-
-Others = UncachedObjects

@@ -7,7 +7,7 @@ Fixture              Scope    Value
                               shared, so use unique names and delete the cluster-scoped objects that you create.
 ``own_apiserver``    test     A private API server to pause, stop, restart or fill. It starts in 2 s.
 ``etcd_cluster``     test     ``running.etcd.EtcdCluster``: three members with mutual TLS. It starts in 1 s.
-``etcd_place``       test     ``etcd_place.EtcdPlace``: an API server and an etcd cluster, for etcdmanager.
+``etcd_place``       test     ``etcd_place.EtcdEnvironment``: an API server and an etcd cluster, for etcdmanager.
 ``registry``         session  ``running.registry.Registry``: docker-registry over plain HTTP.
 ``secure_registry``  session  A registry with TLS and basic authentication.
 ``fleet``            test     ``fleet.Fleet``: an API server, a registry, a ready cloud, and hosts as processes.
@@ -25,7 +25,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.etcd.cluster_with_cloud import EtcdPlace
+from tests.support.etcd.cluster_with_cloud import EtcdEnvironment
 from tests.support.fleet import Build, Fleet
 from tests.support.servers import leftovers, standins
 from tests.support.servers.apiserver import ApiServer, remove_folder
@@ -132,9 +132,9 @@ def fleet(own_apiserver: ApiServer, registry: Registry, standin: Build, tmp_path
 
 
 @pytest.fixture
-def etcd_place(own_apiserver: ApiServer, etcd_cluster: EtcdCluster, tmp_path: Path) -> Iterator[EtcdPlace]:
+def etcd_place(own_apiserver: ApiServer, etcd_cluster: EtcdCluster, tmp_path: Path) -> Iterator[EtcdEnvironment]:
     """An API server and a separate etcd cluster."""
-    made = EtcdPlace(own_apiserver, etcd_cluster, tmp_path)
+    made = EtcdEnvironment(own_apiserver, etcd_cluster, tmp_path)
     try:
         yield made
     finally:

@@ -40,9 +40,11 @@ def test_transcripts_exist() -> None:
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
-async def test_transcript_matches(path: Path, world: Environment, tmp_path: Path, pytestconfig: pytest.Config) -> None:
+async def test_transcript_matches(
+    path: Path, environment: Environment, tmp_path: Path, pytestconfig: pytest.Config
+) -> None:
     parts = read(path.read_text(encoding="utf-8"))
-    runner = ScenarioRunner(world, tmp_path)
+    runner = ScenarioRunner(environment, tmp_path)
     told = []
     for head, _ in parts:
         lines: list[str] = []

@@ -44,7 +44,7 @@ def job_for(name: str, nodes: Sequence[str], **spec: Any) -> dict[str, Any]:
     }  # fmt: skip
 
 
-class Field:
+class RolloutEnvironment:
     """An API server with the CRD, the shipped RBAC rules, a hub CA and the requested number of edge Nodes."""
 
     def __init__(self, server: ApiServer, directory: Path, nodes: Sequence[str]) -> None:

@@ -15,10 +15,10 @@ from tests.support.transcript import line
 class ScenarioRunner:
     """The runner of one scenario, which executes its commands and collects the traffic after each."""
 
-    def __init__(self, world: Environment, directory: Path) -> None:
+    def __init__(self, environment: Environment, directory: Path) -> None:
         self.lines: list[str] = []
-        self.simulation = Simulation(world, directory, lambda side: Transcript(side, self.lines, line))
-        self._begun = world.now()
+        self.simulation = Simulation(environment, directory, lambda side: Transcript(side, self.lines, line))
+        self._begun = environment.now()
 
     async def tell(self, command: str) -> list[str]:
         """Execute a command and return the transcript lines that it produced."""

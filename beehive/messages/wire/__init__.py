@@ -40,7 +40,7 @@ from beehive.messages.wire.frame import (
     CONTROL,
     ERROR,
     KEEPALIVE,
-    MOST_BYTES,
+    MAX_BYTES,
     REPORT,
     RESPONSE,
     Frame,
@@ -50,7 +50,7 @@ from beehive.messages.wire.frame import (
     Route,
     encode,
 )
-from beehive.messages.wire.http_reports import TOO_LARGE, Post, task_status, verdict
+from beehive.messages.wire.http_reports import TOO_LARGE, Post, task_status, upgrade_result
 from beehive.messages.wire.kubeedge import (
     LEGACY_ATTEMPT,
     LEGACY_UID,
@@ -80,7 +80,7 @@ __all__ = [
     "KEEPALIVE",
     "LEGACY_ATTEMPT",
     "LEGACY_UID",
-    "MOST_BYTES",
+    "MAX_BYTES",
     "NO_LEASE",
     "PROTOCOL",
     "PROTOCOL_HEADER",
@@ -118,5 +118,5 @@ __all__ = [
     "to_edge",
     "to_legacy_cloud",
     "to_legacy_edge",
-    "verdict",
+    "upgrade_result",
 ]

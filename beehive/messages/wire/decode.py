@@ -14,8 +14,8 @@ from beehive.messages.tasks import Downstream, LeaseRequest, RejectTask, ReportA
 from beehive.messages.wire.encode import HELLO, OPERATIONS
 from beehive.messages.wire.frame import (
     ERROR,
-    MOST_BYTES,
-    MOST_SAID_BACK,
+    MAX_BYTES,
+    MAX_ECHOED,
     REPORT,
     RESPONSE,
     Frame,
@@ -40,7 +40,7 @@ from beehive.messages.wire.kubeedge import (
 FromEdge: TypeAlias = Read[Upstream | Other]
 FromCloud: TypeAlias = Read[Downstream | Other]
 
-MOST_RESULTS = 64
+MAX_RESULTS = 64
 
 
 class Own(Struct, frozen=True, gc=False):
@@ -57,7 +57,7 @@ def from_edge(data: bytes, sender: str = "") -> FromEdge:
     `sender` is the node's name, which must satisfy `is_name`. It enables a fast path that takes half the time for the
     usual case, a valid report about the sender itself. Everything else goes through `in_parts`.
     """
-    if not sender or len(data) > MOST_BYTES:
+    if not sender or len(data) > MAX_BYTES:
         return in_parts(data)
     try:
         own = _OWN.decode(data)
@@ -66,11 +66,11 @@ def from_edge(data: bytes, sender: str = "") -> FromEdge:
             body is not None
             and route.operation == REPORT
             and route.resource == _resource_before_node(body.job, body.uid, body.attempt) + sender
-            and len(body.results) <= MOST_RESULTS
+            and len(body.results) <= MAX_RESULTS
             and body.revision >= 0
             and 0.0 <= body.wait_seconds < math.inf
         ):
-            return Read(header.msg_id[:MOST_SAID_BACK], header.parent_msg_id or "", sender, body)
+            return Read(header.msg_id[:MAX_ECHOED], header.parent_msg_id or "", sender, body)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         pass
     return in_parts(data)
@@ -101,7 +101,7 @@ def in_parts(data: bytes) -> FromEdge:
     else:
         body = _own(frame.beehive, _REPORT)
     _check(body, task, route)
-    return Read(header.msg_id[:MOST_SAID_BACK], header.parent_msg_id or "", task.node, body)
+    return Read(header.msg_id[:MAX_ECHOED], header.parent_msg_id or "", task.node, body)
 
 
 def from_cloud(data: bytes) -> FromCloud:
@@ -115,7 +115,7 @@ def from_cloud(data: bytes) -> FromCloud:
     legacy = frame.beehive is UNSET
     body = legacy_task(frame.content, header.msg_id, task) if legacy else _own(frame.beehive, decoder)
     _check(body, task, route)
-    return Read(header.msg_id[:MOST_SAID_BACK], header.parent_msg_id or "", task.node, body)
+    return Read(header.msg_id[:MAX_ECHOED], header.parent_msg_id or "", task.node, body)
 
 
 class _Attempt(Struct, frozen=True, gc=False):
@@ -159,7 +159,7 @@ def is_legacy(message: TaskReport | StartTask) -> bool:
 
 def _other(frame: Frame, header: Header, route: Route) -> Read[Any]:
     return Read(
-        header.msg_id[:MOST_SAID_BACK], header.parent_msg_id or "", "", Other(route.operation, route.resource, frame)
+        header.msg_id[:MAX_ECHOED], header.parent_msg_id or "", "", Other(route.operation, route.resource, frame)
     )
 
 
@@ -181,8 +181,8 @@ def _check(body: Upstream | Downstream, task: Task, route: Route) -> None:
     if isinstance(body, TaskReport):
         legacy = body.attempt == LEGACY_ATTEMPT and body.uid == LEGACY_UID
         seconds = body.wait_seconds
-        if len(body.results) > MOST_RESULTS or body.revision < 0:
-            raise RejectedError(f"{what} carries more than {MOST_RESULTS} results, or a negative revision")
+        if len(body.results) > MAX_RESULTS or body.revision < 0:
+            raise RejectedError(f"{what} carries more than {MAX_RESULTS} results, or a negative revision")
     elif isinstance(body, StartTask | ReportAck):
         seconds = body.lease_seconds
     if not (legacy or _UID.fullmatch(body.uid)) or body.attempt not in _ATTEMPTS:

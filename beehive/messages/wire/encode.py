@@ -21,7 +21,7 @@ from beehive.messages.tasks import (
 from beehive.messages.wire.frame import (
     CA_CHANGED,
     KEEPALIVE,
-    MOST_SAID_BACK,
+    MAX_ECHOED,
     REPORT,
     RESPONSE,
     Header,
@@ -103,7 +103,7 @@ def ca_changed(digest: str, message_id: str, now: float) -> bytes:
 def answer(read: Read[Any], operation: str, text: str, message_id: str, now: float) -> bytes:
     """Encode a `response` or `error` to a message, with text as its content. Neither is ever responded to."""
     asked = (read.body.frame.route if isinstance(read.body, Other) else None) or Route()
-    route = Route(_TASKMANAGER, "", asked.group[:MOST_SAID_BACK], operation, asked.resource[:MOST_SAID_BACK])
+    route = Route(_TASKMANAGER, "", asked.group[:MAX_ECHOED], operation, asked.resource[:MAX_ECHOED])
     return encode(Outgoing(_header(message_id, now, read.message_id), route, text))
 
 
@@ -111,14 +111,14 @@ class _Tasks:
     """A cache of the last encoded StartTask, since the nodes that a job starts together all get the same one."""
 
     def __init__(self) -> None:
-        self._told: StartTask | None = None
+        self._last_task: StartTask | None = None
         self._parts = (Raw(), Raw())
 
     def parts(self, body: StartTask) -> tuple[Raw, Raw]:
         """Return the task's encoded `content` and `beehive` parts."""
-        if body != self._told:
+        if body != self._last_task:
             self._parts = (Raw(part(spec_of(body.spec))), Raw(part(body)))
-            self._told = body
+            self._last_task = body
         return self._parts
 
 

@@ -7,10 +7,10 @@ from msgspec import UNSET, Raw, Struct, UnsetType
 
 from beehive.errors import RejectedError
 
-MOST_BYTES = 1 << 20
+MAX_BYTES = 1 << 20
 """The size limit of a frame, in either direction."""
 
-MOST_SAID_BACK = 600
+MAX_ECHOED = 600
 """The most characters of a message's ID, group or resource that are kept and echoed. No real peer sends more."""
 
 REPORT, RESPONSE, ERROR, KEEPALIVE = "UpdateNodeActionStatus", "response", "error", "keepalive"
@@ -95,8 +95,8 @@ def encode(frame: Frame | Outgoing) -> bytes:
 
 def decode(data: bytes) -> tuple[Frame, Header, Route]:
     """Decode a frame, its header and its route. As in Go, missing parts are empty. May raise RejectedError."""
-    if len(data) > MOST_BYTES:
-        raise RejectedError(f"a frame of {len(data)} bytes is larger than {MOST_BYTES}")
+    if len(data) > MAX_BYTES:
+        raise RejectedError(f"a frame of {len(data)} bytes is larger than {MAX_BYTES}")
     frame = decoded(data, _FRAME, "a frame")
     return frame, frame.header or _NO_HEADER, frame.route or _NO_ROUTE
 

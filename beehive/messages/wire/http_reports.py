@@ -31,7 +31,7 @@ class Post(Struct, frozen=True):
     report: TaskReport
 
 
-class _Verdict(Struct, frozen=True, rename="pascal"):
+class _UpgradeResult(Struct, frozen=True, rename="pascal"):
     upgrade_id: str = msgspec.field(name="UpgradeID", default="")
     history_id: str = msgspec.field(name="HistoryID", default="")
     node_name: str = ""
@@ -51,43 +51,45 @@ class _Task(Struct, frozen=True, rename="pascal"):
     time: str = ""
 
 
-def verdict(body: bytes, now: float) -> Post:
+def upgrade_result(body: bytes, now: float) -> Post:
     """Decode the body of `POST /nodeupgrade`, received at `now`. Raise RejectedError if it is invalid."""
-    said = _read(body, _VERDICT, "failed to marshal task info: ")  # KubeEdge's wording, though this is unmarshalling
-    if said.status not in _VERDICTS:
-        raise RejectedError(f"the Status {said.status[:60]!r} is none of {', '.join(_VERDICTS)}")
-    uid, attempt = _attempt(said.history_id)
-    code, actions, runs = _VERDICTS[said.status]
+    posted = _read(
+        body, _UPGRADE_RESULT, "failed to marshal task info: "
+    )  # KubeEdge's wording, though this is unmarshalling
+    if posted.status not in _RESULTS_BY_STATUS:
+        raise RejectedError(f"the Status {posted.status[:60]!r} is not one of {', '.join(_RESULTS_BY_STATUS)}")
+    uid, attempt = _attempt(posted.history_id)
+    code, actions, runs = _RESULTS_BY_STATUS[posted.status]
     return Post(
-        said.node_name,
+        posted.node_name,
         TaskReport(
-            job=_name(said.upgrade_id, "UpgradeID"),
+            job=_name(posted.upgrade_id, "UpgradeID"),
             uid=uid,
             attempt=attempt,
             revision=0,
             action=actions[-1][0],
-            results=tuple(_result(action, good, said.reason, rfc3339(now)) for action, good in actions),
+            results=tuple(_result(action, good, posted.reason, rfc3339(now)) for action, good in actions),
             final=True,
             code=code,
-            reason=said.reason,
-            from_version=said.from_version,
-            to_version=getattr(said, runs) if runs else "",
+            reason=posted.reason,
+            from_version=posted.from_version,
+            to_version=getattr(posted, runs) if runs else "",
         ),
     )
 
 
 def task_status(task_type: str, job: str, node: str, body: bytes, now: float) -> Post:
     """Decode the body of `POST /task/{type}/name/{job}/node/{node}/status`, or raise RejectedError."""
-    said = _read(body, _TASK, "failed to unmarshal task info: ")
+    posted = _read(body, _TASK, "failed to unmarshal task info: ")
     if task_type != "upgrade":
         raise RejectedError(f"tasks of the type {task_type[:40]!r} are not supported; only upgrade is")
-    if said.node_name not in ("", node):
-        raise RejectedError(f"the path is about the node {node[:60]!r}, NodeName says {said.node_name[:60]!r}")
-    if said.event not in _EVENTS or said.action not in ("Success", "Failure"):
+    if posted.node_name not in ("", node):
+        raise RejectedError(f"the path is about the node {node[:60]!r}, but NodeName is {posted.node_name[:60]!r}")
+    if posted.event not in _EVENTS or posted.action not in ("Success", "Failure"):
         raise RejectedError(
-            f"Event {said.event[:40]!r} with Action {said.action[:40]!r} is not the result of an upgrade"
+            f"Event {posted.event[:40]!r} with Action {posted.action[:40]!r} is not the result of an upgrade"
         )
-    action, good = _EVENTS[said.event], said.action == "Success"
+    action, good = _EVENTS[posted.event], posted.action == "Success"
     code = CODES[action][good]
     report = TaskReport(
         job=_name(job, "the path"),
@@ -95,10 +97,10 @@ def task_status(task_type: str, job: str, node: str, body: bytes, now: float) ->
         attempt=LEGACY_ATTEMPT,
         revision=0,
         action=action,
-        results=(_result(action, good, said.reason, said.time or rfc3339(now)),),
+        results=(_result(action, good, posted.reason, posted.time or rfc3339(now)),),
         final=code is not None,
         code=code or "",
-        reason=said.reason,
+        reason=posted.reason,
     )
     return Post(node, report)
 
@@ -125,7 +127,7 @@ def _result(action: str, good: bool, reason: str, time: str) -> ActionResult:
     return ActionResult(action=action, status=str(good), reason="" if good else reason, time=time)
 
 
-_VERDICTS: dict[str, tuple[str, tuple[tuple[str, bool], ...], str]] = {
+_RESULTS_BY_STATUS: dict[str, tuple[str, tuple[tuple[str, bool], ...], str]] = {
     "upgrade_success": ("", ((UPGRADE, True),), "to_version"),
     "upgrade_failed_rollback_success": ("RolledBack", ((UPGRADE, False), (ROLL_BACK, True)), "from_version"),
     "upgrade_failed_rollback_failed": ("RollbackFailed", ((UPGRADE, False), (ROLL_BACK, False)), ""),
@@ -134,5 +136,5 @@ _VERDICTS: dict[str, tuple[str, tuple[tuple[str, bool], ...], str]] = {
 the last two statuses.
 """
 _EVENTS = {"Check": CHECK, "Backup": BACK_UP, "Upgrade": UPGRADE, "Rollback": ROLL_BACK}
-_VERDICT = msgspec.json.Decoder(_Verdict)
+_UPGRADE_RESULT = msgspec.json.Decoder(_UpgradeResult)
 _TASK = msgspec.json.Decoder(_Task)

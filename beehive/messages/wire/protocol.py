@@ -12,14 +12,14 @@ CA_HEADER = "Beehive-CA"
 certificate soon. Nodes that are already connected are notified by `CA_CHANGED`.
 """
 
-_MOST_REASON = 123
+_MAX_REASON_BYTES = 123
 """The longest close reason in bytes. A close frame carries 125 bytes, including the code."""
 _SPREAD = re.compile(r"spread=([0-9]{1,6})ms(?: .*)?", re.DOTALL)
 
 
 def close_reason(text: str) -> bytes:
     """Encode a close reason, cut at a character boundary if it is too long. It states its cause first."""
-    return text.encode(errors="replace")[:_MOST_REASON].decode(errors="ignore").encode()
+    return text.encode(errors="replace")[:_MAX_REASON_BYTES].decode(errors="ignore").encode()
 
 
 def spread_reason(seconds: float, why: str) -> str:

@@ -127,9 +127,9 @@ class Jobs:
         """Yield the job's updates until the watch ends, which the server does after a minute."""
         meta = last.job.metadata
         async with self._client.watch(JOBS, meta.resource_version, _WATCH, name=meta.name) as stream:
-            if stream.refused and stream.refused.status != 410:
-                self._checked(stream.refused, "watch", meta.name)
-            if stream.refused:
+            if stream.rejection and stream.rejection.status != 410:
+                self._checked(stream.rejection, "watch", meta.name)
+            if stream.rejection:
                 return
             async for lines in stream.lines():
                 for line in lines:

@@ -1,7 +1,7 @@
 """Turn the API server's error responses into messages that tell an operator what to do."""
 
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
-from modules.informer.responses import Reply, sentence, status_of
+from modules.informer.responses import Reply, error_message, status_of
 
 
 def error_for(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
@@ -9,9 +9,10 @@ def error_for(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
     status = status_of(reply.body)
     if reply.status == 401:
         return RejectedError(f"{where} rejected these credentials. Log in again, or use others with --kubeconfig FILE.")
-    if reply.status == 403 and "forbidden" in sentence(reply):
+    if reply.status == 403 and "forbidden" in error_message(reply):
         return RejectedError(
-            f"{_capital(sentence(reply))}. Ask the cluster administrator for this permission, or try --context NAME."
+            f"{_capital(error_message(reply))}. Ask the cluster administrator for this permission, "
+            "or try --context NAME."
         )
     if reply.status == 404 and status.reason != "NotFound":
         return RejectedError(
@@ -23,8 +24,8 @@ def error_for(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
     if reply.status == 409 and verb == "create":
         return RejectedError(f"Job {what} already exists. To inspect it, run: beehive job describe {what}")
     if reply.status in (429, 503, 504):
-        return UnavailableError(f"{where} is too busy to respond ({sentence(reply)}). Try again in a moment.")
-    return RejectedError(_invalid(reply, what) or f"{where} refused to {verb} {what}: {sentence(reply)}")
+        return UnavailableError(f"{where} is too busy to respond ({error_message(reply)}). Try again in a moment.")
+    return RejectedError(_invalid(reply, what) or f"{where} refused to {verb} {what}: {error_message(reply)}")
 
 
 def _invalid(reply: Reply, what: str) -> str:

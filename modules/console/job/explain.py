@@ -177,18 +177,20 @@ def slowest(running: Sequence[NodeEntry], spec: NodeUpgradeJobSpec, now: float) 
 def budget(job: NodeUpgradeJob) -> str:
     """Format `Tolerates 1 failure, stops at the second (1 so far).`"""
     try:
-        most = tolerance(job.spec.failure_tolerate).most(job.status.total)
+        tolerated = tolerance(job.spec.failure_tolerate).max_failures(job.status.total)
     except ValueError:
         return f'failureTolerate "{job.spec.failure_tolerate}" cannot be read.'
     so_far = sum(entry.phase in (FAILURE, UNKNOWN) for entry in job.status.node_status or ())
-    return f"{tolerates(most)} ({so_far:,} so far)."
+    return f"{tolerates(tolerated)} ({so_far:,} so far)."
 
 
-def tolerates(most: int) -> str:
+def tolerates(tolerated: int) -> str:
     """Format `Tolerates 1 failure, stops at the second`."""
-    if most == 0:
+    if tolerated == 0:
         return "Tolerates no failure, stops at the first"
-    return f"Tolerates {most:,} {'failure' if most == 1 else 'failures'}, stops at the {ordinal(most + 1)}"
+    return (
+        f"Tolerates {tolerated:,} {'failure' if tolerated == 1 else 'failures'}, stops at the {ordinal(tolerated + 1)}"
+    )
 
 
 def ordinal(number: int) -> str:

@@ -13,7 +13,7 @@ from modules.console.job.client import Jobs
 from modules.console.job.explain import ended
 from modules.console.output import parse_time
 from modules.console.view import message_of
-from modules.informer.foreign_writers import ANOTHER, RECENT
+from modules.informer.foreign_writers import ANOTHER_CONTROLLER, RECENT
 
 _CLOSED = ("Successful", "Failure", "Unknown", "Skipped")
 
@@ -105,7 +105,7 @@ def _level(entry: NodeEntry) -> str:
 
 def foreign_writer_warning(job: NodeUpgradeJob, events: Iterable[Event], now: float) -> list[str]:
     """Return the lines of a warning if another controller recently wrote this job's status."""
-    seen = [one for one in events if one.reason == ANOTHER and one.involved_object.uid == job.metadata.uid]
+    seen = [one for one in events if one.reason == ANOTHER_CONTROLLER and one.involved_object.uid == job.metadata.uid]
     recent = [one for one in seen if now - (parse_time(one.last_timestamp) or 0.0) < RECENT]
     return ["", f"Warning: {recent[-1].message}."] if recent else []
 

@@ -25,7 +25,7 @@ from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.tasks import FEATURES
 from modules.console.job.explain import tolerates
-from modules.console.output import WIDTH, beside, cut, wrapped
+from modules.console.output import WIDTH, cut, hanging_indent, wrapped
 from modules.console.output import nodes as count_of_nodes
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, begins, plan
 from modules.taskmanager.cloud.plan.summary import ACCEPTED
@@ -145,19 +145,19 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
     spec = expected.job.spec
     if not expected.selected:
         return ["Would upgrade nothing: no node is selected. Check the labels: kubectl get nodes --show-labels"]
-    most = tolerance(spec.failure_tolerate).most(expected.selected)
+    tolerated = tolerance(spec.failure_tolerate).max_failures(expected.selected)
     pace = f"{spec.concurrency:,} at a time"
     result = [
         f"Would upgrade {expected.upgraded:,} of {count_of_nodes(expected.selected)} "
         f"selected to {spec.version}, {pace}.",
-        f"{tolerates(most)}.",
+        f"{tolerates(tolerated)}.",
     ]
     for group in expected.groups:
         why = f": {group.why}" if group.why else ""
         names = ", ".join(group.nodes) if everything else _some(group.nodes)
         start = f"  {len(group.nodes):>5,}  {_OUTCOMES[group.phase]:<17}  "
         width = None if everything else WIDTH
-        result += beside(start, f"{names}{why}", screen) if screen else [cut(f"{start}{names}{why}", width)]
+        result += hanging_indent(start, f"{names}{why}", screen) if screen else [cut(f"{start}{names}{why}", width)]
     if any(group.phase == PENDING for group in expected.groups):
         result.append("The job stays open until the waiting nodes become available, or until it is aborted.")
     return [*wrapped([*result, *expected.remarks], screen)]

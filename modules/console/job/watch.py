@@ -86,7 +86,7 @@ def progress(job: NodeUpgradeJob, now: float, width: int = 120) -> str:
     status, start = job.status, parse_time(job.status.start_time) or now
     end = parse_time(status.completion_time) or now
     try:
-        tolerated = tolerance(job.spec.failure_tolerate).most(status.total)
+        tolerated = tolerance(job.spec.failure_tolerate).max_failures(status.total)
     except ValueError:
         tolerated = 0
     seconds, left = max(0.0, end - start), remaining(job, now)

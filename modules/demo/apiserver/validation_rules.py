@@ -10,15 +10,15 @@ from collections.abc import Iterator
 from types import ModuleType
 from typing import Any, Final, NamedTuple
 
-# The package imports its own command line, which would add typer and prompt-toolkit to each start and to the tarball.
-sys.modules.setdefault("cel.cli", ModuleType("cel.cli"))
-
-import cel  # noqa: E402
-
 from modules.demo.apiserver.kinds import Schema
 from modules.demo.apiserver.schema import type_name
 from modules.demo.apiserver.shaping import NOTHING, at, field_schema, join
 from modules.demo.apiserver.status import Cause
+
+# The package imports its own command line, which would add typer and prompt-toolkit to each start and to the tarball.
+sys.modules.setdefault("cel.cli", ModuleType("cel.cli"))
+
+import cel  # noqa: E402
 
 _TEMPLATES: Final = {
     "FieldValueForbidden": "Forbidden: {message}",

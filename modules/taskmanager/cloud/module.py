@@ -71,9 +71,9 @@ class CloudTaskManager:
         self._fresh = True
         self._reachable = True
         """Whether the informer can reach the API server. Unlike the cache, this is tracked between terms too."""
-        self.figures = ModuleMetrics(*ALL)
+        self.metrics = ModuleMetrics(*ALL)
         for metric, labels in INITIAL_SERIES:
-            self.figures.begin(metric, *labels)
+            self.metrics.begin(metric, *labels)
 
     @property
     def warning(self) -> str:
@@ -120,10 +120,10 @@ class CloudTaskManager:
         legacy_started = self._reconciler.dispatcher.legacy_started if self._term else set()
         self._term += 1
         self._reconciler = Reconciler(
-            self._term, self._endpoint, self._group, self._config, self._environment, self.figures, self._leads
+            self._term, self._endpoint, self._group, self._config, self._environment, self.metrics, self._leads
         )
         self._reconciler.dispatcher.legacy_started = legacy_started  # a restored etcd may have lost these assignments
-        if not self._endpoint.may_hear(QuorumEvaluated):
+        if not self._endpoint.has_publisher(QuorumEvaluated):
             self._reconciler.cache.set_critical(())
         self._delays = doubling(self._config.initial_backoff, self._config.max_backoff)
         self._list_at, self._fresh = self._loop.time(), True
@@ -216,7 +216,7 @@ class CloudTaskManager:
             nodes = await self._endpoint.ask(ListNodes(), self._config.request_timeout)
             online = await self._endpoint.ask(ListOnline(), self._config.request_timeout)
         except (RequestTimeoutError, PeerFailedError, UndeliverableError) as error:
-            self.figures.add(ERRORS, "unread")
+            self.metrics.add(ERRORS, "unread")
             self._list_at = self._loop.time() + next(self._delays)
             self._reconciler.timer.began()
             self._reconciler.timer.soon(self._list_at)

@@ -57,11 +57,11 @@ class EdgeTaskManager:
     def __init__(
         self,
         config: EdgeConfig,
-        world: Environment,
+        environment: Environment,
         journal: Journal,
         moment: Callable[[float], Moment] = host_moment,
     ) -> None:
-        self._config, self._world, self._journal, self._moment = config, world, journal, moment
+        self._config, self._environment, self._journal, self._moment = config, environment, journal, moment
         self._policy = Policy(
             confirmation_limit=float(config.confirmation_limit),  # msgspec cannot encode a subclass of float
             lease_retry_interval=config.lease_retry_interval,
@@ -95,12 +95,12 @@ class EdgeTaskManager:
         record = self._journal.load(RECORD, Record)
         if record and record.schema > SCHEMA:
             where = f"{RECORD}.json in {self._journal.directory}"
-            self._journal.set_aside(RECORD, f"{where} was written by a newer version (schema {record.schema})")
+            self._journal.quarantine(RECORD, f"{where} was written by a newer version (schema {record.schema})")
             record = None
-        if not self._journal.faults:
+        if not self._journal.problems:
             self._saved = record
             return record or Record()
-        fault = self._journal.faults[-1]
+        fault = self._journal.problems[-1]
         _log.warning("the journal was damaged, so the agent starts with an empty one: %s", fault)
         return Record(fault=fault)
 
@@ -151,7 +151,7 @@ class EdgeTaskManager:
                 self._saved = None
 
     def _now(self) -> Moment:
-        return self._moment(self._world.now())
+        return self._moment(self._environment.now())
 
     def _wake_at(self) -> float | None:
         """Return the timer's wall-clock time. It is recomputed from the boot clock, since the wall clock may jump."""

@@ -53,7 +53,7 @@ def restore_database(files: Files, source: Path, target: Path) -> None:
             files.remove(target.with_name(target.name + sibling))
         files.sync(target.parent)
 
-    files.beside(target, copied)
+    files.replace_with(target, copied)
 
 
 def set_aside(files: Files, database: Path) -> None:

@@ -80,11 +80,11 @@ class Files(files.Files):
 
     def install(self, source: Path, target: Path, like: Path | None = None) -> None:
         """Replace `target` with a copy of `source`, atomically and durably."""
-        self.beside(target, lambda new: self.copy(source, new, like))
+        self.replace_with(target, lambda new: self.copy(source, new, like))
 
     def build(self, path: Path, build: Callable[[Path], None]) -> None:
         """Replace a file atomically with one that the `build` callback writes."""
-        self.beside(path, lambda new: self.make(new, build))
+        self.replace_with(path, lambda new: self.make(new, build))
 
 
 def digest_of(path: Path) -> str:

@@ -21,7 +21,7 @@ from modules.upgrader.images.layout import read_layout
 from modules.upgrader.images.manifest import Descriptor
 from modules.upgrader.images.reference import Repository, check_digest, parse_repository, tag_of
 from modules.upgrader.images.request import Fetched, ImageRequest, Limits, PlacedFile, Resolved, WantedFile, check_files
-from modules.upgrader.images.resolver import Found, look
+from modules.upgrader.images.resolver import Found, resolve_image
 from modules.upgrader.images.sources import Access, LayoutSource, RegistrySource, Source, StoreSource
 from modules.upgrader.images.unpack import Extent, Layer, extract
 
@@ -48,7 +48,7 @@ async def resolve(
     """Resolve the image's digests and size without writing anything. Raises RejectedError or UnavailableError."""
 
     async def use(images: Images) -> Resolved:
-        return (await look(images, request, limits)).image
+        return (await resolve_image(images, request, limits)).image
 
     return await _first(request, sources, access, limits, use)
 
@@ -74,7 +74,7 @@ async def fetch(
     stores = [StoreImages(source, repository, limits) for source in sources if isinstance(source, StoreSource)]
 
     async def use(images: Images) -> _Downloaded:
-        return await _download(images, await look(images, request, limits), work, stores, access)
+        return await _download(images, await resolve_image(images, request, limits), work, stores, access)
 
     try:
         downloaded = await _first(request, sources, access, limits, use)

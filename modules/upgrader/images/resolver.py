@@ -32,7 +32,7 @@ class Found(msgspec.Struct, frozen=True):
     config: Config
 
 
-async def look(images: Images, request: ImageRequest, limits: Limits) -> Found:
+async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -> Found:
     """Resolve the request at one source, verifying every document on the way to the platform's manifest."""
     tag = tag_of(request.version)
     pin = check_digest(request.pin) if request.pin else ""

@@ -14,16 +14,16 @@ import pytest
 
 from tests.support.hosts import groups, leftovers, remains
 from tests.support.hosts.edge import Edge
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 
 
 @pytest.fixture(scope="session")
-def forge(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Forge]:
+def forge(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HostFactory]:
     """Yield the host factory after cleaning up aborted sessions. Fail if a mount, loop device or host is leaked."""
     remains.stop_abandoned_hosts(Path(tempfile.gettempdir()))
     folder = Path(tempfile.mkdtemp(prefix=f"{remains.PREFIX}{uuid.uuid4().hex[:6]}-"))
     remains.record_process(folder / remains.OWNER, os.getpid())
-    made = Forge(folder)
+    made = HostFactory(folder)
     yield made
     made.remove()
     left = leftovers.found(folder) + [f"control group {one}" for name in made.names for one in groups.left(name)]
@@ -31,7 +31,7 @@ def forge(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Forge]:
 
 
 @pytest.fixture
-def edge(forge: Forge) -> Iterator[Callable[..., Edge]]:
+def edge(forge: HostFactory) -> Iterator[Callable[..., Edge]]:
     """Yield a factory for booted edge hosts, which are removed after the test."""
     made: list[Edge] = []
 

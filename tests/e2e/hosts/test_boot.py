@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.tool.phases import UNDO, Phase
 from modules.upgrader.tool.record import save_record
-from tests.support.hosts.cuts import is_settled, judged, moments, reached
+from tests.support.hosts.cuts import classify_host, is_settled, moments, reached
 from tests.support.hosts.edge import NEW, OLD, UID, UNIT, Edge
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import copy_image, wait_until
 from tests.support.servers.standins import Variant, standin
 
@@ -50,7 +50,7 @@ def test_service_starts_after_recovery(edge: Make) -> None:
 
 
 @pytest.fixture(scope="module")
-def half_swapped(forge: Forge) -> Iterator[Path]:
+def half_swapped(forge: HostFactory) -> Iterator[Path]:
     """Yield the disk of a host that lost power just before the new binary was renamed into place."""
     for cut in moments(forge, "swap", standin(NEW), lambda cut: cut.name == "before rename .edgecore.new"):
         if cut.disk.exists():
@@ -62,7 +62,7 @@ def half_swapped(forge: Forge) -> Iterator[Path]:
 
 
 @pytest.fixture
-def swapping(forge: Forge, half_swapped: Path) -> Iterator[Edge]:
+def swapping(forge: HostFactory, half_swapped: Path) -> Iterator[Edge]:
     """Yield an unbooted host with its own copy of the half-swapped disk."""
     copy = half_swapped.with_suffix(".copy")
     copy_image(half_swapped, copy)
@@ -74,7 +74,7 @@ def swapping(forge: Forge, half_swapped: Path) -> Iterator[Edge]:
 def test_interrupted_swap_is_finished_before_the_service_starts(swapping: Edge) -> None:
     swapping.machine.boot()
     wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
-    assert judged(swapping, standin(NEW), standin(OLD)) == "new"
+    assert classify_host(swapping, standin(NEW), standin(OLD)) == "new"
     assert swapping.starts() == [OLD, NEW], "the target was started once, and with the new program"
 
 
@@ -85,7 +85,7 @@ def test_swap_with_a_lost_binary_is_rolled_back_at_boot(swapping: Edge) -> None:
     swapping.layout.executable.write_bytes(b"half")
     swapping.machine.boot()
     wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
-    assert judged(swapping, standin(NEW), standin(OLD)) == "old"
+    assert classify_host(swapping, standin(NEW), standin(OLD)) == "old"
     assert swapping.starts() == [OLD, OLD]
 
 
@@ -95,7 +95,7 @@ def test_invalid_settings_do_not_block_recovery(swapping: Edge) -> None:
     swapping.machine.path("/etc/beehive/edge.yaml").write_text("upgrader: [")
     swapping.machine.boot()
     wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
-    assert judged(swapping, standin(NEW), standin(OLD)) == "new"
+    assert classify_host(swapping, standin(NEW), standin(OLD)) == "new"
 
 
 @pytest.mark.exhaustive
@@ -114,7 +114,7 @@ def test_third_boot_without_a_result_rolls_back(swapping: Edge) -> None:
     (cut / "stepping").unlink()
     machine.boot()
     wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
-    assert judged(swapping, standin(NEW), standin(OLD)) == "old"
+    assert classify_host(swapping, standin(NEW), standin(OLD)) == "old"
     record = swapping.record()
     assert record
     assert record.result
@@ -206,7 +206,7 @@ def test_boot_writes_an_unreported_result_to_the_report_file(edge: Make) -> None
     assert host.layout.report.read_bytes() == wanted
 
 
-def test_version_that_crashes_after_a_power_loss_is_rolled_back(forge: Forge) -> None:
+def test_version_that_crashes_after_a_power_loss_is_rolled_back(forge: HostFactory) -> None:
     """The power is cut during the soak, and the new version crashes after the reboot."""
     host = forge.edge(standin(NEW, Variant.DYING, lives="2s"), soak=30.0)
     try:

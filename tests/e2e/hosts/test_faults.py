@@ -11,10 +11,10 @@ import pytest
 
 from modules.upgrader.config import Config
 from modules.upgrader.host.files import digest_of
-from tests.support.hosts.cuts import is_settled, judged
+from tests.support.hosts.cuts import classify_host, is_settled
 from tests.support.hosts.edge import NEW, OLD, Edge
 from tests.support.hosts.machine import wait_until
-from tests.support.hosts.rounds import Rounds, fill, over, sound, unit_list
+from tests.support.hosts.rounds import Rounds, fill, host_problems, is_idle, unit_list
 from tests.support.hosts.stepping import Stepping
 from tests.support.servers.standins import Variant, standin
 
@@ -102,14 +102,14 @@ def test_full_disk_at_any_write_leaves_a_working_host(edge: Make) -> None:
         host.machine.run("rm", "-rf", "/etc/kubeedge/backup")
         filler = fill(host, leave)
         host.machine.say("systemctl", "start", host.unit)
-        wait_until(lambda: over(host), f"the tool ends with {leave} blocks", 90, host.explain)
+        wait_until(lambda: is_idle(host), f"the tool ends with {leave} blocks", 90, host.explain)
         runs = host.running()
         filler.unlink()
         if not (record := host.record()) or record.result is None:  # Not even the record or result could be written.
             assert runs == before, f"with {leave} blocks {runs or 'nothing'} runs"
             host.machine.say("/usr/local/bin/keadm", "recover", "edge")
-        wait_until(lambda: over(host), f"the attempt with {leave} blocks is settled", 60, host.explain)
-        assert sound(host) == "", f"with {leave} blocks: {host.explain()}"
+        wait_until(lambda: is_idle(host), f"the attempt with {leave} blocks is settled", 60, host.explain)
+        assert host_problems(host) == "", f"with {leave} blocks: {host.explain()}"
         ends[leave] = host.running()
         assert ends[leave] in (before, version)
         if ends[leave] == before:
@@ -135,7 +135,7 @@ def test_read_only_disk_leaves_an_intact_binary(edge: Make, moment: str) -> None
     stepping.no_more()
     break_disk(host)
     stepping.go()
-    wait_until(lambda: over(host), "the tool gives up", 120, host.explain)
+    wait_until(lambda: is_idle(host), "the tool gives up", 120, host.explain)
     assert host.state("edgecore.service") in ("active", "activating"), "systemd tries to start it again and again"
     there = NEW if moment == "after _perform swap" else OLD
     assert host.installed() == digest_of(standin(there)), "what lies there is whole"
@@ -147,7 +147,7 @@ def test_read_only_disk_leaves_an_intact_binary(edge: Make, moment: str) -> None
     host.machine.pull_the_plug()
     host.machine.boot()
     wait_until(lambda: is_settled(host), "the end", 60, host.explain)
-    assert judged(host, standin(NEW), standin(OLD)) in ("old", "new")
+    assert classify_host(host, standin(NEW), standin(OLD)) in ("old", "new")
 
 
 def assert_explained(host: Edge, *why: str) -> None:
@@ -211,7 +211,7 @@ def test_repeated_upgrades_leak_no_files_or_units(edge: Make, record_property: C
     assert len(new) <= 2 * min(many, 20), "a record and a request each, and never more than 20 of them"
     assert units_after == units
     assert host.machine.show("bystander.service", "MainPID", "NRestarts") == bystander
-    assert sound(host) == ""
+    assert host_problems(host) == ""
 
 
 def used(host: Edge) -> int:

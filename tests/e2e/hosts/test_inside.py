@@ -9,13 +9,13 @@ import pytest
 
 from tests import TOP
 from tests.support.hosts.edge import PYTHON
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.servers.standins import standin
 
 _PASSED = re.compile(r"(\d+) passed")
 
 
-def test_systemd_passes_the_service_manager_contract(forge: Forge) -> None:
+def test_systemd_passes_the_service_manager_contract(forge: HostFactory) -> None:
     host = forge.edge(standin("v1.23.0"))
     host.machine.boot()
     try:
@@ -48,7 +48,7 @@ def test_systemd_passes_the_service_manager_contract(forge: Forge) -> None:
         host.machine.remove()
 
 
-def test_packaged_units_pass_systemd_analyze(forge: Forge) -> None:
+def test_packaged_units_pass_systemd_analyze(forge: HostFactory) -> None:
     host = forge.edge(standin("v1.23.0"))
     host.machine.boot()
     try:

@@ -13,9 +13,9 @@ import pytest
 from modules.demo.cluster import Cluster
 from tests.support.docs import blocks
 from tests.support.hosts.edge import NEW, OLD
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import wait_until
-from tests.support.hosts.shipped import AGENT, Bare, tools_at_work
+from tests.support.hosts.shipped import AGENT, Bare, running_keadms
 from tests.support.servers.build import KUBECTL, build
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
@@ -54,7 +54,7 @@ def registry(tmp_path: Path) -> Iterator[Registry]:
 
 
 @pytest.fixture
-def host(forge: Forge) -> Iterator[Bare]:
+def host(forge: HostFactory) -> Iterator[Bare]:
     made = Bare(forge.machine(), edgecore(OLD), tarball())
     with (made.machine.root / "etc/hosts").open("a") as hosts:
         hosts.write(f"{ADDRESS} hub.example\n")
@@ -95,7 +95,7 @@ def test_documented_installation_works(host: Bare, cluster: Cluster, registry: R
     assert re.search(r"^Job first is Completed after \d+s: 1 upgraded\.$", said, re.MULTILINE)
     assert host.running() == NEW
 
-    wait_until(lambda: not tools_at_work(host), "the tool has ended, too", 60, host.explain)
+    wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, host.explain)
     typed(host, leave)
     assert not host.machine.path("/usr/local/bin/beehive").exists()
     assert host.machine.path("/etc/beehive/pki/node.pem").exists()

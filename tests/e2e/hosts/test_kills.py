@@ -14,7 +14,7 @@ from beehive.messages.tasks import TaskReport
 from modules.upgrader.host.files import digest_of
 from tests.support.hosts.cuts import reached
 from tests.support.hosts.edge import NEW, OLD, Edge
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import wait_until
 from tests.support.servers.standins import Variant, standin
 
@@ -53,7 +53,7 @@ def kills() -> Iterator[Kill]:
 
 
 @pytest.fixture
-def host(forge: Forge) -> Iterator[Edge]:
+def host(forge: HostFactory) -> Iterator[Edge]:
     """Yield a booted idle host whose agent restarts quickly after a crash and supports pause points."""
     made = Edge(forge.machine(), soak=0.3)
     made.install(standin(OLD))

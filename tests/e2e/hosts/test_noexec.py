@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.hosts.edge import NEW, OLD
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.shipped import Bare
 from tests.support.servers.images import OciLayout, installation_package
 from tests.support.servers.shipped import TOP, tool
@@ -19,7 +19,7 @@ IMAGES = "/var/lib/images"
 
 
 @pytest.fixture
-def host(forge: Forge) -> Iterator[Bare]:
+def host(forge: HostFactory) -> Iterator[Bare]:
     """Yield a booted host with EdgeCore and the single-file keadm only."""
     made = Bare(forge.machine(), edgecore(OLD))
     keadm = made.machine.path("/usr/local/bin/keadm")

@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.hosts.cuts import SHAPES, Cut, Matrix, is_boundary, random_cuts, recover_all
 from tests.support.hosts.edge import NEW, OLD
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.servers.standins import Variant, standin
 
 _ALL = os.environ.get("BEEHIVE_CUTS") == "all"
@@ -48,7 +48,7 @@ def test_sample_of_power_losses_leaves_a_working_version(forge, run, record_prop
 @pytest.mark.parametrize("kind", SHAPES)
 @pytest.mark.timeout(3600 if _ALL else 900)
 def test_power_loss_at_any_point_leaves_a_working_version(
-    forge: Forge, kind: str, run: str, record_property: Note
+    forge: HostFactory, kind: str, run: str, record_property: Note
 ) -> None:
     name, (variant, least) = f"{run} {kind}", RUNS[run]
     matrix = recover_all(forge, name, standin(NEW, variant), standin(OLD), chosen, SHAPES[kind])
@@ -63,7 +63,7 @@ def test_power_loss_at_any_point_leaves_a_working_version(
 
 @pytest.mark.exhaustive
 @pytest.mark.timeout(1500)
-def test_random_power_losses_including_during_recovery(forge: Forge, record_property: Note) -> None:
+def test_random_power_losses_including_during_recovery(forge: HostFactory, record_property: Note) -> None:
     matrix = Matrix()
     good, bad, old = standin(NEW), standin(NEW, Variant.CRASHING), standin(OLD)
     with ThreadPoolExecutor(2) as workers:

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.hosts.edge import OLD as EDGECORE
 from tests.support.hosts.edge import UID
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.self_upgrade import LIB, NEXT, PACKED, SelfUpgradingHost, files_of
 from tests.support.hosts.shipped import AGENT
@@ -20,7 +20,7 @@ Make = Callable[[], "SelfUpgradingHost"]
 
 
 @pytest.fixture
-def itself(forge: Forge) -> Iterator[Make]:
+def itself(forge: HostFactory) -> Iterator[Make]:
     made: list[SelfUpgradingHost] = []
 
     def make() -> SelfUpgradingHost:

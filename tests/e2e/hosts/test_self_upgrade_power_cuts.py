@@ -15,10 +15,10 @@ from modules.upgrader.host.tree import digest_of_tree
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Record, all_records, open_records
 from tests.support.hosts.edge import OLD as EDGECORE
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.self_upgrade import LIB, NEXT, SelfUpgradingHost, files_of
-from tests.support.hosts.shipped import tools_at_work
+from tests.support.hosts.shipped import running_keadms
 from tests.support.servers.shipped import tarball, tarball_of
 from tests.support.servers.standins import standin
 
@@ -58,7 +58,7 @@ def settled(host: SelfUpgradingHost, before: int) -> Record:
     def over() -> bool:
         record = last(host)
         told = record is not None and record.number > before and record.result is not None and record.reported
-        return told and not open_records(host.layout) and not tools_at_work(host) and host.speaks() is not None
+        return told and not open_records(host.layout) and not running_keadms(host) and host.speaks() is not None
 
     wait_until(over, "the attempt is settled", 240, host.explain)
     record = last(host)
@@ -134,7 +134,7 @@ def enlarge(disk: Path) -> None:
 
 @pytest.mark.timeout(3600 if _ALL else 1200)  # After a source change, the first test builds twice.
 def test_power_loss_during_self_upgrade_leaves_a_working_build(
-    forge: Forge, tmp_path: Path, record_property: Callable[[str, object], None]
+    forge: HostFactory, tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     machine = forge.machine()
     enlarge(machine.disk)

@@ -10,10 +10,10 @@ import yaml
 
 from modules.demo.cluster import Cluster, running
 from tests.support.hosts.edge import EDGECORE, NEW, OLD
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.root import HostsError
-from tests.support.hosts.shipped import AGENT, TREE, Bare, Onlooker, tools_at_work
+from tests.support.hosts.shipped import AGENT, TREE, Bare, ProcessObserver, running_keadms
 from tests.support.servers.buildah import Buildah
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
@@ -27,7 +27,7 @@ Make = Callable[..., Bare]
 
 
 @pytest.fixture
-def bare(forge: Forge) -> Iterator[Make]:
+def bare(forge: HostFactory) -> Iterator[Make]:
     """Yield a factory for booted hosts with the tarball in /root, which are removed after the test."""
     made: list[Bare] = []
 
@@ -73,7 +73,7 @@ def joining(host: Bare, cluster: Cluster, token: str) -> str:
 def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: Cluster) -> None:
     host, token = bare(), cluster.cloud.join_token()
     line = joining(host, cluster, token)
-    with Onlooker().looking() as seen:
+    with ProcessObserver().looking() as seen:
         code, said = host.say_to_shell(f"{UNPACK} && {line}")
     assert code == 0, said
     assert "edge-7 has joined" in said
@@ -167,7 +167,7 @@ def test_install_starts_a_staged_version_and_keeps_the_previous_one(bare: Make) 
 
 
 @pytest.mark.exhaustive
-def test_secret_in_a_journal_or_log_fails_the_test(forge: Forge) -> None:
+def test_secret_in_a_journal_or_log_fails_the_test(forge: HostFactory) -> None:
     token = "of-a-cloud." + "s" * 30
     for place in ("systemd-cat echo", "mkdir -p /var/log/kubeedge; tee /var/log/kubeedge/keadm.log <<<"):
         machine = forge.machine()
@@ -222,7 +222,7 @@ def test_job_upgrades_the_host_and_uninstall_keeps_backups(bare: Make, cluster: 
     assert host.running() == NEW
     assert host.starts() == [OLD, NEW], "no version query started a second EdgeCore"
 
-    wait_until(lambda: not tools_at_work(host), "the tool has ended, too", 60, host.explain)
+    wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, host.explain)
     kept = sorted(path.name for path in host.layout.backups.iterdir())
     assert OLD in kept
     code, said = host.say_to_shell("/usr/local/lib/beehive/uninstall.sh")
@@ -389,7 +389,7 @@ def test_beehive_upgrades_itself_from_the_package_and_goes_back(
     wait_until(lambda: ended(cluster), "the job ends", 180, host.explain)
     assert ended(cluster) == [("edge-7", "Successful")], f"{cluster.job('north').status}\n{host.explain()}"
     assert host.machine.run("beehive", "--version") == "9.9.9\n"
-    wait_until(lambda: not tools_at_work(host), "the tool has ended, too", 60, host.explain)
+    wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, host.explain)
     lib = host.machine.path("/usr/local/lib/beehive")
     assert (lib / "current").readlink() == (lib / "tool").readlink()
     wait_until(host.is_connected, "the new agent has its session", 60, host.explain)

@@ -23,7 +23,7 @@ from tests.support.admission.webhook import (
     job,
     kubectl,
     removed,
-    verdicts,
+    validation_calls,
     webhook,
 )  # fmt: skip
 from tests.support.servers.apiserver import ApiServer
@@ -66,10 +66,10 @@ async def test_valid_jobs_and_allowed_updates_are_admitted(apiserver: ApiServer,
         ):
             answer = await call(apiserver, "PATCH", f"{JOBS}/good", patch, kind=MERGE)
             assert answer.status == 200, answer.body
-        before = await asyncio.to_thread(verdicts, apiserver)
+        before = await asyncio.to_thread(validation_calls, apiserver)
         status = {"status": {"phase": "Init"}}
         assert (await call(apiserver, "PATCH", f"{JOBS}/good/status", status, kind=MERGE)).status == 200
-        assert before == await asyncio.to_thread(verdicts, apiserver), "status writes do not wait for a verdict"
+        assert before == await asyncio.to_thread(validation_calls, apiserver), "status writes do not wait for a verdict"
         off = {"metadata": {"finalizers": None}}
         assert (await call(apiserver, "PATCH", f"{JOBS}/good", off, kind=MERGE)).status == 200
 

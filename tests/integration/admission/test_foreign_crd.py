@@ -10,20 +10,20 @@ from beehive.api.crd import crd
 from modules.informer.client import MERGE_PATCH
 from tests.support.fakes.edges import names
 from tests.support.kubeedge_jobs import kubeedges_crd
-from tests.support.rollout import JOBS, Field
+from tests.support.rollout import JOBS, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 
 NODES = names(2)
 EVENTS = "/api/v1/namespaces/default/events"
 
 
-def is_told(field: Field) -> bool:
+def is_told(field: RolloutEnvironment) -> bool:
     return b"beehive crd | kubectl apply" in field.server.request("GET", EVENTS).body
 
 
 def test_job_reports_kubeedge_crd_and_continues_with_beehive_crd(own_apiserver: ApiServer, tmp_path: Path) -> None:
     """The API server would silently drop the fields that KubeEdge's CRD lacks, and respond with 200."""
-    field = Field(own_apiserver, tmp_path, NODES)
+    field = RolloutEnvironment(own_apiserver, tmp_path, NODES)
     own_apiserver.apply(kubeedges_crd())
     cloud = field.add_cloud()
     try:
@@ -46,7 +46,7 @@ def test_job_reports_kubeedge_crd_and_continues_with_beehive_crd(own_apiserver: 
 @pytest.mark.exhaustive
 def test_job_stays_suspended_after_beehive_crd_is_restored(own_apiserver: ApiServer, tmp_path: Path) -> None:
     """Writing an object under a CRD that lacks some of its fields also deletes those fields from storage."""
-    field = Field(own_apiserver, tmp_path, NODES)
+    field = RolloutEnvironment(own_apiserver, tmp_path, NODES)
     cloud = field.add_cloud()
 
     def suspend(yes: bool) -> None:

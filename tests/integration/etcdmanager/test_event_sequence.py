@@ -7,7 +7,7 @@ import pytest
 from aetcd import rpc
 
 from modules.etcdmanager.channels import Channels
-from tests.support.etcd.cluster_with_cloud import EtcdPlace, counted
+from tests.support.etcd.cluster_with_cloud import EtcdEnvironment, counted
 from tests.support.etcd.cycles import config, id_of
 from tests.support.servers.etcd import EtcdCluster, Identity, Member
 
@@ -21,7 +21,7 @@ THREE = ("server-1", "server-2", "server-3")
 class Walk:
     """A table of events, with the conditions and the cost that each one led to."""
 
-    def __init__(self, place: EtcdPlace) -> None:
+    def __init__(self, place: EtcdEnvironment) -> None:
         self.place = place
         self.table: list[tuple[str, int, int]] = []
 
@@ -50,7 +50,7 @@ def all_vote(*others: str) -> dict[str, str]:
     return dict.fromkeys((*THREE, *others), VOTES)
 
 
-def test_conditions_and_write_counts_for_membership_events(etcd_place: EtcdPlace) -> None:
+def test_conditions_and_write_counts_for_membership_events(etcd_place: EtcdEnvironment) -> None:
     cluster, walk = etcd_place.cluster, Walk(etcd_place)
     for name in (*THREE, "nobody"):
         etcd_place.add_node(f"node-of-{name}", name)
@@ -100,7 +100,7 @@ def test_conditions_and_write_counts_for_membership_events(etcd_place: EtcdPlace
     )  # fmt: skip
 
 
-def _ask_removal(place: EtcdPlace, name: str) -> None:
+def _ask_removal(place: EtcdEnvironment, name: str) -> None:
     place.server.kubectl("annotate", "node", f"node-of-{name}", "etcd.k3s.cattle.io/remove=true")
 
 
@@ -147,7 +147,7 @@ def _follower(cluster: EtcdCluster) -> Member:
     return next(one for one in cluster.members if one is not leader)
 
 
-def test_only_process_next_to_etcd_leader_acts(etcd_place: EtcdPlace) -> None:
+def test_only_process_next_to_etcd_leader_acts(etcd_place: EtcdEnvironment) -> None:
     cluster = etcd_place.cluster
     for name in THREE:
         etcd_place.add_node(f"node-of-{name}", name)
@@ -177,5 +177,5 @@ def test_only_process_next_to_etcd_leader_acts(etcd_place: EtcdPlace) -> None:
     assert etcd_place.actions() == 1
 
 
-def _begin_beside(place: EtcdPlace, member: Member) -> None:
+def _begin_beside(place: EtcdEnvironment, member: Member) -> None:
     place.start(place.cloud(member.name, election=False, localEndpoint=member.client_url, heartbeat="2s"))

@@ -7,10 +7,10 @@ import json
 from typing import Any
 
 from modules.demo.children import wait_until
-from tests.support.etcd.cluster_with_cloud import EtcdPlace, memory
+from tests.support.etcd.cluster_with_cloud import EtcdEnvironment, memory
 
 
-def test_learner_join_and_member_failure_are_published(etcd_place: EtcdPlace) -> None:
+def test_learner_join_and_member_failure_are_published(etcd_place: EtcdEnvironment) -> None:
     cloud = etcd_place.cloud()
     nobody = etcd_place.status()
     assert nobody.returncode == 1

@@ -238,8 +238,8 @@ async def test_ca_is_rotated_with_overlap_and_then_retired(tmp_path: Path) -> No
             host,
         ):  # trusts only the old CA, and relies on the cross-signature
             await host.heard(CloudReached)
-            uplink._keeper._draw = 0.0
-            uplink._keeper._news.set()
+            uplink._renewer._draw = 0.0
+            uplink._renewer._changed.set()
             await until(lambda: uplink.counters["renewals"] == 1, "it hears of the new CA and renews")
         ours = x509.load_pem_x509_certificate((tmp_path / "a" / identity.PAIR).read_bytes())
         ours.verify_directly_issued_by(x509.load_der_x509_certificate(made.ca.certificate))
@@ -266,7 +266,7 @@ async def test_connected_node_gets_new_ca_and_survives_retirement(
         legacy = await raw(cloud.server, tmp_path / "legacy", own=False)
         async with edge(tmp_path / "edge-a", cloud.server) as (uplink, host):
             await host.heard(CloudReached)
-            uplink._keeper._draw = 0.0  # renew at the start of the ten-minute window
+            uplink._renewer._draw = 0.0  # renew at the start of the ten-minute window
             await change_ca(cloud, lambda one: pki.rotate(one, Environment().now()))
             await until(lambda: uplink.counters["renewals"] == 1, "it renews")
             await host.heard(CloudReached)

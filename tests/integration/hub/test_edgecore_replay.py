@@ -20,7 +20,7 @@ from websockets.sync.client import ClientConnection, connect
 
 from beehive.environment import rfc3339
 from tests.support.fakes.edges import names
-from tests.support.rollout import Field
+from tests.support.rollout import RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 from tests.vectors import KUBEEDGE
 
@@ -136,10 +136,10 @@ class EdgeCore(threading.Thread):
 
 
 @pytest.fixture
-def field(_programs: None, tmp_path: Path) -> Iterator[Field]:
+def field(_programs: None, tmp_path: Path) -> Iterator[RolloutEnvironment]:
     (tmp_path / "server").mkdir()
     server = ApiServer.started(tmp_path / "server")
-    made = Field(server, tmp_path, (NODE,))
+    made = RolloutEnvironment(server, tmp_path, (NODE,))
     try:
         for _ in range(2):
             cloud = made.add_cloud(taskmanager={"cloud": {"offlineAfter": "30s", "flush": "200ms"}})
@@ -155,7 +155,7 @@ def field(_programs: None, tmp_path: Path) -> Iterator[Field]:
         server.remove()
 
 
-def test_edgecore_receives_one_check_per_attempt_over_an_hour(field: Field) -> None:
+def test_edgecore_receives_one_check_per_attempt_over_an_hour(field: RolloutEnvironment) -> None:
     identities = field.directory / "identities"
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(identities / "ca.pem")

@@ -94,7 +94,7 @@ async def test_slow_http_client_occupies_only_its_address_slots(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(https_server, "CONNECTION_LIFETIME", 2.0)
-    monkeypatch.setattr(module, "ROOM", Capacity(places=20, places_each=10))
+    monkeypatch.setattr(module, "CAPACITY", Capacity(places=20, places_each=10))
     async with connected(tmp_path) as (cloud, _):
         host, _, port = cloud.url.removeprefix("https://").partition(":")
         _, context = identity.load(tmp_path / "a")

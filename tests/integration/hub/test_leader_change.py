@@ -19,7 +19,7 @@ import pytest
 
 from modules.demo.cloud import Cloud
 from tests.support.fakes.edges import names
-from tests.support.rollout import Field
+from tests.support.rollout import RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 
 pytestmark = pytest.mark.exhaustive
@@ -38,7 +38,7 @@ LEADERS = f"{PODS}?labelSelector=beehive%2Frole%3Dleader"
 class Replicas:
     """Two cloud processes, each with a Pod of its own."""
 
-    def __init__(self, field: Field) -> None:
+    def __init__(self, field: RolloutEnvironment) -> None:
         self.field = field
         self.took: list[str] = []
         for number in range(2):
@@ -96,7 +96,7 @@ def connected(cloud: Cloud) -> int:
 def replicas(_programs: None, tmp_path: Path) -> Iterator[Replicas]:
     (tmp_path / "server").mkdir()
     server = ApiServer.started(tmp_path / "server")
-    field = Field(server, tmp_path, NODES)
+    field = RolloutEnvironment(server, tmp_path, NODES)
     try:
         yield Replicas(field)
     finally:

@@ -37,7 +37,7 @@ async def knock(port: int, context: ssl.SSLContext | None, address: str = "127.0
 async def test_anonymous_handshakes_are_rate_limited(
     tmp_path: Path, port: str, shakes: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "ROOM", Capacity(places=20, places_each=2))
+    monkeypatch.setattr(module, "CAPACITY", Capacity(places=20, places_each=2))
     async with connected(tmp_path, **SLOW) as (cloud, _):
         context = ssl.create_default_context(cafile=tmp_path / "a" / identity.CA) if shakes else None
         began = time.monotonic()

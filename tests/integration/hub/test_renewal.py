@@ -41,8 +41,8 @@ async def test_host_renews_with_current_leader(tmp_path: Path, expired: bool) ->
             (tmp_path / "token").write_text(first.secrets.token() if expired else "")
             servers = first.server, f"{names[1]}:{second.module.websocket_port}"
             async with edge(tmp_path / "a", *servers, token_file=str(tmp_path / "token")) as (uplink, _):
-                await until(lambda: uplink.counters["renewals"] or uplink._keeper.trouble, "it has tried")
-                assert (uplink._keeper.trouble, second.counted("certificates")) == ("", 1)
+                await until(lambda: uplink.counters["renewals"] or uplink._renewer.problem, "it has tried")
+                assert (uplink._renewer.problem, second.counted("certificates")) == ("", 1)
                 await until(lambda: second.peers.all_of(NodeOnline), "it is let in")
 
 

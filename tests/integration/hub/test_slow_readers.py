@@ -196,4 +196,4 @@ async def test_slow_reader_stays_connected(tmp_path: Path) -> None:
 
 
 def test_default_timeout_is_thirty_seconds() -> None:
-    assert Config().unread == 30.0
+    assert Config().write_timeout == 30.0

@@ -14,7 +14,7 @@ import pytest
 
 from modules.informer.watch import Delays
 from tests.support.fakes.edges import names
-from tests.support.rollout import QUICK, Field
+from tests.support.rollout import QUICK, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 
 pytestmark = pytest.mark.exhaustive
@@ -48,7 +48,7 @@ def test_controller_continues_from_restored_state(own_apiserver: ApiServer, tmp_
 
     With `unseen`, the controller is paused during the restore, so no watch fails to open and its lease expires.
     """
-    server, field = own_apiserver, Field(own_apiserver, tmp_path, names(3))
+    server, field = own_apiserver, RolloutEnvironment(own_apiserver, tmp_path, names(3))
     try:
         cloud = field.add_cloud(lease=QUICK if how == "unseen" else _LONG_LEASE)
         cloud.start()

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 import yaml
 
-from beehive.metrics import KERNEL
+from beehive.metrics import CORE_METRICS
 from beehive.module_metrics import Metric
 from modules.console.docgen import declared, names
 from modules.demo.cluster import running
@@ -112,7 +112,7 @@ def prometheus(runner: ScenarioRunner, tmp_path_factory: pytest.TempPathFactory)
 
 
 def metrics(mode: str) -> list[Metric]:
-    return [*KERNEL, *(metric for spec in MODULES if getattr(spec, mode) for metric in declared(spec))]
+    return [*CORE_METRICS, *(metric for spec in MODULES if getattr(spec, mode) for metric in declared(spec))]
 
 
 OF_CLOUD_ONLY = {"taskmanager"}

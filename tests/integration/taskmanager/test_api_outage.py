@@ -22,7 +22,7 @@ from aiohttp import web
 from modules.demo.cloud import Cloud
 from tests.support.contracts.faults import Act, Proxy, answers
 from tests.support.fakes.edges import Records, names
-from tests.support.rollout import QUICK, Field
+from tests.support.rollout import QUICK, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 
 pytestmark = pytest.mark.exhaustive
@@ -37,16 +37,16 @@ _QUICK = {"cloud": {"initialBackoff": "500ms", "maxBackoff": "3s", "requestTimeo
 
 
 @pytest.fixture(scope="module")
-def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Field]:
+def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RolloutEnvironment]:
     server = ApiServer.started(tmp_path_factory.mktemp("away-apiserver"))
     try:
-        yield Field(server, tmp_path_factory.mktemp("away"), NODES)
+        yield RolloutEnvironment(server, tmp_path_factory.mktemp("away"), NODES)
     finally:
         server.remove()
 
 
 @pytest.fixture
-def field(place: Field, tmp_path: Path) -> Iterator[Field]:
+def field(place: RolloutEnvironment, tmp_path: Path) -> Iterator[RolloutEnvironment]:
     place.begin(tmp_path)
     try:
         yield place
@@ -55,7 +55,7 @@ def field(place: Field, tmp_path: Path) -> Iterator[Field]:
         place.end()
 
 
-def begun(field: Field, url: str = "") -> Cloud:
+def begun(field: RolloutEnvironment, url: str = "") -> Cloud:
     """Start a cloud and wait until it is the leader."""
     lease, planner = ({}, {}) if _SHIPPED else (QUICK, _QUICK)
     cloud = field.add_cloud(url, lease, taskmanager=planner)
@@ -65,7 +65,7 @@ def begun(field: Field, url: str = "") -> Cloud:
     return cloud
 
 
-def wait_for_middle(field: Field) -> None:
+def wait_for_middle(field: RolloutEnvironment) -> None:
     """Wait until some nodes are done and others are in flight, with their assignments and cordons stored."""
 
     def some_fly() -> bool:
@@ -104,7 +104,7 @@ def watched(cloud: Cloud, until: float, ready_ends_it: bool = False) -> dict[str
 
 @pytest.mark.timeout(120 + 2 * _OUTAGE)
 @pytest.mark.parametrize("how", ["dies", "hangs"])
-def test_job_continues_after_api_server_outage(field: Field, how: str) -> None:
+def test_job_continues_after_api_server_outage(field: RolloutEnvironment, how: str) -> None:
     cloud = begun(field)
     server = field.server.process
     with field.edges(work=2.0) as edges:
@@ -167,12 +167,12 @@ REFUSALS = {
 
 @pytest.mark.timeout(120 + 2 * _OUTAGE)
 @pytest.mark.parametrize("how", sorted(REFUSALS))
-async def test_job_continues_after_writes_were_rejected(field: Field, how: str) -> None:
+async def test_job_continues_after_writes_were_rejected(field: RolloutEnvironment, how: str) -> None:
     async with Proxy(field.server.url, field.server.tls()) as proxy:
         await asyncio.to_thread(_refused, field, proxy, how)
 
 
-def _refused(field: Field, proxy: Proxy, how: str) -> None:
+def _refused(field: RolloutEnvironment, proxy: Proxy, how: str) -> None:
     cloud = begun(field, proxy.address)
     with field.edges(work=2.0) as edges:
         field.apply_job("north", concurrency=4)
@@ -193,13 +193,13 @@ def _refused(field: Field, proxy: Proxy, how: str) -> None:
     field.delete_jobs()
 
 
-async def test_slow_writes_are_paced(field: Field) -> None:
+async def test_slow_writes_are_paced(field: RolloutEnvironment) -> None:
     """With writes that take a second, a job keeps the server busy at most a tenth of the time. Nothing runs twice."""
     async with Proxy(field.server.url, field.server.tls()) as proxy:
         await asyncio.to_thread(_slow, field, proxy)
 
 
-def _slow(field: Field, proxy: Proxy) -> None:
+def _slow(field: RolloutEnvironment, proxy: Proxy) -> None:
     begun(field, proxy.address)
     proxy.fail(is_write, slowly(proxy))
     with field.edges(work=0.5) as edges:

@@ -26,9 +26,9 @@ pytestmark = pytest.mark.exhaustive
 _KINDS = ("nodeupgradejobs/north/status", "nodeupgradejobs", "nodes", "leases", "events", "pods", "secrets")
 
 
-async def played(world: Environment, kind: str, kill_at: int, after: bool) -> tuple[CloudHarness, EffectLog]:
+async def played(environment: Environment, kind: str, kill_at: int, after: bool) -> tuple[CloudHarness, EffectLog]:
     """Run a job, kill its first cloud around operation number `kill_at` of this kind, and let a second cloud finish."""
-    harness = CloudHarness(world, TWENTY, FAILING)
+    harness = CloudHarness(environment, TWENTY, FAILING)
     await harness.furnish(concurrency=7)
     effects = EffectLog(kill_at, after, lambda deed: kind_of(deed) == kind)
     successor = EffectLog(0, False)

@@ -18,7 +18,7 @@ from modules.informer.connection import Connection
 from tests.support.contracts.api_fixture import JOBS, NODES
 from tests.support.contracts.faults import Proxy, breaks
 from tests.support.fakes.killable_cloud import CloudHarness, EffectLog, Timing
-from tests.support.rollout import LEASE, Field
+from tests.support.rollout import LEASE, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 from tests.support.taskmanager.kill_points import FAILING, TWENTY, assert_consistent
 
@@ -35,7 +35,7 @@ def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator
     folder = tmp_path_factory.mktemp("kill-sample")
     server = ApiServer.started(tmp_path_factory.mktemp("kill-apiserver"))
     try:
-        Field(server, folder, ())
+        RolloutEnvironment(server, folder, ())
         (folder / "url").write_text(server.url)
         (folder / "ca").write_bytes(server.ca_file.read_bytes())
         yield folder

@@ -18,7 +18,7 @@ import pytest
 
 from tests.support.contracts.faults import Proxy
 from tests.support.fakes.edges import Records, names
-from tests.support.rollout import QUICK, Field
+from tests.support.rollout import QUICK, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 
 NODES = names(20)
@@ -30,17 +30,17 @@ pytestmark = pytest.mark.timeout(120 + 5 * _STOPPED)
 
 
 @pytest.fixture(scope="module")
-def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ApiServer, Field]]:
+def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ApiServer, RolloutEnvironment]]:
     """An API server with twenty nodes."""
     server = ApiServer.started(tmp_path_factory.mktemp("wave-apiserver"))
     try:
-        yield server, Field(server, tmp_path_factory.mktemp("wave"), NODES)
+        yield server, RolloutEnvironment(server, tmp_path_factory.mktemp("wave"), NODES)
     finally:
         server.remove()
 
 
 @pytest.fixture
-def field(place: tuple[ApiServer, Field], tmp_path: Path) -> Iterator[Field]:
+def field(place: tuple[ApiServer, RolloutEnvironment], tmp_path: Path) -> Iterator[RolloutEnvironment]:
     """Add two new replicas, and delete all jobs afterwards."""
     made = place[1]
     made.begin(tmp_path)
@@ -68,12 +68,12 @@ def tell(what: str) -> None:
     sys.stdout.write(f"\n{what}\n")
 
 
-def wait_for_middle(field: Field) -> None:
+def wait_for_middle(field: RolloutEnvironment) -> None:
     """Wait until some nodes have finished and others have not."""
     field.wait(lambda: 3 <= field.status("north").get("successful", 0) <= 15, "the job is in the middle")
 
 
-def test_killed_leader_is_replaced_and_nothing_runs_twice(field: Field) -> None:
+def test_killed_leader_is_replaced_and_nothing_runs_twice(field: RolloutEnvironment) -> None:
     with field.edges(work=0.4, failing=BAD) as edges:
         field.apply_job("north", concurrency=4)
         wait_for_middle(field)
@@ -90,7 +90,7 @@ def test_killed_leader_is_replaced_and_nothing_runs_twice(field: Field) -> None:
 
 @pytest.mark.exhaustive
 async def test_hung_leader_sends_and_writes_nothing_after_resuming(
-    place: tuple[ApiServer, Field], tmp_path: Path
+    place: tuple[ApiServer, RolloutEnvironment], tmp_path: Path
 ) -> None:
     """The leader reaches the API server through a proxy, which records its writes."""
     server, field = place
@@ -103,7 +103,7 @@ async def test_hung_leader_sends_and_writes_nothing_after_resuming(
         field.end()
 
 
-def _hangs_and_wakes_up(field: Field, proxy: Proxy) -> None:
+def _hangs_and_wakes_up(field: RolloutEnvironment, proxy: Proxy) -> None:
     planner = {"cloud": {"offlineAfter": "60s", "flush": "200ms"}}
     for url in (proxy.address, ""):
         cloud = field.add_cloud(url, _LEASE, taskmanager=planner)
@@ -138,7 +138,7 @@ def _hangs_and_wakes_up(field: Field, proxy: Proxy) -> None:
 
 
 @pytest.mark.exhaustive
-def test_terminated_leader_hands_over(field: Field) -> None:
+def test_terminated_leader_hands_over(field: RolloutEnvironment) -> None:
     with field.edges(work=0.4, failing=BAD) as edges:
         field.apply_job("north", concurrency=4)
         wait_for_middle(field)

@@ -4,7 +4,7 @@ import sys
 
 from modules.demo.children import Child
 from tests.support.kubeedge_jobs import leave, leave_jobs_of_kubeedge
-from tests.support.rollout import JOBS, Field
+from tests.support.rollout import JOBS, RolloutEnvironment
 from tests.vectors import vector
 
 # The API server sets creationTimestamp itself, so this cloud counts every job as old.
@@ -16,7 +16,7 @@ def test_jobs_left_by_kubeedge_are_held_until_they_are_resumed(own_apiserver, tm
     left = vector("cr_v1alpha2_nodeupgradejob_in_progress")
     spec = {**left["spec"], "failureTolerate": "0.5", "timeoutSeconds": 60}
     leave(own_apiserver, JOBS, "begun", {**left, "spec": spec})
-    field = Field(own_apiserver, tmp_path, ("edge-a", "edge-b"))
+    field = RolloutEnvironment(own_apiserver, tmp_path, ("edge-a", "edge-b"))
     field.apply_job("waiting", ("edge-b",))
     cloud = field.add_cloud()
     command = (sys.executable, "-c", CLOUD, "--mode", "cloud", "--config", str(cloud.config))

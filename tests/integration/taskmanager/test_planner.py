@@ -19,7 +19,7 @@ from modules.demo.children import Child
 from tests.support.fakes.edges import edge_node, names
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.kubeedge_jobs import LEFT, leave, leave_jobs_of_kubeedge
-from tests.support.rollout import JOBS, Field
+from tests.support.rollout import JOBS, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.registry import Registry
 from tests.vectors import vector
@@ -29,18 +29,18 @@ TRIPPING = (sys.executable, "-m", "tests.support.fakes.faulty_cloud")
 
 
 @pytest.fixture(scope="module")
-def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Field]:
+def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RolloutEnvironment]:
     """A server with jobs that KubeEdge wrote under its CRD, which Beehive's CRD then replaced."""
     server = ApiServer.started(tmp_path_factory.mktemp("alone-apiserver"))
     try:
         leave_jobs_of_kubeedge(server)
-        yield Field(server, tmp_path_factory.mktemp("alone"), NODES)
+        yield RolloutEnvironment(server, tmp_path_factory.mktemp("alone"), NODES)
     finally:
         server.remove()
 
 
 @pytest.fixture
-def field(place: Field, tmp_path: Path) -> Iterator[Field]:
+def field(place: RolloutEnvironment, tmp_path: Path) -> Iterator[RolloutEnvironment]:
     place.begin(tmp_path)
     try:
         yield place
@@ -48,7 +48,7 @@ def field(place: Field, tmp_path: Path) -> Iterator[Field]:
         place.end()
 
 
-def condition(field: Field, job: str, kind: str) -> dict[str, str]:
+def condition(field: RolloutEnvironment, job: str, kind: str) -> dict[str, str]:
     found = [one for one in field.status(job).get("conditions", ()) if one["type"] == kind]
     return found[0] if found else {}
 
@@ -57,7 +57,7 @@ def condition(field: Field, job: str, kind: str) -> dict[str, str]:
 
 
 @pytest.mark.exhaustive
-def test_job_that_raises_is_quarantined_and_others_continue(field: Field) -> None:
+def test_job_that_raises_is_quarantined_and_others_continue(field: RolloutEnvironment) -> None:
     cloud = field.add_cloud()
     cloud.process = Child("the cloud", (*TRIPPING, "--mode", "cloud", "--config", str(cloud.config)), cloud.log)
     cloud.wait_until_ready()
@@ -118,7 +118,7 @@ EVERY = {
 }  # fmt: skip
 
 
-def test_kubectl_shows_every_node_outcome(field: Field) -> None:
+def test_kubectl_shows_every_node_outcome(field: RolloutEnvironment) -> None:
     """Each node has a phase, a reason code, a message and a time, and the job explains its result."""
     versions = {"server": OLD, "there": NEW, "newer": "v9.0.0", "offline": OLD}
     for name, version in versions.items():
@@ -158,7 +158,7 @@ def test_kubectl_shows_every_node_outcome(field: Field) -> None:
 
 
 @pytest.mark.exhaustive
-def test_job_finished_by_kubeedge_is_not_restarted(field: Field) -> None:
+def test_job_finished_by_kubeedge_is_not_restarted(field: RolloutEnvironment) -> None:
     """This includes a status without a phase, as in v1alpha1. When in doubt, the planner starts nothing."""
     cloud = field.add_cloud()
     cloud.start()
@@ -183,7 +183,7 @@ def test_unfinished_kubeedge_job_is_continued_once(own_apiserver: ApiServer, tmp
     left = vector("cr_v1alpha2_nodeupgradejob_in_progress")
     spec = {**left["spec"], "failureTolerate": "0.5", "timeoutSeconds": 60}
     leave(own_apiserver, JOBS, "left", {**left, "spec": spec})
-    field = Field(own_apiserver, tmp_path, ("edge-a", "edge-b"))
+    field = RolloutEnvironment(own_apiserver, tmp_path, ("edge-a", "edge-b"))
     version = spec["version"]
     cloud = field.add_cloud()
     try:
@@ -210,7 +210,7 @@ def test_unfinished_kubeedge_job_is_continued_once(own_apiserver: ApiServer, tmp
         field.end()
 
 
-def entry(field: Field, job: str, node: str) -> Any:
+def entry(field: RolloutEnvironment, job: str, node: str) -> Any:
     return next(one for one in field.status(job)["nodeStatus"] if one["nodeName"] == node)
 
 
@@ -258,11 +258,13 @@ def tokens(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TokenRegistry]:
     made.registry.remove()
 
 
-def wait_until_refused(field: Field, job: str) -> None:
+def wait_until_refused(field: RolloutEnvironment, job: str) -> None:
     field.wait(lambda: field.status(job).get("phase") == "Failure", f"{job} is refused")
 
 
-def test_digests_are_resolved_from_real_registry_without_leaking_token(field: Field, tokens: TokenRegistry) -> None:
+def test_digests_are_resolved_from_real_registry_without_leaking_token(
+    field: RolloutEnvironment, tokens: TokenRegistry
+) -> None:
     host = tokens.registry.address
     cloud = field.add_cloud(digests={"hosts": [host], "caFile": str(tokens.registry.ca_file)})
     cloud.start()

@@ -11,15 +11,15 @@ import pytest
 
 from benchmarks.wave import wave
 from tests.support.fakes.edges import names
-from tests.support.rollout import Field
+from tests.support.rollout import RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 
 NODES = names(1000)
 
 
 @pytest.fixture
-def field(own_apiserver: ApiServer, tmp_path: Path) -> Iterator[Field]:
-    made = Field(own_apiserver, tmp_path, NODES)
+def field(own_apiserver: ApiServer, tmp_path: Path) -> Iterator[RolloutEnvironment]:
+    made = RolloutEnvironment(own_apiserver, tmp_path, NODES)
     try:
         cloud = made.add_cloud(lease={}, taskmanager={})
         cloud.start()
@@ -30,7 +30,7 @@ def field(own_apiserver: ApiServer, tmp_path: Path) -> Iterator[Field]:
 
 
 @pytest.mark.timeout(300)
-def test_rollout_patches_each_node_twice_and_job_rarely(field: Field) -> None:
+def test_rollout_patches_each_node_twice_and_job_rarely(field: RolloutEnvironment) -> None:
     figures, made, _ = wave(field, field.clouds[0])
     assert made["PATCH nodes"] == 2 * len(NODES)
     assert made["PATCH nodeupgradejobs/status"] <= 0.1 * len(NODES)

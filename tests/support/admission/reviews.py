@@ -39,7 +39,7 @@ def review(asked: dict[str, Any]) -> bytes:
     return json.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": asked}).encode()
 
 
-def verdict(asked: dict[str, Any]) -> Response:
+def review_response(asked: dict[str, Any]) -> Response:
     """Submit an admission request, check the reply's envelope, and return its response."""
     answer = reply(JSON, review(asked))
     assert answer.status == 200, answer.body
@@ -52,9 +52,9 @@ def verdict(asked: dict[str, Any]) -> Response:
     return whole.response
 
 
-def said(asked: dict[str, Any]) -> str:
+def denial_message(asked: dict[str, Any]) -> str:
     """Check that the request is denied, and return the message."""
-    response = verdict(asked)
+    response = review_response(asked)
     assert not response.allowed
     assert response.status is not None
     assert (response.status.code, response.status.reason) == (422, "Invalid")

@@ -27,7 +27,7 @@ from modules.admission.config import Config
 from modules.admission.module import Admission
 from tests.support.fakes.peers import Peers, alone
 
-WORLD = Environment()
+ENVIRONMENT = Environment()
 
 
 class Secrets:
@@ -71,7 +71,7 @@ def answering(peers: Peers, secrets: Secrets, nodes: Nodes = Nodes(()), jobs: Jo
 @asynccontextmanager
 async def serving(module: Admission, secrets: Secrets) -> AsyncIterator[Peers]:
     """Run the module, and yield once its webhook is listening."""
-    async with alone(module, name="admission", world=WORLD) as peers:
+    async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         answering(peers, secrets)
         await until(lambda: module.ca and not peers.module.waits_for and listens(module.port))
         yield peers

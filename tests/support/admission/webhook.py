@@ -102,7 +102,7 @@ async def until_called(server: ApiServer, module: Admission) -> None:
             await asyncio.sleep(0.05)
 
 
-def verdicts(server: ApiServer) -> int:
+def validation_calls(server: ApiServer) -> int:
     """Return the API server's count of its validation calls to the webhook."""
     lines = server.request("GET", "/metrics").body.decode().splitlines()
     wanted = ("apiserver_admission_webhook_request_total{", 'name="nodeupgradejobs.admission.beehive"')

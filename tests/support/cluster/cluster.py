@@ -9,7 +9,7 @@ from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.network import Network
 from tests.support.cluster.node import DISK_SIZE, PACKAGES, PAUSE, Node
 from tests.support.cluster.registry import Registry
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import Machine
 from tests.support.hosts.root import base_image
 from tests.support.servers.images import Files
@@ -21,7 +21,7 @@ SLEEP = ("/bin/sh", "-c", "trap exit TERM INT; sleep 2000000000 & wait")
 class Cluster:
     """One cluster. `start` brings up the control plane, `add_node` adds hosts, and `close` leaves only logs."""
 
-    def __init__(self, folder: Path, forge: Forge) -> None:
+    def __init__(self, folder: Path, forge: HostFactory) -> None:
         self.folder, self._forge = folder, forge
         self.network = Network(folder)
         self.api = ControlPlane(folder, self.network)

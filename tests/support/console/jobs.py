@@ -9,7 +9,7 @@ from tests.support.fakes.jobs import START, a_job, an_entry, result, with_status
 NOW = START + 240
 
 
-def seen(*entries: NodeEntry, phase: str = "InProgress", begun: float = START, **more: Any) -> NodeUpgradeJob:
+def job_with(*entries: NodeEntry, phase: str = "InProgress", begun: float = START, **more: Any) -> NodeUpgradeJob:
     """Build a job with these entries and matching status counters."""
     spec = more.pop("spec", {})
     count = [entry.phase for entry in entries]
@@ -22,7 +22,7 @@ def seen(*entries: NodeEntry, phase: str = "InProgress", begun: float = START, *
     return with_status(a_job(*(entry.node_name for entry in entries), created=begun, **spec), status)
 
 
-def flying(node: str, *actions: str, ago: float = 40, **more: Any) -> NodeEntry:
+def in_progress(node: str, *actions: str, ago: float = 40, **more: Any) -> NodeEntry:
     flow = tuple(result(action) for action in actions) or None
     return an_entry(node, "InProgress", action_flow=flow, since=rfc3339(NOW - ago), historic_version="v1.22.0", **more)
 

@@ -114,7 +114,7 @@ KINDS: dict[str, type[Plain]] = {
 }  # fmt: skip
 
 
-def make(config: Any, world: Environment, journal: Journal) -> Module:
+def make(config: Any, environment: Environment, journal: Journal) -> Module:
     return KINDS[config.kind]()
 
 

@@ -26,7 +26,7 @@ COUNTED = re.compile(r'^beehive_counted_total\{module="etcdmanager",what="(\w+)"
 ORDERS = re.compile("(promote|evict|remove|moveleader)_(done|unknown)")
 
 
-class EtcdPlace:
+class EtcdEnvironment:
     """An API server, an etcd cluster, Nodes, and one or more cloud processes."""
 
     def __init__(self, server: ApiServer, cluster: EtcdCluster, directory: Path) -> None:

@@ -125,7 +125,7 @@ class Edges:
         """The unacknowledged reports, grouped by node so that thousands of nodes do not scan each other's."""
         self._ran: set[tuple[str, str, int]] = set()
         self._links: dict[str, Uplink] = {}
-        self._world = Environment()
+        self._environment = Environment()
         self._doors = asyncio.Semaphore(_DIALS)
         self._working: set[asyncio.Task[None]] = set()
 
@@ -175,7 +175,7 @@ class Edges:
         """Periodically send a keepalive and all unacknowledged reports."""
         with contextlib.suppress(UnavailableError):
             while True:
-                await link.send(wire.keepalive(self._world.new_id(), self._world.now()))
+                await link.send(wire.keepalive(self._environment.new_id(), self._environment.now()))
                 for key in list(self._unseen.get(node, ())):
                     await self._say(node, self._said[key])
                 await asyncio.sleep(self.settings.repeat)
@@ -191,7 +191,9 @@ class Edges:
 
     async def _say(self, node: str, report: TaskReport) -> None:
         with contextlib.suppress(UnavailableError):
-            await self._links[node].send(wire.to_cloud(report, node, self._world.new_id(), self._world.now()))
+            await self._links[node].send(
+                wire.to_cloud(report, node, self._environment.new_id(), self._environment.now())
+            )
 
     def _hear(self, node: str, server: str, frame: bytes) -> None:
         body = wire.from_cloud(frame).body

@@ -100,10 +100,10 @@ class ScriptedHost:
     def _repeat(self) -> None:
         if not self.unseen:
             return
-        hub, world = self.wire.hub, self.wire.world
+        hub, environment = self.wire.hub, self.wire.environment
         if hub and self.epoch:
             for key in self.unseen:
-                hub.hear(self.node, self.epoch, wire.to_cloud(self.said[key], self.node, "m", world.now()))
+                hub.hear(self.node, self.epoch, wire.to_cloud(self.said[key], self.node, "m", environment.now()))
         asyncio.get_running_loop().call_later(self.pace.repeat, self._repeat)
 
 
@@ -160,10 +160,14 @@ class CloudHarness:
     """An API server and hosts, against which one cloud process after another is run."""
 
     def __init__(
-        self, world: Environment, nodes: tuple[str, ...], failing: tuple[str, ...] = (), pace: Timing | None = None
+        self,
+        environment: Environment,
+        nodes: tuple[str, ...],
+        failing: tuple[str, ...] = (),
+        pace: Timing | None = None,
     ) -> None:
-        self.world, self.pace = world, pace or Timing()
-        self.wire = Wire(world)
+        self.environment, self.pace = environment, pace or Timing()
+        self.wire = Wire(environment)
         self.hosts = {node: ScriptedHost(node, self.wire, node in failing, self.pace) for node in nodes}
         self.hosts[nodes[-1]].work = self.pace.late or self.pace.work
         self.wire.uplinks.update(self.hosts)  # type: ignore[arg-type]
@@ -205,7 +209,7 @@ class CloudHarness:
     def _open(self) -> Client:
         """Create the in-memory API server and return an administrator's client for it."""
         kinds = [*builtin.KINDS, *(from_crd(one) for one in [crd()])]
-        application = Application(kinds, 20_000, 60.0, "", lambda: datetime.fromtimestamp(self.world.now(), UTC))
+        application = Application(kinds, 20_000, 60.0, "", lambda: datetime.fromtimestamp(self.environment.now(), UTC))
         for name in ("default", "kubeedge"):
             application.make_namespace(name)
         self.application = application.asgi()
@@ -238,19 +242,19 @@ class CloudHarness:
         config = msgspec.structs.replace(self.reach, lease=lease, watch_timeout=Duration(30))
         planner = CloudConfig(flush=Duration(self.pace.flush), offline_after=Duration(self.pace.offline_after))
         modules: dict[str, Any] = {
-            "informer": Informer(config, self.world, self.client_of(effects)),
-            "taskmanager": CloudTaskManager(planner, self.world),
+            "informer": Informer(config, self.environment, self.client_of(effects)),
+            "taskmanager": CloudTaskManager(planner, self.environment),
             "cloudhub": KillableHub(self.wire, effects),
         }
-        side = SimulatedProcess("cloud", modules, self.world, None)
+        side = SimulatedProcess("cloud", modules, self.environment, None)
         try:
             await side.start()
-            end = self.world.now() + limit
+            end = self.environment.now() + limit
             while not effects.killed.is_set():
                 side.must_live()
                 if await self.is_over():
                     return True
-                assert self.world.now() < end, f"not over: {await self.get(f'{JOBS}/north')}"
+                assert self.environment.now() < end, f"not over: {await self.get(f'{JOBS}/north')}"
                 await asyncio.sleep(self.pace.look)
             return False
         finally:

@@ -49,8 +49,8 @@ Patch = PatchJobStatus | PatchJob | PatchNode
 class Store:
     """The fake API server's objects, which outlive any simulated process."""
 
-    def __init__(self, world: Environment) -> None:
-        self.world = world
+    def __init__(self, environment: Environment) -> None:
+        self.environment = environment
         self.jobs: dict[str, NodeUpgradeJob] = {}
         self.nodes: dict[str, Node] = {}
         self.events: list[RecordEvent] = []
@@ -73,7 +73,7 @@ class Store:
         """Add a new job, as `kubectl apply` would."""
         metadata = ObjectMeta(
             name=name, uid=f"uid-of-{name}", generation=1, resource_version=self.next(),
-            creation_timestamp=rfc3339(self.world.now()),
+            creation_timestamp=rfc3339(self.environment.now()),
         )  # fmt: skip
         job = NodeUpgradeJob(metadata=metadata, spec=spec)
         self.jobs[name] = job

@@ -91,7 +91,8 @@ class Peers:
 
 @asynccontextmanager
 async def alone(
-    module: Module, *, name: str = "module", world: Environment | None = None, ready: bool = True, inbox: int = 1024,
+    module: Module, *, name: str = "module", environment: Environment | None = None, ready: bool = True,
+    inbox: int = 1024,
     left_out: Kinds = (),
 ) -> AsyncIterator[Peers]:  # fmt: skip
     """Start the module, wait until it is ready unless `ready` is False, and close its inbox at the end.
@@ -114,7 +115,7 @@ async def alone(
     if wrong:
         raise AssertionError("; ".join(wrong))
     bus = Bus(declarations, {name: inbox, "peers": 100_000})
-    peers = Peers(Endpoint("peers", bus, world), Endpoint(name, bus, world))
+    peers = Peers(Endpoint("peers", bus, environment), Endpoint(name, bus, environment))
     async with asyncio.TaskGroup() as group:
         listening = group.create_task(peers.listen())
         running = group.create_task(module.run(peers.module), name=name)

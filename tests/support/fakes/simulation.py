@@ -30,12 +30,14 @@ from tests.support.fakes.wire import MemoryHub, MemoryUplink, Wire
 class SimulatedProcess:
     """The modules of one simulated process, on their own bus."""
 
-    def __init__(self, name: str, modules: Mapping[str, Module], world: Environment, tracer: Tracer | None) -> None:
+    def __init__(
+        self, name: str, modules: Mapping[str, Module], environment: Environment, tracer: Tracer | None
+    ) -> None:
         self.name = name
         declared = [Declaration(one, m.accepts, m.sends, m.asks) for one, m in modules.items()]
         self.bus = Bus(declared, dict.fromkeys(modules, 1024))
         self.bus.trace(tracer)
-        self.endpoints = {one: Endpoint(one, self.bus, world) for one in modules}
+        self.endpoints = {one: Endpoint(one, self.bus, environment) for one in modules}
         self.modules = modules
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -76,10 +78,10 @@ class Simulation:
     """One cloud, the nodes by name, and the wire between them."""
 
     def __init__(
-        self, world: Environment, directory: Path, tracer: Callable[[str], Tracer | None] = lambda _: None
+        self, environment: Environment, directory: Path, tracer: Callable[[str], Tracer | None] = lambda _: None
     ) -> None:
-        self.world, self.directory = world, directory
-        self.store, self.wire = Store(world), Wire(world)
+        self.environment, self.directory = environment, directory
+        self.store, self.wire = Store(environment), Wire(environment)
         self.disks: dict[str, Disk] = {}
         self.sides: dict[str, SimulatedProcess] = {}
         self._tracer = tracer
@@ -95,7 +97,7 @@ class Simulation:
         """Start a new cloud process."""
         modules: dict[str, Any] = {
             "informer": MemoryInformer(self.store),
-            "taskmanager": CloudTaskManager(self.settings, self.world),
+            "taskmanager": CloudTaskManager(self.settings, self.environment),
             "cloudhub": MemoryHub(self.wire),
         }
         await self._start("cloud", modules)
@@ -106,13 +108,13 @@ class Simulation:
         journal = Journal(self.directory / name)
         modules: dict[str, Any] = {
             "upgrader": MemoryUpgrader(self.disks[name]),
-            "taskmanager": EdgeTaskManager(EdgeConfig(), self.world, journal, moment),
+            "taskmanager": EdgeTaskManager(EdgeConfig(), self.environment, journal, moment),
             "edgehub": MemoryUplink(name, self.wire, self._outboxes.setdefault(name, {})),
         }
         await self._start(name, modules)
 
     async def _start(self, name: str, modules: dict[str, Module]) -> None:
-        side = SimulatedProcess(name, modules, self.world, self._tracer(name))
+        side = SimulatedProcess(name, modules, self.environment, self._tracer(name))
         self.sides[name] = side
         await side.start()
 
@@ -122,11 +124,11 @@ class Simulation:
 
     async def until(self, holds: Callable[[], bool], what: str, limit: float = 3600) -> None:
         """Advance time until the condition holds. Fail if a module raises or `limit` virtual seconds pass."""
-        end = self.world.now() + limit
+        end = self.environment.now() + limit
         while not holds():
             for side in self.sides.values():
                 side.must_live()
-            if self.world.now() > end:
+            if self.environment.now() > end:
                 states = {name: job.status for name, job in self.store.jobs.items()}
                 raise AssertionError(f"{what}: not within {limit:g} s; {states}")
             await asyncio.sleep(0.1)

@@ -30,8 +30,8 @@ from beehive.module import Endpoint
 class Wire:
     """The connections between the hub and the nodes, and a log of their frames."""
 
-    def __init__(self, world: Environment) -> None:
-        self.world = world
+    def __init__(self, environment: Environment) -> None:
+        self.environment = environment
         self.hub: MemoryHub | None = None
         self.uplinks: dict[str, MemoryUplink] = {}
         self.frames: list[tuple[str, str, bytes]] = []
@@ -83,7 +83,7 @@ class MemoryHub:
         self._waiting: asyncio.Queue[NodeMessage] = asyncio.Queue()
 
     async def run(self, endpoint: Endpoint) -> None:
-        self.endpoint, self._opened = endpoint, self.wire.world.now()
+        self.endpoint, self._opened = endpoint, self.wire.environment.now()
         self.wire.hub = self
         endpoint.ready()
         pump = asyncio.ensure_future(self._pump(endpoint))
@@ -107,7 +107,7 @@ class MemoryHub:
 
     def opened(self, node: str, epoch: int) -> None:
         assert self.endpoint is not None
-        self.sessions[node] = Session(node, epoch, self.wire.world.now())
+        self.sessions[node] = Session(node, epoch, self.wire.environment.now())
         self.endpoint.publish(NodeOnline(node=node, epoch=epoch))
 
     def closed(self, node: str, epoch: int) -> None:
@@ -126,8 +126,8 @@ class MemoryHub:
         uplink = self.wire.uplinks.get(tell.node)
         if tell.node not in self.sessions or uplink is None:
             return
-        world = self.wire.world
-        frame = wire.to_edge(tell.body, tell.node, world.new_id(), world.now(), tell.answers)
+        environment = self.wire.environment
+        frame = wire.to_edge(tell.body, tell.node, environment.new_id(), environment.now(), tell.answers)
         for _ in range(self.wire.copies("down", tell.node, frame)):
             uplink.hear(frame)
 
@@ -156,7 +156,7 @@ class MemoryUplink:
                 if isinstance(envelope.body, SendToCloud):
                     self._say(envelope.body)
                 elif isinstance(envelope.body, LinkState):
-                    link = Link(bool(self.epoch), self.wire.world.now(), "memory", len(self.kept))
+                    link = Link(bool(self.epoch), self.wire.environment.now(), "memory", len(self.kept))
                     endpoint.reply(envelope, link)
         finally:
             pump.cancel()
@@ -168,7 +168,7 @@ class MemoryUplink:
             body = await self._waiting.get()
             if isinstance(body, ReportAck):
                 self._seen(body)
-            await endpoint.send(body, patience=3600)
+            await endpoint.send(body, timeout=3600)
 
     def _seen(self, seen: ReportAck) -> None:
         report = self.kept.get((seen.uid, seen.attempt))
@@ -184,8 +184,8 @@ class MemoryUplink:
         hub = self.wire.hub
         if not self.epoch or hub is None:
             return
-        world = self.wire.world
-        frame = wire.to_cloud(body, self.node, world.new_id(), world.now())
+        environment = self.wire.environment
+        frame = wire.to_cloud(body, self.node, environment.new_id(), environment.now())
         for _ in range(self.wire.copies("up", self.node, frame)):
             hub.hear(self.node, self.epoch, frame)
 

@@ -14,7 +14,7 @@ from modules.upgrader.tool.record import open_records
 from modules.upgrader.tool.report_file import encode, report_of
 from tests.support.hosts.database import damage
 from tests.support.hosts.edge import NEW, OLD, UNIT, Edge
-from tests.support.hosts.forge import Forge
+from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.root import HostsError
 from tests.support.hosts.treehost import TreeEdge
@@ -58,7 +58,7 @@ class Matrix:
 
 
 def moments(
-    forge: Forge, run: str, new: Path, chosen: Callable[[Cut], bool], shape: type[Edge] = Edge
+    forge: HostFactory, run: str, new: Path, chosen: Callable[[Cut], bool], shape: type[Edge] = Edge
 ) -> Iterator[Cut]:
     """Yield every pause point of one upgrade in order, with a disk snapshot for the chosen ones."""
     host = forge.edge(new, soak=SOAK, shape=shape)
@@ -101,13 +101,13 @@ def reached(cut: Path) -> list[str]:
     return []
 
 
-def recovered(forge: Forge, cut: Cut, new: Path, old: Path, matrix: Matrix) -> None:
+def recovered(forge: HostFactory, cut: Cut, new: Path, old: Path, matrix: Matrix) -> None:
     """Boot a snapshot, wait for recovery and record the outcome."""
     host = cut.shape(forge.machine(cut.disk), soak=SOAK)
     try:
         host.machine.boot()
         wait_until(lambda: is_settled(host), "the attempt is at its end", 45, host.explain)
-        _note(matrix, cut, host, judged(host, new, old), 1)
+        _note(matrix, cut, host, classify_host(host, new, old), 1)
     except HostsError as problem:
         matrix.wrong.append(f"{cut.run} {cut.number} {cut.name}: {problem}")
     finally:
@@ -130,7 +130,7 @@ def is_settled(host: Edge) -> bool:
     return not {host.state(UNIT), host.state("beehive-recover.service")} & busy
 
 
-def judged(host: Edge, new: Path, old: Path) -> str:
+def classify_host(host: Edge, new: Path, old: Path) -> str:
     """Return `old` or `new` for a consistent host, or else a description of its problems."""
     digest = host.installed()
     ended = {host.digest(old): "old", host.digest(new): "new"}.get(digest)
@@ -177,7 +177,7 @@ def is_boundary(cut: Cut) -> bool:
 
 
 def recover_all(
-    forge: Forge, run: str, new: Path, old: Path, chosen: Callable[[Cut], bool], shape: type[Edge] = Edge
+    forge: HostFactory, run: str, new: Path, old: Path, chosen: Callable[[Cut], bool], shape: type[Edge] = Edge
 ) -> Matrix:
     """Snapshot the chosen pause points, recover them two at a time, and return the outcomes."""
     matrix, waiting = Matrix(), threading.BoundedSemaphore(4)
@@ -202,7 +202,7 @@ def _raise(done: "Future[None]") -> None:
     done.result()
 
 
-def random_cuts(forge: Forge, seed: int, new: Path, old: Path, matrix: Matrix, kind: str) -> None:
+def random_cuts(forge: HostFactory, seed: int, new: Path, old: Path, matrix: Matrix, kind: str) -> None:
     """Cut the power at a random time during an upgrade, and up to twice more during recovery."""
     chance = random.Random(seed)
     host, boots = forge.edge(new, soak=SOAK, shape=SHAPES[kind]), 1
@@ -219,7 +219,7 @@ def random_cuts(forge: Forge, seed: int, new: Path, old: Path, matrix: Matrix, k
             moment = time.monotonic() + chance.uniform(0.3, 3.5)
         wait_until(host.machine.has_booted, "its last boot", 60)
         wait_until(lambda: is_settled(host), "the attempt is at its end", 45, host.explain)
-        _note(matrix, cut, host, judged(host, new, old), boots - 1)
+        _note(matrix, cut, host, classify_host(host, new, old), boots - 1)
     except HostsError as problem:
         matrix.wrong.append(f"random {kind} {seed}, boot {boots}: {problem}")
     finally:

@@ -12,7 +12,7 @@ from tests.support.hosts.root import base_image
 from tests.support.servers.standins import standin
 
 
-class Forge:
+class HostFactory:
     """The host factory of one test session."""
 
     def __init__(self, folder: Path) -> None:

@@ -44,13 +44,13 @@ class Rounds:
         assert self.host.running() == version
 
 
-def over(host: Edge) -> bool:
+def is_idle(host: Edge) -> bool:
     """Return whether neither keadm nor recovery is running. The attempt may still have no result."""
     busy = {"active", "activating", "deactivating"}
     return not {host.state(host.unit), host.state("beehive-recover.service")} & busy
 
 
-def sound(host: Edge) -> str:
+def host_problems(host: Edge) -> str:
     """Describe the problems of an idle host, or return an empty string if it runs an intact version."""
     wait_until(host.running, "the target runs", 20, host.explain)
     runs, layout = host.running(), host.layout

@@ -93,13 +93,13 @@ class Bare(Edge):
                 if not path.is_dir()}  # fmt: skip
 
 
-def tools_at_work(host: Bare) -> str:
+def running_keadms(host: Bare) -> str:
     """Return systemd's listing of the keadm units that are still running."""
     states = "--state=active,activating,deactivating"
     return host.machine.run("systemctl", "list-units", "--plain", "--no-legend", states, "beehive-tool@*")
 
 
-class Onlooker:
+class ProcessObserver:
     """An observer that repeatedly collects the command lines and environments of all processes."""
 
     def __init__(self) -> None:
@@ -108,7 +108,7 @@ class Onlooker:
         self._stop = threading.Event()
 
     @contextlib.contextmanager
-    def looking(self) -> Iterator["Onlooker"]:
+    def looking(self) -> Iterator["ProcessObserver"]:
         """Collect in a background thread for the duration of the context."""
         thread = threading.Thread(target=self._look)
         thread.start()

@@ -64,8 +64,8 @@ class ScriptedNetwork(Network):
 
     script: "list[int | Wire]"
 
-    def __init__(self, config: Config, world: Environment) -> None:
-        super().__init__(config, world)
+    def __init__(self, config: Config, environment: Environment) -> None:
+        super().__init__(config, environment)
         self.node = "edge-a"
         self.dials: list[float] = []
         ScriptedNetwork.last = self
@@ -86,6 +86,6 @@ class ScriptedNetwork(Network):
         raise UnavailableError(f"{server}: connection refused")
 
 
-def hub_with(tmp_path: Path, world: Environment, *script: "int | Wire") -> EdgeHub:
+def hub_with(tmp_path: Path, environment: Environment, *script: "int | Wire") -> EdgeHub:
     ScriptedNetwork.script = list(script)
-    return EdgeHub(Config(), world, Journal(tmp_path), ScriptedNetwork)
+    return EdgeHub(Config(), environment, Journal(tmp_path), ScriptedNetwork)

@@ -33,7 +33,7 @@ class AlwaysStored:
 
 
 def offline_application() -> Any:
-    secrets, config, world = Secrets(), Config(), Environment()
+    secrets, config, environment = Secrets(), Config(), Environment()
 
     async def ask(request: Any) -> Any:
         return secrets.put(request) if hasattr(request, "data") else secrets.get(request)
@@ -42,10 +42,10 @@ def offline_application() -> Any:
         return True
 
     secret_store = SecretStore(ask, config.secrets)
-    cert_store = CertStore(secret_store, config, world)
+    cert_store = CertStore(secret_store, config, environment)
     asyncio.run(cert_store.load())
-    enrolment = Enrolment(secret_store, cert_store, world, 86400.0, Counter(), lambda _, __: None)
-    return application(Services(enrolment, cert_store, AlwaysStored(), knows, world, lambda *_: None))  # type: ignore[arg-type]
+    enrolment = Enrolment(secret_store, cert_store, environment, 86400.0, Counter(), lambda _, __: None)
+    return application(Services(enrolment, cert_store, AlwaysStored(), knows, environment, lambda *_: None))  # type: ignore[arg-type]
 
 
 async def answer(app: Any, scope: dict[str, Any], body: bytes) -> int:

@@ -119,7 +119,7 @@ def _answers(recorded: dict[str, Any]) -> tuple[str, str]:
 def _result(path: str, body: bytes) -> str:
     try:
         if path == "/nodeupgrade":
-            post = wire.verdict(body, NOW)
+            post = wire.upgrade_result(body, NOW)
         else:
             _, _, kind, _, job, _, node, _ = path.split("/")
             post = wire.task_status(kind, job, node, body, NOW)

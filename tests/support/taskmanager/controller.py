@@ -57,13 +57,13 @@ Write = PatchJobStatus | PatchJob | PatchNode
 class Cluster:
     """The cluster state that survives controller restarts, with helpers to change and inspect it."""
 
-    def __init__(self, world: Environment, *nodes: str) -> None:
-        self.world = world
-        self.store = Store(world)
+    def __init__(self, environment: Environment, *nodes: str) -> None:
+        self.environment = environment
+        self.store = Store(environment)
         for name in nodes:
             self.store.add_node(name, OLD)
         self.sessions: dict[str, Session] = {}
-        self.open_since = world.now() - 3600
+        self.open_since = environment.now() - 3600
         self.tampers: Callable[[Write], Any] | None = None
         """A hook that sees each write first. A result other than None replaces the API server's response."""
         self.lists: Callable[[ListJobs], Any] | None = None
@@ -85,8 +85,8 @@ class Cluster:
         self, config: CloudConfig = CONFIG, *, leads: bool = True, inbox: int = 1024, left_out: Kinds = ()
     ) -> AsyncIterator[None]:
         """Run a new controller for the duration of the block."""
-        self.manager = CloudTaskManager(config, self.world)
-        async with alone(self.manager, world=self.world, inbox=inbox, left_out=left_out) as self.peers:
+        self.manager = CloudTaskManager(config, self.environment)
+        async with alone(self.manager, environment=self.environment, inbox=inbox, left_out=left_out) as self.peers:
             self._read, self.dead_at, self._over = 0, None, asyncio.Event()
             for kind in WRITES:
                 self.peers.answer(kind, self._write)
@@ -178,7 +178,7 @@ class Cluster:
     def delete_quietly(self, job: NodeUpgradeJob) -> None:
         """Set a job's deletionTimestamp without publishing a watch event."""
         meta = msgspec.structs.replace(
-            job.metadata, deletion_timestamp=rfc3339(self.world.now()), resource_version=self.store.next()
+            job.metadata, deletion_timestamp=rfc3339(self.environment.now()), resource_version=self.store.next()
         )
         self.store.jobs[job.metadata.name] = msgspec.structs.replace(job, metadata=meta)
 
@@ -198,7 +198,7 @@ class Cluster:
     def report_node(self, name: str, version: str, *, ready: bool = True) -> None:
         """Update a Node's status and Lease, as its kubelet or the node controller would."""
         self.store.leases.add(name)
-        condition = NodeCondition(type="Ready", status=str(ready), last_transition_time=rfc3339(self.world.now()))
+        condition = NodeCondition(type="Ready", status=str(ready), last_transition_time=rfc3339(self.environment.now()))
         status = NodeStatus(conditions=(condition,), node_info=NodeInfo(kubelet_version=f"v1.30.7-kubeedge-{version}"))
         self.store.nodes[name] = msgspec.structs.replace(self.store.nodes[name], status=status)
         self.change_node(name)
@@ -209,7 +209,7 @@ class Cluster:
         """Start a new session for each node."""
         for node in nodes:
             self._epoch += 1
-            self.sessions[node] = Session(node, self._epoch, self.world.now(), legacy, features)
+            self.sessions[node] = Session(node, self._epoch, self.environment.now(), legacy, features)
             if hasattr(self, "peers"):
                 self.peers.publish(NodeOnline(node=node, epoch=self._epoch, legacy=legacy, features=features))
 
@@ -275,9 +275,9 @@ class Cluster:
 
     async def until(self, holds: Callable[[], object], what: str, limit: float = 600.0) -> None:
         """Advance virtual time until the condition holds. Fail after `limit` seconds."""
-        end = self.world.now() + limit
+        end = self.environment.now() + limit
         while not holds():
-            if self.world.now() > end:
+            if self.environment.now() > end:
                 states = {name: job.status for name, job in self.store.jobs.items()}
                 raise AssertionError(f"{what}: not within {limit:g} s; {states}")
             await asyncio.sleep(0.01)

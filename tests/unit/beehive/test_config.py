@@ -252,7 +252,7 @@ def test_duration_parsing(number: float, unit: str) -> None:
     ("seconds", "said"), [(90, "90s"), (120, "2m"), (3600, "1h"), (7 * 86400, "7d"), (0.25, "0.25s"), (0, "0s")]
 )
 def test_duration_format_round_trips(seconds: float, said: str) -> None:
-    assert Duration(seconds).spoken() == said
+    assert Duration(seconds).formatted() == said
     assert Duration.parse(said) == seconds
 
 

@@ -62,9 +62,9 @@ async def test_excluded_receiver_has_its_own_error() -> None:
 
 async def test_may_hear_reports_whether_publisher_exists() -> None:
     _, owner, _ = pair()
-    assert owner.may_hear(Done)
+    assert owner.has_publisher(Done)
     bus = Bus((Declaration("owner", accepts=(Done,)),), {"owner": 4})
-    assert not Endpoint("owner", bus).may_hear(Done)
+    assert not Endpoint("owner", bus).has_publisher(Done)
 
 
 async def test_tracer_sees_previously_bound_sender() -> None:

@@ -44,7 +44,7 @@ def test_corrupt_record_is_quarantined(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "task.json").write_bytes(content)
     assert journal.load("task", Record) is None
     assert (tmp_path / "task.bad").read_bytes() == content
-    assert journal.faults == [f"{tmp_path / 'task.json'} is not a valid record; it is kept as task.bad"]
+    assert journal.problems == [f"{tmp_path / 'task.json'} is not a valid record; it is kept as task.bad"]
     journal.save("task", Record("new"))
     assert journal.load("task", Record) == Record("new")
 
@@ -72,8 +72,8 @@ def test_untrusted_file_is_quarantined_unread(tmp_path: Path, monkeypatch: pytes
     journal.save("task", Record("theirs"))
     replaced_by(tmp_path / "task.json", what, monkeypatch)
     assert journal.load("task", Record) is None
-    assert len(journal.faults) == 1
-    assert "it is kept as task.bad" in journal.faults[0]
+    assert len(journal.problems) == 1
+    assert "it is kept as task.bad" in journal.problems[0]
     monkeypatch.undo()
     journal.save("task", Record("new"))
     assert Journal(tmp_path).load("task", Record) == Record("new")
@@ -109,7 +109,7 @@ def test_corrupt_record_on_read_only_disk_is_tolerated(tmp_path: Path) -> None:
     (tmp_path / "task.json").write_bytes(b"half")
     journal = Journal(tmp_path, ReadOnlyFiles())
     assert journal.load("task", Record) is None
-    assert journal.faults == [
+    assert journal.problems == [
         f"{tmp_path / 'task.json'} is not a valid record; it cannot be renamed: Read-only file system"
     ]
     with pytest.raises(OSError, match="Read-only"):

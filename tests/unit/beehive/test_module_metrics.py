@@ -24,17 +24,17 @@ def exposed(*modules: Any) -> list[str]:
 
 class Numbered:
     def __init__(self, *metrics: Metric) -> None:
-        self.figures = ModuleMetrics(*metrics)
+        self.metrics = ModuleMetrics(*metrics)
 
 
 def test_gauges_counters_and_histograms_are_exposed_with_their_labels() -> None:
     module = Numbered(JOBS, CALLS, STEP)
-    module.figures.set(JOBS, 3, "Init")
-    module.figures.set(JOBS, 2, "Init")
-    module.figures.add(CALLS, "get", "200")
-    module.figures.add(CALLS, "get", "200", by=2)
+    module.metrics.set(JOBS, 3, "Init")
+    module.metrics.set(JOBS, 2, "Init")
+    module.metrics.add(CALLS, "get", "200")
+    module.metrics.add(CALLS, "get", "200", by=2)
     for seconds in (0.5, 1.0, 9, 11):
-        module.figures.observe(STEP, seconds, "Check")
+        module.metrics.observe(STEP, seconds, "Check")
     lines = exposed(module)
     assert 'beehive_some_jobs{phase="Init"} 2.0' in lines
     assert 'beehive_some_calls_total{code="200",verb="get"} 3.0' in lines
@@ -49,7 +49,7 @@ def test_gauges_counters_and_histograms_are_exposed_with_their_labels() -> None:
 
 def test_derived_metric_is_computed_at_each_scrape() -> None:
     module, ages = Numbered(JOBS), [1.0]
-    module.figures.derived(JOBS, lambda: {("Init",): ages[0]})
+    module.metrics.derived(JOBS, lambda: {("Init",): ages[0]})
     assert 'beehive_some_jobs{phase="Init"} 1.0' in exposed(module)
     ages[0] = 5.0
     assert 'beehive_some_jobs{phase="Init"} 5.0' in exposed(module)
@@ -57,8 +57,8 @@ def test_derived_metric_is_computed_at_each_scrape() -> None:
 
 def test_family_shared_by_two_modules_is_exposed_once() -> None:
     one, two = Numbered(JOBS), Numbered(JOBS)
-    one.figures.set(JOBS, 1, "Init")
-    two.figures.set(JOBS, 2, "Completed")
+    one.metrics.set(JOBS, 1, "Init")
+    two.metrics.set(JOBS, 2, "Completed")
     lines = exposed(one, two)
     assert lines.count("# TYPE beehive_some_jobs gauge") == 1
     assert {'beehive_some_jobs{phase="Init"} 1.0', 'beehive_some_jobs{phase="Completed"} 2.0'} <= set(lines)

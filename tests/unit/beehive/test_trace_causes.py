@@ -137,11 +137,11 @@ async def test_dropped_message_is_no_longer_a_cause() -> None:
     assert causes(record)["Done"] == 0
 
 
-async def test_task_trace_leads_from_start_to_final_report(world: Environment, tmp_path: Path) -> None:
+async def test_task_trace_leads_from_start_to_final_report(environment: Environment, tmp_path: Path) -> None:
     """Use the real edge task manager and bus, where each step runs in a task of the upgrader."""
     record = TraceBuffer()
-    runner = ScenarioRunner(world, tmp_path)
-    runner.simulation = Simulation(world, tmp_path, lambda side: record if side == "a" else None)
+    runner = ScenarioRunner(environment, tmp_path)
+    runner.simulation = Simulation(environment, tmp_path, lambda side: record if side == "a" else None)
     for command in ("host a v1.23.0", "start cloud", "start a", "job north v1.24.0 a", "until north ended"):
         await runner.tell(command)
     start = next(entry.id for entry in record.entries if entry.text.startswith("StartTask"))

@@ -9,10 +9,10 @@ from tests.support.fakes.virtual_time import START, Deadlock, VirtualLoop
 pytestmark = pytest.mark.virtual_time
 
 
-async def test_sleep_advances_virtual_time_instantly(world: Environment) -> None:
-    begun, real = world.now(), time.monotonic()
+async def test_sleep_advances_virtual_time_instantly(environment: Environment) -> None:
+    begun, real = environment.now(), time.monotonic()
     await asyncio.sleep(3600)
-    assert (begun, world.now()) == (START, START + 3600)
+    assert (begun, environment.now()) == (START, START + 3600)
     assert time.monotonic() - real < 5
 
 

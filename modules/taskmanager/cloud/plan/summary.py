@@ -185,7 +185,7 @@ def _progress(job: NodeUpgradeJob, status: JobStatus) -> tuple[str, str]:
 def _failure(job: NodeUpgradeJob, status: JobStatus, failed: int) -> tuple[str, str]:
     if status.reason == codes.INVALID:
         return codes.INVALID, "the job is invalid; see the Accepted condition"
-    tolerated = tolerance(job.spec.failure_tolerate).most(status.total)
+    tolerated = tolerance(job.spec.failure_tolerate).max_failures(status.total)
     text = f"{failed} failed, {tolerated} tolerated ({job.spec.failure_tolerate or '0.1'} of {status.total})"
     if status.phase == FAILURE:
         return status.reason, text

@@ -28,7 +28,7 @@ _DISK = ("write", "copy", "make", "link", "hard_link", "rename", "sync", "remove
 _SERVICES = ("start", "stop")
 
 
-class Moments:
+class PausePoints:
     """The counter of pause points."""
 
     def __init__(self) -> None:
@@ -52,7 +52,7 @@ def _named(one: Path | Phase) -> str:
     return one.name if isinstance(one, Path) else one.value
 
 
-def around(moments: Moments, owner: Any, name: str, *, after: bool) -> None:
+def around(moments: PausePoints, owner: Any, name: str, *, after: bool) -> None:
     """Wrap a function with a pause point before it and, optionally, after it."""
     function: Callable[..., Any] = getattr(owner, name)
 
@@ -68,7 +68,7 @@ def around(moments: Moments, owner: Any, name: str, *, after: bool) -> None:
     setattr(owner, name, paused)
 
 
-def around_steps(moments: Moments) -> None:
+def around_steps(moments: PausePoints) -> None:
     """Add pause points before and after each step of the agent."""
     function = Steps.run
 
@@ -84,7 +84,7 @@ def around_steps(moments: Moments) -> None:
 
 def run() -> int:
     """Install the pause points, run the command and return its exit code."""
-    moments, arguments = Moments(), sys.argv[1:]
+    moments, arguments = PausePoints(), sys.argv[1:]
     if arguments[:1] != ["keadm"]:
         around_steps(moments)
         return beehive(arguments)

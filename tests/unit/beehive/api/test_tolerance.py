@@ -61,8 +61,8 @@ def test_tolerance_is_exact(digits: int, places: int, failed: int, total: int) -
     share = tolerance(text)
     assert Fraction(*share) == Fraction(text)
     assert share.exceeded(failed, total) is (Fraction(failed, total) > Fraction(text))
-    assert not share.exceeded(share.most(total), total)
-    assert share.exceeded(share.most(total) + 1, total)
+    assert not share.exceeded(share.max_failures(total), total)
+    assert share.exceeded(share.max_failures(total) + 1, total)
 
 
 @given(st.text(max_size=20))

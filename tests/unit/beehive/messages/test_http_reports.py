@@ -30,7 +30,7 @@ def body(name: str, **changed: Any) -> bytes:
 
 
 def verdict(name: str, **changed: Any) -> wire.Post:
-    return wire.verdict(body(f"nodeupgrade_{name}", **changed), NOW)
+    return wire.upgrade_result(body(f"nodeupgrade_{name}", **changed), NOW)
 
 
 VERDICTS = {
@@ -65,7 +65,7 @@ def test_unknown_status_is_rejected() -> None:
     recorded = vector("nodeupgrade_4_anything-else")
     assert recorded["message_forwarded_to_taskmanager"]["content"]["Action"] == "Success"
     assert recorded["response"]["status"] == 200
-    with pytest.raises(RejectedError, match=r"the Status 'anything-else' is none of upgrade_success, .*"):
+    with pytest.raises(RejectedError, match=r"the Status 'anything-else' is not one of upgrade_success, .*"):
         verdict("4_anything-else")
 
 
@@ -117,7 +117,7 @@ def test_each_event_maps_to_its_code(event: str, action: str, final: bool, code:
     [
         (("prepull", "job-1", "edge-a"), {}, "tasks of the type 'prepull' are not supported"),
         (("upgrade", "Job_1", "edge-a"), {}, "the path names the job 'Job_1', which is not a valid name"),
-        (("upgrade", "job-1", "edge-b"), {}, "the path is about the node 'edge-b', NodeName says 'edge-a'"),
+        (("upgrade", "job-1", "edge-b"), {}, "the path is about the node 'edge-b', but NodeName is 'edge-a'"),
         (("upgrade", "job-1", "edge-a"), {"Event": "Init"}, "Event 'Init' with Action 'Success' is not the result"),
         (("upgrade", "job-1", "edge-a"), {"Action": "success"}, "Action 'success' is not the result"),
     ],
@@ -134,7 +134,7 @@ def test_bad_json_error_matches_kubeedge() -> None:
     with pytest.raises(RejectedError, match=beginning):
         wire.task_status("upgrade", "job-1", "edge-a", recorded["request_body"].encode(), NOW)
     with pytest.raises(RejectedError, match="failed to marshal task info: "):
-        wire.verdict(b"{", NOW)
+        wire.upgrade_result(b"{", NOW)
 
 
 def test_too_large_message_matches_kubeedge() -> None:
@@ -161,7 +161,7 @@ BODIES = st.binary(max_size=64) | st.dictionaries(st.sampled_from(KEYS), JSON).m
 def test_any_body_is_decoded_or_rejected(data: bytes, word: str) -> None:
     said: list[wire.Post] = []
     with contextlib.suppress(RejectedError):
-        said.append(wire.verdict(data, NOW))
+        said.append(wire.upgrade_result(data, NOW))
     with contextlib.suppress(RejectedError):
         said.append(wire.task_status("upgrade", word, word, data, NOW))
     assert all(wire.is_name(post.report.job) and len(post.report.results) in (1, 2) for post in said)
@@ -176,4 +176,4 @@ def test_error_does_not_echo_long_input(key: str) -> None:
 
 def test_deeply_nested_body_is_rejected() -> None:
     with pytest.raises(RejectedError):
-        wire.verdict(b"[" * 100_000, NOW)
+        wire.upgrade_result(b"[" * 100_000, NOW)

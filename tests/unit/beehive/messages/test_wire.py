@@ -280,7 +280,7 @@ def broken(change: tuple[bytes, bytes], body: Upstream = FULL) -> bytes:
         b'{"header":[]}', b'{"header":{"timestamp":1e999}}', b'{"header":{"timestamp":' + b"9" * 5000 + b"}}",
         b'{"header":{"msg_id":7}}', b'{"route":{"resource":[]}}', b'{"route":{"operation":"\\ud800"}}',
         b"[" * 500_000, b'{"content":' + b"[" * 500_000, b'{"content":' + b"[" * 400_000 + b"]" * 400_000 + b"}",
-        b'{"content":"' + b"x" * wire.MOST_BYTES + b'"}',
+        b'{"content":"' + b"x" * wire.MAX_BYTES + b'"}',
     ],
     ids=lambda data: repr(data[:24]),
 )  # fmt: skip

@@ -83,8 +83,8 @@ def test_both_paths_agree_on_any_report(body: TaskReport, node: str) -> None:
 
 
 def test_fast_path_rejects_frames_over_1_mib() -> None:
-    data = FRAMES[0].replace(b'"action":"Check"', b'"action":"' + b"x" * wire.MOST_BYTES + b'"')
-    assert said(of_edge_a, data) == f"a frame of {len(data)} bytes is larger than {wire.MOST_BYTES}"
+    data = FRAMES[0].replace(b'"action":"Check"', b'"action":"' + b"x" * wire.MAX_BYTES + b'"')
+    assert said(of_edge_a, data) == f"a frame of {len(data)} bytes is larger than {wire.MAX_BYTES}"
 
 
 TASKS = st.builds(

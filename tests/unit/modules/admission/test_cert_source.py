@@ -6,14 +6,14 @@ from beehive.config import Duration
 from modules.admission.certificates import make_ca, make_server
 from modules.admission.config import Files
 from modules.admission.module import Admission
-from tests.support.admission.serving import JSON, WORLD, Secrets, answering, client, config, until
+from tests.support.admission.serving import ENVIRONMENT, JSON, Secrets, answering, client, config, until
 from tests.support.fakes.peers import alone
 
 
 async def test_api_outage_keeps_webhook_ready() -> None:
     secrets = Secrets()
-    module = Admission(config(resync_interval=Duration(0.05)), WORLD)
-    async with alone(module, name="admission", world=WORLD) as peers:
+    module = Admission(config(resync_interval=Duration(0.05)), ENVIRONMENT)
+    async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         answering(peers, secrets)
         await until(lambda: module.webhook is not None and peers.module.waits_for == "")
         secrets.away = 3
@@ -26,14 +26,14 @@ async def test_api_outage_keeps_webhook_ready() -> None:
 
 
 async def test_missing_key_file_warns_until_restored(tmp_path: Path) -> None:
-    ca = make_ca(WORLD.now())
-    server = make_server(ca, ("127.0.0.1",), WORLD.now(), 3600)
+    ca = make_ca(ENVIRONMENT.now())
+    server = make_server(ca, ("127.0.0.1",), ENVIRONMENT.now(), 3600)
     content = {"certificate": server.certificate, "key": server.key, "ca": ca.certificate}
     for name, data in content.items():
         (tmp_path / name).write_bytes(data)
     files = Files(**{name: str(tmp_path / name) for name in content})
-    module = Admission(config(files=files, resync_interval=Duration(0.05)), WORLD)
-    async with alone(module, name="admission", world=WORLD) as peers:
+    module = Admission(config(files=files, resync_interval=Duration(0.05)), ENVIRONMENT)
+    async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         answering(peers, Secrets())
         await until(lambda: module.webhook is not None and peers.module.waits_for == "")
         (tmp_path / "key").unlink()

@@ -19,12 +19,22 @@ from modules.admission.review_types import MAX_BYTES
 from modules.admission.server import Webhook
 from tests.support.admission.reviews import UID, job, request
 from tests.support.admission.reviews import review as asked
-from tests.support.admission.serving import JSON, WORLD, Secrets, answering, client, config, listens, serving, until
+from tests.support.admission.serving import (
+    ENVIRONMENT,
+    JSON,
+    Secrets,
+    answering,
+    client,
+    config,
+    listens,
+    serving,
+    until,
+)
 from tests.support.fakes.peers import alone
 
 
 async def test_validates_on_beehive_and_kubeedge_paths() -> None:
-    module = Admission(config(), WORLD)
+    module = Admission(config(), ENVIRONMENT)
     async with serving(module, Secrets()), client(module) as http:
         for path in ("/validate", "/nodeupgradejobs"):
             good = await http.post(path, content=asked(request(new=job())), headers=JSON)
@@ -43,7 +53,7 @@ async def test_burst_of_reviews_does_not_block_the_event_loop(monkeypatch: pytes
         return evaluate(*arguments)
 
     monkeypatch.setattr(review, "evaluate", counted)
-    app = Webhook(WORLD, ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), None).app()
+    app = Webhook(ENVIRONMENT, ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), None).app()
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://webhook") as http:
         body = asked(request("DELETE"))
         burst = asyncio.gather(*(http.post("/validate", content=body, headers=JSON) for _ in range(40)))
@@ -71,7 +81,7 @@ BAD: tuple[Asked, ...] = (
 
 
 async def test_bad_request_gets_error_and_server_continues() -> None:
-    module = Admission(config(), WORLD)
+    module = Admission(config(), ENVIRONMENT)
     async with serving(module, Secrets()), client(module) as http:
         for method, path, body, headers, status in BAD:
             answer = await http.request(method, path, content=body, headers=headers)
@@ -87,7 +97,7 @@ async def test_validation_exception_fails_one_review_with_logged_id(
     def trips(_: object) -> None:
         raise ZeroDivisionError("a bug")
 
-    module = Admission(config(), WORLD)
+    module = Admission(config(), ENVIRONMENT)
     async with serving(module, Secrets()), client(module) as http:
         with monkeypatch.context() as patched:
             patched.setattr(review, "evaluate", trips)
@@ -103,7 +113,7 @@ async def test_validation_exception_fails_one_review_with_logged_id(
 
 
 async def test_concurrent_reviews_succeed() -> None:
-    module = Admission(config(), WORLD)
+    module = Admission(config(), ENVIRONMENT)
     body = asked(request(new=job(nodeNames=[f"edge-{i}" for i in range(100)])))
     async with serving(module, Secrets()), client(module) as http:
         answers = await asyncio.gather(*(http.post("/validate", content=body, headers=JSON) for _ in range(30)))
@@ -115,9 +125,9 @@ async def test_concurrent_reviews_succeed() -> None:
 
 
 async def test_burst_of_reviews_shares_one_informer_request() -> None:
-    module = Admission(config(), WORLD)
+    module = Admission(config(), ENVIRONMENT)
     body = asked(request(new=job(nodeNames=["edge-a", "edge-b"])))
-    async with alone(module, name="admission", world=WORLD) as peers:
+    async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         answering(peers, Secrets(), nodes=Nodes((Node(metadata=ObjectMeta(name="edge-a")),)))
         await until(lambda: module.ca and not peers.module.waits_for and listens(module.port))
         async with client(module) as http:
@@ -132,8 +142,8 @@ async def test_burst_of_reviews_shares_one_informer_request() -> None:
 
 
 async def test_silent_informer_only_omits_warnings() -> None:
-    module = Admission(config(), WORLD)
-    async with alone(module, name="admission", world=WORLD) as peers:
+    module = Admission(config(), ENVIRONMENT)
+    async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         answering(peers, Secrets())
 
         over = asyncio.Event()
@@ -154,7 +164,7 @@ async def test_silent_informer_only_omits_warnings() -> None:
 
 
 async def test_mutates_on_beehive_and_kubeedge_paths() -> None:
-    module = Admission(config(), WORLD)
+    module = Admission(config(), ENVIRONMENT)
     async with serving(module, Secrets()), client(module) as http:
         for path in ("/mutate", "/mutating/nodeupgradejobs"):
             answer = await http.post(path, content=asked(request(new=job())), headers=JSON)
@@ -171,7 +181,7 @@ def conversion_of(*objects: Any, wanted: str = "operations.kubeedge.io/v1alpha1"
 async def test_unconvertible_object_fails_only_its_review(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    module = Admission(config(), WORLD)
+    module = Admission(config(), ENVIRONMENT)
     item = job(abort=True) | {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
     async with serving(module, Secrets()), client(module) as http:
         good = (await http.post("/convert", content=conversion_of(item, item), headers=JSON)).json()
@@ -197,7 +207,7 @@ async def test_conversion_exception_fails_one_review(
     def trips(*_: object) -> None:
         raise ZeroDivisionError("a bug")
 
-    module = Admission(config(), WORLD)
+    module = Admission(config(), ENVIRONMENT)
     async with serving(module, Secrets()), client(module) as http:
         with monkeypatch.context() as patched:
             patched.setattr(conversion, "converted", trips)
@@ -209,7 +219,7 @@ async def test_conversion_exception_fails_one_review(
 
 
 async def test_stalled_and_plaintext_clients_do_not_block_others() -> None:
-    module = Admission(config(), WORLD)
+    module = Admission(config(), ENVIRONMENT)
     async with serving(module, Secrets()), client(module) as http:
         _, plain = await asyncio.open_connection("127.0.0.1", module.port)
         plain.write(b"GET / HTTP/1.1\r\n\r\n")
@@ -227,8 +237,8 @@ async def test_stalled_and_plaintext_clients_do_not_block_others() -> None:
 
 
 async def test_pod_verification_is_denied_without_the_permission() -> None:
-    module = Admission(config(), WORLD)
-    async with alone(module, name="admission", world=WORLD) as peers:
+    module = Admission(config(), ENVIRONMENT)
+    async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         answering(peers, Secrets())
         await until(lambda: module.ca and not peers.module.waits_for and listens(module.port))
         async with client(module) as http:

@@ -29,7 +29,17 @@ from modules.admission.registration import patches, service_names, shipped
 from tests import TOP
 from tests.support.admission.reviews import job, request
 from tests.support.admission.reviews import review as asked
-from tests.support.admission.serving import JSON, WORLD, Secrets, answering, client, config, listens, serving, until
+from tests.support.admission.serving import (
+    ENVIRONMENT,
+    JSON,
+    Secrets,
+    answering,
+    client,
+    config,
+    listens,
+    serving,
+    until,
+)
 from tests.support.fakes.peers import alone
 
 # ---- certificates ------------------------------------------------------------------------------------------------
@@ -38,14 +48,14 @@ from tests.support.fakes.peers import alone
 async def test_replicas_share_one_ca_despite_conflicts() -> None:
     secrets = Secrets()
     secrets.stale = 3
-    first, second = Admission(config(), WORLD), Admission(config(), WORLD)
+    first, second = Admission(config(), ENVIRONMENT), Admission(config(), ENVIRONMENT)
     async with serving(first, secrets), serving(second, secrets):
         assert first.ca == second.ca == secrets.data["ca.crt"]
 
 
 async def test_corrupt_secret_is_regenerated_keeping_other_keys() -> None:
     secrets = Secrets(**{"ca.crt": b"no", "ca.key": b"no", "tls.crt": b"no", "tls.key": b"no", "mine": b"stays"})
-    module = Admission(config(), WORLD)
+    module = Admission(config(), ENVIRONMENT)
     async with serving(module, secrets), client(module) as http:
         assert (await http.post("/validate", content=b"{}", headers=JSON)).status_code == 400
     assert secrets.data["mine"] == b"stays"
@@ -53,17 +63,17 @@ async def test_corrupt_secret_is_regenerated_keeping_other_keys() -> None:
 
 async def test_certificate_is_renewed_without_restart(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
-    settings, now = config(resync_interval=Duration(0.05)), WORLD.now()
+    settings, now = config(resync_interval=Duration(0.05)), ENVIRONMENT.now()
     lifetime, ca = settings.lifetime, make_ca(now)
     in_use = make_server(ca, (*settings.names, *service_names(settings.register)), now - 0.3 * lifetime, lifetime)
     secrets = Secrets(
         **{"ca.crt": ca.certificate, "ca.key": ca.key, "tls.crt": in_use.certificate, "tls.key": in_use.key}
     )
-    module = Admission(settings, WORLD)
+    module = Admission(settings, ENVIRONMENT)
     async with serving(module, secrets), client(module) as http:
         before = await _shown(module)
         assert 0.69 * lifetime < _left(module, "webhook") < 0.71 * lifetime
-        nearly_over = make_server(ca, ("127.0.0.1", "localhost"), WORLD.now() - 900, 1000)
+        nearly_over = make_server(ca, ("127.0.0.1", "localhost"), ENVIRONMENT.now() - 900, 1000)
         secrets.data |= {"tls.crt": nearly_over.certificate, "tls.key": nearly_over.key}
         await until(lambda: secrets.data["tls.crt"] != nearly_over.certificate)
         await until(lambda: "was renewed" in caplog.text)
@@ -91,8 +101,8 @@ async def _shown(module: Admission) -> bytes:
 async def test_ready_immediately_and_reports_wait_reason() -> None:
     secrets = Secrets()
     secrets.away = 10**9
-    module = Admission(config(), WORLD)
-    async with alone(module, name="admission", world=WORLD) as peers:
+    module = Admission(config(), ENVIRONMENT)
+    async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         answering(peers, secrets)
         waits = "its certificate: the API server at https://127.0.0.1:6443: connection refused"
         await until(lambda: peers.module.waits_for == waits)
@@ -103,16 +113,16 @@ async def test_ready_immediately_and_reports_wait_reason() -> None:
 
 
 async def test_external_certificate_files_and_their_errors(tmp_path: Path) -> None:
-    ca = make_ca(WORLD.now())
-    server = make_server(ca, ("127.0.0.1",), WORLD.now(), 3600)
+    ca = make_ca(ENVIRONMENT.now())
+    server = make_server(ca, ("127.0.0.1",), ENVIRONMENT.now(), 3600)
     files = Files(certificate=str(tmp_path / "c"), key=str(tmp_path / "k"), ca=str(tmp_path / "a"))
-    module = Admission(config(files=files), WORLD)
-    async with alone(module, name="admission", world=WORLD) as peers:
+    module = Admission(config(files=files), ENVIRONMENT)
+    async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         missing = (
             f"its certificate: the webhook's certificate cannot be read: {tmp_path / 'c'}: No such file or directory"
         )
         await until(lambda: peers.module.waits_for == missing)
-        (tmp_path / "k").write_bytes(make_ca(WORLD.now()).key)
+        (tmp_path / "k").write_bytes(make_ca(ENVIRONMENT.now()).key)
         (tmp_path / "a").write_bytes(ca.certificate)
         (tmp_path / "c").write_bytes(server.certificate)
         await until(lambda: "its key cannot be used" in peers.module.waits_for)
@@ -137,7 +147,7 @@ async def test_port_in_use_fails_with_port_number() -> None:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
         port = taken.getsockname()[1]
-        module = Admission(Config(address="127.0.0.1", port=port), WORLD)
+        module = Admission(Config(address="127.0.0.1", port=port), ENVIRONMENT)
         with pytest.raises(
             RuntimeFailedError, match=f"Port {port} on 127.0.0.1 cannot be used: Address already in use. Set"
         ):
@@ -147,9 +157,11 @@ async def test_port_in_use_fails_with_port_number() -> None:
 async def test_new_ca_is_registered_before_use() -> None:
     """The registration trusts the served certificate at every moment, so no call fails during the change."""
     secrets = Secrets()
-    module = Admission(config(resync_interval=Duration(0.05), register=Register(url="https://127.0.0.1:9443")), WORLD)
+    module = Admission(
+        config(resync_interval=Duration(0.05), register=Register(url="https://127.0.0.1:9443")), ENVIRONMENT
+    )
     bundles: list[tuple[bytes, bytes]] = []
-    async with alone(module, name="admission", world=WORLD) as peers:
+    async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         answering(peers, secrets)
 
         async def patched(request: PatchObject) -> Patched:
@@ -160,7 +172,7 @@ async def test_new_ca_is_registered_before_use() -> None:
 
         peers.answer(PatchObject, patched)
         await until(lambda: len(bundles) > 1)
-        old, new = module.ca, make_ca(WORLD.now())
+        old, new = module.ca, make_ca(ENVIRONMENT.now())
         secrets.data |= {"ca.crt": new.certificate, "ca.key": new.key}
         await until(lambda: module.ca == new.certificate and bundles[-1][0] == new.certificate)
     assert (old + new.certificate in {one for one, _ in bundles}) or (
@@ -200,9 +212,9 @@ CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/nodeupgradejobs.o
 
 async def test_registrations_and_certificate_use_service() -> None:
     register = Register(service="beehive-admission", namespace="edge-system", service_port=9443)
-    module = Admission(config(register=register, names=()), WORLD)
+    module = Admission(config(register=register, names=()), ENVIRONMENT)
     secrets = Secrets()
-    async with alone(module, name="admission", world=WORLD) as peers:
+    async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         answering(peers, secrets)
         answers = [Unreachable("the API server is away"), Patched(), Patched(), Patched()]
         peers.answer(PatchObject, lambda _: answers.pop(0))
@@ -226,7 +238,7 @@ async def test_registrations_and_certificate_use_service() -> None:
     assert {kept[path]["webhooks"][0]["failurePolicy"] for path in (VALIDATING, MUTATING)} == {"Ignore"}
     ca, server = Pair(secrets.data["ca.crt"]), Pair(secrets.data["tls.crt"], secrets.data["tls.key"])
     assert is_valid(
-        Pair(ca.certificate, secrets.data["ca.key"]), server, ("beehive-admission.edge-system.svc",), WORLD.now()
+        Pair(ca.certificate, secrets.data["ca.key"]), server, ("beehive-admission.edge-system.svc",), ENVIRONMENT.now()
     )
     json.dumps(kept)
 
@@ -239,8 +251,10 @@ async def test_registrations_and_certificate_use_service() -> None:
     ],
 )
 async def test_registration_error_is_logged_once(answer: object, told: str, caplog: pytest.LogCaptureFixture) -> None:
-    module = Admission(config(register=Register(url="https://127.0.0.1:9443/"), resync_interval=Duration(0.01)), WORLD)
-    async with alone(module, name="admission", world=WORLD) as peers:
+    module = Admission(
+        config(register=Register(url="https://127.0.0.1:9443/"), resync_interval=Duration(0.01)), ENVIRONMENT
+    )
+    async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         answering(peers, Secrets())
         peers.answer(PatchObject, lambda _: answer)
         patch = await peers.heard(PatchObject)
@@ -271,7 +285,7 @@ def test_nothing_is_registered_by_default() -> None:
 
 
 async def test_port_is_released_on_shutdown() -> None:
-    module = Admission(config(), WORLD)
+    module = Admission(config(), ENVIRONMENT)
     async with serving(module, Secrets()):
         assert listens(module.port)
     with socket.socket() as again:

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from modules.admission.review_types import MAX_BYTES, Reply, Response
-from tests.support.admission.reviews import JSON, UID, job, reply, request, review, said, verdict
+from tests.support.admission.reviews import JSON, UID, denial_message, job, reply, request, review, review_response
 from tests.vectors import vector
 
 # ---- KubeEdge's own reviews --------------------------------------------------------------------------------------
@@ -40,7 +40,7 @@ OURS: dict[str, str | bool | None] = {
 @pytest.mark.parametrize("name", OURS)
 def test_recorded_kubeedge_reviews(name: str) -> None:
     case = vector("admission_reviews_from_real_server")[name]
-    response = verdict(case["request"]["request"])
+    response = review_response(case["request"]["request"])
     theirs = case["response"]["response"]
     ours = OURS[name]
     if ours is SAME:
@@ -136,7 +136,7 @@ def test_arbitrary_bytes_get_400(body: bytes) -> None:
     ),
 )
 def test_any_object_gets_a_valid_response(operation: str, new: Any, old: Any) -> None:
-    verdict(request(operation, new, old))
+    review_response(request(operation, new, old))
 
 
 # ---- validation -----------------------------------------------------------------------------------------------------
@@ -157,7 +157,7 @@ def test_denial_and_approval_format() -> None:
 
 
 def test_all_errors_are_reported_together() -> None:
-    message = said(request(new=job(version="latest", concurrency=0, failureTolerate="10")))
+    message = denial_message(request(new=job(version="latest", concurrency=0, failureTolerate="10")))
     assert message == (
         "invalid version latest; spec.concurrency: 0 is out of range; give 1 to 2147483647; "
         'spec.failureTolerate: "10": it is neither a ratio from 0 to 1 nor a percentage; write one like 0.1 or 10%'
@@ -165,38 +165,38 @@ def test_all_errors_are_reported_together() -> None:
 
 
 def test_rules_beyond_the_schema_are_enforced() -> None:
-    assert "is not a valid label key" in said(
+    assert "is not a valid label key" in denial_message(
         request(new=job(nodeNames=None, labelSelector={"matchLabels": {"a b": "c"}}))
     )
-    assert "would not fit into one object" in said(
+    assert "would not fit into one object" in denial_message(
         request(new=job(nodeNames=[f"{i:05}-{'x' * 80}" for i in range(5000)]))
     )
 
 
 def test_job_without_a_version_is_denied() -> None:
-    message = said(request(new={"spec": {"image": "kubeedge/installation-package:v1.23.1"}}))
+    message = denial_message(request(new={"spec": {"image": "kubeedge/installation-package:v1.23.1"}}))
     assert message == "validation failed with error: spec: Object missing required field `version`"
-    assert said(request(new={"metadata": {}})) == message
-    assert said(request()) == "validation failed with error: the request has no object"
+    assert denial_message(request(new={"metadata": {}})) == message
+    assert denial_message(request()) == "validation failed with error: the request has no object"
 
 
 def test_new_job_may_not_set_retry() -> None:
-    assert said(request(new=job(retry=3))) == "spec.retry: it must be 0 in a new job, but is 3"
+    assert denial_message(request(new=job(retry=3))) == "spec.retry: it must be 0 in a new job, but is 3"
 
 
 def test_job_name_is_limited_to_200_characters() -> None:
-    assert verdict(request(new=job() | {"metadata": {"name": "x" * 200}})).allowed
+    assert review_response(request(new=job() | {"metadata": {"name": "x" * 200}})).allowed
     for asked in (request(new=job() | {"metadata": {"name": "x" * 201}}), request(new=job(), name="x" * 201)):
-        assert said(asked) == (
+        assert denial_message(asked) == (
             "metadata.name: 201 characters; a job's name may have at most 200, because its Events are named after it"
         )
 
 
 def test_annotations_count_towards_the_size_limit() -> None:
     wanted = job(nodeNames=[f"edge-{i:05}" for i in range(5000)])
-    assert verdict(request(new=wanted)).allowed
+    assert review_response(request(new=wanted)).allowed
     wanted["metadata"]["annotations"] = {"mine": "x" * 260_000}
-    assert "would not fit into one object" in said(request(new=wanted))
+    assert "would not fit into one object" in denial_message(request(new=wanted))
 
 
 @pytest.mark.parametrize(
@@ -213,7 +213,7 @@ def test_annotations_count_towards_the_size_limit() -> None:
     ids=str,
 )
 def test_update_without_immutable_changes_is_allowed(old: Any, new: Any) -> None:
-    assert verdict(request("UPDATE", new, old)).allowed
+    assert review_response(request("UPDATE", new, old)).allowed
 
 
 @pytest.mark.parametrize(
@@ -229,7 +229,7 @@ def test_update_without_immutable_changes_is_allowed(old: Any, new: Any) -> None
     ids=str,
 )
 def test_invalid_update_is_denied(old: Any, new: Any, message: str) -> None:
-    assert said(request("UPDATE", new, old)) == message
+    assert denial_message(request("UPDATE", new, old)) == message
 
 
 @pytest.mark.parametrize(
@@ -242,12 +242,12 @@ def test_invalid_update_is_denied(old: Any, new: Any, message: str) -> None:
     ids=str,
 )
 def test_delete_status_update_and_dry_run_are_allowed(asked: dict[str, Any]) -> None:
-    assert verdict(asked) == Response(UID, True)
+    assert review_response(asked) == Response(UID, True)
 
 
 def test_other_kind_is_allowed_with_a_warning() -> None:
     pod = request(new={"spec": {}}) | {"resource": {"group": "", "version": "v1", "resource": "pods"}}
-    response = verdict(pod)
+    response = review_response(pod)
     assert response.allowed
     assert response.warnings == (
         "this webhook validates only nodeupgradejobs.operations.kubeedge.io; remove pods from its rules",

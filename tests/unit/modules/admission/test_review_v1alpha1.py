@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.admission.reviews import job, request, said, verdict
+from tests.support.admission.reviews import denial_message, job, request, review_response
 
 
 def in_v1alpha1(operation: str, new: Any, old: Any = None) -> dict[str, Any]:
@@ -24,9 +24,11 @@ def only_v1alpha2(**fields: Any) -> dict[str, Any]:
 
 def test_abort_cannot_be_undone_through_v1alpha1() -> None:
     back = "spec.abort: an abort cannot be undone; create a new job"
-    assert said(in_v1alpha1("UPDATE", only_v1alpha2(abort=False), only_v1alpha2(abort=True))) == back
-    assert said(in_v1alpha1("UPDATE", job(), only_v1alpha2(abort=True))) == back, "by leaving the annotation out"
-    assert verdict(in_v1alpha1("UPDATE", only_v1alpha2(abort=True), only_v1alpha2())).allowed
+    assert denial_message(in_v1alpha1("UPDATE", only_v1alpha2(abort=False), only_v1alpha2(abort=True))) == back
+    assert denial_message(in_v1alpha1("UPDATE", job(), only_v1alpha2(abort=True))) == back, (
+        "by leaving the annotation out"
+    )
+    assert review_response(in_v1alpha1("UPDATE", only_v1alpha2(abort=True), only_v1alpha2())).allowed
 
 
 @pytest.mark.parametrize(
@@ -47,17 +49,17 @@ def test_abort_cannot_be_undone_through_v1alpha1() -> None:
     ],
 )  # fmt: skip
 def test_v1alpha1_cannot_bypass_validation(operation: str, new: Any, old: Any, message: str) -> None:
-    assert said(in_v1alpha1(operation, new, old)) == message
+    assert denial_message(in_v1alpha1(operation, new, old)) == message
 
 
 def test_update_of_a_deleted_v1alpha1_job_is_allowed() -> None:
     going = only_v1alpha2(more=1)
     going["metadata"]["deletionTimestamp"] = "2026-11-29T20:31:07Z"
-    assert verdict(in_v1alpha1("UPDATE", going, only_v1alpha2(more=2))).allowed
+    assert review_response(in_v1alpha1("UPDATE", going, only_v1alpha2(more=2))).allowed
 
 
 def test_v1alpha1_client_gets_a_warning() -> None:
     converted = request(new=job()) | {"requestKind": {"group": "", "version": "v1alpha1", "kind": "NodeUpgradeJob"}}
     for asked in (converted, in_v1alpha1("CREATE", job())):
-        assert "v1alpha1 is for older clients" in verdict(asked).warnings[0]
-    assert verdict(request(new=job())).warnings == ()
+        assert "v1alpha1 is for older clients" in review_response(asked).warnings[0]
+    assert review_response(request(new=job())).warnings == ()

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from beehive.api.reasons import NONE, OTHER, REASONS, bounded
-from beehive.metrics import KERNEL
+from beehive.metrics import CORE_METRICS
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from modules.console.docgen import declared, pages
 from modules.registry import MODULES
@@ -16,7 +16,7 @@ from modules.taskmanager import codes
 from tests import TOP
 
 DOCS = TOP / "docs"
-METRICS: list[Metric] = [*KERNEL, *(metric for spec in MODULES for metric in declared(spec))]
+METRICS: list[Metric] = [*CORE_METRICS, *(metric for spec in MODULES for metric in declared(spec))]
 OF_JOBS = {codes.INVALID, codes.NOTHING_SELECTED}
 """Reason codes that apply to a job instead of a node entry."""
 

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 from msgspec.inspect import is_struct_type
 
-from beehive.metrics import KERNEL
+from beehive.metrics import CORE_METRICS
 from beehive.runtime import sections
 from beehive_cli.root import beehive
 from modules.console.docgen import declared, names
@@ -120,7 +120,7 @@ def test_documented_settings_exist(name: str) -> None:
 
 @pytest.mark.parametrize("name", list(TEXTS))
 def test_documented_metrics_exist(name: str) -> None:
-    metrics = [*KERNEL, *(metric for spec in MODULES for metric in declared(spec))]
+    metrics = [*CORE_METRICS, *(metric for spec in MODULES for metric in declared(spec))]
     known = {form for metric in metrics for form in (metric.name, *names(metric))}
     told = set(re.findall(r"\bbeehive_[a-z_]+", TEXTS[name])) - {"beehive_cli"}
     assert told - known == set()

@@ -12,14 +12,14 @@ from modules.etcdmanager.learners import LearnerClock
 from modules.etcdmanager.members import Memory, Unresponsive
 from modules.etcdmanager.report import KEY
 from modules.informer.config import Config as ApiConfig
-from tests.support.console.etcd import told
+from tests.support.console.etcd import report_of
 from tests.support.etcd.members import DEAD, NODES, NOW, THREE, WELL, answer, member
 
 AT = 1_767_225_600.0
 
 
 def test_healthy_cluster_output() -> None:
-    one = told()
+    one = report_of()
     assert healthy(one, NOW + 3)
     assert lines(one, NOW + 3) == [
         "CLUSTER   3 voters   quorum 2 of 3   leader m-1   term 2   as of 3 s ago (observer the holder of the Lease)",
@@ -42,7 +42,7 @@ def test_unhealthy_cluster_output() -> None:
         last_seen={3: NOW - 47},
         clocks={4: LearnerClock("m-4", 0, 100, NOW - 40)},
     )
-    one = told(
+    one = report_of(
         members, {**WELL, 2: alarm, 3: DEAD, 4: behind, 9: answer(9)}, nodes, memory=memory,
         problems=("nonsense: nonsense is not a client URL of etcd",),
     )  # fmt: skip
@@ -69,7 +69,7 @@ def test_unhealthy_cluster_output() -> None:
 
 
 def test_output_without_leader() -> None:
-    one = told(THREE, {n: answer(n, leads=0) for n in (1, 2, 3)})
+    one = report_of(THREE, {n: answer(n, leads=0) for n in (1, 2, 3)})
     assert not healthy(one, NOW)
     said = lines(one, NOW)
     assert "no leader" in said[0]
@@ -79,7 +79,7 @@ def test_output_without_leader() -> None:
 
 
 def test_old_report_is_stale() -> None:
-    one = told()
+    one = report_of()
     assert stale(one, NOW + 345) == ""
     assert "this report is 6m old" in stale(one, NOW + 346)
     assert not healthy(one, NOW + 346)
@@ -88,13 +88,13 @@ def test_old_report_is_stale() -> None:
 
 def test_control_characters_in_member_names_are_replaced() -> None:
     members = (member(1), member(2, name="\x1b[2J\n\u202eevil"))
-    said = lines(told(members, {1: answer(1), 2: answer(2)}), NOW)
+    said = lines(report_of(members, {1: answer(1), 2: answer(2)}), NOW)
     assert all(line.isprintable() for line in said)
     assert any("?[2J??evil" in line for line in said)
 
 
 def test_report_round_trips_through_config_map() -> None:
-    one = told()
+    one = report_of()
     body = json.dumps({"data": {KEY: msgspec.json.encode(one).decode()}}).encode()
     assert read(body, "a/b") == one
 
@@ -128,4 +128,4 @@ def test_duration_format(seconds: float, text: str) -> None:
 
 
 def test_report_time_is_absolute() -> None:
-    assert told(now=AT).as_of == rfc3339(AT)
+    assert report_of(now=AT).as_of == rfc3339(AT)

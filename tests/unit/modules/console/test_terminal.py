@@ -17,11 +17,11 @@ from modules.console import etcd
 from modules.console.job import plan as jobs_plan
 from modules.console.job.plan import Group, Preview
 from modules.console.job.render import described, listing
-from modules.console.output import beside, relative, table, until, wrapped
+from modules.console.output import hanging_indent, relative, table, until, wrapped
 from modules.console.view import fitted, message_of
 from modules.demo.display import ended, rows
-from tests.support.console.etcd import told
-from tests.support.console.jobs import NOW, done, flying, seen
+from tests.support.console.etcd import report_of
+from tests.support.console.jobs import NOW, done, in_progress, job_with
 from tests.support.fakes.jobs import START, a_job, an_entry
 
 DIED = 'v1.23.0 exited with code 1 after 0.2 s: "cannot open database: schema 9"'
@@ -32,7 +32,7 @@ WIDTHS = pytest.mark.parametrize("width", [60, 80, 100])
 def job() -> NodeUpgradeJob:
     bad = an_entry("edge-2", "Failure", reason_code="RolledBack", reason=DIED, historic_version="v1.22.0")
     away = an_entry("edge-4", "Skipped", reason_code="NotConnected", reason=GONE, since=rfc3339(NOW - 110))
-    return seen(bad, away, flying("edge-5"), an_entry("edge-6", "Pending"), *done(3))
+    return job_with(bad, away, in_progress("edge-5"), an_entry("edge-6", "Pending"), *done(3))
 
 
 def words(lines: list[str]) -> list[str]:
@@ -78,15 +78,15 @@ def test_plan_and_list_fit(width: int) -> None:
     assert max(map(len, plan)) <= width
     assert "more: NotReady" in " ".join(words(plan))
     waiting = f"edge-4: no session since {rfc3339(NOW - 40)}; edge-5 (Check); suspended: no further node is started"
-    wide = listing([seen(flying("a"), waiting=waiting)], NOW, wide=True, screen=width)
+    wide = listing([job_with(in_progress("a"), waiting=waiting)], NOW, wide=True, screen=width)
     assert "for 40s" in " ".join(words(wide))
     assert max(map(len, wide[1:])) <= width
 
 
 @WIDTHS
 def test_etcd_table_fits(width: int) -> None:
-    lines = etcd.lines(told(), NOW, width)
-    assert set(words(etcd.lines(told(), NOW))) <= set(words(lines))
+    lines = etcd.lines(report_of(), NOW, width)
+    assert set(words(etcd.lines(report_of(), NOW))) <= set(words(lines))
     assert width < 80 or max(map(len, lines)) <= width
 
 
@@ -127,7 +127,7 @@ def test_wrapping_indents_continuation_lines() -> None:
     ]  # fmt: skip
     assert list(wrapped([long], None)) == [long]
     assert list(wrapped(["x" * 70], 60)) == ["x" * 60, "  " + "x" * 10]
-    assert beside("edge-1  ", "one two three four five six", 8 + 24) == [
+    assert hanging_indent("edge-1  ", "one two three four five six", 8 + 24) == [
         "edge-1  one two three four five", "        six",
     ]  # fmt: skip
     assert table([("A", "B"), ("a", "b")], screen=30) == ["A   B", "a   b"]

@@ -87,7 +87,7 @@ async def looked_up(
     ca = tmp_path / "ca.pem"
     CA.cert_pem.write_to_path(str(ca))
     config = Config(hosts=(host,) if hosts is None else hosts, ca_file=str(ca), timeout=Duration(timeout))
-    async with alone(DigestsModule(config), world=Environment()) as peers:
+    async with alone(DigestsModule(config), environment=Environment()) as peers:
         return await peers.ask(LookUpDigests(host=host, token=token, image="k/pack:old", version="v1.30.4+k3s1"))
 
 
@@ -273,7 +273,7 @@ async def test_hanging_lookup_does_not_block_others(tmp_path: Path) -> None:
     registry = Registry(hang)
     async with registry.running() as slow, good.running() as quick:
         config = Config(hosts=(slow, quick), ca_file=str(ca))
-        async with alone(DigestsModule(config), world=Environment()) as peers:
+        async with alone(DigestsModule(config), environment=Environment()) as peers:
             first = asyncio.create_task(
                 peers.ask(LookUpDigests(host=slow, token="", image="a/b", version="v1.0.0"), 20)
             )

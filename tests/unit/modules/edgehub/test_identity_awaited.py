@@ -16,10 +16,10 @@ pytestmark = pytest.mark.virtual_time
 
 
 async def test_missing_identity_is_logged_once(
-    tmp_path: Path, world: Environment, caplog: pytest.LogCaptureFixture
+    tmp_path: Path, environment: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.WARNING, "beehive.edgehub")
-    made = EdgeHub(Config(identity=str(tmp_path / "pki")), world, Journal(tmp_path / "journal"))
+    made = EdgeHub(Config(identity=str(tmp_path / "pki")), environment, Journal(tmp_path / "journal"))
     async with alone(made) as peers:
         await asyncio.sleep(600)
         assert "beehive edge join" in peers.module.waits_for

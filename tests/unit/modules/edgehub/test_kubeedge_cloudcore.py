@@ -27,8 +27,8 @@ pytestmark = pytest.mark.virtual_time
 
 
 @asynccontextmanager
-async def edge(tmp_path: Path, world: Environment, *links: Wire) -> AsyncIterator[Host]:
-    async with alone(hub_with(tmp_path, world, *links), world=world) as hub:
+async def edge(tmp_path: Path, environment: Environment, *links: Wire) -> AsyncIterator[Host]:
+    async with alone(hub_with(tmp_path, environment, *links), environment=environment) as hub:
         host = Host(hub)
         listening = asyncio.create_task(host.listen())
         await asyncio.sleep(1)
@@ -62,10 +62,10 @@ def told(link: Wire) -> list[str]:
     ]
 
 
-async def test_each_result_is_sent_once_in_order_across_reconnects(tmp_path: Path, world: Environment) -> None:
+async def test_each_result_is_sent_once_in_order_across_reconnects(tmp_path: Path, environment: Environment) -> None:
     """CloudCore treats a repeated result as new, which puts a finished job back in progress."""
     links = [Wire(legacy=True) for _ in range(4)]
-    async with edge(tmp_path, world, *links) as host:
+    async with edge(tmp_path, environment, *links) as host:
         await start(links[0], "job-1")
         await ends(host, "Check", "BackUp")
         links[0].say(None)
@@ -83,9 +83,11 @@ async def test_each_result_is_sent_once_in_order_across_reconnects(tmp_path: Pat
     ("code", "last"),
     [("AlreadyAtVersion", "job-1 Upgrade True"), ("Newer", "job-1 Check False"), ("Busy", "job-1 Check False")],
 )
-async def test_skipped_node_sends_a_final_result(tmp_path: Path, world: Environment, code: str, last: str) -> None:
+async def test_skipped_node_sends_a_final_result(
+    tmp_path: Path, environment: Environment, code: str, last: str
+) -> None:
     link = Wire(legacy=True)
-    async with edge(tmp_path, world, link) as host:
+    async with edge(tmp_path, environment, link) as host:
         await start(link, "job-1")
         await ends(host, "Check", code=code)
         assert told(link)[-1] == last
@@ -95,9 +97,9 @@ async def test_skipped_node_sends_a_final_result(tmp_path: Path, world: Environm
         assert await host.has_told_all()
 
 
-async def test_second_job_gets_only_a_busy_result(tmp_path: Path, world: Environment) -> None:
+async def test_second_job_gets_only_a_busy_result(tmp_path: Path, environment: Environment) -> None:
     link = Wire(legacy=True)
-    async with edge(tmp_path, world, link) as host:
+    async with edge(tmp_path, environment, link) as host:
         await start(link, "job-1")
         await start(link, "job-2")
         assert told(link) == ["job-2 Check False"]
@@ -107,13 +109,13 @@ async def test_second_job_gets_only_a_busy_result(tmp_path: Path, world: Environ
         assert await host.has_told_all()
 
 
-async def test_reports_are_half_a_second_apart(tmp_path: Path, world: Environment) -> None:
+async def test_reports_are_half_a_second_apart(tmp_path: Path, environment: Environment) -> None:
     """CloudCore reorders reports that arrive close together."""
     done = tuple(
         ActionResult(action=name, status="True", time="2026-01-01T00:00:05Z") for name in ("Check", "BackUp", "Upgrade")
     )
     link = Wire(legacy=True)
-    async with alone(hub_with(tmp_path, world, link), world=world) as host:
+    async with alone(hub_with(tmp_path, environment, link), environment=environment) as host:
         await host.send(SendToCloud(body=report(3, results=done, final=True)))
         await host.send(SendToCloud(body=report(3, results=done, final=True, attempt=1)))
         await host.heard(CloudReached)
@@ -123,10 +125,10 @@ async def test_reports_are_half_a_second_apart(tmp_path: Path, world: Environmen
     assert min(later - earlier for earlier, later in itertools.pairwise(times)) >= 0.5
 
 
-async def test_cloudcore_warning_is_logged_once_and_cleared(tmp_path, world, caplog):
+async def test_cloudcore_warning_is_logged_once_and_cleared(tmp_path, environment, caplog):
     links = [Wire(legacy=True), Wire(legacy=True), Wire()]
-    agent = hub_with(tmp_path, world, *links)
-    async with alone(agent, world=world):
+    agent = hub_with(tmp_path, environment, *links)
+    async with alone(agent, environment=environment):
         await asyncio.sleep(1)
         for link in links[:2]:
             assert all(part in agent.warning for part in ("CloudCore", "EdgeCore", "docs/beside-kubeedge.md"))
@@ -145,12 +147,12 @@ async def test_cloudcore_warning_is_logged_once_and_cleared(tmp_path, world, cap
     ids=["unknown action", "undecodable spec"],
 )
 @pytest.mark.parametrize("legacy", [True, False], ids=["CloudCore", "Beehive"])
-async def test_task_that_cannot_be_understood_fails_at_once(tmp_path, world, legacy, change, cause):
+async def test_task_that_cannot_be_understood_fails_at_once(tmp_path, environment, legacy, change, cause):
     link = Wire(legacy=legacy)
     frame = json.loads((wire.to_legacy_edge if legacy else wire.to_edge)(TASK, "edge-a", "message-1", 1.0))
     frame["content"] = frame["content"] if legacy else frame["beehive"]["spec"]
     change(frame)
-    async with edge(tmp_path, world, link):
+    async with edge(tmp_path, environment, link):
         link.say(json.dumps(frame).encode())
         await asyncio.sleep(2)
         failure = wire.from_edge(link.reports()[0]).body

@@ -60,7 +60,7 @@ def tell_all(box: Outbox, attempt: int = 0) -> list[str]:
     told = []
     while unsent := box.unsent(("u", attempt)):
         told.append(f"{unsent[1].action} {unsent[1].status}")
-        box.said(("u", attempt))
+        box.mark_sent(("u", attempt))
     return told
 
 

@@ -26,18 +26,18 @@ from tests.support.hub.memory_socket import ScriptedNetwork, Wire, hub_with
 pytestmark = pytest.mark.virtual_time
 
 
-async def test_keepalive_is_sent_at_once_and_every_15_seconds(tmp_path: Path, world: Environment) -> None:
+async def test_keepalive_is_sent_at_once_and_every_15_seconds(tmp_path: Path, environment: Environment) -> None:
     link = Wire()
-    async with alone(hub_with(tmp_path, world, link), world=world) as host:
+    async with alone(hub_with(tmp_path, environment, link), environment=environment) as host:
         await host.heard(CloudReached)
         await asyncio.sleep(61)
         times = [when for when, data in link.up if b'"keepalive"' in data]
         assert times == [0.0, 15.0, 30.0, 45.0, 60.0]
 
 
-async def test_silent_cloud_is_detected_within_45_seconds(tmp_path: Path, world: Environment) -> None:
+async def test_silent_cloud_is_detected_within_45_seconds(tmp_path: Path, environment: Environment) -> None:
     link, next_link = Wire(), Wire()
-    async with alone(hub_with(tmp_path, world, link, next_link), world=world) as host:
+    async with alone(hub_with(tmp_path, environment, link, next_link), environment=environment) as host:
         await host.heard(CloudReached)
         await asyncio.sleep(20)
         link.answers_pings = False
@@ -47,10 +47,10 @@ async def test_silent_cloud_is_detected_within_45_seconds(tmp_path: Path, world:
         await host.heard(CloudReached)
 
 
-async def test_state_reports_the_last_ping_latency(tmp_path: Path, world: Environment) -> None:
+async def test_state_reports_the_last_ping_latency(tmp_path: Path, environment: Environment) -> None:
     link, next_link = Wire(), Wire()
     link.takes = 0.012
-    async with alone(hub_with(tmp_path, world, link, next_link), world=world) as host:
+    async with alone(hub_with(tmp_path, environment, link, next_link), environment=environment) as host:
         await host.heard(CloudReached)
         assert (await host.ask(LinkState())).latency == 0.0, "none was answered yet"
         await asyncio.sleep(1)
@@ -67,9 +67,9 @@ async def test_state_reports_the_last_ping_latency(tmp_path: Path, world: Enviro
         assert (await host.ask(LinkState())).latency == 0.0, "another link, another way"
 
 
-async def test_backoff_grows_and_state_reports_the_error(tmp_path: Path, world: Environment) -> None:
+async def test_backoff_grows_and_state_reports_the_error(tmp_path: Path, environment: Environment) -> None:
     link = Wire()
-    async with alone(hub_with(tmp_path, world, 6, link), world=world) as host:
+    async with alone(hub_with(tmp_path, environment, 6, link), environment=environment) as host:
         await asyncio.sleep(0.1)
         state = await host.ask(LinkState())
         assert not state.connected
@@ -81,20 +81,20 @@ async def test_backoff_grows_and_state_reports_the_error(tmp_path: Path, world: 
         assert host.module.waits_for == ""
 
 
-async def test_route_change_connects_immediately(tmp_path: Path, world: Environment) -> None:
-    hub = hub_with(tmp_path, world, 6, Wire())
-    async with alone(hub, world=world):
+async def test_route_change_connects_immediately(tmp_path: Path, environment: Environment) -> None:
+    hub = hub_with(tmp_path, environment, 6, Wire())
+    async with alone(hub, environment=environment):
         await asyncio.sleep(5)  # The next attempt is due at 7.75 s.
         hub.nudge()
         await asyncio.sleep(0.01)
         assert ScriptedNetwork.last.dials[-1] == pytest.approx(5.0)
 
 
-async def test_route_change_checks_the_connection(tmp_path: Path, world: Environment) -> None:
+async def test_route_change_checks_the_connection(tmp_path: Path, environment: Environment) -> None:
     """The connection's route may be gone, so a dead peer must be detected after 5 s instead of 40 s."""
     alive, dead = Wire(), Wire()
-    module = hub_with(tmp_path, world, alive, dead, Wire())
-    async with alone(module, name="edgehub", world=world) as host:
+    module = hub_with(tmp_path, environment, alive, dead, Wire())
+    async with alone(module, name="edgehub", environment=environment) as host:
         await host.heard(CloudReached)
         await asyncio.sleep(1)
         module.nudge()
@@ -111,10 +111,10 @@ async def test_route_change_checks_the_connection(tmp_path: Path, world: Environ
         assert asyncio.get_running_loop().time() - began == pytest.approx(5, abs=0.1)
 
 
-async def test_route_change_shortens_a_pending_ping_timeout(tmp_path: Path, world: Environment) -> None:
+async def test_route_change_shortens_a_pending_ping_timeout(tmp_path: Path, environment: Environment) -> None:
     link = Wire()
-    module = hub_with(tmp_path, world, link, Wire())
-    async with alone(module, name="edgehub", world=world) as host:
+    module = hub_with(tmp_path, environment, link, Wire())
+    async with alone(module, name="edgehub", environment=environment) as host:
         await host.heard(CloudReached)
         await asyncio.sleep(14)
         link.answers_pings = False
@@ -127,10 +127,12 @@ async def test_route_change_shortens_a_pending_ping_timeout(tmp_path: Path, worl
         assert asyncio.get_running_loop().time() - began == pytest.approx(5, abs=0.1)
 
 
-async def test_route_change_while_connected_keeps_the_reconnect_window(tmp_path: Path, world: Environment) -> None:
+async def test_route_change_while_connected_keeps_the_reconnect_window(
+    tmp_path: Path, environment: Environment
+) -> None:
     first = Wire()
-    module = hub_with(tmp_path, world, first, Wire())
-    async with alone(module, name="edgehub", world=world) as host:
+    module = hub_with(tmp_path, environment, first, Wire())
+    async with alone(module, name="edgehub", environment=environment) as host:
         await host.heard(CloudReached)
         module.nudge()
         await asyncio.sleep(1)
@@ -138,15 +140,17 @@ async def test_route_change_while_connected_keeps_the_reconnect_window(tmp_path:
         began = asyncio.get_running_loop().time()
         first.say(None)
         await host.heard(CloudReached, timeout=200)
-        assert ScriptedNetwork.last.dials[-1] - began == pytest.approx(100 * world.random(), abs=0.1)
+        assert ScriptedNetwork.last.dials[-1] - began == pytest.approx(100 * environment.random(), abs=0.1)
 
 
-async def test_route_change_while_connecting_keeps_the_reconnect_window(tmp_path: Path, world: Environment) -> None:
+async def test_route_change_while_connecting_keeps_the_reconnect_window(
+    tmp_path: Path, environment: Environment
+) -> None:
     """This happens at every boot, when addresses come up during the first connection attempt."""
     first = Wire()
     first.opens_after = 0.5
-    module = hub_with(tmp_path, world, first, Wire())
-    async with alone(module, name="edgehub", world=world) as host:
+    module = hub_with(tmp_path, environment, first, Wire())
+    async with alone(module, name="edgehub", environment=environment) as host:
         await asyncio.sleep(0.2)
         module.nudge()
         await host.heard(CloudReached)
@@ -154,13 +158,13 @@ async def test_route_change_while_connecting_keeps_the_reconnect_window(tmp_path
         first.spread = 100.0
         first.say(None)
         await host.heard(CloudReached, timeout=200)
-        assert ScriptedNetwork.last.dials == pytest.approx([0.0, 3600.5 + 100 * world.random()])
+        assert ScriptedNetwork.last.dials == pytest.approx([0.0, 3600.5 + 100 * environment.random()])
 
 
-async def test_reconnect_window_is_respected(tmp_path: Path, world: Environment) -> None:
+async def test_reconnect_window_is_respected(tmp_path: Path, environment: Environment) -> None:
     link = Wire()
     link.spread = 40.0
-    async with alone(hub_with(tmp_path, world, link, Wire()), world=world) as host:
+    async with alone(hub_with(tmp_path, environment, link, Wire()), environment=environment) as host:
         await host.heard(CloudReached)
         link.say(None)
         await host.heard(CloudLost)
@@ -168,9 +172,9 @@ async def test_reconnect_window_is_respected(tmp_path: Path, world: Environment)
         assert ScriptedNetwork.last.dials == [0.0, 20.0]
 
 
-async def test_report_is_resent_every_20_seconds_and_on_reconnect(tmp_path: Path, world: Environment) -> None:
+async def test_report_is_resent_every_20_seconds_and_on_reconnect(tmp_path: Path, environment: Environment) -> None:
     first, second = Wire(), Wire()
-    async with alone(hub_with(tmp_path, world, first, second), world=world) as host:
+    async with alone(hub_with(tmp_path, environment, first, second), environment=environment) as host:
         await host.heard(CloudReached)
         await asyncio.sleep(1)
         await host.send(SendToCloud(body=report(1)))
@@ -191,29 +195,29 @@ async def test_report_is_resent_every_20_seconds_and_on_reconnect(tmp_path: Path
 
 
 @pytest.mark.long
-async def test_report_is_sent_after_a_month_offline(tmp_path: Path, world: Environment) -> None:
+async def test_report_is_sent_after_a_month_offline(tmp_path: Path, environment: Environment) -> None:
     """The agent restarts halfway through the month, and keeps retrying at the maximum backoff."""
     config = Config(max_backoff=Duration(3600))
     done = report(7, final=True)
     ScriptedNetwork.script = []
-    async with alone(EdgeHub(config, world, Journal(tmp_path), ScriptedNetwork), world=world) as host:
+    async with alone(EdgeHub(config, environment, Journal(tmp_path), ScriptedNetwork), environment=environment) as host:
         await host.send(SendToCloud(body=done))
         await asyncio.sleep(15 * 86400)
         assert 15 * 24 < len(ScriptedNetwork.last.dials) < 15 * 24 * 4
         assert (await host.ask(LinkState())).waiting == 1
     link = Wire()
     ScriptedNetwork.script = [700, link]
-    async with alone(EdgeHub(config, world, Journal(tmp_path), ScriptedNetwork), world=world) as host:
+    async with alone(EdgeHub(config, environment, Journal(tmp_path), ScriptedNetwork), environment=environment) as host:
         await host.heard(CloudReached, timeout=30 * 86400)
         assert asyncio.get_running_loop().time() > 25 * 86400
         await asyncio.sleep(1)
         assert [wire.from_edge(data).body for data in link.reports()] == [done]
 
 
-async def test_lease_request_is_not_queued_or_resent(tmp_path: Path, world: Environment) -> None:
+async def test_lease_request_is_not_queued_or_resent(tmp_path: Path, environment: Environment) -> None:
     link = Wire()
     asking = LeaseRequest(job="job-1", uid=UID, attempt=0, action="Upgrade")
-    async with alone(hub_with(tmp_path, world, 1, link), world=world) as host:
+    async with alone(hub_with(tmp_path, environment, 1, link), environment=environment) as host:
         await host.send(SendToCloud(body=asking))
         await host.heard(CloudReached)
         await asyncio.sleep(60)
@@ -228,12 +232,12 @@ def test_connection_reset_message_names_likely_causes(error: OSError) -> None:
     assert "not the leader, or a firewall" in _phrase(error)
 
 
-async def test_report_is_sent_despite_a_journal_error(tmp_path: Path, world: Environment) -> None:
+async def test_report_is_sent_despite_a_journal_error(tmp_path: Path, environment: Environment) -> None:
     (tmp_path / "file").write_bytes(b"")
     link = Wire()
     ScriptedNetwork.script = [link]
-    hub = EdgeHub(Config(), world, Journal(tmp_path / "file" / "journal"), ScriptedNetwork)
-    async with alone(hub, world=world) as host:
+    hub = EdgeHub(Config(), environment, Journal(tmp_path / "file" / "journal"), ScriptedNetwork)
+    async with alone(hub, environment=environment) as host:
         await host.heard(CloudReached)
         await host.send(SendToCloud(body=report(1)))
         await asyncio.sleep(1)
@@ -241,10 +245,10 @@ async def test_report_is_sent_despite_a_journal_error(tmp_path: Path, world: Env
         assert hub.counters["journal_failures"] == 1
 
 
-async def test_backpressure_pauses_reading_without_disconnecting(tmp_path: Path, world: Environment) -> None:
+async def test_backpressure_pauses_reading_without_disconnecting(tmp_path: Path, environment: Environment) -> None:
     link = Wire()
     link.takes = 0.012
-    async with alone(hub_with(tmp_path, world, link), world=world) as host:
+    async with alone(hub_with(tmp_path, environment, link), environment=environment) as host:
         await host.heard(CloudReached)
         await asyncio.sleep(1)
         inbox = host.endpoint.inbox
@@ -271,6 +275,6 @@ def test_import_loads_no_cloud_libraries() -> None:
         " 'jwt')\n"
         "print([name for name in bad if name in sys.modules])"
     )
-    environment = {**os.environ, "PYTHONPATH": str(TOP)}
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, env=environment, check=True)
+    variables = {**os.environ, "PYTHONPATH": str(TOP)}
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, env=variables, check=True)
     assert done.stdout.strip() == "[]"

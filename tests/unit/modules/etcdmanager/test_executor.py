@@ -37,9 +37,9 @@ async def begin(peers: Peers, *nodes: object) -> FakeInformer:
 
 
 class TestLearners:
-    async def test_promotion_is_visible_in_same_cycle(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_promotion_is_visible_in_same_cycle(self, environment: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers)
             assert cluster.actions == [Promote(4, "m-4")]
             assert side.reasons()["server-4"] == "MemberNotLearner"
@@ -47,7 +47,7 @@ class TestLearners:
             assert cluster.looks == 3
 
     async def test_change_is_dropped_if_second_probe_differs(
-        self, world: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
+        self, environment: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         cluster.add(4, learner=True)
         once = cluster.probe_cluster
@@ -58,22 +58,26 @@ class TestLearners:
             return look
 
         monkeypatch.setattr(cluster, "probe_cluster", dies)
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             await begin(peers)
             assert cluster.actions == []
 
-    async def test_no_change_without_confirmed_member_list(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_no_change_without_confirmed_member_list(
+        self, environment: Environment, cluster: ScriptedCluster
+    ) -> None:
         cluster.add(4, learner=True)
         cluster.fenced = False
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             await begin(peers)
             await asyncio.sleep(100)
             assert cluster.actions == []
 
-    async def test_lagging_learner_is_retried_next_cycle(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_lagging_learner_is_retried_next_cycle(
+        self, environment: Environment, cluster: ScriptedCluster
+    ) -> None:
         cluster.add(4, learner=True)
         cluster.outcomes = [Outcome("wait", "in sync")]
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers)
             assert side.reasons()["server-4"] == "MemberIsLearner"
             assert side.report is not None
@@ -83,23 +87,23 @@ class TestLearners:
             assert side.reasons()["server-4"] == "MemberNotLearner"
 
     async def test_each_cycle_commits_entry_while_learner_exists(
-        self, world: Environment, cluster: ScriptedCluster
+        self, environment: Environment, cluster: ScriptedCluster
     ) -> None:
         """A learner that joined from a snapshot would hang on an idle cluster."""
         cluster.add(4, learner=True)
         cluster.probes[4] = DEAD
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             await begin(peers)
             await asyncio.sleep(60)
             assert cluster.kept == 5
 
     async def test_stalled_learner_is_evicted_after_five_minutes(
-        self, world: Environment, cluster: ScriptedCluster
+        self, environment: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.add(4, learner=True)
         cluster.probes[4] = DEAD
         cluster.progress = Progress({1: 100, 4: 7})
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers)
             await asyncio.sleep(300)
             assert cluster.actions == []
@@ -112,7 +116,7 @@ class TestLearners:
 
     @pytest.mark.parametrize("where", ["k3s", "own"])
     async def test_stall_time_is_restored_from_progress_record(
-        self, world: Environment, cluster: ScriptedCluster, where: str
+        self, environment: Environment, cluster: ScriptedCluster, where: str
     ) -> None:
         cluster.add(4, learner=True)
         cluster.probes[4] = DEAD
@@ -121,16 +125,16 @@ class TestLearners:
             cluster.k3s = text
         else:
             cluster.own = {key(4): write_own(read_k3s(text, START)[0][4])}
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             await begin(peers)
             await asyncio.sleep(75)
             assert cluster.actions == [Evict(4, "m-4")]
 
     async def test_corrupt_progress_record_is_reported_and_ignored(
-        self, world: Environment, cluster: ScriptedCluster
+        self, environment: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.k3s = b"garbage"
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers)
             assert set(side.reasons().values()) == {"MemberNotLearner", "NotAMember"}
             assert side.report is not None
@@ -139,7 +143,7 @@ class TestLearners:
 
 class TestOpenOutcome:
     async def test_unanswered_removal_is_not_resent_or_probed(
-        self, world: Environment, cluster: ScriptedCluster
+        self, environment: Environment, cluster: ScriptedCluster
     ) -> None:
         """A `Status` call makes a member panic if its removal was just applied."""
         cluster.outcomes = [Outcome("unknown", "did not respond in 5 s")] * 9
@@ -150,7 +154,7 @@ class TestOpenOutcome:
             return await apply_change(action, leader)  # type: ignore[arg-type]
 
         cluster.apply_change = without_an_answer  # type: ignore[assignment,method-assign]
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
             assert cluster.actions == [Remove(3, "m-3", "server-3")]
             await asyncio.sleep(100)
@@ -164,10 +168,10 @@ class TestOpenOutcome:
             assert side.annotations("server-3")["etcd.k3s.cattle.io/removed-node-name"] == "m-3"
 
     async def test_lost_removal_is_resent_after_confirmed_list(
-        self, world: Environment, cluster: ScriptedCluster
+        self, environment: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.outcomes = [Outcome("unknown", "did not respond in 5 s")]
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
             assert side.report is not None
             assert side.report.troubles == (
@@ -177,7 +181,7 @@ class TestOpenOutcome:
             assert cluster.actions == [Remove(3, "m-3", "server-3")] * 2
 
     async def test_no_change_if_lease_expires_during_probe(
-        self, world: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
+        self, environment: Environment, cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         cluster.add(4, learner=True)
         once = cluster.probe_cluster
@@ -187,7 +191,7 @@ class TestOpenOutcome:
             return await once(*arguments)  # type: ignore[arg-type]
 
         monkeypatch.setattr(cluster, "probe_cluster", slow)
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             FakeInformer(*FOUR).behind(peers)
             peers.publish(LeadershipChanged(until=asyncio.get_running_loop().time() + 5))
             await asyncio.sleep(30)
@@ -195,9 +199,9 @@ class TestOpenOutcome:
 
 
 class TestRemoval:
-    async def test_removal_is_recorded_on_node(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_removal_is_recorded_on_node(self, environment: Environment, cluster: ScriptedCluster) -> None:
         asked = node("server-3", "m-3", remove="True", node_address="10.0.0.3")
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers, *FOUR[:2], asked)
             await asyncio.sleep(15)
             assert cluster.actions == [Remove(3, "m-3", "server-3")]
@@ -209,18 +213,18 @@ class TestRemoval:
             assert len(cluster.actions) == 1
             assert len(peers.all_of(RecordEvent)) == 1
 
-    async def test_leader_is_moved_before_its_removal(self, world: Environment, cluster: ScriptedCluster) -> None:
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+    async def test_leader_is_moved_before_its_removal(self, environment: Environment, cluster: ScriptedCluster) -> None:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             await begin(peers, node("server-1", "m-1", remove="true"), *FOUR[1:3])
             assert cluster.actions == [MoveLeader(3, "m-3")]
             await asyncio.sleep(15)
             assert cluster.actions == [MoveLeader(3, "m-3"), Remove(1, "m-1", "server-1")]
 
     async def test_refused_removal_is_annotated_until_possible(
-        self, world: Environment, cluster: ScriptedCluster
+        self, environment: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.probes[2] = DEAD
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
             why = "1 of the 2 remaining voters would be healthy, and 2 are needed"
             assert side.annotations("server-3")[REFUSED] == why
@@ -234,15 +238,15 @@ class TestRemoval:
 
     @pytest.mark.parametrize("value", ["false", "", "yes", "1"])
     async def test_other_annotation_values_do_not_remove(
-        self, world: Environment, cluster: ScriptedCluster, value: str
+        self, environment: Environment, cluster: ScriptedCluster, value: str
     ) -> None:
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             await begin(peers, *FOUR[:2], node("server-3", "m-3", remove=value))
             assert cluster.actions == []
 
-    async def test_rejoined_node_can_be_removed_again(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_rejoined_node_can_be_removed_again(self, environment: Environment, cluster: ScriptedCluster) -> None:
         """K3s treats a second removal request as the Node rejoining."""
         again = node("server-3", "m-3", remove="true", removed_node_name="m-3-old")
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             await begin(peers, *FOUR[:2], again)
             assert cluster.actions == [Remove(3, "m-3", "server-3")]

@@ -81,8 +81,8 @@ def test_idle_and_active_module_declare_same_messages() -> None:
 
 
 @pytest.mark.virtual_time
-async def test_idle_module_publishes_only_empty_evaluation(world: Environment, tmp_path: Path) -> None:
-    async with alone(etcdmanager.make(Config(), world, Journal(tmp_path)), world=world) as peers:
+async def test_idle_module_publishes_only_empty_evaluation(environment: Environment, tmp_path: Path) -> None:
+    async with alone(etcdmanager.make(Config(), environment, Journal(tmp_path)), environment=environment) as peers:
         peers.publish(LeadershipChanged(until=0.0))
         await asyncio.sleep(60)
         assert peers.said == []

@@ -31,8 +31,8 @@ def written(peers: Peers) -> list[tuple[str, str, str]]:
     return [(one.name, one.condition.status, one.condition.reason) for one in peers.all_of(PatchNodeCondition)]
 
 
-async def test_only_lease_holder_probes(world: Environment, cluster: ScriptedCluster) -> None:
-    async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+async def test_only_lease_holder_probes(environment: Environment, cluster: ScriptedCluster) -> None:
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
         FakeInformer(*NODES).behind(peers)
         await asyncio.sleep(60)
         assert (peers.said, cluster.looks) == ([], 0)
@@ -43,9 +43,9 @@ async def test_only_lease_holder_probes(world: Environment, cluster: ScriptedClu
 
 
 async def test_unchanged_conditions_are_rewritten_only_as_heartbeat(
-    world: Environment, cluster: ScriptedCluster
+    environment: Environment, cluster: ScriptedCluster
 ) -> None:
-    async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
         side = FakeInformer(node("server-1", "m-1"), node("gone", "m-9"), node("worker", "m-1", role="false"))
         side.behind(peers)
         lead(peers)
@@ -60,8 +60,8 @@ async def test_unchanged_conditions_are_rewritten_only_as_heartbeat(
         assert first.condition.last_heartbeat_time != again.condition.last_heartbeat_time
 
 
-async def test_failed_write_is_retried_next_cycle(world: Environment, cluster: ScriptedCluster) -> None:
-    async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+async def test_failed_write_is_retried_next_cycle(environment: Environment, cluster: ScriptedCluster) -> None:
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
         side = FakeInformer(NODES[0])
         side.refuses = lambda _: Unreachable("503")
         side.behind(peers)
@@ -71,9 +71,9 @@ async def test_failed_write_is_retried_next_cycle(world: Environment, cluster: S
 
 
 async def test_etcd_outage_marks_conditions_stale_after_three_periods(
-    world: Environment, cluster: ScriptedCluster
+    environment: Environment, cluster: ScriptedCluster
 ) -> None:
-    async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
         side = FakeInformer(*NODES)
         side.behind(peers)
         lead(peers)
@@ -94,15 +94,15 @@ async def test_etcd_outage_marks_conditions_stale_after_three_periods(
         assert peers.module.waits_for == ""
 
 
-async def test_idle_without_endpoints(world: Environment) -> None:
-    async with alone(EtcdManager(Config(), world), world=world) as peers:
+async def test_idle_without_endpoints(environment: Environment) -> None:
+    async with alone(EtcdManager(Config(), environment), environment=environment) as peers:
         lead(peers)
         await asyncio.sleep(1000)
         assert peers.said == []
 
 
-async def test_new_leader_evaluates_immediately(world: Environment, cluster: ScriptedCluster) -> None:
-    async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+async def test_new_leader_evaluates_immediately(environment: Environment, cluster: ScriptedCluster) -> None:
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
         FakeInformer(*NODES).behind(peers)
         for _ in range(3):
             await asyncio.sleep(16)
@@ -110,8 +110,8 @@ async def test_new_leader_evaluates_immediately(world: Environment, cluster: Scr
             await peers.heard(QuorumEvaluated, timeout=1)
 
 
-async def test_lost_etcd_leader_is_reported_in_first_cycle(world: Environment, cluster: ScriptedCluster) -> None:
-    async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+async def test_lost_etcd_leader_is_reported_in_first_cycle(environment: Environment, cluster: ScriptedCluster) -> None:
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
         side = FakeInformer(*NODES)
         side.behind(peers)
         lead(peers)
@@ -129,11 +129,11 @@ async def test_lost_etcd_leader_is_reported_in_first_cycle(world: Environment, c
 @pytest.mark.long
 @pytest.mark.parametrize("seconds", [1, 3600 * 24])
 async def test_stable_cluster_causes_only_heartbeat_writes(
-    world: Environment, cluster: ScriptedCluster, seconds: int
+    environment: Environment, cluster: ScriptedCluster, seconds: int
 ) -> None:
     config = Config(endpoints=("https://x:1",), period=Duration(15), heartbeat=Duration(300))
-    module = EtcdManager(config, world)
-    async with alone(module, world=world) as peers:
+    module = EtcdManager(config, environment)
+    async with alone(module, environment=environment) as peers:
         side = FakeInformer(NODES[0])
         side.behind(peers)
         lead(peers)
@@ -144,8 +144,8 @@ async def test_stable_cluster_causes_only_heartbeat_writes(
         assert cluster.actions == []
 
 
-async def test_expired_lease_stops_writes(world: Environment, cluster: ScriptedCluster) -> None:
-    async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+async def test_expired_lease_stops_writes(environment: Environment, cluster: ScriptedCluster) -> None:
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
         FakeInformer(*NODES).behind(peers)
         lead(peers, asyncio.get_running_loop().time() + 20)
         await asyncio.sleep(1000)
@@ -164,9 +164,9 @@ async def test_expired_lease_stops_writes(world: Environment, cluster: ScriptedC
         ({"http_url": "127.0.0.1:2382"}, "httpUrl"),
     ],
 )  # fmt: skip
-def test_invalid_settings_are_named(world: Environment, settings: dict[str, object], field: str) -> None:
+def test_invalid_settings_are_named(environment: Environment, settings: dict[str, object], field: str) -> None:
     with pytest.raises(ConfigError) as wrong:
-        EtcdManager(Config(**settings), world)  # type: ignore[arg-type]
+        EtcdManager(Config(**settings), environment)  # type: ignore[arg-type]
     assert f"etcdmanager.{field}" in [problem.path for problem in wrong.value.problems]
 
 

@@ -42,11 +42,11 @@ def theirs(now: float, reason: str = "MemberNotLearner") -> NodeCondition:
 
 class TestBesideK3s:
     async def test_observes_only_until_k3s_is_silent_for_ten_minutes(
-        self, world: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
+        self, environment: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
     ) -> None:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
         cluster.add(4, learner=True)
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = FakeInformer(*(node(f"server-{n}", f"m-{n}", theirs(START)) for n in range(1, 5)))
             side.behind(peers)
             lead(peers)
@@ -62,14 +62,14 @@ class TestBesideK3s:
             assert len(peers.all_of(PatchNodeCondition)) == 4
             assert cluster.actions == [Promote(4, "m-4")]
 
-    async def test_stops_writing_when_k3s_starts(self, world: Environment, cluster: ScriptedCluster) -> None:
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+    async def test_stops_writing_when_k3s_starts(self, environment: Environment, cluster: ScriptedCluster) -> None:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(20)
             assert len(peers.all_of(PatchNodeCondition)) == 3
-            side.write("server-2", theirs(world.now(), "MemberIsLearner"))
+            side.write("server-2", theirs(environment.now(), "MemberIsLearner"))
             await asyncio.sleep(15)
             assert side.condition("server-2").reason == "MemberIsLearner"
             assert all(OBSERVER_ANNOTATION not in side.annotations(name) for name in side.nodes)
@@ -77,41 +77,43 @@ class TestBesideK3s:
             assert len(peers.all_of(PatchNodeCondition)) == 3
 
     async def test_new_beehive_process_takes_over_immediately(
-        self, world: Environment, cluster: ScriptedCluster
+        self, environment: Environment, cluster: ScriptedCluster
     ) -> None:
         side, last = FakeInformer(*THREE), [theirs(START)]
         for _ in range(2):
-            async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+            async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
                 side.behind(peers)
                 lead(peers)
                 await asyncio.sleep(1)
                 last = [one.condition for one in peers.all_of(PatchNodeCondition)]
         assert last == []
         cluster.leader = 0
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(1)
         assert set(side.reasons().values()) == {"LeaderMissing"}
 
-    async def test_other_replica_is_not_mistaken_for_k3s(self, world: Environment, cluster: ScriptedCluster) -> None:
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+    async def test_other_replica_is_not_mistaken_for_k3s(
+        self, environment: Environment, cluster: ScriptedCluster
+    ) -> None:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(16)
             peers.publish(LeadershipChanged(until=0.0))
             await asyncio.sleep(1)
-            side.write("server-2", theirs(world.now(), "MemberIsLearner"))
+            side.write("server-2", theirs(environment.now(), "MemberIsLearner"))
             lead(peers)
             await asyncio.sleep(15)
             assert side.condition("server-2").reason == "MemberNotLearner"
             assert OBSERVER_ANNOTATION in side.annotations("server-2")
 
-    async def test_observe_only_setting(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_observe_only_setting(self, environment: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         config = Config(endpoints=CONFIG.endpoints, observe_only=True)
-        async with alone(EtcdManager(config, world), world=world) as peers:
+        async with alone(EtcdManager(config, environment), environment=environment) as peers:
             side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
@@ -123,9 +125,9 @@ class TestBesideK3s:
 
 
 class TestOnePerServer:
-    async def test_acts_when_local_member_leads(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_acts_when_local_member_leads(self, environment: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
-        async with alone(EtcdManager(LOCAL, world), world=world) as peers:
+        async with alone(EtcdManager(LOCAL, environment), environment=environment) as peers:
             side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
@@ -137,11 +139,11 @@ class TestOnePerServer:
 
     @pytest.mark.parametrize("local", [2, 0])
     async def test_only_publishes_when_local_member_follows(
-        self, world: Environment, cluster: ScriptedCluster, local: int
+        self, environment: Environment, cluster: ScriptedCluster, local: int
     ) -> None:
         cluster.local = local
         cluster.add(4, learner=True)
-        async with alone(EtcdManager(LOCAL, world), world=world) as peers:
+        async with alone(EtcdManager(LOCAL, environment), environment=environment) as peers:
             side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
@@ -150,10 +152,10 @@ class TestOnePerServer:
             assert len(peers.all_of(QuorumEvaluated)) == 67
 
     async def test_follower_reports_missing_leader_after_three_cycles(
-        self, world: Environment, cluster: ScriptedCluster
+        self, environment: Environment, cluster: ScriptedCluster
     ) -> None:
         cluster.local = 2
-        async with alone(EtcdManager(LOCAL, world), world=world) as peers:
+        async with alone(EtcdManager(LOCAL, environment), environment=environment) as peers:
             side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
@@ -164,19 +166,23 @@ class TestOnePerServer:
             await asyncio.sleep(15)
             assert set(side.reasons().values()) == {"LeaderMissing"}
 
-    async def test_follower_marks_old_conditions_stale(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_follower_marks_old_conditions_stale(
+        self, environment: Environment, cluster: ScriptedCluster
+    ) -> None:
         cluster.local = 2
-        async with alone(EtcdManager(LOCAL, world), world=world) as peers:
+        async with alone(EtcdManager(LOCAL, environment), environment=environment) as peers:
             side = FakeInformer(*(node(f"server-{n}", f"m-{n}", theirs(START)) for n in range(1, 4)))
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(900)
             assert set(side.reasons().values()) == {"ObserverStale"}
 
-    async def test_acts_once_local_member_becomes_leader(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_acts_once_local_member_becomes_leader(
+        self, environment: Environment, cluster: ScriptedCluster
+    ) -> None:
         cluster.local = 2
         cluster.add(4, learner=True)
-        async with alone(EtcdManager(LOCAL, world), world=world) as peers:
+        async with alone(EtcdManager(LOCAL, environment), environment=environment) as peers:
             side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
@@ -197,13 +203,13 @@ class TestNames:
         ],
     )
     async def test_member_name_settings_for_rke2_and_kubeadm(
-        self, world: Environment, cluster: ScriptedCluster, config: Config, annotation: str
+        self, environment: Environment, cluster: ScriptedCluster, config: Config, annotation: str
     ) -> None:
         made = node("m-1", "")
         if annotation:
             assert made.metadata.annotations is not None
             made.metadata.annotations[annotation] = "m-1"
-        async with alone(EtcdManager(config, world), world=world) as peers:
+        async with alone(EtcdManager(config, environment), environment=environment) as peers:
             side = FakeInformer(made)
             side.behind(peers)
             lead(peers)
@@ -212,8 +218,8 @@ class TestNames:
 
 
 class TestReport:
-    async def test_report_is_written_on_change(self, world: Environment, cluster: ScriptedCluster) -> None:
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+    async def test_report_is_written_on_change(self, environment: Environment, cluster: ScriptedCluster) -> None:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
@@ -230,10 +236,10 @@ class TestReport:
             assert [one.why for one in side.report.members] == ["", "", "it is dead"]
 
     async def test_missing_config_map_is_logged_and_tolerated(
-        self, world: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
+        self, environment: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
     ) -> None:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = FakeInformer(*THREE)
             side.no_config_map = True
             side.behind(peers)
@@ -246,11 +252,11 @@ class TestReport:
             await asyncio.sleep(15)
             assert side.report is not None
 
-    async def test_gauge_values(self, world: Environment, cluster: ScriptedCluster) -> None:
+    async def test_gauge_values(self, environment: Environment, cluster: ScriptedCluster) -> None:
         cluster.add(4, learner=True)
         cluster.probes[4] = cluster.probes[3] = DEAD
-        module = EtcdManager(CONFIG, world)
-        async with alone(module, world=world) as peers:
+        module = EtcdManager(CONFIG, environment)
+        async with alone(module, environment=environment) as peers:
             FakeInformer(*THREE).behind(peers)
             lead(peers)
             await asyncio.sleep(16)
@@ -266,11 +272,11 @@ class TestReport:
             assert module.gauges == {}
 
     async def test_bad_endpoint_is_logged_once_and_reported(
-        self, world: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
+        self, environment: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
     ) -> None:
         caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
         cluster.endpoint_problems = {"nonsense": "nonsense is not a client URL of etcd"}
-        async with alone(EtcdManager(CONFIG, world), world=world) as peers:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)

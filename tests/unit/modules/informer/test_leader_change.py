@@ -30,7 +30,9 @@ class Replica:
         self.calls: list[str] = []
         config = msgspec.structs.replace(harness.reach, pod=name, lease=Lease(identity=name))
         self.informer = Informer(
-            config, harness.world, lambda connection, _: MemoryClient(connection, 60, harness.application, self._guard)
+            config,
+            harness.environment,
+            lambda connection, _: MemoryClient(connection, 60, harness.application, self._guard),
         )
 
     async def _guard(self, method: str, path: str, carry_out: Callable[[], Awaitable[None]]) -> None:
@@ -44,8 +46,8 @@ class Replica:
 
 
 @pytest.fixture
-async def harness(world: Environment) -> CloudHarness:
-    one = CloudHarness(world, ("a",))
+async def harness(environment: Environment) -> CloudHarness:
+    one = CloudHarness(environment, ("a",))
     for name in ("old", "new"):
         await Pods(one.admin).made(name)
     return one

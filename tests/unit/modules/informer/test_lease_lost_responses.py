@@ -25,9 +25,9 @@ LEASE = f"/apis/coordination.k8s.io/v1/namespaces/{CONFIG.namespace}/leases/{CON
 class Claim:
     """One election candidate with the default settings, on an in-memory API server."""
 
-    def __init__(self, world: Environment, lost: Callable[[int], bool]) -> None:
+    def __init__(self, environment: Environment, lost: Callable[[int], bool]) -> None:
         """Create the candidate. `lost` selects the renewals, counted from 1, whose response never arrives."""
-        clock = lambda: datetime.fromtimestamp(world.now(), UTC)  # noqa: E731
+        clock = lambda: datetime.fromtimestamp(environment.now(), UTC)  # noqa: E731
         application = Application([*builtin.KINDS], 1000, 60.0, "", clock)
         application.make_namespace(CONFIG.namespace)
         self.client = MemoryClient(Connection(CONFIG), 30.0, application.asgi(), self._guard)
@@ -35,7 +35,7 @@ class Claim:
         """The announced leadership expiry times. 0.0 marks a loss."""
         self.renewals = 0
         self._lost = lost
-        self.leadership = LeaderElector(self.client, CONFIG, world, self.announced.append)
+        self.leadership = LeaderElector(self.client, CONFIG, environment, self.announced.append)
 
     async def _guard(self, method: str, _: str, carry_out: Callable[[], Awaitable[None]]) -> None:
         await carry_out()
@@ -56,17 +56,17 @@ class Claim:
 
 
 @pytest.mark.parametrize("jitter", [0.0, 0.5, 0.999])
-async def test_one_lost_response_does_not_end_leadership(world: Environment, jitter: float) -> None:
-    claim = Claim(msgspec.structs.replace(world, random=lambda: jitter), lambda number: number % 5 == 0)
+async def test_one_lost_response_does_not_end_leadership(environment: Environment, jitter: float) -> None:
+    claim = Claim(msgspec.structs.replace(environment, random=lambda: jitter), lambda number: number % 5 == 0)
     await claim.run(300)
     assert claim.renewals > 60
     assert 0.0 not in claim.announced
 
 
 async def test_lease_is_released_after_unanswered_renewal(
-    world: Environment,
+    environment: Environment,
 ) -> None:
-    claim = Claim(world, lambda number: number == 3)
+    claim = Claim(environment, lambda number: number == 3)
     await claim.run(7)
     assert claim.renewals == 3
     await claim.leadership.release()

@@ -31,24 +31,24 @@ class Server:
 
 
 @asynccontextmanager
-async def recording(world: Environment, busy: Any) -> AsyncIterator[tuple[Recorder, Server]]:
+async def recording(environment: Environment, busy: Any) -> AsyncIterator[tuple[Recorder, Server]]:
     server = Server()
-    recorder = Recorder(cast("Client", server), world, lambda: math.inf, busy)
+    recorder = Recorder(cast("Client", server), environment, lambda: math.inf, busy)
     task = asyncio.create_task(recorder.run())
     yield recorder, server
     task.cancel()
 
 
-async def test_events_wait_for_urgent_writes(world: Environment) -> None:
+async def test_events_wait_for_urgent_writes(environment: Environment) -> None:
     loop = asyncio.get_running_loop()
-    async with recording(world, lambda: loop.time() < 0.7) as (recorder, server):
+    async with recording(environment, lambda: loop.time() < 0.7) as (recorder, server):
         recorder.record(numbered_event(0))
         await asyncio.sleep(5)
     assert 0.7 <= server.at[0] <= 0.8
 
 
-async def test_small_batches_are_written_under_constant_load(world: Environment) -> None:
-    async with recording(world, lambda: True) as (recorder, server):
+async def test_small_batches_are_written_under_constant_load(environment: Environment) -> None:
+    async with recording(environment, lambda: True) as (recorder, server):
         for number in range(100):
             recorder.record(numbered_event(number))
         await asyncio.sleep(3.5)
@@ -57,9 +57,9 @@ async def test_small_batches_are_written_under_constant_load(world: Environment)
         assert len(server.at) == 100, "who ends does not wait"
 
 
-async def test_queue_holds_events_of_largest_fleet(world: Environment) -> None:
+async def test_queue_holds_events_of_largest_fleet(environment: Environment) -> None:
     """Queue two Events for each of 10,000 nodes before any is written."""
-    async with recording(world, lambda: True) as (recorder, server):
+    async with recording(environment, lambda: True) as (recorder, server):
         for number in range(20_000):
             recorder.record(numbered_event(number))
         await recorder.flush()

@@ -19,10 +19,10 @@ pytestmark = pytest.mark.virtual_time
 
 
 async def with_backup(
-    world: Environment, monkeypatch: pytest.MonkeyPatch
+    environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> tuple[CloudHarness, CloudHarness, Callable[[], None]]:
     """Return a cluster, its backup, and a function that routes the informer's new calls to the backup."""
-    harness, backup = CloudHarness(world, ("a",)), CloudHarness(world, ("a",))
+    harness, backup = CloudHarness(environment, ("a",)), CloudHarness(environment, ("a",))
     for one in (harness, backup):
         await one.furnish()
     serving = [harness.application]
@@ -35,12 +35,14 @@ async def with_backup(
 
 
 @pytest.mark.parametrize("found_by", ["a fresh list", "a write"])
-async def test_restore_restarts_all_watches(world: Environment, monkeypatch: pytest.MonkeyPatch, found_by: str) -> None:
-    harness, backup, restore = await with_backup(world, monkeypatch)
+async def test_restore_restarts_all_watches(
+    environment: Environment, monkeypatch: pytest.MonkeyPatch, found_by: str
+) -> None:
+    harness, backup, restore = await with_backup(environment, monkeypatch)
     for number in range(20):
         await harness.admin.patch(f"{NODES}/a", b'{"metadata":{"labels":{"lost":"%d"}}}' % number, MERGE_PATCH)
     node = await harness.get(f"{NODES}/a")
-    async with alone(Informer(harness.reach, world, harness.client_of(EffectLog(0, False)))) as peers:
+    async with alone(Informer(harness.reach, environment, harness.client_of(EffectLog(0, False)))) as peers:
         await asyncio.sleep(1)
         restore()
         await (peers.ask(cordon(node)) if found_by == "a write" else peers.ask(ListJobs(fresh=True)))
@@ -56,11 +58,11 @@ async def test_restore_restarts_all_watches(world: Environment, monkeypatch: pyt
 
 
 async def test_fresh_list_detects_restore_after_only_bookmarks(
-    world: Environment, monkeypatch: pytest.MonkeyPatch
+    environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No job has changed since the backup, which is normal between upgrades."""
-    harness, backup, restore = await with_backup(world, monkeypatch)
-    async with alone(Informer(harness.reach, world, harness.client_of(EffectLog(0, False)))) as peers:
+    harness, backup, restore = await with_backup(environment, monkeypatch)
+    async with alone(Informer(harness.reach, environment, harness.client_of(EffectLog(0, False)))) as peers:
         await asyncio.sleep(600)  # only Lease renewals raise the revision
         restore()
         await peers.ask(ListJobs(fresh=True))  # as a new leader does

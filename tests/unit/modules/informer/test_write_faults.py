@@ -257,9 +257,9 @@ async def test_task_exception_fails_module_unwrapped(kube: ApiFixture) -> None:
     def broken() -> float:
         raise ZeroDivisionError("chance is out of order")
 
-    world = Environment(random=broken)
+    environment = Environment(random=broken)
     with pytest.raises(ExceptionGroup) as failed:
-        async with alone(Informer(kube.config(), world), ready=False) as peers:
+        async with alone(Informer(kube.config(), environment), ready=False) as peers:
             await asyncio.wait_for(peers.heard(LeadershipChanged), 20)
     assert failed.group_contains(ZeroDivisionError, match="chance is out of order", depth=1)
 

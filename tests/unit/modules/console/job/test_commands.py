@@ -19,7 +19,7 @@ from beehive_cli.root import run
 from modules.console.job.client import Found, Jobs
 from modules.console.job.watch import Redrawn, screen
 from modules.demo.apiserver.server import Config, Server
-from tests.support.console.jobs import done, flying, seen
+from tests.support.console.jobs import done, in_progress, job_with
 from tests.support.fakes.jobs import START, an_entry
 
 JOBS = "/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs"
@@ -330,7 +330,7 @@ def test_terminal_gets_live_table(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TERM", "xterm")
     written = io.StringIO()
     console = Console(file=written, force_terminal=True, width=100, height=12, color_system="standard")
-    job = seen(*done(30), flying("busy", "Check"), an_entry("bad", "Failure", reason="x" * 300))
+    job = job_with(*done(30), in_progress("busy", "Check"), an_entry("bad", "Failure", reason="x" * 300))
     shown = screen(console, lambda: START + 240)
     assert isinstance(shown, Redrawn)
     with shown:

@@ -4,14 +4,14 @@ import json
 
 from beehive.environment import rfc3339
 from modules.console.job.logs import Event, Line, ObjectReference, foreign_writer_warning, lines
-from tests.support.console.jobs import seen
+from tests.support.console.jobs import job_with
 from tests.support.fakes.jobs import START, an_entry, result
 
 FLOW = (result("Check", at=START + 20), result("Upgrade", ok=False, reason="exited with code 1", at=START + 30))
 BAD = an_entry(
     "a", "Failure", reason_code="RolledBack", reason="rolled back", action_flow=FLOW, since=rfc3339(START + 40)
 )
-JOB = seen(BAD, an_entry("b", "Pending"))
+JOB = job_with(BAD, an_entry("b", "Pending"))
 
 
 def event(uid: str, kind: str, name: str, reason: str, message: str, at: float, count: int = 1) -> Event:

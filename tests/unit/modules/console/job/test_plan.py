@@ -9,7 +9,7 @@ from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJ
 from beehive.errors import RejectedError
 from modules.console.job.plan import Preview, lines, plain, preview
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, plan
-from tests.support.console.jobs import seen
+from tests.support.console.jobs import job_with
 from tests.support.fakes.jobs import NEW, START, a_job, a_node, an_entry, phases, with_status
 
 
@@ -45,7 +45,7 @@ def test_missing_node_can_exhaust_failure_budget() -> None:
 
 
 def test_node_in_another_job_waits() -> None:
-    other = seen(an_entry("a", "InProgress"), an_entry("b", "Pending"), begun=START - 60)
+    other = job_with(an_entry("a", "InProgress"), an_entry("b", "Pending"), begun=START - 60)
     told = planned(a_job("a", "b", "c", name="south"), other, a={}, b={}, c={})
     assert told.upgraded == 1
     assert [(group.phase, group.why, group.nodes) for group in told.groups] == [
@@ -55,7 +55,7 @@ def test_node_in_another_job_waits() -> None:
 
 
 def test_finished_job_does_not_block() -> None:
-    other = seen(an_entry("a", "Failure"), phase="Failure", begun=START - 60)
+    other = job_with(an_entry("a", "Failure"), phase="Failure", begun=START - 60)
     assert planned(a_job("a", name="south"), other, a={}).upgraded == 1
 
 
@@ -99,7 +99,7 @@ def test_all_etcd_nodes_are_planned() -> None:
 
 
 def test_job_does_not_wait_for_itself() -> None:
-    told = planned(a_job("a"), seen(an_entry("a", "InProgress"), begun=START - 60), a={})
+    told = planned(a_job("a"), job_with(an_entry("a", "InProgress"), begun=START - 60), a={})
     assert told.upgraded == 1
     assert lines(told)[-1] == "Job north already exists. This is what a new job in its place would do."
 
@@ -127,7 +127,7 @@ def test_preview_matches_planner(on_offline: str) -> None:
 
 
 def test_blocking_job_is_named_while_node_is_not_ready() -> None:
-    north = seen(an_entry("a", "InProgress"), begun=START - 60)
+    north = job_with(an_entry("a", "InProgress"), begun=START - 60)
     told = planned(a_job("a", name="south"), north, a={"ready": False})
     assert [(group.phase, group.why) for group in told.groups] == [("Pending", "job north comes first")]
 

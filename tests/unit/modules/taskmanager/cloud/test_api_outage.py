@@ -25,15 +25,15 @@ WEBHOOK = Reply(400, b'{"message":"admission webhook freeze denied the request"}
 POLICY = Reply(422, b'{"reason":"Invalid","details":{"causes":[{"message":"ValidatingAdmissionPolicy denied it"}]}}')
 
 
-def connected(world: Environment, *nodes: str) -> Cluster:
-    cluster = Cluster(world, *nodes)
+def connected(environment: Environment, *nodes: str) -> Cluster:
+    cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
     return cluster
 
 
 @pytest.mark.parametrize("reply", [WEBHOOK, POLICY, Reply(404, b"404 page not found")])
-async def test_report_is_stored_after_a_transient_rejection(world: Environment, reply: Reply) -> None:
-    cluster = connected(world, "a")
+async def test_report_is_stored_after_a_transient_rejection(environment: Environment, reply: Reply) -> None:
+    cluster = connected(environment, "a")
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
@@ -48,8 +48,8 @@ async def test_report_is_stored_after_a_transient_rejection(world: Environment, 
 
 @pytest.mark.parametrize("outage", [302, 312, 322])
 @pytest.mark.parametrize("kind", [PatchJobStatus, PatchNode])
-async def test_writes_resume_soon_after_an_outage(world: Environment, kind: type[Write], outage: float) -> None:
-    cluster = connected(world, "a")
+async def test_writes_resume_soon_after_an_outage(environment: Environment, kind: type[Write], outage: float) -> None:
+    cluster = connected(environment, "a")
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
         await cluster.rest()
@@ -85,8 +85,8 @@ async def must_have_their_whole_time(cluster: Cluster) -> None:
     ("answer", "outage"),
     [(answer, outage) for answer in (unreachable(None), FORBIDDEN) for outage in (275, 298, 300.5, 306, 402, 407)],
 )
-async def test_outage_before_cordon_fails_no_node(world: Environment, answer: object, outage: float) -> None:
-    cluster = connected(world, "a", "b")
+async def test_outage_before_cordon_fails_no_node(environment: Environment, answer: object, outage: float) -> None:
+    cluster = connected(environment, "a", "b")
     fail_from_the_first_cordon(cluster, answer)
     async with cluster.planner(SHIPPED):
         cluster.apply("a", "b", concurrency=2)
@@ -94,8 +94,8 @@ async def test_outage_before_cordon_fails_no_node(world: Environment, answer: ob
         await must_have_their_whole_time(cluster)
 
 
-async def test_assignment_found_after_outage_fails_no_node(world: Environment) -> None:
-    cluster = connected(world, "a", "b")
+async def test_assignment_found_after_outage_fails_no_node(environment: Environment) -> None:
+    cluster = connected(environment, "a", "b")
 
     def stores_the_marks_and_goes(request: Write) -> object:
         if cluster.status().phase != "Init":
@@ -111,8 +111,8 @@ async def test_assignment_found_after_outage_fails_no_node(world: Environment) -
         await must_have_their_whole_time(cluster)
 
 
-async def test_abort_ends_a_job_whose_cordon_hangs(world: Environment) -> None:
-    cluster = connected(world, "a")
+async def test_abort_ends_a_job_whose_cordon_hangs(environment: Environment) -> None:
+    cluster = connected(environment, "a")
     cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
@@ -122,8 +122,8 @@ async def test_abort_ends_a_job_whose_cordon_hangs(world: Environment) -> None:
         assert phases(cluster.status()) == {"a": "Failure/CordonFailed"}, "it was never told, so it is not silent"
 
 
-async def test_outage_before_cordon_spares_a_previously_busy_node(world: Environment) -> None:
-    cluster = connected(world, "a")
+async def test_outage_before_cordon_spares_a_previously_busy_node(environment: Environment) -> None:
+    cluster = connected(environment, "a")
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
         await cluster.rest()
@@ -137,8 +137,8 @@ async def test_outage_before_cordon_spares_a_previously_busy_node(world: Environ
 
 
 @pytest.mark.parametrize("end", ["it passes", "the job is deleted"])
-async def test_node_patch_warning_lasts_only_while_it_applies(world: Environment, end: str) -> None:
-    cluster = connected(world, "a", "b")
+async def test_node_patch_warning_lasts_only_while_it_applies(environment: Environment, end: str) -> None:
+    cluster = connected(environment, "a", "b")
     cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
     async with cluster.planner(SHIPPED):
         cluster.apply("a", "b", concurrency=2)
@@ -151,12 +151,12 @@ async def test_node_patch_warning_lasts_only_while_it_applies(world: Environment
         await cluster.until(lambda: not cluster.manager.warning, "it is said no more", limit=BACK)
 
 
-async def test_long_outage_does_not_accumulate_statuses(world: Environment) -> None:
+async def test_long_outage_does_not_accumulate_statuses(environment: Environment) -> None:
     def statuses() -> int:
         gc.collect()
         return sum(len(one.unanswered) for one in gc.get_objects() if type(one) is JobState)
 
-    cluster = connected(world, "a")
+    cluster = connected(environment, "a")
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
         await cluster.rest()
@@ -166,8 +166,8 @@ async def test_long_outage_does_not_accumulate_statuses(world: Environment) -> N
         assert statuses() - before <= 1
 
 
-async def test_first_of_many_unanswered_writes_is_recognised(world: Environment) -> None:
-    cluster = connected(world, "a")
+async def test_first_of_many_unanswered_writes_is_recognised(environment: Environment) -> None:
+    cluster = connected(environment, "a")
 
     def stores_and_goes(request: Write) -> object:
         cluster.store.patched(request)
@@ -186,9 +186,9 @@ async def test_first_of_many_unanswered_writes_is_recognised(world: Environment)
 
 
 async def test_cordon_still_rejected_after_outage_fails_the_node(
-    world: Environment,
+    environment: Environment,
 ) -> None:
-    cluster = connected(world, "a")
+    cluster = connected(environment, "a")
     fail_from_the_first_cordon(cluster, FORBIDDEN)
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
@@ -197,8 +197,8 @@ async def test_cordon_still_rejected_after_outage_fails_the_node(
         await cluster.until(lambda: phases(cluster.status()) == {"a": "Failure/CordonFailed"}, "it fails", limit=25)
 
 
-async def test_no_uncordon_before_jobs_are_listed(world: Environment) -> None:
-    cluster = connected(world, "a")
+async def test_no_uncordon_before_jobs_are_listed(environment: Environment) -> None:
+    cluster = connected(environment, "a")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=600)
         await cluster.until(cluster.started, "it is told")
@@ -214,8 +214,8 @@ async def test_no_uncordon_before_jobs_are_listed(world: Environment) -> None:
 
 
 @pytest.mark.parametrize("answer", [Unreachable("failed calling webhook"), Rejected("a webhook says no")])
-async def test_status_explains_a_failing_cordon(world: Environment, answer: Unreachable | Rejected) -> None:
-    cluster = connected(world, "a", "b")
+async def test_status_explains_a_failing_cordon(environment: Environment, answer: Unreachable | Rejected) -> None:
+    cluster = connected(environment, "a", "b")
     cluster.tampers = lambda write: answer if isinstance(write, PatchNode) and write.name == "a" else None
     async with cluster.planner(SHIPPED):
         cluster.apply("a", "b", concurrency=2)
@@ -229,8 +229,8 @@ async def test_status_explains_a_failing_cordon(world: Environment, answer: Unre
         assert (cluster.started(), cluster.status().waiting) == (["b#1", "a#1"], "a (started), b (started)")
 
 
-async def test_changing_cordon_error_causes_few_writes(world: Environment) -> None:
-    cluster, ports = connected(world, "a"), count(40_000)
+async def test_changing_cordon_error_causes_few_writes(environment: Environment) -> None:
+    cluster, ports = connected(environment, "a"), count(40_000)
     cluster.tampers = lambda write: Unreachable(f"tcp :{next(ports)}: reset") if isinstance(write, PatchNode) else None
     async with cluster.planner(SHIPPED):
         cluster.apply("a")
@@ -240,8 +240,8 @@ async def test_changing_cordon_error_causes_few_writes(world: Environment) -> No
 
 
 @pytest.mark.parametrize("kind", [PatchJob, PatchJobStatus])
-async def test_older_job_that_cannot_start_does_not_block_others(world: Environment, kind: type[Write]) -> None:
-    cluster = connected(world, "a")
+async def test_older_job_that_cannot_start_does_not_block_others(environment: Environment, kind: type[Write]) -> None:
+    cluster = connected(environment, "a")
     cluster.tampers = lambda write: FORBIDDEN if isinstance(write, kind) and write.name == "north" else None
     async with cluster.planner(SHIPPED):
         cluster.apply("a")

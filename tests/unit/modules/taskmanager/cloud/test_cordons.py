@@ -29,8 +29,8 @@ async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("end", ["success", "failure", "timeout", "abort", "deletion"])
 @pytest.mark.parametrize("was", [False, True])
-async def test_unschedulable_is_restored(world: Environment, end: str, was: bool) -> None:
-    cluster = Cluster(world, "a")
+async def test_unschedulable_is_restored(environment: Environment, end: str, was: bool) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         cluster.change_node("a", unschedulable=was)
         await in_flight(cluster, "a")
@@ -53,8 +53,10 @@ async def test_unschedulable_is_restored(world: Environment, end: str, was: bool
 
 @pytest.mark.parametrize("owner", ["left it", "had cordoned it before", "uncordons it during"])
 @pytest.mark.parametrize("how", ["leader changes", "restarts", "job is gone", "job is made again"])
-async def test_unschedulable_is_restored_after_controller_downtime(world: Environment, how: str, owner: str) -> None:
-    cluster = Cluster(world, "a")
+async def test_unschedulable_is_restored_after_controller_downtime(
+    environment: Environment, how: str, owner: str
+) -> None:
+    cluster = Cluster(environment, "a")
     was = owner == "had cordoned it before"
     async with cluster.planner():
         cluster.change_node("a", unschedulable=was)
@@ -91,8 +93,8 @@ async def end_of(cluster: Cluster, was: bool, spoken: bool = True) -> None:
     assert bool(cluster.history("a")) is spoken
 
 
-async def test_uncordon_when_job_vanished_during_downtime(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_uncordon_when_job_vanished_during_downtime(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
     del cluster.store.jobs["north"]
@@ -101,8 +103,8 @@ async def test_uncordon_when_job_vanished_during_downtime(world: Environment) ->
         assert not cluster.is_cordoned("a")
 
 
-async def test_next_leader_finishes_uncordon_and_history(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_next_leader_finishes_uncordon_and_history(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
@@ -114,8 +116,8 @@ async def test_next_leader_finishes_uncordon_and_history(world: Environment) -> 
         assert (cluster.is_cordoned("a"), cluster.history("a")) == (False, f"{OLD}->{NEW}")
 
 
-async def test_uncordon_during_the_job_is_respected(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_uncordon_during_the_job_is_respected(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.change_node("a", unschedulable=False)
@@ -127,8 +129,8 @@ async def test_uncordon_during_the_job_is_respected(world: Environment) -> None:
         assert cluster.writes(PatchNode) == 3, "the cordon, the note that it was lifted, the end"
 
 
-async def test_keep_cordoned_annotation_is_respected(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_keep_cordoned_annotation_is_respected(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         notes = cluster.store.nodes["a"].metadata.annotations or {}
@@ -138,8 +140,8 @@ async def test_keep_cordoned_annotation_is_respected(world: Environment) -> None
         assert cluster.is_cordoned("a")
 
 
-async def test_other_annotations_are_preserved(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_other_annotations_are_preserved(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         cluster.change_node("a", annotations={"theirs": "1", HISTORY: "v1.21.0->v1.22.0"})
         await in_flight(cluster, "a")
@@ -151,8 +153,8 @@ async def test_other_annotations_are_preserved(world: Environment) -> None:
         }
 
 
-async def test_invalid_cordon_annotation_is_removed(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_invalid_cordon_annotation_is_removed(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.change_node("a", annotations={CORDON: "rubbish"}, unschedulable=True)
@@ -163,8 +165,8 @@ async def test_invalid_cordon_annotation_is_removed(world: Environment) -> None:
 # ---- conflicts and rejections ---------------------------------------------------------------------------------------
 
 
-async def test_cordon_is_recomputed_after_a_conflict(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_cordon_is_recomputed_after_a_conflict(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     touched: list[object] = []
 
     def touch_first(request: Write) -> object:
@@ -183,14 +185,14 @@ async def test_cordon_is_recomputed_after_a_conflict(world: Environment) -> None
         assert (cluster.store.nodes["a"].metadata.labels or {})["n"] == "2"
 
 
-async def test_rejected_cordon_fails_node_at_its_deadline(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_rejected_cordon_fails_node_at_its_deadline(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     tries: list[float] = []
 
     def refuse(request: Write) -> object:
         if isinstance(request, PatchNode) and request.name == "a":
-            tries.append(world.now())
+            tries.append(environment.now())
             return Rejected("admission webhook nodes.example.com denied the request")
         return None
 
@@ -205,8 +207,8 @@ async def test_rejected_cordon_fails_node_at_its_deadline(world: Environment) ->
         await cluster.until(lambda: cluster.status().phase == "Completed", "the job ends")
 
 
-async def test_delayed_cordon_starts_the_node(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_delayed_cordon_starts_the_node(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
     cluster.connect("a")
     async with cluster.planner():
@@ -217,8 +219,8 @@ async def test_delayed_cordon_starts_the_node(world: Environment) -> None:
         await cluster.until(cluster.started, "it is told at last", limit=35)
 
 
-async def test_rejected_uncordon_is_retried_after_job_ends(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_rejected_uncordon_is_retried_after_job_ends(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchNode) else None
@@ -229,8 +231,8 @@ async def test_rejected_uncordon_is_retried_after_job_ends(world: Environment) -
         await cluster.until(lambda: not cluster.is_cordoned("a"), "it is undone when it can", limit=35)
 
 
-async def test_upgrade_continues_when_node_is_deleted(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_upgrade_continues_when_node_is_deleted(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         node = cluster.store.nodes.pop("a")
@@ -245,8 +247,8 @@ async def test_upgrade_continues_when_node_is_deleted(world: Environment) -> Non
         assert len(cluster.peers.all_of(PatchNode)) == 1, "nothing is patched that is not there"
 
 
-async def test_recreated_node_is_cordoned_again(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_recreated_node_is_cordoned_again(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         old = cluster.store.nodes.pop("a")
@@ -258,9 +260,9 @@ async def test_recreated_node_is_cordoned_again(world: Environment) -> None:
         await cluster.until(lambda: not cluster.is_cordoned("a"), "and uncordoned")
 
 
-async def test_cordons_run_concurrently_up_to_the_limit(world: Environment) -> None:
+async def test_cordons_run_concurrently_up_to_the_limit(environment: Environment) -> None:
     names = [f"n{number}" for number in range(200)]
-    cluster = Cluster(world, *names)
+    cluster = Cluster(environment, *names)
     now = most = 0
 
     async def slow(request: Write) -> object:
@@ -274,17 +276,17 @@ async def test_cordons_run_concurrently_up_to_the_limit(world: Environment) -> N
 
     cluster.tampers = slow
     async with cluster.planner():
-        begin = world.now()
+        begin = environment.now()
         await in_flight(cluster, *names)
         assert most == 32
-        assert world.now() - begin < 1.1, "ten round trips"
+        assert environment.now() - begin < 1.1, "ten round trips"
 
 
 # ---- two jobs ----------------------------------------------------------------------------------------------------
 
 
-async def test_node_passes_from_one_job_to_the_next(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_node_passes_from_one_job_to_the_next(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.apply("a", name="south", version="v1.24.0")
@@ -298,8 +300,8 @@ async def test_node_passes_from_one_job_to_the_next(world: Environment) -> None:
         assert cluster.history("a") == f"{OLD}->{NEW};{NEW}->v1.24.0"
 
 
-async def test_quorum_critical_node_waits(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_quorum_critical_node_waits(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.peers.publish(QuorumEvaluated(critical_nodes=("a",)))
@@ -313,8 +315,8 @@ async def test_quorum_critical_node_waits(world: Environment) -> None:
 # ---- deletion ----------------------------------------------------------------------------------------------------
 
 
-async def test_deletion_cancels_and_uncordons_nodes(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_deletion_cancels_and_uncordons_nodes(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a", "b")
         cluster.delete()
@@ -327,8 +329,8 @@ async def test_deletion_cancels_and_uncordons_nodes(world: Environment) -> None:
         await cluster.until(lambda: cluster.seen() == ["a#1.4"], "a late report is acknowledged")
 
 
-async def test_deletion_does_not_hang_on_a_failing_uncordon(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_deletion_does_not_hang_on_a_failing_uncordon(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchNode) else None
@@ -338,8 +340,8 @@ async def test_deletion_does_not_hang_on_a_failing_uncordon(world: Environment) 
         await cluster.until(lambda: not cluster.is_cordoned("a"), "and the rule undoes it afterwards", limit=65)
 
 
-async def test_deletion_answers_a_pending_post(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_deletion_answers_a_pending_post(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         await cluster.say("a", success(**MINE), "", ticket=3)
@@ -348,8 +350,8 @@ async def test_deletion_answers_a_pending_post(world: Environment) -> None:
         await cluster.until(lambda: len(cluster.answers()) == 1, "who waits is answered")
 
 
-async def test_finished_job_is_deleted_at_once(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_finished_job_is_deleted_at_once(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         await cluster.say("a", success(**MINE))
@@ -359,8 +361,8 @@ async def test_finished_job_is_deleted_at_once(world: Environment) -> None:
         await cluster.until(lambda: "north" not in cluster.store.jobs, "it is gone", limit=1)
 
 
-async def test_deletion_during_downtime_completes_after_restart(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_deletion_during_downtime_completes_after_restart(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.peers.said.clear()
@@ -373,8 +375,8 @@ async def test_deletion_during_downtime_completes_after_restart(world: Environme
         assert cluster.cancelled() == ["a#1"]
 
 
-async def test_rejected_finalizer_blocks_start_and_is_retried(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_rejected_finalizer_blocks_start_and_is_retried(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchJob) else None
     async with cluster.planner():

@@ -21,8 +21,8 @@ def sentence(cluster: Cluster) -> str:
     return accepted.message if accepted else ""
 
 
-async def test_one_lookup_and_nodes_get_only_the_digests(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_one_lookup_and_nodes_get_only_the_digests(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.peers.answer(LookUpDigests, lambda _: Digests(FOUND))
@@ -36,9 +36,9 @@ async def test_one_lookup_and_nodes_get_only_the_digests(world: Environment) -> 
     assert not any(word in repr(orders) for word in ("secret", "r.io"))
 
 
-async def test_new_leader_keeps_the_stored_digests(world: Environment) -> None:
+async def test_new_leader_keeps_the_stored_digests(environment: Environment) -> None:
     """The tag may have moved meanwhile, but all nodes of a job must get the same image."""
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.peers.answer(LookUpDigests, lambda _: Digests(FOUND))
@@ -51,8 +51,8 @@ async def test_new_leader_keeps_the_stored_digests(world: Environment) -> None:
     assert [one.spec.digests for _, one in cluster.told if isinstance(one, StartTask)] == [FOUND, FOUND]
 
 
-async def test_permanent_lookup_error_fails_the_job(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_permanent_lookup_error_fails_the_job(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io:5000 may not be asked"))
@@ -65,8 +65,8 @@ async def test_permanent_lookup_error_fails_the_job(world: Environment) -> None:
     assert cluster.started() == []
 
 
-async def test_transient_lookup_error_is_reported_and_retried(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_transient_lookup_error_is_reported_and_retried(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     answers: list[DigestsResult] = [NoDigests("registry r.io did not answer", may_pass=True)] * 2
     async with cluster.planner():
@@ -80,8 +80,8 @@ async def test_transient_lookup_error_is_reported_and_retried(world: Environment
         )
 
 
-async def test_job_fails_after_five_transient_errors(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_job_fails_after_five_transient_errors(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io did not answer", may_pass=True))
@@ -91,9 +91,9 @@ async def test_job_fails_after_five_transient_errors(world: Environment) -> None
     assert sentence(cluster).endswith("registry r.io did not answer; gave up after 5 tries")
 
 
-async def test_retry_starts_a_job_whose_lookup_failed(world: Environment) -> None:
+async def test_retry_starts_a_job_whose_lookup_failed(environment: Environment) -> None:
     """Such a job has no entries to retry, so it must start as if it were new."""
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io did not answer", may_pass=True))
@@ -109,8 +109,8 @@ async def test_retry_starts_a_job_whose_lookup_failed(world: Environment) -> Non
         assert sentence(cluster) == "1 node selected, 0 of them failed or skipped without being started"
 
 
-async def test_deletion_stops_the_lookup(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_deletion_stops_the_lookup(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io did not answer", may_pass=True))
@@ -123,8 +123,8 @@ async def test_deletion_stops_the_lookup(world: Environment) -> None:
         assert len(cluster.peers.all_of(LookUpDigests)) == asked
 
 
-async def test_older_job_keeps_priority_during_its_lookup(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_older_job_keeps_priority_during_its_lookup(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.peers.answer(LookUpDigests, lambda _: asyncio.sleep(5, Digests(FOUND)))

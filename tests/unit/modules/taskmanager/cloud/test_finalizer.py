@@ -30,8 +30,8 @@ async def start(cluster: Cluster, **spec) -> dict[str, str]:
     return {"job": "north", "uid": job.metadata.uid}
 
 
-async def test_released_after_the_last_cordon_is_undone(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_released_after_the_last_cordon_is_undone(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         job = await start(cluster)
         cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchNode) else None
@@ -44,8 +44,8 @@ async def test_released_after_the_last_cordon_is_undone(world: Environment) -> N
         assert not cluster.is_cordoned("a")
 
 
-async def test_released_from_a_job_that_an_earlier_version_finished(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_released_from_a_job_that_an_earlier_version_finished(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await cluster.say("a", success(**await start(cluster)))
         await cluster.rest()
@@ -55,8 +55,8 @@ async def test_released_from_a_job_that_an_earlier_version_finished(world: Envir
         assert finalizers(cluster) == ("example.com/archive",)
 
 
-async def test_retry_restores_finalizer_before_the_job_reopens(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_retry_restores_finalizer_before_the_job_reopens(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         job = await start(cluster)
         await cluster.say("a", rolled_back(**job))
@@ -73,9 +73,9 @@ async def test_retry_restores_finalizer_before_the_job_reopens(world: Environmen
         await cluster.until(lambda: not finalizers(cluster), "it is released again", limit=30)
 
 
-async def test_no_write_loop_if_another_controller_readds_it(world: Environment) -> None:
+async def test_no_write_loop_if_another_controller_readds_it(environment: Environment) -> None:
     """KubeEdge's controller uses the same finalizer and adds it to every job that lacks it."""
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await cluster.say("a", success(**await start(cluster)))
         await cluster.until(lambda: not finalizers(cluster), "the finalizer is released", limit=30)
@@ -88,8 +88,8 @@ async def test_no_write_loop_if_another_controller_readds_it(world: Environment)
         await cluster.until(lambda: not cluster.store.jobs, "a deletion still completes", limit=5)
 
 
-async def test_a_rejected_release_does_not_block_a_late_report(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_a_rejected_release_does_not_block_a_late_report(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         job = await start(cluster, timeout_seconds=10)
         cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchJob) else None
@@ -99,8 +99,8 @@ async def test_a_rejected_release_does_not_block_a_late_report(world: Environmen
         await cluster.until(lambda: cluster.entry("a").phase == "Successful", "the report is stored", limit=30)
 
 
-async def test_lost_release_response_leaves_no_warning(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_lost_release_response_leaves_no_warning(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
 
     def lose_the_response(request: Write) -> object:
         return unreachable(cluster.commit(request)) if isinstance(request, PatchJob) else None

@@ -14,9 +14,9 @@ pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def test_only_the_final_status_stays_in_memory(world: Environment) -> None:
+async def test_only_the_final_status_stays_in_memory(environment: Environment) -> None:
     """The previous status is just as large: 3 MB for 5,000 nodes."""
-    cluster = Cluster(world, "only-here")
+    cluster = Cluster(environment, "only-here")
     cluster.connect("only-here")
     async with cluster.planner():
         cluster.apply("only-here")

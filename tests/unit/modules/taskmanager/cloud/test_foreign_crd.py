@@ -44,8 +44,8 @@ def pruned(job: NodeUpgradeJob) -> NodeUpgradeJob:
     return replace(job, spec=spec, status=status)
 
 
-async def test_foreign_crd_is_reported_and_job_resumes_after_fix(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_foreign_crd_is_reported_and_job_resumes_after_fix(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     definition = OtherDefinition(cluster)
     async with cluster.planner():
@@ -61,9 +61,9 @@ async def test_foreign_crd_is_reported_and_job_resumes_after_fix(world: Environm
         assert cluster.manager.warning == ""
 
 
-async def test_crd_replaced_during_a_job_loses_nothing(world: Environment) -> None:
+async def test_crd_replaced_during_a_job_loses_nothing(environment: Environment) -> None:
     """A KubeEdge upgrade replaces Beehive's CRD with its own while nodes are being upgraded."""
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     definition = OtherDefinition(cluster, installed=False)
     async with cluster.planner():
@@ -84,9 +84,9 @@ async def test_crd_replaced_during_a_job_loses_nothing(world: Environment) -> No
         assert {one.attempt for one in cluster.status().node_status or ()} == {1}
 
 
-async def test_restart_under_foreign_crd_cancels_and_loses_nothing(world: Environment) -> None:
+async def test_restart_under_foreign_crd_cancels_and_loses_nothing(environment: Environment) -> None:
     """Under that CRD the job has no attempts and is not suspended. Both return at the same resourceVersion."""
-    cluster = Cluster(world, "a", "b", "c")
+    cluster = Cluster(environment, "a", "b", "c")
     cluster.connect("a", "b", "c")
     definition = OtherDefinition(cluster, installed=False)
     async with cluster.planner():
@@ -113,8 +113,8 @@ async def test_restart_under_foreign_crd_cancels_and_loses_nothing(world: Enviro
         assert cluster.entry("c").phase == "Pending", "the job is suspended"
 
 
-async def test_late_report_under_foreign_crd_is_not_acked(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_late_report_under_foreign_crd_is_not_acked(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")
@@ -131,8 +131,8 @@ async def test_late_report_under_foreign_crd_is_not_acked(world: Environment) ->
         assert (cluster.seen(), cluster.entry("a").phase) == (["a#1.4"], "Successful")
 
 
-async def test_deletion_under_foreign_crd_cancels_the_attempt(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_deletion_under_foreign_crd_cancels_the_attempt(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")

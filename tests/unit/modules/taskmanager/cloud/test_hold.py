@@ -20,9 +20,9 @@ COMMAND = "beehive job resume north"
 both_kinds = pytest.mark.parametrize("begun", [False, True], ids=["never-started", "in-progress"])
 
 
-def left_over(world, begun, age=DAY + 60):
+def left_over(environment, begun, age=DAY + 60):
     """Build a cluster with a job left by KubeEdge. If `begun`, edge-a is in progress and edge-b has failed."""
-    cluster = Cluster(world, "edge-a", "edge-b")
+    cluster = Cluster(environment, "edge-a", "edge-b")
     spec = NodeUpgradeJobSpec(version="v1.23.1", node_names=("edge-a", "edge-b"), failure_tolerate="0.5")
     job = cluster.store.add_job("north", spec)
     if begun:
@@ -37,7 +37,7 @@ def left_over(world, begun, age=DAY + 60):
 
 def backdate(cluster, age):
     job = cluster.store.jobs["north"]
-    metadata = replace(job.metadata, creation_timestamp=rfc3339(cluster.world.now() - age))
+    metadata = replace(job.metadata, creation_timestamp=rfc3339(cluster.environment.now() - age))
     cluster.store.jobs["north"] = replace(job, metadata=metadata)
 
 
@@ -51,8 +51,8 @@ def suspension(cluster):
 
 
 @both_kinds
-async def test_old_job_is_held_with_an_explanation(world, begun):
-    cluster = left_over(world, begun)
+async def test_old_job_is_held_with_an_explanation(environment, begun):
+    cluster = left_over(environment, begun)
     async with cluster.planner():
         await cluster.rest(1000)
         assert not touched(cluster)
@@ -61,15 +61,15 @@ async def test_old_job_is_held_with_an_explanation(world, begun):
         assert condition(cluster.status().conditions, "Progressing").status == "False"
         (event,) = cluster.peers.all_of(RecordEvent)
         assert (event.reason, event.warning) == ("Held", True)
-        described = " ".join(reasons(cluster.store.jobs["north"], world.now()))
+        described = " ".join(reasons(cluster.store.jobs["north"], environment.now()))
         for text in (cluster.status().waiting, event.note, described):
             assert "more than 24 hours old" in text
             assert COMMAND in text
 
 
 @both_kinds
-async def test_hold_and_release_survive_leader_changes(world, begun):
-    cluster = left_over(world, begun)
+async def test_hold_and_release_survive_leader_changes(environment, begun):
+    cluster = left_over(environment, begun)
     async with cluster.planner():
         await cluster.rest()
     async with cluster.planner():
@@ -88,8 +88,8 @@ async def test_hold_and_release_survive_leader_changes(world, begun):
 
 
 @both_kinds
-async def test_a_release_before_the_first_status_write_counts(world, begun):
-    cluster = left_over(world, begun)
+async def test_a_release_before_the_first_status_write_counts(environment, begun):
+    cluster = left_over(environment, begun)
     cluster.tampers = lambda write: None if isinstance(write, PatchJob | PatchNode) else unreachable(write)
     async with cluster.planner():
         await cluster.rest()
@@ -102,8 +102,8 @@ async def test_a_release_before_the_first_status_write_counts(world, begun):
 
 
 @both_kinds
-async def test_no_node_is_touched_while_the_hold_cannot_be_written(world, begun):
-    cluster = left_over(world, begun)
+async def test_no_node_is_touched_while_the_hold_cannot_be_written(environment, begun):
+    cluster = left_over(environment, begun)
     cluster.tampers = lambda write: unreachable(write) if isinstance(write, PatchJob) else None
     async with cluster.planner():
         await cluster.rest(100)
@@ -114,8 +114,8 @@ async def test_no_node_is_touched_while_the_hold_cannot_be_written(world, begun)
 
 
 @both_kinds
-async def test_aborting_a_held_job_ends_it_without_touching_a_node(world, begun):
-    cluster = left_over(world, begun)
+async def test_aborting_a_held_job_ends_it_without_touching_a_node(environment, begun):
+    cluster = left_over(environment, begun)
     async with cluster.planner():
         await cluster.rest()
         cluster.edit("north", abort=True)
@@ -124,17 +124,17 @@ async def test_aborting_a_held_job_ends_it_without_touching_a_node(world, begun)
 
 
 @both_kinds
-async def test_a_job_just_under_the_limit_starts(world, begun):
-    cluster = left_over(world, begun, age=DAY - 60)
+async def test_a_job_just_under_the_limit_starts(environment, begun):
+    cluster = left_over(environment, begun, age=DAY - 60)
     async with cluster.planner():
         await cluster.rest(120)
         assert (cluster.started(), cluster.store.jobs["north"].spec.suspend) == (["edge-a#1"], False)
 
 
 @pytest.mark.parametrize("pruned", [False, True])
-async def test_old_job_started_by_beehive_continues(world, pruned):
+async def test_old_job_started_by_beehive_continues(environment, pruned):
     """This also applies if the cache holds the job as KubeEdge's CRD returned it, without observedGeneration."""
-    cluster = left_over(world, begun=False, age=0)
+    cluster = left_over(environment, begun=False, age=0)
     async with cluster.planner():
         await cluster.rest()
     backdate(cluster, 30 * DAY)
@@ -148,8 +148,8 @@ async def test_old_job_started_by_beehive_continues(world, pruned):
         assert (cluster.is_cordoned("edge-a"), cluster.writes(PatchNode)) == (True, 1)
 
 
-async def test_an_old_job_that_has_ended_is_not_held(world):
-    cluster = left_over(world, begun=False)
+async def test_an_old_job_that_has_ended_is_not_held(environment):
+    cluster = left_over(environment, begun=False)
     status = msgspec.convert(vector("cr_v1alpha2_nodeupgradejob_failure")["status"], JobStatus)
     cluster.store.jobs["north"] = replace(cluster.store.jobs["north"], status=status)
     async with cluster.planner():

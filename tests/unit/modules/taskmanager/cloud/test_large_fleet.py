@@ -72,8 +72,8 @@ async def play(cluster: Cluster, seconds: float, counted: list[float]) -> None:
     await cluster.until(lambda: len(cluster.seen()) == len(nodes), "every word is acknowledged")
 
 
-async def test_reconciles_scale_with_writes_not_reports(world: Environment, looks: list[float]) -> None:
-    cluster = Cluster(world, *names(200))
+async def test_reconciles_scale_with_writes_not_reports(environment: Environment, looks: list[float]) -> None:
+    cluster = Cluster(environment, *names(200))
     async with cluster.planner():
         await play(cluster, 20, looks)
     assert cluster.writes() <= 30, "a write a second"
@@ -82,11 +82,11 @@ async def test_reconciles_scale_with_writes_not_reports(world: Environment, look
 
 @pytest.mark.parametrize(("count", "marked"), [(500, 500), (600, 75)])
 async def test_dispatch_log_follows_cordons_and_survives_lease_loss(
-    world: Environment, caplog: pytest.LogCaptureFixture, count: int, marked: int
+    environment: Environment, caplog: pytest.LogCaptureFixture, count: int, marked: int
 ) -> None:
     caplog.set_level(logging.INFO)
     nodes, logged = names(count), list[int]()
-    cluster = Cluster(world, *nodes)
+    cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
 
     def deposed_at_the_first_cordon(request: Write) -> None:
@@ -102,14 +102,14 @@ async def test_dispatch_log_follows_cordons_and_survives_lease_loss(
     assert caplog.messages.count("node dispatched") == marked
 
 
-async def test_cordon_window_grows_up_to_the_limit(world: Environment) -> None:
+async def test_cordon_window_grows_up_to_the_limit(environment: Environment) -> None:
     nodes, begun = names(116), Counter[int]()
-    cluster = Cluster(world, *nodes)
+    cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
 
     async def takes_a_while(request: Write) -> None:
         if isinstance(request, PatchNode):
-            begun[round(10 * world.now())] += 1
+            begun[round(10 * environment.now())] += 1
             await asyncio.sleep(0.1)
 
     cluster.tampers = takes_a_while
@@ -119,22 +119,22 @@ async def test_cordon_window_grows_up_to_the_limit(world: Environment) -> None:
     assert list(begun.values()) == [2, 4, 8, 14, 24, 32, 32]
 
 
-async def test_batch_gets_identical_starts_with_rounded_down_lease(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_batch_gets_identical_starts_with_rounded_down_lease(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
     job, entry = cluster.store.jobs["north"], cluster.entry("a")
-    told = {now: start_task(job, entry, now) for now in (world.now() + nth / 1000 for nth in range(1000))}
+    told = {now: start_task(job, entry, now) for now in (environment.now() + nth / 1000 for nth in range(1000))}
     assert len(set(told.values())) <= 11
     assert all(-1e-6 < lease(job, entry, now) - one.lease_seconds < 0.101 for now, one in told.items())
 
 
 @pytest.mark.long
-async def test_status_write_volume_for_600_nodes(world: Environment, looks: list[float]) -> None:
+async def test_status_write_volume_for_600_nodes(environment: Environment, looks: list[float]) -> None:
     """Count the exact bytes that are sent, and those that the API server stores again as a result."""
-    cluster = Cluster(world, *names(600))
+    cluster = Cluster(environment, *names(600))
     sent = stored = 0
 
     def measure(request: Write) -> object:
@@ -155,11 +155,11 @@ async def test_status_write_volume_for_600_nodes(world: Environment, looks: list
 
 @pytest.mark.exhaustive
 @pytest.mark.long
-async def test_event_loop_is_not_blocked_with_5000_nodes(world: Environment, turns: list[float]) -> None:
+async def test_event_loop_is_not_blocked_with_5000_nodes(environment: Environment, turns: list[float]) -> None:
     """Take the best of three runs. The garbage collector is off, as its cost depends on what other tests left."""
     longest = []
     for _ in range(3):
-        cluster = Cluster(world, *names(5000))
+        cluster = Cluster(environment, *names(5000))
         gc.disable()
         try:
             async with cluster.planner(inbox=100_000):
@@ -186,12 +186,12 @@ def yardstick(cluster: Cluster) -> float:
 
 
 async def test_free_report_counts_while_waiting_job_is_written(
-    world: Environment,
+    environment: Environment,
 ) -> None:
     """The node signals only once that it is free, here by a final report for a deleted job. The waiting job is being
     written at that moment and must still learn of it.
     """
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     mine: dict[str, Any] = {"uid": "uid-of-north"}
     async with cluster.planner():

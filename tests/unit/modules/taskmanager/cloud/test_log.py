@@ -32,10 +32,10 @@ async def upgrade(cluster: Cluster, *, bad: int) -> None:
 
 @pytest.mark.long
 async def test_large_job_logs_at_most_three_lines_per_node(
-    world: Environment, caplog: pytest.LogCaptureFixture
+    environment: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-    cluster = Cluster(world, *NODES)
+    cluster = Cluster(environment, *NODES)
     async with cluster.planner():
         await upgrade(cluster, bad=7)
     lines = Counter(record.message for record in caplog.records)
@@ -50,10 +50,10 @@ async def test_large_job_logs_at_most_three_lines_per_node(
 
 
 async def test_failure_is_logged_as_a_warning_with_its_reason(
-    world: Environment, caplog: pytest.LogCaptureFixture
+    environment: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         cluster.connect("a")
         cluster.apply("a", failure_tolerate="100%")
@@ -70,10 +70,10 @@ async def test_failure_is_logged_as_a_warning_with_its_reason(
 
 
 async def test_ineligible_nodes_are_counted_but_not_logged(
-    world: Environment, caplog: pytest.LogCaptureFixture
+    environment: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         cluster.connect("a")
         cluster.apply("a", *(f"nowhere-{number}" for number in range(50)), failure_tolerate="100%")

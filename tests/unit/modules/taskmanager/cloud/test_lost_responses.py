@@ -42,9 +42,9 @@ class Deaf:
         self.numbers = (self.writes + 1,)
 
 
-async def must_go_well(world: Environment, first: int, watched: bool) -> int:
+async def must_go_well(environment: Environment, first: int, watched: bool) -> int:
     """Run the job, dropping the responses to write `first` and the next one. Return how many of those were stored."""
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     cluster.tampers = deaf = Deaf(cluster, first, first + 1, watched=watched)
     async with cluster.planner():
@@ -64,16 +64,16 @@ async def must_go_well(world: Environment, first: int, watched: bool) -> int:
 
 
 @pytest.mark.parametrize("watched", [True, False], ids=["the watch tells it", "a refusal tells it"])
-async def test_two_lost_responses_at_any_point(world: Environment, watched: bool) -> None:
+async def test_two_lost_responses_at_any_point(environment: Environment, watched: bool) -> None:
     for first in itertools.count(1):
-        if not await must_go_well(world, first, watched):
+        if not await must_go_well(environment, first, watched):
             assert first > 3, "Init, the first mark, its word with the second mark, the last word"
             return
 
 
-async def test_unanswered_final_write_releases_the_nodes(world: Environment) -> None:
+async def test_unanswered_final_write_releases_the_nodes(environment: Environment) -> None:
     """An earlier write was never applied, and its claims on the nodes must not remain."""
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.apply("a", "b", concurrency=2, timeout_seconds=3600)
@@ -90,8 +90,8 @@ async def test_unanswered_final_write_releases_the_nodes(world: Environment) -> 
         await cluster.until(lambda: len(cluster.started()) == 4, "the younger job has them", limit=10)
 
 
-async def test_late_success_with_lost_response_reaches_history(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_late_success_with_lost_response_reaches_history(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=60)
@@ -104,9 +104,9 @@ async def test_late_success_with_lost_response_reaches_history(world: Environmen
         assert phases(cluster.status()) == {"a": "Successful"}
 
 
-async def test_stored_reports_are_acked_without_another_write(world: Environment) -> None:
+async def test_stored_reports_are_acked_without_another_write(environment: Environment) -> None:
     """With 5,000 nodes on a slow server, the next write may be a minute away, and the ack does not need it."""
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner(CloudConfig(burst=3, flush=Duration(300))):
         cluster.apply("a", "b", concurrency=2)

@@ -29,8 +29,8 @@ def test_clock_jumps_give_zero_and_unknown_steps_are_skipped() -> None:
     assert [step for step, _, _ in metrics.steps(odd, started_at=START)] == ["Check"]
 
 
-async def test_steps_are_observed_once_per_finished_attempt(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_steps_are_observed_once_per_finished_attempt(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     async with cluster.planner():
         cluster.connect("a", "b")
         cluster.apply("a", "b", concurrency=2, failure_tolerate="100%")
@@ -46,7 +46,7 @@ async def test_steps_are_observed_once_per_finished_attempt(world: Environment) 
         await cluster.until(lambda: len(cluster.seen()) >= 2, "both are written")
         await cluster.say("a", success(uid="uid-of-north"))
         await cluster.rest(60)
-        spreads = cluster.manager.figures.histograms(metrics.STEP)
+        spreads = cluster.manager.metrics.histograms(metrics.STEP)
         assert len(spreads) == 10
         counts = {labels: spread.buckets[-1][1] for labels, spread in spreads.items()}
         assert {labels: count for labels, count in counts.items() if count} == {
@@ -55,13 +55,13 @@ async def test_steps_are_observed_once_per_finished_attempt(world: Environment) 
         }  # fmt: skip
 
 
-async def test_pending_reports_and_write_errors_are_counted(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_pending_reports_and_write_errors_are_counted(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         cluster.connect("a")
         cluster.apply("a", timeout_seconds=3600)
         await cluster.until(lambda: len(cluster.started()) == 1, "it is told")
-        read = cluster.manager.figures
+        read = cluster.manager.metrics
         assert read.numbers(metrics.ERRORS) == {("plan",): 0, ("refused",): 0, ("unanswered",): 0, ("unread",): 0}
         cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
         await cluster.say("a", success(uid="uid-of-north"))

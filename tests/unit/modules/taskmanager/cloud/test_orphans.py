@@ -14,10 +14,10 @@ UPGRADED = ("Upgraded", f"job north (deleted): upgraded to {NEW}; the Node was n
 
 
 @pytest.fixture
-async def cluster(world, caplog):
+async def cluster(environment, caplog):
     """A connected node whose Node a kubelet maintains."""
     caplog.set_level(logging.INFO)
-    made = Cluster(world, "a")
+    made = Cluster(environment, "a")
     made.store.leases.add("a")
     made.connect("a")
     return made

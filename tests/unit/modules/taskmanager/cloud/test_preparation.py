@@ -31,8 +31,8 @@ class Drain:
         return {}
 
 
-async def test_later_step_delays_the_start_and_is_released(world, monkeypatch):
-    cluster = Cluster(world, "a")
+async def test_later_step_delays_the_start_and_is_released(environment, monkeypatch):
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     drain = Drain(cluster)
     monkeypatch.setattr(reconciler, "Preparations", lambda steps, *rest: Preparations((*steps, drain), *rest))

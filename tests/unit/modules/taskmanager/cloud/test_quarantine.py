@@ -38,9 +38,11 @@ def said(cluster: Cluster) -> str:
     return next((one.reason for one in cluster.status().conditions or () if one.type == "Progressing"), "")
 
 
-async def test_planning_error_quarantines_only_its_job(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_planning_error_quarantines_only_its_job(
+    environment: Environment, monkeypatch: pytest.MonkeyPatch
+) -> None:
     trip(monkeypatch)
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.apply("a")
@@ -57,8 +59,10 @@ async def test_planning_error_quarantines_only_its_job(world: Environment, monke
         await cluster.until(lambda: "a#1" in cluster.started(), "a change of its spec takes it up again")
 
 
-async def test_quarantined_job_releases_its_pending_nodes(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_quarantined_job_releases_its_pending_nodes(
+    environment: Environment, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.apply("a", "b")
@@ -73,9 +77,9 @@ async def test_quarantined_job_releases_its_pending_nodes(world: Environment, mo
 
 
 async def test_quarantine_condition_is_retried_until_stored(
-    world: Environment, monkeypatch: pytest.MonkeyPatch
+    environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     lost: list[Write] = []
 
@@ -98,8 +102,8 @@ async def test_quarantine_condition_is_retried_until_stored(
         assert len(cluster.peers.all_of(PatchJobStatus)) == before, "once is enough"
 
 
-async def test_permanently_rejected_job_releases_its_nodes(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_permanently_rejected_job_releases_its_nodes(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
 
     def refuses(request: Write) -> object:
@@ -114,8 +118,8 @@ async def test_permanently_rejected_job_releases_its_nodes(world: Environment) -
         await cluster.until(lambda: cluster.started() == ["a#1"], "the younger job has it", limit=10)
 
 
-async def test_deleted_job_with_foreign_finalizer_releases_its_nodes(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_deleted_job_with_foreign_finalizer_releases_its_nodes(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         job = cluster.apply("a")
@@ -141,11 +145,11 @@ async def test_deleted_job_with_foreign_finalizer_releases_its_nodes(world: Envi
     ],
 )
 async def test_error_in_report_handling_spares_other_jobs(
-    world: Environment, monkeypatch: pytest.MonkeyPatch, rule: str, stored: bool
+    environment: Environment, monkeypatch: pytest.MonkeyPatch, rule: str, stored: bool
 ) -> None:
     """If only the Events or log lines fail, the job itself continues too."""
     trip_on(monkeypatch, rule, "poison")
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.apply("a")
@@ -160,10 +164,10 @@ async def test_error_in_report_handling_spares_other_jobs(
 
 @pytest.mark.parametrize("rule", ["cloud.reconciler.start_task", "cloud.cordons.patch_of"])
 async def test_error_in_cordon_or_start_spares_other_jobs(
-    world: Environment, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, rule: str
+    environment: Environment, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, rule: str
 ) -> None:
     trip_on(monkeypatch, rule, "north")
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=60)
@@ -178,11 +182,11 @@ async def test_error_in_cordon_or_start_spares_other_jobs(
 
 @pytest.mark.parametrize("rule", ["_claim_running", "_claim_pending", "_collect_starts"])
 async def test_error_in_a_planner_step_spares_other_jobs(
-    world: Environment, monkeypatch: pytest.MonkeyPatch, rule: str
+    environment: Environment, monkeypatch: pytest.MonkeyPatch, rule: str
 ) -> None:
     sound = getattr(Planner, rule)
     monkeypatch.setattr(Planner, rule, lambda one, job: 1 / 0 if job.metadata.name == "north" else sound(one, job))
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.apply("a")
@@ -192,8 +196,10 @@ async def test_error_in_a_planner_step_spares_other_jobs(
         assert cluster.started() == ["b#1"]
 
 
-async def test_quarantined_job_keeps_its_running_nodes(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster = Cluster(world, "a")
+async def test_quarantined_job_keeps_its_running_nodes(
+    environment: Environment, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")
@@ -204,9 +210,11 @@ async def test_quarantined_job_keeps_its_running_nodes(world: Environment, monke
         assert (said(cluster), cluster.entry("a", "south").phase) == ("SetAside", "Pending")
 
 
-async def test_report_that_fails_to_merge_is_not_acked(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_report_that_fails_to_merge_is_not_acked(
+    environment: Environment, monkeypatch: pytest.MonkeyPatch
+) -> None:
     trip_on(monkeypatch, "cloud.plan.reports.merge", "Upgrade")
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")
@@ -217,10 +225,10 @@ async def test_report_that_fails_to_merge_is_not_acked(world: Environment, monke
 
 
 async def test_error_before_digest_lookup_spares_other_jobs(
-    world: Environment, monkeypatch: pytest.MonkeyPatch
+    environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     trip_on(monkeypatch, "cloud.plan.phases.problems", "r.io")
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a", image_digest_gatter=ImageDigests(registry_api=RegistryAPI(host="r.io", token="t")))
@@ -229,8 +237,8 @@ async def test_error_before_digest_lookup_spares_other_jobs(
         assert said(cluster) == "SetAside"
 
 
-async def test_deletion_retries_a_rejected_finalizer_removal(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_deletion_retries_a_rejected_finalizer_removal(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")

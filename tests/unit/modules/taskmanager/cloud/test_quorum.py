@@ -16,9 +16,9 @@ def judge(cluster: Cluster, *critical: str) -> None:
     cluster.peers.publish(QuorumEvaluated(critical_nodes=critical))
 
 
-def with_member(world: Environment) -> Cluster:
+def with_member(environment: Environment) -> Cluster:
     """Build a cluster in which node `a` is an etcd member and `b` is not."""
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     node = cluster.store.nodes["a"]
     metadata = msgspec.structs.replace(node.metadata, labels={EDGE_LABEL: "", ETCD_LABEL: "true"})
@@ -40,16 +40,16 @@ async def still_held_back_until_judged(cluster: Cluster) -> None:
     await cluster.until(cluster.started, "it may go")
 
 
-async def test_etcd_node_stays_blocked_under_a_new_leader(world: Environment) -> None:
-    cluster = with_member(world)
+async def test_etcd_node_stays_blocked_under_a_new_leader(environment: Environment) -> None:
+    cluster = with_member(environment)
     async with cluster.planner():
         await held_back(cluster)
     async with cluster.planner():
         await still_held_back_until_judged(cluster)
 
 
-async def test_etcd_node_stays_blocked_after_brief_lease_loss(world: Environment) -> None:
-    cluster = with_member(world)
+async def test_etcd_node_stays_blocked_after_brief_lease_loss(environment: Environment) -> None:
+    cluster = with_member(environment)
     async with cluster.planner():
         await held_back(cluster)
         cluster.lead(0)
@@ -59,9 +59,9 @@ async def test_etcd_node_stays_blocked_after_brief_lease_loss(world: Environment
 
 
 async def test_only_etcd_nodes_wait_for_the_first_quorum_result(
-    world: Environment,
+    environment: Environment,
 ) -> None:
-    cluster = with_member(world)
+    cluster = with_member(environment)
     async with cluster.planner():
         cluster.apply("a", "b", concurrency=2)
         await cluster.rest(60)
@@ -72,8 +72,8 @@ async def test_only_etcd_nodes_wait_for_the_first_quorum_result(
         await cluster.until(lambda: len(cluster.started()) == 2, "it may go")
 
 
-async def test_etcd_node_does_not_wait_without_etcdmanager(world: Environment) -> None:
-    cluster = with_member(world)
+async def test_etcd_node_does_not_wait_without_etcdmanager(environment: Environment) -> None:
+    cluster = with_member(environment)
     async with cluster.planner(left_out=(QuorumEvaluated,)):
         cluster.apply("a")
         await cluster.until(cluster.started, "it goes at once", limit=5)

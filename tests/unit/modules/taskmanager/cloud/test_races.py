@@ -15,8 +15,8 @@ UID = "uid-of-north"
 
 
 @pytest.fixture
-async def cluster(world: Environment) -> Cluster:
-    made = Cluster(world, "a", "b")
+async def cluster(environment: Environment) -> Cluster:
+    made = Cluster(environment, "a", "b")
     made.connect("a", "b")
     return made
 

@@ -36,8 +36,8 @@ def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return began
 
 
-async def test_first_node_starts_without_reconcile_pauses(world: Environment, looks: list[float]) -> None:
-    cluster = Cluster(world, "a")
+async def test_first_node_starts_without_reconcile_pauses(environment: Environment, looks: list[float]) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         await cluster.rest()
@@ -47,9 +47,9 @@ async def test_first_node_starts_without_reconcile_pauses(world: Environment, lo
         assert asyncio.get_running_loop().time() - looks[0] < 5 * COST, "finalizer, Init, mark, and what follows"
 
 
-async def test_busy_jobs_use_under_a_fifth_of_the_time(world: Environment, looks: list[float]) -> None:
+async def test_busy_jobs_use_under_a_fifth_of_the_time(environment: Environment, looks: list[float]) -> None:
     nodes = names(40)
-    cluster = Cluster(world, *nodes)
+    cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
     cluster.tampers = lambda write: asyncio.sleep(0.02 * nodes.index(write.name))  # staggers the responses
     async with cluster.planner():
@@ -64,8 +64,8 @@ async def test_busy_jobs_use_under_a_fifth_of_the_time(world: Environment, looks
         assert len(looks) * COST < (looks[-1] - looks[0]) / 5
 
 
-async def test_pause_after_a_frozen_reconcile_is_capped(world: Environment) -> None:
-    alarm = RequeueTimer(world.now)
+async def test_pause_after_a_frozen_reconcile_is_capped(environment: Environment) -> None:
+    alarm = RequeueTimer(environment.now)
     began = alarm.began()
     await asyncio.sleep(5)
     alarm.ended(began)
@@ -75,9 +75,9 @@ async def test_pause_after_a_frozen_reconcile_is_capped(world: Environment) -> N
 
 
 @pytest.mark.parametrize("hanging", [slice(2), slice(100, 120)])
-async def test_hanging_cordons_delay_others_only_briefly(world: Environment, hanging: slice) -> None:
+async def test_hanging_cordons_delay_others_only_briefly(environment: Environment, hanging: slice) -> None:
     nodes = names(300)
-    cluster = Cluster(world, *nodes)
+    cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
     cluster.tampers = lambda write: asyncio.sleep(10 if write.name in nodes[hanging] else 0.01)
     async with cluster.planner():
@@ -86,10 +86,10 @@ async def test_hanging_cordons_delay_others_only_briefly(world: Environment, han
         assert len(cluster.started()) == len(nodes) - len(nodes[hanging])
 
 
-async def test_final_events_do_not_wait_for_the_log(world: Environment) -> None:
+async def test_final_events_do_not_wait_for_the_log(environment: Environment) -> None:
     """The next leader would not emit them."""
     nodes = names(300)
-    cluster = Cluster(world, *nodes)
+    cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
     async with cluster.planner(inbox=10_000):
         uid = cluster.apply(*nodes, concurrency=len(nodes)).metadata.uid
@@ -101,9 +101,9 @@ async def test_final_events_do_not_wait_for_the_log(world: Environment) -> None:
     assert (cluster.events()[-1], cluster.events("Node").count("Upgraded")) == ("Completed", len(nodes))
 
 
-async def test_first_cordons_precede_node_events(world: Environment) -> None:
+async def test_first_cordons_precede_node_events(environment: Environment) -> None:
     nodes = names(20)
-    cluster = Cluster(world, *nodes)
+    cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
     async with cluster.planner():
         cluster.apply(*nodes, concurrency=len(nodes))
@@ -115,11 +115,11 @@ async def test_first_cordons_precede_node_events(world: Environment) -> None:
 
 @pytest.mark.parametrize(("concurrency", "writes"), [(500, [(0, 0), (0, 0)]), (560, [(0, 0), (0, 0), (70, 70)])])
 async def test_an_eighth_of_a_large_batch_starts_first(
-    world: Environment, concurrency: int, writes: list[tuple[int, int]]
+    environment: Environment, concurrency: int, writes: list[tuple[int, int]]
 ) -> None:
     """`writes` lists how many nodes were assigned and how many started when each status write began."""
     nodes, found = names(600), []
-    cluster = Cluster(world, *nodes)
+    cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
 
     def note(write: Write) -> None:

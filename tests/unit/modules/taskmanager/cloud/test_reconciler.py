@@ -17,8 +17,8 @@ pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def test_job_completes_with_success_rollback_and_skip(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b", "c")
+async def test_job_completes_with_success_rollback_and_skip(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b", "c")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.apply("a", "b", "c", concurrency=2, failure_tolerate="0.5")
@@ -47,8 +47,8 @@ async def test_job_completes_with_success_rollback_and_skip(world: Environment) 
         ]
 
 
-async def test_job_fails_when_failure_budget_is_exceeded(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b", "c")
+async def test_job_fails_when_failure_budget_is_exceeded(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b", "c")
     cluster.connect("a", "b", "c")
     async with cluster.planner():
         cluster.apply("a", "b", "c", failure_tolerate="0")
@@ -60,8 +60,8 @@ async def test_job_fails_when_failure_budget_is_exceeded(world: Environment) -> 
         assert cluster.started() == ["a#1"]
 
 
-async def test_order_is_finalizer_init_assign_cordon_start(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_order_is_finalizer_init_assign_cordon_start(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")
@@ -75,8 +75,8 @@ async def test_order_is_finalizer_init_assign_cordon_start(world: Environment) -
         assert cluster.store.jobs["north"].metadata.finalizers == (FINALIZER,)
 
 
-async def test_no_start_before_assignment_is_stored(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_no_start_before_assignment_is_stored(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     gate = asyncio.Event()
 
@@ -95,8 +95,8 @@ async def test_no_start_before_assignment_is_stored(world: Environment) -> None:
         await cluster.until(cluster.started, "it is told at last")
 
 
-async def test_no_start_before_cordon_is_applied(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_no_start_before_cordon_is_applied(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     gate = asyncio.Event()
 
@@ -119,8 +119,8 @@ async def test_no_start_before_cordon_is_applied(world: Environment) -> None:
         await cluster.until(lambda: cluster.started() == ["b#1", "a#1"], "then the other")
 
 
-async def test_slow_write_does_not_block_other_jobs(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_slow_write_does_not_block_other_jobs(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
 
     async def hangs(request: object) -> object:
@@ -135,9 +135,9 @@ async def test_slow_write_does_not_block_other_jobs(world: Environment) -> None:
         await cluster.until(lambda: cluster.started() == ["b#1"], "the other is told", limit=5)
 
 
-async def test_reports_share_a_write_and_are_acked_after_it(world: Environment) -> None:
+async def test_reports_share_a_write_and_are_acked_after_it(environment: Environment) -> None:
     names = [f"n{number}" for number in range(50)]
-    cluster = Cluster(world, *names)
+    cluster = Cluster(environment, *names)
     cluster.connect(*names)
     async with cluster.planner():
         cluster.apply(*names, concurrency=50)
@@ -156,26 +156,26 @@ async def test_reports_share_a_write_and_are_acked_after_it(world: Environment) 
         assert cluster.writes(PatchNode) == 100
 
 
-async def test_status_writes_are_rate_limited(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_status_writes_are_rate_limited(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=3600)
         await cluster.until(cluster.started, "it is told")
-        begin, before = world.now(), cluster.writes()
+        begin, before = environment.now(), cluster.writes()
         for revision in range(1, 101):
             await cluster.say("a", a_report(revision, **MINE))
             await asyncio.sleep(0.1)
         await cluster.until(lambda: "a#1.100" in cluster.seen(), "the last is acknowledged")
-        assert cluster.writes() - before <= 3 + (world.now() - begin) + 1
+        assert cluster.writes() - before <= 3 + (environment.now() - begin) + 1
         assert len(cluster.seen()) == 100, "every one is acknowledged"
 
 
 async def test_failed_slow_writes_do_not_lower_the_write_rate(
-    world: Environment,
+    environment: Environment,
 ) -> None:
     """If the 20 s failures counted as write latency, later writes would be spaced too far apart."""
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
 
     async def hang(_: object) -> object:
@@ -193,8 +193,8 @@ async def test_failed_slow_writes_do_not_lower_the_write_rate(
         await cluster.until(lambda: "a#1.6" in cluster.seen(), "it stands soon", limit=55)
 
 
-async def test_lease_is_the_remaining_time_and_renewed_by_acks(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_lease_is_the_remaining_time_and_renewed_by_acks(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=100)
@@ -216,8 +216,8 @@ async def test_lease_is_the_remaining_time_and_renewed_by_acks(world: Environmen
         assert seen.answers == "m"
 
 
-async def test_silent_node_times_out_and_is_cancelled_and_uncordoned(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_silent_node_times_out_and_is_cancelled_and_uncordoned(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.apply("a", "b", timeout_seconds=30, failure_tolerate="1")
@@ -227,8 +227,8 @@ async def test_silent_node_times_out_and_is_cancelled_and_uncordoned(world: Envi
         assert cluster.cancelled() == ["a#1"]
 
 
-async def test_suspend_and_resume(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_suspend_and_resume(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.apply("a", "b")
@@ -242,8 +242,8 @@ async def test_suspend_and_resume(world: Environment) -> None:
         await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the second is told")
 
 
-async def test_abort_cancels_running_nodes_once_and_ends_job(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_abort_cancels_running_nodes_once_and_ends_job(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.apply("a", "b")
@@ -258,8 +258,8 @@ async def test_abort_cancels_running_nodes_once_and_ends_job(world: Environment)
         assert not cluster.is_cordoned("a")
 
 
-async def test_retry_runs_the_next_attempt(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_retry_runs_the_next_attempt(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")
@@ -276,8 +276,8 @@ async def test_retry_runs_the_next_attempt(world: Environment) -> None:
         assert cluster.history("a") == f"{OLD}->{NEW}"
 
 
-async def test_busy_node_is_restarted_when_free(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_busy_node_is_restarted_when_free(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=3600)
@@ -292,9 +292,9 @@ async def test_busy_node_is_restarted_when_free(world: Environment) -> None:
         assert cluster.entry("a").phase == "InProgress"
 
 
-async def test_briefly_busy_node_is_restarted(world: Environment) -> None:
+async def test_briefly_busy_node_is_restarted(environment: Environment) -> None:
     """The Busy and free reports share a write, so no reconcile ever sees the node unassigned."""
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")
@@ -310,9 +310,9 @@ async def test_briefly_busy_node_is_restarted(world: Environment) -> None:
 # ---- responses to writes --------------------------------------------------------------------------------------------
 
 
-async def test_spec_edit_during_a_write_is_respected(world: Environment) -> None:
+async def test_spec_edit_during_a_write_is_respected(environment: Environment) -> None:
     """The spec changes between read and write, so the controller gets a 409, reads the job and plans again."""
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     stale: list[object] = []
 
@@ -334,8 +334,8 @@ async def test_spec_edit_during_a_write_is_respected(world: Environment) -> None
         await cluster.until(lambda: cluster.started() == ["a#1"], "it goes on")
 
 
-async def test_permanently_rejected_write_is_not_repeated(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_permanently_rejected_write_is_not_repeated(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     refused: list[PatchJobStatus] = []
 
@@ -361,9 +361,9 @@ async def test_permanently_rejected_write_is_not_repeated(world: Environment) ->
         assert sorted(cluster.seen()) == ["a#1.5", "b#1.4"]
 
 
-async def test_forbidden_write_is_reported_and_retried(world: Environment) -> None:
+async def test_forbidden_write_is_reported_and_retried(environment: Environment) -> None:
     """A 403 ends when permissions are granted, so the report must not have to wait for a spec edit."""
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=36000)

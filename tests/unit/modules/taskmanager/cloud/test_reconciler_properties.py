@@ -38,7 +38,7 @@ class Host:
 
     async def live(self) -> None:
         """Simulate one second: advance the current work and resend unacknowledged reports."""
-        now = self.cluster.world.now()
+        now = self.cluster.environment.now()
         if self._ends_at and now >= self._ends_at:
             self._ends_at = 0.0
             if not self._by_hand:
@@ -74,7 +74,7 @@ class Host:
             self.runs.append(key)
             self._words.pop(key, None)
             self._unseen.discard(key)
-            self._ends_at = self.cluster.world.now() + self.dice.choice([0.5, 3, 12])
+            self._ends_at = self.cluster.environment.now() + self.dice.choice([0.5, 3, 12])
 
     def _say(self, word: TaskReport) -> None:
         self._words[word.uid, word.attempt] = word
@@ -84,9 +84,9 @@ class Host:
 class Play:
     """A randomised scenario with a cluster and its hosts."""
 
-    def __init__(self, world: Environment, seed: int) -> None:
+    def __init__(self, environment: Environment, seed: int) -> None:
         self.dice = random.Random(seed)
-        self.cluster = Cluster(world, *NODES)
+        self.cluster = Cluster(environment, *NODES)
         self.cluster.connect(*NODES)
         self.hosts = {node: Host(self.cluster, node, self.dice) for node in NODES}
         self._read = 0
@@ -120,8 +120,8 @@ class Play:
 
 
 @pytest.mark.parametrize("seed", range(20))
-async def test_every_assigned_node_starts_and_both_jobs_end(world: Environment, seed: int) -> None:
-    play = Play(world, seed)
+async def test_every_assigned_node_starts_and_both_jobs_end(environment: Environment, seed: int) -> None:
+    play = Play(environment, seed)
     cluster = play.cluster
     async with cluster.planner():
         cluster.tampers = play.tamper

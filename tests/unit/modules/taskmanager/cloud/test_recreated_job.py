@@ -27,14 +27,14 @@ def make_again(cluster: Cluster, old: NodeUpgradeJob) -> None:
     """Create a new job with the same name and spec."""
     meta = ObjectMeta(
         name="north", uid="uid-2", generation=1, resource_version=cluster.store.next(),
-        creation_timestamp=rfc3339(cluster.world.now()),
+        creation_timestamp=rfc3339(cluster.environment.now()),
     )  # fmt: skip
     cluster._put(msgspec.structs.replace(old, metadata=meta, status=type(old.status)(phase="")))
 
 
-async def play(world: Environment, order: Sequence[str]) -> None:
+async def play(environment: Environment, order: Sequence[str]) -> None:
     """Run the steps in this order. `restart` replaces the controller at that point."""
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     at, tickets = 0, 0
     old: NodeUpgradeJob | None = None
@@ -79,7 +79,7 @@ async def must_be_the_new_ones(cluster: Cluster, order: Sequence[str]) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("first", STEPS)
-async def test_late_reports_never_affect_a_recreated_job(world: Environment, first: str) -> None:
+async def test_late_reports_never_affect_a_recreated_job(environment: Environment, first: str) -> None:
     for order in ORDERS:
         if order[0] == first:
-            await play(world, order)
+            await play(environment, order)

@@ -28,8 +28,8 @@ async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
 # ---- acknowledgement ---------------------------------------------------------------------------------------------
 
 
-async def test_report_is_acked_only_after_it_is_stored(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_report_is_acked_only_after_it_is_stored(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
@@ -41,8 +41,8 @@ async def test_report_is_acked_only_after_it_is_stored(world: Environment) -> No
         assert cluster.status().phase == "Completed"
 
 
-async def test_duplicate_reports_count_and_are_acked_once(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_duplicate_reports_count_and_are_acked_once(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a", "b")
         for number in range(500):
@@ -56,8 +56,8 @@ async def test_duplicate_reports_count_and_are_acked_once(world: Environment) ->
         assert (cluster.status().successful, cluster.status().in_progress) == (1, 1)
 
 
-async def test_report_order_does_not_matter(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_report_order_does_not_matter(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         for report in (success(4, **MINE), a_report(3, action="BackUp", **MINE), a_report(1, **MINE)):
@@ -67,8 +67,8 @@ async def test_report_order_does_not_matter(world: Environment) -> None:
         assert cluster.cancelled() == []
 
 
-async def test_pending_reports_per_node_are_limited(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_pending_reports_per_node_are_limited(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
@@ -83,8 +83,8 @@ async def test_pending_reports_per_node_are_limited(world: Environment) -> None:
 # ---- HTTP POSTs -----------------------------------------------------------------------------------------------------
 
 
-async def test_post_is_answered_after_it_is_stored(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_post_is_answered_after_it_is_stored(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         await cluster.say("a", success(0, **MINE), "", ticket=7)
@@ -93,8 +93,8 @@ async def test_post_is_answered_after_it_is_stored(world: Environment) -> None:
         assert cluster.seen() == []
 
 
-async def test_post_for_unknown_job_or_node_is_unknown(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_post_for_unknown_job_or_node_is_unknown(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a")
         await cluster.say("a", success(0, uid="uid-of-nothing"), "", ticket=1)
@@ -103,8 +103,8 @@ async def test_post_for_unknown_job_or_node_is_unknown(world: Environment) -> No
         assert sorted(cluster.answers()) == [(1, "unknown"), (2, "unknown")]
 
 
-async def test_report_with_mismatched_name_or_uid_is_ignored(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_report_with_mismatched_name_or_uid_is_ignored(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         await cluster.say("a", structs.replace(success(0, **MINE), job="nojob"), "", ticket=1)
@@ -114,8 +114,8 @@ async def test_report_with_mismatched_name_or_uid_is_ignored(world: Environment)
         assert cluster.entry("a").phase == "InProgress"
 
 
-async def test_post_during_api_outage_is_not_yet(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_post_during_api_outage_is_not_yet(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
 
@@ -128,8 +128,8 @@ async def test_post_during_api_outage_is_not_yet(world: Environment) -> None:
         await cluster.until(lambda: cluster.answers() == [(1, "not-yet")], "it is answered", limit=60)
 
 
-async def test_post_to_a_standby_is_not_yet(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_post_to_a_standby_is_not_yet(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner(leads=False):
         await cluster.say("a", success(0, **MINE), "", ticket=1)
         await cluster.say("a", success(1, **MINE))
@@ -140,8 +140,8 @@ async def test_post_to_a_standby_is_not_yet(world: Environment) -> None:
 # ---- unknown, deleted and not yet cached jobs -----------------------------------------------------------------------
 
 
-async def test_report_for_deleted_job_is_acked_and_cancelled(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_report_for_deleted_job_is_acked_and_cancelled(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         reads = len(cluster.peers.all_of(ListJobs))
@@ -153,9 +153,9 @@ async def test_report_for_deleted_job_is_acked_and_cancelled(world: Environment)
         assert 1 <= len(fresh) <= 2
 
 
-async def test_report_for_uncached_job_triggers_a_list(world: Environment) -> None:
+async def test_report_for_uncached_job_triggers_a_list(environment: Environment) -> None:
     """Another leader assigned the node and the watch is behind. One list finds the job, and nothing is lost."""
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a")
         hidden = cluster.store.jobs["north"]
@@ -168,8 +168,8 @@ async def test_report_for_uncached_job_triggers_a_list(world: Environment) -> No
         assert cluster.seen() == ["a#1.4"]
 
 
-async def test_reports_for_many_unknown_jobs_share_a_list(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_reports_for_many_unknown_jobs_share_a_list(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         await cluster.rest(1)
@@ -180,9 +180,9 @@ async def test_reports_for_many_unknown_jobs_share_a_list(world: Environment) ->
         assert len(cluster.peers.all_of(ListJobs)) - reads <= 3
 
 
-async def test_lists_for_unknown_jobs_are_rate_limited(world: Environment) -> None:
+async def test_lists_for_unknown_jobs_are_rate_limited(environment: Environment) -> None:
     """Listing all jobs is expensive, and one node could trigger a list with every message."""
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
 
     async def read(_: ListJobs) -> Jobs:
@@ -201,8 +201,8 @@ async def test_lists_for_unknown_jobs_are_rate_limited(world: Environment) -> No
 
 
 @pytest.mark.parametrize("late", ["before", "after"])
-async def test_late_report_does_not_affect_a_recreated_job(world: Environment, late: str) -> None:
-    cluster = Cluster(world, "a")
+async def test_late_report_does_not_affect_a_recreated_job(environment: Environment, late: str) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.delete()
@@ -226,8 +226,8 @@ async def test_late_report_does_not_affect_a_recreated_job(world: Environment, l
         await cluster.until(lambda: cluster.status().phase == "Completed", "the new one ends by its own word")
 
 
-async def test_report_from_a_node_outside_the_job_is_ignored(world: Environment) -> None:
-    cluster = Cluster(world, "a", "intruder")
+async def test_report_from_a_node_outside_the_job_is_ignored(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "intruder")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.connect("intruder")
@@ -237,8 +237,8 @@ async def test_report_from_a_node_outside_the_job_is_ignored(world: Environment)
         assert cluster.status() == before
 
 
-async def test_report_for_an_unknown_attempt_is_dropped(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_report_for_an_unknown_attempt_is_dropped(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         await cluster.say("a", success(4, attempt=7, **MINE))
@@ -259,15 +259,15 @@ async def greeted(cluster: Cluster, node: str, **more: Any) -> object:
     return [type(body) for name, body in cluster.told[before:] if name == node]
 
 
-async def test_hello_from_assigned_node_gets_a_new_lease(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_hello_from_assigned_node_gets_a_new_lease(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         assert await greeted(cluster, "a") == [StartTask]
 
 
-async def test_hello_from_unassigned_node_gets_a_cancel(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_hello_from_unassigned_node_gets_a_cancel(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.connect("b")
@@ -279,8 +279,8 @@ async def test_hello_from_unassigned_node_gets_a_cancel(world: Environment) -> N
         assert await greeted(cluster, "b") == [CancelTask]
 
 
-async def test_hello_after_abort_gets_a_cancel(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_hello_after_abort_gets_a_cancel(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         cluster.edit("north", abort=True)
@@ -288,8 +288,8 @@ async def test_hello_after_abort_gets_a_cancel(world: Environment) -> None:
         assert await greeted(cluster, "a") == [CancelTask]
 
 
-async def test_hello_gets_no_lease_if_timeout_may_be_stored(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_hello_gets_no_lease_if_timeout_may_be_stored(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a", timeout_seconds=30)
         cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
@@ -297,8 +297,8 @@ async def test_hello_gets_no_lease_if_timeout_may_be_stored(world: Environment) 
         assert await greeted(cluster, "a") == []
 
 
-async def test_progress_without_assignment_is_cancelled(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_progress_without_assignment_is_cancelled(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a", timeout_seconds=30)
         await cluster.until(lambda: cluster.status().phase == "Failure", "it times out", limit=60)
@@ -312,10 +312,10 @@ async def test_progress_without_assignment_is_cancelled(world: Environment) -> N
 
 
 @pytest.mark.parametrize("policy", ["Skip", "Wait", "Fail"])
-async def test_disconnect_between_assignment_and_start(world: Environment, policy: str) -> None:
+async def test_disconnect_between_assignment_and_start(environment: Environment, policy: str) -> None:
     """The node is started if it reconnects in time. Otherwise `onOffline` applies at its deadline."""
     for back in (True, False):
-        cluster = Cluster(world, "a")
+        cluster = Cluster(environment, "a")
         cluster.connect("a")
 
         def drops(request: object, cluster: Cluster = cluster) -> object:
@@ -343,8 +343,8 @@ async def test_disconnect_between_assignment_and_start(world: Environment, polic
             assert cluster.started() == (["a#1"] if policy == "Wait" else [])
 
 
-async def test_requeued_node_that_still_works_is_cancelled(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_requeued_node_that_still_works_is_cancelled(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a", timeout_seconds=30, on_offline="Wait")
         cluster.disconnect("a")
@@ -369,8 +369,8 @@ def legacy(action: str, code: str | None = None, ok: bool = True) -> TaskReport:
     )  # fmt: skip
 
 
-async def test_edgecore_gets_one_start_and_nothing_else(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_edgecore_gets_one_start_and_nothing_else(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a", legacy=True)
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=600)
@@ -388,8 +388,8 @@ async def test_edgecore_gets_one_start_and_nothing_else(world: Environment) -> N
         assert phases(cluster.status()) == {"a": "Successful"}
 
 
-async def test_edgecore_is_not_restarted_by_a_new_leader(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_edgecore_is_not_restarted_by_a_new_leader(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", legacy=True)
     async with cluster.planner():
         cluster.apply("a", "b", timeout_seconds=600)
@@ -406,8 +406,8 @@ async def test_edgecore_is_not_restarted_by_a_new_leader(world: Environment) -> 
 # ---- lost messages --------------------------------------------------------------------------------------------------
 
 
-async def test_missed_events_trigger_a_full_list(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_missed_events_trigger_a_full_list(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a")
     async with cluster.planner():
         await cluster.rest(1)
@@ -421,9 +421,9 @@ async def test_missed_events_trigger_a_full_list(world: Environment) -> None:
         assert job.metadata.uid == "uid-of-north"
 
 
-async def test_job_completes_with_a_small_inbox(world: Environment) -> None:
+async def test_job_completes_with_a_small_inbox(environment: Environment) -> None:
     names = [f"n{number}" for number in range(30)]
-    cluster = Cluster(world, *names)
+    cluster = Cluster(environment, *names)
     cluster.connect(*names)
     async with cluster.planner(inbox=4):
         cluster.apply(*names, concurrency=30)
@@ -439,8 +439,8 @@ async def test_job_completes_with_a_small_inbox(world: Environment) -> None:
         assert cluster.writes(PatchNode) == 60
 
 
-async def test_ack_names_the_message_it_answers(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_ack_names_the_message_it_answers(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     async with cluster.planner():
         await in_flight(cluster, "a")
         await cluster.say("a", success(**MINE), "message-17")

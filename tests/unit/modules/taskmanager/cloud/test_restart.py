@@ -73,9 +73,9 @@ def is_over(cluster: Cluster) -> bool:
     )
 
 
-async def played(world: Environment, kill_at: int, when: str) -> tuple[Cluster, Hosts, int]:
+async def played(environment: Environment, kill_at: int, when: str) -> tuple[Cluster, Hosts, int]:
     """Run a job of four nodes, kill the controller at write number `kill_at`, and let a second one finish."""
-    cluster = Cluster(world, *NODES)
+    cluster = Cluster(environment, *NODES)
     cluster.connect(*NODES)
     hosts = Hosts(cluster, fails="b")
     count = 0
@@ -116,25 +116,25 @@ def must_be_right(cluster: Cluster, hosts: Hosts) -> None:
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-async def test_job_finishes_after_a_kill_at_any_write(world: Environment, when: str) -> None:
-    _, _, writes = await played(world, 0, when)
+async def test_job_finishes_after_a_kill_at_any_write(environment: Environment, when: str) -> None:
+    _, _, writes = await played(environment, 0, when)
     assert writes >= 12, "finalizer, Init, marks, words, four cordons and four uncordons"
     for kill_at in range(1, writes + 1):
-        cluster, hosts, _ = await played(world, kill_at, when)
+        cluster, hosts, _ = await played(environment, kill_at, when)
         must_be_right(cluster, hosts)
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-async def test_concurrency_limit_holds_across_kills(world: Environment, when: str) -> None:
+async def test_concurrency_limit_holds_across_kills(environment: Environment, when: str) -> None:
     for kill_at in range(1, 16, 2):
-        cluster, hosts, _ = await played(world, kill_at, when)
+        cluster, hosts, _ = await played(environment, kill_at, when)
         must_be_right(cluster, hosts)
         assert cluster.most_in_flight <= 2
 
 
-async def test_next_leader_records_a_late_success(world: Environment) -> None:
+async def test_next_leader_records_a_late_success(environment: Environment) -> None:
     """The history line is added once, and existing lines are not repeated."""
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         cluster.apply("b", name="south")
@@ -154,9 +154,9 @@ async def test_next_leader_records_a_late_success(world: Environment) -> None:
     assert [cluster.history(node) for node in "ab"] == [f"{OLD}->{NEW}"] * 2
 
 
-async def test_write_with_lost_response_is_not_duplicated(world: Environment) -> None:
+async def test_write_with_lost_response_is_not_duplicated(environment: Environment) -> None:
     """The write was stored, but the controller was told that the API server is unreachable."""
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     lost: list[PatchJobStatus] = []
 
@@ -176,8 +176,8 @@ async def test_write_with_lost_response_is_not_duplicated(world: Environment) ->
         assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending"}
 
 
-async def test_reports_stored_by_an_unanswered_write_are_acked(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_reports_stored_by_an_unanswered_write_are_acked(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     lost: list[PatchJobStatus] = []
 
@@ -200,8 +200,8 @@ async def test_reports_stored_by_an_unanswered_write_are_acked(world: Environmen
         await cluster.until(lambda: cluster.history("a") == f"{OLD}->{NEW}", "and the rest follows")
 
 
-async def test_stale_watch_event_is_ignored(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_stale_watch_event_is_ignored(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner():
         old = cluster.apply("a", "b")
@@ -213,8 +213,8 @@ async def test_stale_watch_event_is_ignored(world: Environment) -> None:
         assert len(cluster.started()) == 1
 
 
-async def test_job_survives_a_five_minute_api_outage(world: Environment) -> None:
-    cluster = Cluster(world, *NODES)
+async def test_job_survives_a_five_minute_api_outage(environment: Environment) -> None:
+    cluster = Cluster(environment, *NODES)
     cluster.connect(*NODES)
     hosts = Hosts(cluster)
     async with cluster.planner():
@@ -232,8 +232,8 @@ async def test_job_survives_a_five_minute_api_outage(world: Environment) -> None
         assert cluster.status().successful == 4
 
 
-async def test_writes_back_off_during_an_outage(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_writes_back_off_during_an_outage(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")
@@ -249,8 +249,8 @@ async def test_writes_back_off_during_an_outage(world: Environment) -> None:
 # ---- leadership --------------------------------------------------------------------------------------------------
 
 
-async def test_standby_does_nothing(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_standby_does_nothing(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner(leads=False):
         cluster.apply("a")
@@ -261,8 +261,8 @@ async def test_standby_does_nothing(world: Environment) -> None:
         assert [one.fresh for one in cluster.peers.all_of(ListJobs)] == [True]
 
 
-async def test_expired_lease_stops_all_activity(world: Environment) -> None:
-    cluster = Cluster(world, "a", "b")
+async def test_expired_lease_stops_all_activity(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.planner(leads=False):
         cluster.lead(15)
@@ -280,8 +280,8 @@ async def test_expired_lease_stops_all_activity(world: Environment) -> None:
         assert cluster.started() == ["a#1", "a#1"], "who is in flight is told again"
 
 
-async def test_lease_renewal_does_not_list_again(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_lease_renewal_does_not_list_again(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner(leads=False):
         for _ in range(20):
@@ -290,8 +290,8 @@ async def test_lease_renewal_does_not_list_again(world: Environment) -> None:
         assert len(cluster.peers.all_of(ListJobs)) == 1
 
 
-async def test_write_from_an_earlier_term_is_abandoned(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_write_from_an_earlier_term_is_abandoned(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     gate = asyncio.Event()
 
@@ -313,8 +313,8 @@ async def test_write_from_an_earlier_term_is_abandoned(world: Environment) -> No
         assert "StatusRefused" not in cluster.events()
 
 
-async def test_failed_list_is_reported_and_retried(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_failed_list_is_reported_and_retried(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner(leads=False):
 
@@ -332,8 +332,8 @@ async def test_failed_list_is_reported_and_retried(world: Environment) -> None:
         assert cluster.peers.module.waits_for == ""
 
 
-async def test_report_before_the_first_list_is_not_acked(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_report_before_the_first_list_is_not_acked(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a")
@@ -355,21 +355,21 @@ async def test_report_before_the_first_list_is_not_acked(world: Environment) -> 
         await cluster.until(lambda: cluster.seen() == ["a#1.4"], "when it repeats itself it is")
 
 
-async def test_no_node_is_offline_before_the_hub_opens(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_no_node_is_offline_before_the_hub_opens(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.open_since = 0.0
     async with cluster.planner():
         cluster.apply("a")
         await cluster.rest(300)
         assert phases(cluster.status()) == {"a": "Pending"}
-        cluster.open_since = world.now()
+        cluster.open_since = environment.now()
         cluster.connect("a")
         await cluster.until(cluster.started, "it came in time", limit=5)
 
 
-async def test_disconnected_node_is_skipped_after_offline_after(world: Environment) -> None:
-    cluster = Cluster(world, "a")
-    cluster.open_since = world.now()
+async def test_disconnected_node_is_skipped_after_offline_after(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
+    cluster.open_since = environment.now()
     async with cluster.planner():
         cluster.apply("a")
         await cluster.rest(1)
@@ -378,9 +378,9 @@ async def test_disconnected_node_is_skipped_after_offline_after(world: Environme
         assert phases(cluster.status()) == {"a": "Skipped/NotConnected"}
 
 
-async def test_takeover_from_a_stale_list_starts_no_extra_node(world: Environment) -> None:
+async def test_takeover_from_a_stale_list_starts_no_extra_node(environment: Environment) -> None:
     """The list is older than the stored job, so the first write conflicts and the stored job takes over."""
-    cluster = Cluster(world, "a", "b")
+    cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     old: list[Jobs] = []
 
@@ -401,8 +401,8 @@ async def test_takeover_from_a_stale_list_starts_no_extra_node(world: Environmen
         assert cluster.started() == ["a#1", "a#1"]
 
 
-async def test_unresponsive_hub_does_not_block_the_controller(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_unresponsive_hub_does_not_block_the_controller(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.open_since = 0.0
     cluster.connect("a")
     async with cluster.planner():

@@ -48,9 +48,9 @@ class Nodes:
         await self.cluster.rest(2)
 
 
-async def played(world: Environment, moment: int, told_after: float, **changes: Any) -> Person:
+async def played(environment: Environment, moment: int, told_after: float, **changes: Any) -> Person:
     """Run the whole job with an edit before write number `moment`. A suspended job is resumed after 30 s."""
-    cluster = Cluster(world, "a", "b", "c")
+    cluster = Cluster(environment, "a", "b", "c")
     cluster.connect("a", "b", "c")
     person, nodes = Person(cluster, moment, told_after, **changes), Nodes(cluster)
     cluster.tampers = person
@@ -75,18 +75,20 @@ async def played(world: Environment, moment: int, told_after: float, **changes: 
 
 @pytest.mark.parametrize("told_after", [0.0, 0.3], ids=["the watch tells it first", "the answer tells it first"])
 @pytest.mark.parametrize("changes", [{"suspend": True}, {"suspend": False}], ids=str)
-async def test_edit_before_each_status_write(world: Environment, told_after: float, changes: dict[str, Any]) -> None:
+async def test_edit_before_each_status_write(
+    environment: Environment, told_after: float, changes: dict[str, Any]
+) -> None:
     for moment in itertools.count(1):
-        person = await played(world, moment, told_after, **changes)
+        person = await played(environment, moment, told_after, **changes)
         if not person.answer:
             assert moment > 4, "Init, the marks, the words, the last words"
             return
         assert isinstance(person.answer, Conflict)
 
 
-async def test_conflict_already_seen_by_watch_needs_no_backoff(world: Environment) -> None:
+async def test_conflict_already_seen_by_watch_needs_no_backoff(environment: Environment) -> None:
     """The first writes each conflict with an edit. The current job is known each time, so no backoff is needed."""
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     edits = itertools.count(1)
 

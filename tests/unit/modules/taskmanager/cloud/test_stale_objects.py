@@ -25,9 +25,9 @@ pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def test_responses_from_an_earlier_term_are_ignored(world: Environment) -> None:
+async def test_responses_from_an_earlier_term_are_ignored(environment: Environment) -> None:
     """The responses were still in the inbox when the next term began and listed everything again."""
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():
         cluster.apply("a", timeout_seconds=3600)
@@ -46,8 +46,8 @@ async def test_responses_from_an_earlier_term_are_ignored(world: Environment) ->
         await cluster.until(lambda: cluster.status().phase == "Completed", "the job goes on", limit=10)
 
 
-async def test_older_object_from_the_watch_causes_no_write(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_older_object_from_the_watch_causes_no_write(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     seen: list[NodeUpgradeJob] = []
     async with cluster.planner():
@@ -63,16 +63,16 @@ async def test_older_object_from_the_watch_causes_no_write(world: Environment) -
         assert cluster.started() == ["a#1"]
 
 
-async def test_node_conflict_without_a_change_backs_off(world: Environment) -> None:
+async def test_node_conflict_without_a_change_backs_off(environment: Environment) -> None:
     """The API server reports a conflict, but returns the same version that the patch was computed from."""
-    cluster = Cluster(world, "a")
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     tries: list[float] = []
 
     def stale(request: object) -> object:
         if not isinstance(request, PatchNode) or len(tries) >= 50:
             return None
-        tries.append(world.now())
+        tries.append(environment.now())
         return Conflict(cluster.store.nodes["a"])
 
     cluster.tampers = stale
@@ -85,8 +85,8 @@ async def test_node_conflict_without_a_change_backs_off(world: Environment) -> N
         await cluster.until(lambda: cluster.started() == ["a#1"], "it stands at last", limit=40)
 
 
-async def test_one_patch_at_a_time_per_node(world: Environment) -> None:
-    cluster = Cluster(world, "a")
+async def test_one_patch_at_a_time_per_node(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
 
     async def slowly(request: PatchNode) -> object:

@@ -15,9 +15,9 @@ from tests.vectors import vector
 pytestmark = pytest.mark.virtual_time
 
 
-async def left(world: Environment, **more: Any) -> Cluster:
+async def left(environment: Environment, **more: Any) -> Cluster:
     """Build a cluster with a job left by KubeEdge, in which edge-a is InProgress and edge-b has failed."""
-    cluster = Cluster(world, "edge-a", "edge-b")
+    cluster = Cluster(environment, "edge-a", "edge-b")
     async with cluster.planner(leads=False):
         job = cluster.apply("edge-a", "edge-b", version="v1.23.1", failure_tolerate="0.5", timeout_seconds=600, **more)
         status = msgspec.convert(vector("cr_v1alpha2_nodeupgradejob_in_progress")["status"], JobStatus)
@@ -25,8 +25,8 @@ async def left(world: Environment, **more: Any) -> Cluster:
     return cluster
 
 
-async def test_adopted_node_is_started_once_with_an_attempt(world: Environment) -> None:
-    cluster = await left(world)
+async def test_adopted_node_is_started_once_with_an_attempt(environment: Environment) -> None:
+    cluster = await left(environment)
     cluster.connect("edge-a", "edge-b")
     async with cluster.planner():
         await cluster.until(cluster.started, "it is told")
@@ -42,9 +42,9 @@ async def test_adopted_node_is_started_once_with_an_attempt(world: Environment) 
         assert not cluster.is_cordoned("edge-a")
 
 
-async def test_edgecore_assigned_during_our_term_is_not_restarted(world: Environment) -> None:
+async def test_edgecore_assigned_during_our_term_is_not_restarted(environment: Environment) -> None:
     """KubeEdge's controller was stopped a moment too late, so its assignment appears while Beehive leads."""
-    cluster = Cluster(world, "edge-a", "edge-b")
+    cluster = Cluster(environment, "edge-a", "edge-b")
     cluster.connect("edge-a", legacy=True)
     async with cluster.planner():
         await cluster.rest(5)
@@ -58,8 +58,8 @@ async def test_edgecore_assigned_during_our_term_is_not_restarted(world: Environ
         assert cluster.started() == []
 
 
-async def test_edgecore_started_by_cloudcore_is_not_restarted(world: Environment) -> None:
-    cluster = await left(world)
+async def test_edgecore_started_by_cloudcore_is_not_restarted(environment: Environment) -> None:
+    cluster = await left(environment)
     cluster.connect("edge-a", legacy=True)
     async with cluster.planner():
         await cluster.rest(300)

@@ -26,9 +26,9 @@ TIMEOUT = 30
 
 
 @pytest.fixture
-async def cluster(world):
+async def cluster(environment):
     """Two connected nodes with current agents. A kubelet maintains each Node."""
-    made = Cluster(world, "a", "b")
+    made = Cluster(environment, "a", "b")
     made.store.leases = {"a", "b"}
     made.connect("a", "b", features=FEATURES)
     return made
@@ -71,9 +71,9 @@ async def request_rollback(cluster):
 # ---- healthy Nodes ---------------------------------------------------------------------------------------------------
 
 
-async def test_healthy_node_needs_no_more_requests_than_without_verification(world):
+async def test_healthy_node_needs_no_more_requests_than_without_verification(environment):
     async def requests(mode):
-        cluster = Cluster(world, "a", "b")
+        cluster = Cluster(environment, "a", "b")
         cluster.connect("a", "b", features=FEATURES)
         async with started(cluster, {"node": mode}):
             cluster.report_node("a", NEW)

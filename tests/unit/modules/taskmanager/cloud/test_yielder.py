@@ -50,8 +50,8 @@ async def stopped_until_granted_anew(cluster: Cluster, begun: Callable[[], objec
     cluster.lead()
 
 
-async def test_lease_loss_stops_dispatching(world: Environment) -> None:
-    cluster = Cluster(world, *NODES)
+async def test_lease_loss_stops_dispatching(environment: Environment) -> None:
+    cluster = Cluster(environment, *NODES)
     cluster.connect(*NODES)
     async with cluster.planner(inbox=10_000):
         cluster.apply(*NODES, **LONG)
@@ -65,9 +65,9 @@ async def test_lease_loss_stops_dispatching(world: Environment) -> None:
         assert len(cluster.cancelled()) == 600
 
 
-async def test_lease_loss_stops_renewing_node_leases(world: Environment) -> None:
+async def test_lease_loss_stops_renewing_node_leases(environment: Environment) -> None:
     """An acknowledgement renews the node's lease, which lets it begin the upgrade without asking."""
-    cluster = Cluster(world, *NODES)
+    cluster = Cluster(environment, *NODES)
     cluster.connect(*NODES)
     turns: list[asyncio.Task[None]] = []
 
@@ -89,8 +89,8 @@ async def test_lease_loss_stops_renewing_node_leases(world: Environment) -> None
         assert 0 < len(renewed) < 600
 
 
-async def test_lease_loss_discards_the_planned_write(world: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster = Cluster(world, "a")
+async def test_lease_loss_discards_the_planned_write(environment: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster(environment, "a")
     cluster.connect("a")
     turns: list[asyncio.Task[None]] = []
     plain = Reconciler._plan
@@ -114,7 +114,7 @@ async def test_lease_loss_discards_the_planned_write(world: Environment, monkeyp
         assert cluster.peers.said[said] == ListJobs(fresh=True), "before anything else"
 
 
-async def test_lease_loss_during_a_blocked_send_stops_the_next(world: Environment) -> None:
+async def test_lease_loss_during_a_blocked_send_stops_the_next(environment: Environment) -> None:
     """A sender waits while the hub's inbox is full, and the lease can expire during that wait."""
     leads, said = [True], []
 
@@ -125,7 +125,7 @@ async def test_lease_loss_during_a_blocked_send_stops_the_next(world: Environmen
             leads.clear()
 
     dispatcher = Dispatcher(
-        cast(Endpoint, Hub()), ClusterCache(CONFIG), world, ModuleMetrics(), Yielder(lambda: bool(leads))
+        cast(Endpoint, Hub()), ClusterCache(CONFIG), environment, ModuleMetrics(), Yielder(lambda: bool(leads))
     )
     order = cancel_task("north", "uid-of-north", 1, "")
     assert await dispatcher.respond(NodeMessage(node="a", epoch=1, body=success()), order)
@@ -135,7 +135,7 @@ async def test_lease_loss_during_a_blocked_send_stops_the_next(world: Environmen
 
 
 async def test_controller_yields_between_merging_and_planning(
-    world: Environment, monkeypatch: pytest.MonkeyPatch
+    environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With 5,000 nodes, both together blocked the loop for 100 ms. Only each node's newest report is merged."""
     done: list[str] = []
@@ -150,7 +150,7 @@ async def test_controller_yields_between_merging_and_planning(
 
         monkeypatch.setattr(rule, call)
 
-    cluster = Cluster(world, *NODES)
+    cluster = Cluster(environment, *NODES)
     cluster.connect(*NODES)
     async with cluster.planner(inbox=10_000):
         cluster.apply(*NODES, **LONG)

@@ -57,21 +57,21 @@ async def begin(peers, *finished, **spec):
 
 
 @pytest.fixture
-def edge(tmp_path, world):
-    return EdgeTaskManager(EdgeConfig(confirmation_limit=Duration(90)), world, Journal(tmp_path))
+def edge(tmp_path, environment):
+    return EdgeTaskManager(EdgeConfig(confirmation_limit=Duration(90)), environment, Journal(tmp_path))
 
 
 @pytest.mark.virtual_time
-async def test_the_wait_for_confirmation_reaches_the_wire(edge, world):
-    async with alone(edge, world=world) as peers:
+async def test_the_wait_for_confirmation_reaches_the_wire(edge, environment):
+    async with alone(edge, environment=environment) as peers:
         await begin(peers, "Check", require_confirmation=True)
         assert (await report(peers, action="WaitingConfirmation")).wait_seconds == 90
 
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("version", [Unencodable("v1"), "v1\udcff"], ids=["type", "surrogate"])
-async def test_unencodable_value_fails_the_attempt(edge, world, version):
-    async with alone(edge, world=world) as peers:
+async def test_unencodable_value_fails_the_attempt(edge, environment, version):
+    async with alone(edge, environment=environment) as peers:
         task = await begin(peers)
         peers.publish(msgspec.structs.replace(done("Check"), from_version=version))
         final = await report(peers, final=True)
@@ -84,8 +84,8 @@ async def test_unencodable_value_fails_the_attempt(edge, world, version):
 
 
 @pytest.mark.virtual_time
-async def test_rollback_runs_despite_an_unencodable_report(edge, world):
-    async with alone(edge, world=world) as peers:
+async def test_rollback_runs_despite_an_unencodable_report(edge, environment):
+    async with alone(edge, environment=environment) as peers:
         await begin(peers, "Check", "BackUp")
         peers.publish(msgspec.structs.replace(done("Upgrade"), ok=False, to_version=Unencodable("v1")))
         assert (await peers.heard(RunStep)).step == "RollBack"
@@ -94,8 +94,8 @@ async def test_rollback_runs_despite_an_unencodable_report(edge, world):
 
 
 @pytest.mark.virtual_time
-async def test_step_resumes_after_upgrader_restart_at_most_twice(edge, world):
-    async with alone(edge, world=world) as peers:
+async def test_step_resumes_after_upgrader_restart_at_most_twice(edge, environment):
+    async with alone(edge, environment=environment) as peers:
         peers.answer(Inspect, lambda _: IDLE)
         await begin(peers, "Check")
         fail(peers, "control")
@@ -107,8 +107,8 @@ async def test_step_resumes_after_upgrader_restart_at_most_twice(edge, world):
 
 
 @pytest.mark.virtual_time
-async def test_keadm_is_watched_again_after_upgrader_restart(edge, world):
-    async with alone(edge, world=world) as peers:
+async def test_keadm_is_watched_again_after_upgrader_restart(edge, environment):
+    async with alone(edge, environment=environment) as peers:
         peers.answer(Inspect, lambda _: msgspec.structs.replace(IDLE, unit_runs=True))
         await begin(peers, "Check", "BackUp")
         fail(peers, "upgrader")
@@ -118,7 +118,7 @@ async def test_keadm_is_watched_again_after_upgrader_restart(edge, world):
 @asynccontextmanager
 async def supervised(host):
     """Run the real upgrader and task manager under the real supervisor. The test acts as the other modules."""
-    world = Environment()
+    environment = Environment()
     declared = [
         Declaration("upgrader", Upgrader.accepts, Upgrader.sends, Upgrader.asks),
         Declaration("taskmanager", EdgeTaskManager.accepts, EdgeTaskManager.sends, EdgeTaskManager.asks),
@@ -130,14 +130,14 @@ async def supervised(host):
         ),
     ]
     bus = Bus(declared, {one.name: 64 for one in declared})
-    supervisor, stop, ready = Supervisor(bus, world), asyncio.Event(), asyncio.Event()
+    supervisor, stop, ready = Supervisor(bus, environment), asyncio.Event(), asyncio.Event()
     supervisor.when_ready = ready.set
-    supervisor.add("upgrader", lambda: Upgrader(host.config, world))
-    supervisor.add("taskmanager", lambda: EdgeTaskManager(EdgeConfig(), world, Journal(host.root / "journal")))
+    supervisor.add("upgrader", lambda: Upgrader(host.config, environment))
+    supervisor.add("taskmanager", lambda: EdgeTaskManager(EdgeConfig(), environment, Journal(host.root / "journal")))
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
         group.create_task(supervisor.run(stop))
         await ready.wait()
-        endpoint = Endpoint("test", bus, world)
+        endpoint = Endpoint("test", bus, environment)
         spec = TaskSpec(version=NEW, image=IMAGE, require_confirmation=True)
         await endpoint.send(StartTask(job="north", uid="6b1f2c34", attempt=1, spec=spec, lease_seconds=600.0))
         yield endpoint, {keeper.name: keeper for keeper in supervisor.runners}

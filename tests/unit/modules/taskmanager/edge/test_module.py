@@ -46,11 +46,11 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def edge(tmp_path: Path, world: Environment, clock: Clock) -> Callable[..., EdgeTaskManager]:
+def edge(tmp_path: Path, environment: Environment, clock: Clock) -> Callable[..., EdgeTaskManager]:
     """Return a factory for task managers that share one journal, so that each call simulates a restart."""
 
     def make(**settings: Duration) -> EdgeTaskManager:
-        return EdgeTaskManager(EdgeConfig(**settings), world, Journal(tmp_path / "journal"), clock)
+        return EdgeTaskManager(EdgeConfig(**settings), environment, Journal(tmp_path / "journal"), clock)
 
     return make
 
@@ -79,9 +79,9 @@ async def to_upgrade(peers: Peers) -> None:
 
 
 async def test_upgrade_from_start_to_end(
-    edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
+    edge: Callable[..., EdgeTaskManager], environment: Environment, tmp_path: Path
 ) -> None:
-    async with alone(edge(), world=world) as peers:
+    async with alone(edge(), environment=environment) as peers:
         await to_upgrade(peers)
         step = await peers.heard(RunStep)
         assert (step.step, step.uid, step.attempt, step.spec.version) == (UPGRADE, "u1", 1, "v1.23.0")
@@ -97,12 +97,12 @@ async def test_upgrade_from_start_to_end(
 
 
 async def test_restart_during_upgrade_watches_the_running_unit(
-    edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
+    edge: Callable[..., EdgeTaskManager], environment: Environment, tmp_path: Path
 ) -> None:
-    async with alone(edge(), world=world) as peers:
+    async with alone(edge(), environment=environment) as peers:
         await to_upgrade(peers)
         await peers.heard(RunStep)
-    async with alone(edge(), world=world, ready=False) as peers:
+    async with alone(edge(), environment=environment, ready=False) as peers:
         peers.answer(Inspect, lambda _: msgspec.structs.replace(OLD, unit_runs=True))
         watched = await peers.heard(WatchStep)
         assert (watched.step, watched.attempt) == (UPGRADE, 1)
@@ -115,14 +115,14 @@ async def test_restart_during_upgrade_watches_the_running_unit(
 
 
 async def test_reboot_expires_the_lease_and_requests_a_new_one(
-    edge: Callable[..., EdgeTaskManager], world: Environment, clock: Clock
+    edge: Callable[..., EdgeTaskManager], environment: Environment, clock: Clock
 ) -> None:
-    async with alone(edge(), world=world) as peers:
+    async with alone(edge(), environment=environment) as peers:
         await peers.send(start(lease=3600.0))
         peers.publish(done(CHECK))
         await peers.heard(RunStep)
     clock.boot = "boot-2"
-    async with alone(edge(lease_retry_interval=Duration(30)), world=world, ready=False) as peers:
+    async with alone(edge(lease_retry_interval=Duration(30)), environment=environment, ready=False) as peers:
         peers.answer(Inspect, lambda _: OLD)
         assert (await peers.heard(RunStep)).step == BACK_UP
         peers.publish(done(BACK_UP))
@@ -137,16 +137,16 @@ async def test_reboot_expires_the_lease_and_requests_a_new_one(
 
 
 async def test_lease_requests_survive_a_wall_clock_jump(
-    edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path, clock: Clock
+    edge: Callable[..., EdgeTaskManager], environment: Environment, tmp_path: Path, clock: Clock
 ) -> None:
     loop = asyncio.get_running_loop()
     jumping = Environment(
-        now=lambda: 1.8e9 + loop.time() - (365 * 86400 if loop.time() > 50 else 0), new_id=world.new_id
+        now=lambda: 1.8e9 + loop.time() - (365 * 86400 if loop.time() > 50 else 0), new_id=environment.new_id
     )
     module = EdgeTaskManager(
         EdgeConfig(lease_retry_interval=Duration(30)), jumping, Journal(tmp_path / "journal"), clock
     )
-    async with alone(module, world=jumping) as peers:
+    async with alone(module, environment=jumping) as peers:
         await peers.send(start(lease=0.0))
         peers.publish(done(CHECK))
         peers.publish(done(BACK_UP))
@@ -157,9 +157,9 @@ async def test_lease_requests_survive_a_wall_clock_jump(
 
 
 async def test_cancelled_action_is_stopped_until_it_ends(
-    edge: Callable[..., EdgeTaskManager], world: Environment
+    edge: Callable[..., EdgeTaskManager], environment: Environment
 ) -> None:
-    async with alone(edge(stop_retry_interval=Duration(10)), world=world) as peers:
+    async with alone(edge(stop_retry_interval=Duration(10)), environment=environment) as peers:
         await peers.send(start())
         await peers.send(start_task_cancel())
         for _ in range(3):
@@ -171,8 +171,10 @@ async def test_cancelled_action_is_stopped_until_it_ends(
         assert words == ["RunStep", "StopStep", "RunStep", "StopStep", "RunStep", "StopStep"]
 
 
-async def test_missed_events_trigger_an_inspection(edge: Callable[..., EdgeTaskManager], world: Environment) -> None:
-    async with alone(edge(), world=world, inbox=2) as peers:
+async def test_missed_events_trigger_an_inspection(
+    edge: Callable[..., EdgeTaskManager], environment: Environment
+) -> None:
+    async with alone(edge(), environment=environment, inbox=2) as peers:
         await peers.send(start())
         await peers.heard(RunStep)
         evidence: list[ObservedState] = [OLD]
@@ -204,9 +206,9 @@ class Full(Journal):
         super().save(key, record)
 
 
-async def test_full_disk_fails_a_new_attempt_and_is_saved_later(tmp_path, world, clock):
-    module = EdgeTaskManager(EdgeConfig(), world, journal := Full(tmp_path / "journal", 0), clock)
-    async with alone(module, world=world) as peers:
+async def test_full_disk_fails_a_new_attempt_and_is_saved_later(tmp_path, environment, clock):
+    module = EdgeTaskManager(EdgeConfig(), environment, journal := Full(tmp_path / "journal", 0), clock)
+    async with alone(module, environment=environment) as peers:
         await asyncio.sleep(1)
         journal.refusals = 3
         await peers.send(start())
@@ -220,9 +222,9 @@ async def test_full_disk_fails_a_new_attempt_and_is_saved_later(tmp_path, world,
     assert on_disk(tmp_path).finished[0].report == failure
 
 
-async def test_attempt_that_failed_for_a_full_disk_does_not_resume_after_a_restart(edge, tmp_path, world, clock):
+async def test_attempt_that_failed_for_a_full_disk_does_not_resume_after_a_restart(edge, tmp_path, environment, clock):
     journal = Full(tmp_path / "journal", 0)
-    async with alone(EdgeTaskManager(EdgeConfig(), world, journal, clock), world=world) as peers:
+    async with alone(EdgeTaskManager(EdgeConfig(), environment, journal, clock), environment=environment) as peers:
         await peers.send(start())
         peers.publish(done(CHECK))
         assert [(await report(peers)).action for _ in range(2)] == [CHECK, BACK_UP]
@@ -230,14 +232,14 @@ async def test_attempt_that_failed_for_a_full_disk_does_not_resume_after_a_resta
         peers.publish(done(BACK_UP))
         assert (await report(peers)).code == "UpgradeFailed"
         assert UPGRADE not in [one.step for one in peers.all_of(RunStep)]
-    async with alone(edge(), world=world) as peers:
+    async with alone(edge(), environment=environment) as peers:
         await asyncio.sleep(60)
         assert peers.said == []
 
 
-async def test_full_disk_does_not_delay_a_rollback_or_its_report(tmp_path, world, clock):
+async def test_full_disk_does_not_delay_a_rollback_or_its_report(tmp_path, environment, clock):
     journal = Full(tmp_path / "journal", 0)
-    async with alone(EdgeTaskManager(EdgeConfig(), world, journal, clock), world=world) as peers:
+    async with alone(EdgeTaskManager(EdgeConfig(), environment, journal, clock), environment=environment) as peers:
         await to_upgrade(peers)
         await peers.heard(RunStep)
         journal.refusals = 100
@@ -255,16 +257,16 @@ async def test_full_disk_does_not_delay_a_rollback_or_its_report(tmp_path, world
 )
 async def test_unusable_record_is_quarantined_and_reported(
     edge: Callable[..., EdgeTaskManager],
-    world: Environment,
+    environment: Environment,
     tmp_path: Path,
     caplog: pytest.LogCaptureFixture,
     bad: bytes,
 ) -> None:
     (tmp_path / "journal").mkdir()
     (tmp_path / "journal" / f"{RECORD}.json").write_bytes(bad)
-    async with alone(edge(), world=world) as peers:
+    async with alone(edge(), environment=environment) as peers:
         await asyncio.sleep(1)
-    async with alone(edge(), world=world) as peers:
+    async with alone(edge(), environment=environment) as peers:
         await peers.send(start())
         assert (await peers.heard(RunStep)).step == CHECK
         said = (await report(peers)).reason
@@ -283,24 +285,24 @@ async def test_unusable_record_is_quarantined_and_reported(
 
 
 async def test_record_with_unknown_fields_is_read(
-    edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
+    edge: Callable[..., EdgeTaskManager], environment: Environment, tmp_path: Path
 ) -> None:
-    async with alone(edge(), world=world) as peers:
+    async with alone(edge(), environment=environment) as peers:
         await peers.send(start())
         await peers.heard(RunStep)
     path = tmp_path / "journal" / f"{RECORD}.json"
     newer = msgspec.json.decode(path.read_bytes())
     newer["attempt"]["novelty"] = newer["novelty"] = {"a": 1}
     path.write_bytes(msgspec.json.encode(newer))
-    async with alone(edge(), world=world, ready=False) as peers:
+    async with alone(edge(), environment=environment, ready=False) as peers:
         peers.answer(Inspect, lambda _: OLD)
         assert (await peers.heard(RunStep)).step == CHECK
 
 
 async def test_unchanged_record_is_not_rewritten(
-    edge: Callable[..., EdgeTaskManager], world: Environment, tmp_path: Path
+    edge: Callable[..., EdgeTaskManager], environment: Environment, tmp_path: Path
 ) -> None:
-    async with alone(edge(), world=world) as peers:
+    async with alone(edge(), environment=environment) as peers:
         await peers.send(start())
         await peers.heard(RunStep)
         before = (tmp_path / "journal" / f"{RECORD}.json").stat().st_ino
@@ -312,10 +314,10 @@ async def test_unchanged_record_is_not_rewritten(
 
 
 async def test_attempt_start_and_end_are_logged(
-    edge: Callable[..., EdgeTaskManager], world: Environment, caplog: pytest.LogCaptureFixture
+    edge: Callable[..., EdgeTaskManager], environment: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-    async with alone(edge(), world=world) as peers:
+    async with alone(edge(), environment=environment) as peers:
         await peers.send(start())
         peers.publish(done(CHECK, ok=False, reason="disk: 1.2 GB free"))
         while not (await report(peers)).final:
@@ -327,8 +329,10 @@ async def test_attempt_start_and_end_are_logged(
     ]
 
 
-async def test_failed_inspection_fails_the_module(edge: Callable[..., EdgeTaskManager], world: Environment) -> None:
-    async with alone(edge(), world=world) as peers:
+async def test_failed_inspection_fails_the_module(
+    edge: Callable[..., EdgeTaskManager], environment: Environment
+) -> None:
+    async with alone(edge(), environment=environment) as peers:
         await peers.send(start())
         await peers.heard(RunStep)
 
@@ -336,7 +340,7 @@ async def test_failed_inspection_fails_the_module(edge: Callable[..., EdgeTaskMa
         raise PeerFailedError("the upgrader failed")
 
     async def restart() -> None:
-        async with alone(edge(), world=world, ready=False) as peers:
+        async with alone(edge(), environment=environment, ready=False) as peers:
             peers.answer(Inspect, gone)
             await asyncio.sleep(100)
 

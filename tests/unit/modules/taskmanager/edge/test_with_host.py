@@ -96,14 +96,14 @@ def host(tmp_path: Path) -> Iterator[EdgeHost]:
 @asynccontextmanager
 async def agent(host: EdgeHost) -> AsyncIterator[tuple[Cloud, SimulatedProcess]]:
     """Run the host's agent for the duration of the block, then kill it."""
-    world, cloud = Environment(), Cloud()
+    environment, cloud = Environment(), Cloud()
     modules: dict[str, Module] = {
-        "upgrader": Upgrader(host.config, world),
-        "taskmanager": EdgeTaskManager(EdgeConfig(), world, Journal(host.root / "agent" / "journal")),
+        "upgrader": Upgrader(host.config, environment),
+        "taskmanager": EdgeTaskManager(EdgeConfig(), environment, Journal(host.root / "agent" / "journal")),
         "edgehub": cloud,
         "control": Control(ControlConfig(), host.root / "control.sock"),
     }
-    side = SimulatedProcess("edge", modules, world, None)
+    side = SimulatedProcess("edge", modules, environment, None)
     await side.start()
     try:
         yield cloud, side

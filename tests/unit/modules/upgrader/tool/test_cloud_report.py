@@ -73,7 +73,7 @@ def test_body_matches_kubeedges_format(
 def test_keadm_and_agent_reports_count_once(result: AttemptResult, tool_first: bool) -> None:
     """In any order and with any repeats, the entry ends as the agent's more detailed report leaves it."""
     entry = NodeEntry(node_name="edge-a", phase=IN_PROGRESS, attempt=2, revision=3)
-    said = wire.verdict(msgspec.json.encode(body_of("edge-a", ORDER, result)), 1_767_225_605.0).report
+    said = wire.upgrade_result(msgspec.json.encode(body_of("edge-a", ORDER, result)), 1_767_225_605.0).report
     agent = TaskReport(
         job="north", uid=UID, attempt=2, revision=7, action=result.step, final=True, code=result.code,
         reason=result.reason, from_version=OLD, to_version=result.to_version,

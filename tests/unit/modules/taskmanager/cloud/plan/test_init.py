@@ -14,7 +14,7 @@ from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, nodes, phas
 from tests.support.taskmanager.planning import planned, settled, written
 
 REGISTRY = RegistryAPI(host="registry.example.org", token="t")
-WORLD = {
+ENVIRONMENT = {
     "old": a_node("old"),
     "new": a_node("new", f"v1.30.7-kubeedge-{NEW}"),
     "newer": a_node("newer", "v1.99.0"),
@@ -39,23 +39,23 @@ WORLD = {
     ],
 )
 def test_node_eligibility(node: str, verdict: str) -> None:
-    status = planned(a_job(node), nodes=WORLD).statuses["uid-north"]
+    status = planned(a_job(node), nodes=ENVIRONMENT).statuses["uid-north"]
     assert status.phase == "Init"
     assert phases(status) == {node: verdict}
 
 
 def test_downgrade_must_be_allowed() -> None:
-    status = planned(a_job("newer", allow_downgrade=True), nodes=WORLD).statuses["uid-north"]
+    status = planned(a_job("newer", allow_downgrade=True), nodes=ENVIRONMENT).statuses["uid-north"]
     assert phases(status) == {"newer": "Pending"}
 
 
 def test_version_without_v_is_the_same_version() -> None:
-    status = planned(a_job("new", version="1.23.0"), nodes=WORLD).statuses["uid-north"]
+    status = planned(a_job("new", version="1.23.0"), nodes=ENVIRONMENT).statuses["uid-north"]
     assert phases(status) == {"new": "Skipped/AlreadyAtVersion"}
 
 
 def test_init_is_a_separate_write_with_all_nodes_checked() -> None:
-    found = planned(a_job("old", "ghost", "old", "new", "ghost", concurrency=9), nodes=WORLD)
+    found = planned(a_job("old", "ghost", "old", "new", "ghost", concurrency=9), nodes=ENVIRONMENT)
     status = found.statuses["uid-north"]
     assert (status.phase, found.start) == ("Init", ())
     assert phases(status) == {"old": "Pending", "ghost": "Failure/NotFound", "new": "Skipped/AlreadyAtVersion"}
@@ -67,14 +67,14 @@ def test_init_is_a_separate_write_with_all_nodes_checked() -> None:
 
 
 def test_every_entry_has_its_mandatory_fields() -> None:
-    status = planned(a_job("old", "ghost", "new", "newer", "server"), nodes=WORLD).statuses["uid-north"]
+    status = planned(a_job("old", "ghost", "new", "newer", "server"), nodes=ENVIRONMENT).statuses["uid-north"]
     for entry in status.node_status or ():
         assert (entry.attempt, entry.revision, entry.since) == (1, 0, rfc3339(START))
         assert entry.phase == "Pending" or (entry.reason_code and entry.reason)
 
 
 def test_job_that_selects_nothing_completes() -> None:
-    job = settled(a_job(label_selector=LabelSelector(match_labels={"no": "where"})), nodes=WORLD)
+    job = settled(a_job(label_selector=LabelSelector(match_labels={"no": "where"})), nodes=ENVIRONMENT)
     assert (job.status.phase, job.status.reason, job.status.done) == ("Completed", "NothingSelected", "0/0")
 
 
@@ -95,7 +95,7 @@ def test_job_that_selects_nothing_completes() -> None:
     ],
 )
 def test_invalid_job_fails_at_once_with_a_reason(spec: dict[str, Any], part: str) -> None:
-    job = settled(a_job("old", **spec), nodes=WORLD)
+    job = settled(a_job("old", **spec), nodes=ENVIRONMENT)
     assert (job.status.phase, job.status.reason) == ("Failure", "Invalid")
     assert not job.status.node_status
     accepted = condition(job.status.conditions or (), "Accepted")
@@ -109,7 +109,7 @@ def test_invalid_job_fails_at_once_with_a_reason(spec: dict[str, Any], part: str
 
 def test_explicit_digests_override_the_registry() -> None:
     pins = ImageDigests(amd64=f"sha256:{'a' * 64}", registry_api=REGISTRY)
-    job = settled(a_job("old", image_digest_gatter=pins), nodes=WORLD)
+    job = settled(a_job("old", image_digest_gatter=pins), nodes=ENVIRONMENT)
     assert (job.status.phase, job.status.digests) == ("InProgress", None)
     assert start_task(job, (job.status.node_status or ())[0], START).spec.digests == {"amd64": f"sha256:{'a' * 64}"}
 
@@ -117,21 +117,21 @@ def test_explicit_digests_override_the_registry() -> None:
 def test_job_waits_for_its_digest_lookup() -> None:
     job = a_job("old", image_digest_gatter=ImageDigests(registry_api=REGISTRY))
     assert registry_to_query(job) == REGISTRY
-    assert planned(job, nodes=WORLD).statuses == {}, "a pin must not become no pin"
+    assert planned(job, nodes=ENVIRONMENT).statuses == {}, "a pin must not become no pin"
     found = {"amd64": f"sha256:{'a' * 64}", "arm/v7": f"sha256:{'a' * 64}"}
-    job = settled(job, nodes=WORLD, digests={"uid-north": found})
+    job = settled(job, nodes=ENVIRONMENT, digests={"uid-north": found})
     assert (job.status.phase, job.status.digests) == ("InProgress", found)
     assert registry_to_query(job) is None
     order = start_task(job, (job.status.node_status or ())[0], START)
     assert order.spec.digests == found
     assert REGISTRY.host not in repr(order)
-    again = settled(job, nodes=WORLD, digests={"uid-north": {"amd64": f"sha256:{'b' * 64}"}})
+    again = settled(job, nodes=ENVIRONMENT, digests={"uid-north": {"amd64": f"sha256:{'b' * 64}"}})
     assert again.status.digests == found, "what was found at the start holds for every node"
 
 
 def test_failed_digest_lookup_fails_the_job() -> None:
     job = a_job("old", image_digest_gatter=ImageDigests(registry_api=REGISTRY))
-    job = settled(job, nodes=WORLD, digests={"uid-north": "registry r.io has no a/b:v1.0.0"})
+    job = settled(job, nodes=ENVIRONMENT, digests={"uid-north": "registry r.io has no a/b:v1.0.0"})
     assert (job.status.phase, job.status.reason, job.status.node_status) == ("Failure", "Invalid", None)
     accepted = condition(job.status.conditions or (), "Accepted")
     assert accepted is not None
@@ -152,12 +152,12 @@ def test_no_lookup_for_an_invalid_or_unpinned_job(job: NodeUpgradeJob) -> None:
 
 
 def test_job_without_nodes_is_invalid() -> None:
-    assert settled(a_job(), nodes=WORLD).status.reason == "Invalid"
+    assert settled(a_job(), nodes=ENVIRONMENT).status.reason == "Invalid"
 
 
 def test_retry_does_not_start_an_invalid_job() -> None:
-    job = settled(a_job("old", version="latest"), nodes=WORLD)
-    again = settled(with_spec(job, retry=1), nodes=WORLD)
+    job = settled(a_job("old", version="latest"), nodes=ENVIRONMENT)
+    again = settled(with_spec(job, retry=1), nodes=ENVIRONMENT)
     assert (again.status.phase, again.status.reason, again.status.observed_retry) == ("Failure", "Invalid", 1)
     assert again.status.node_status is None
 

@@ -112,14 +112,14 @@ def a_run(count: int, **spec: Any) -> tuple[NodeUpgradeJob, dict[str, Any]]:
 
 
 def test_events_of_a_small_job() -> None:
-    job, world = a_run(3, failure_tolerate="1")
-    first = written(job, planned(job, nodes=world))
+    job, environment = a_run(3, failure_tolerate="1")
+    first = written(job, planned(job, nodes=environment))
     assert told(JobStatus(phase=""), first) == ["north Started"]
-    started = settled(first, nodes=world)
+    started = settled(first, nodes=environment)
     assert told(first, started) == ["n0 UpgradeStarted", "n1 UpgradeStarted", "n2 UpgradeStarted"]
     end = settled(
         started,
-        nodes=world,
+        nodes=environment,
         said={"n0": success(), "n1": rolled_back(), "n2": a_report(2, final=True, code="Rejected")},
     )
     assert told(started, end) == [
@@ -137,22 +137,22 @@ def test_invalid_job_emits_a_warning() -> None:
 
 
 def test_retry_emits_an_event() -> None:
-    job, world = a_run(1)
-    end = settled(begun(job, world), nodes=world, said={"n0": rolled_back()})
-    assert "north BudgetExceeded!" in told(begun(job, world), end)
-    assert told(end, settled(with_spec(end, retry=1), nodes=world))[0] == "north Retried"
+    job, environment = a_run(1)
+    end = settled(begun(job, environment), nodes=environment, said={"n0": rolled_back()})
+    assert "north BudgetExceeded!" in told(begun(job, environment), end)
+    assert told(end, settled(with_spec(end, retry=1), nodes=environment))[0] == "north Retried"
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("word", [success, rolled_back])
 def test_large_job_emits_about_a_dozen_events(word: Any) -> None:
-    job, world = a_run(1000, failure_tolerate="1")
-    job = begun(job, world)
+    job, environment = a_run(1000, failure_tolerate="1")
+    job = begun(job, environment)
     lines = 0
     for number in range(0, 1000, 5):
         said = {f"n{one}": word() for one in range(number, number + 5)}
-        after = settled(job, nodes=world, said=said)
-        found = [one for one in events(job.status, after, world) if one.kind == "NodeUpgradeJob"]
+        after = settled(job, nodes=environment, said=said)
+        found = [one for one in events(job.status, after, environment) if one.kind == "NodeUpgradeJob"]
         assert all(len(one.note) <= 1000 for one in found)
         lines += len(found)
         job = after
@@ -160,15 +160,15 @@ def test_large_job_emits_about_a_dozen_events(word: Any) -> None:
 
 
 def test_unchanged_status_emits_nothing() -> None:
-    job, world = a_run(3)
-    job = begun(job, world)
+    job, environment = a_run(3)
+    job = begun(job, environment)
     assert told(job, with_status(job, job.status)) == []
 
 
 def test_late_report_with_another_failure_emits_an_event() -> None:
-    job, world = a_run(1, on_offline="Fail")
-    gone = settled(begun(job, world), nodes=world, online=fleet(), at=4000)
-    worse = settled(gone, nodes=world, at=4100, said={"n0": a_report(5, final=True, code="RollbackFailed")})
+    job, environment = a_run(1, on_offline="Fail")
+    gone = settled(begun(job, environment), nodes=environment, online=fleet(), at=4000)
+    worse = settled(gone, nodes=environment, at=4100, said={"n0": a_report(5, final=True, code="RollbackFailed")})
     assert told(gone, worse) == ["north NodeFailed!", "n0 UpgradeFailed!"]
     assert [line.fields["code"] for line in log_lines(gone.status, worse)] == ["RollbackFailed"]
 
@@ -178,9 +178,9 @@ def test_late_report_with_another_failure_emits_an_event() -> None:
     [("down again", "north Invalid!", ["job began", "job ended"]), ({}, "north Started", ["job began"])],
 )
 def test_retried_invalid_job_emits_events_like_a_new_one(answer: object, event: str, lines: list[str]) -> None:
-    job, world = a_run(1, image_digest_gatter=ImageDigests(registry_api=RegistryAPI(host="r.io", token="t")))
-    refused = with_spec(settled(job, nodes=world, digests={job.metadata.uid: "down"}), retry=1)
-    again = written(refused, planned(refused, nodes=world, at=100, digests={job.metadata.uid: answer}))
+    job, environment = a_run(1, image_digest_gatter=ImageDigests(registry_api=RegistryAPI(host="r.io", token="t")))
+    refused = with_spec(settled(job, nodes=environment, digests={job.metadata.uid: "down"}), retry=1)
+    again = written(refused, planned(refused, nodes=environment, at=100, digests={job.metadata.uid: answer}))
     assert told(refused, again) == [event]
     assert [line.text for line in log_lines(refused.status, again)] == lines
     for old, new in zip(refused.status.conditions or (), again.status.conditions or (), strict=True):

@@ -131,9 +131,9 @@ def test_on_offline_policies(policy: str, expected: dict[str, str]) -> None:
 def test_skipped_node_is_not_listed_as_waiting() -> None:
     """This holds even in the write that skips the node."""
     job = a_job("a", "b", "c")
-    world: dict[str, Any] = {"nodes": nodes("a", "b", "c"), "online": fleet("b", "c")}
-    init = written(job, planned(job, **world))
-    status = planned(init, **world).statuses["uid-north"]
+    environment: dict[str, Any] = {"nodes": nodes("a", "b", "c"), "online": fleet("b", "c")}
+    init = written(job, planned(job, **environment))
+    status = planned(init, **environment).statuses["uid-north"]
     assert phases(status) == {"a": "Skipped/NotConnected", "b": "InProgress", "c": "Pending"}
     assert status.waiting == "b (started)"
 

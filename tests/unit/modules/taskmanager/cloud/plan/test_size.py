@@ -12,7 +12,7 @@ from beehive.api.size import MAX_OBJECT_SIZE, base_size
 from beehive.messages.tasks import FEATURES, TaskReport
 from modules.taskmanager.cloud.plan.model import Observation
 from modules.taskmanager.cloud.plan.size import fitted, share_of, size
-from tests.support.admission.reviews import request, verdict
+from tests.support.admission.reviews import request, review_response
 from tests.support.fakes.jobs import (
     NEW,
     OLD,
@@ -43,10 +43,10 @@ def stored(job: NodeUpgradeJob) -> int:
 @pytest.mark.parametrize("kind", ["in flight", "failed", "waiting", "upgraded", "mixed"])
 def test_5000_nodes_stay_under_a_mebibyte(kind: str) -> None:
     names = [f"edge-{number:05}" for number in range(5000)]
-    world = {name: a_node(name) for name in names}
+    environment = {name: a_node(name) for name in names}
     job = a_job(*names, concurrency=5000, failure_tolerate="1")
     for _ in range(3):
-        job = written(job, planned(job, nodes=world, online=fleet(*names)))
+        job = written(job, planned(job, nodes=environment, online=fleet(*names)))
         assert stored(job) < MIB
     words: dict[str, Callable[[], TaskReport]] = {
         "in flight": lambda: a_report(3, action="Upgrade", results=FLOW, from_version=OLD, to_version=OLD),
@@ -58,7 +58,7 @@ def test_5000_nodes_stay_under_a_mebibyte(kind: str) -> None:
     }
     for index, make in enumerate(words.values() if kind == "mixed" else [words[kind]]):
         said = {name: make() for name in names[index::4]} if kind == "mixed" else {name: make() for name in names}
-        job = settled(job, nodes=world, online=fleet(*names), said=said)
+        job = settled(job, nodes=environment, online=fleet(*names), said=said)
         assert stored(job) < MIB
     assert len({entry.phase for entry in job.status.node_status or ()}) == (3 if kind == "mixed" else 1)
 
@@ -148,7 +148,7 @@ def test_admission_and_init_use_the_same_size_limit(letter: str) -> None:
     def is_denied(ballast: int) -> bool:
         new = msgspec.to_builtins(job(ballast))
         new["metadata"] = {"name": "north", "annotations": new["metadata"]["annotations"]}
-        return not verdict(request(new=new)).allowed
+        return not review_response(request(new=new)).allowed
 
     def is_refused(ballast: int) -> bool:
         return settled(job(ballast), nodes={"a": a_node("a")}).status.reason == "Invalid"
