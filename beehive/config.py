@@ -7,11 +7,13 @@ against each other. A section that derives from `Settings` can list the former n
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
 import msgspec
 from msgspec import Struct
 
+from beehive import documents
 from beehive.errors import ConfigError, Problem
 from beehive.settings import Duration, Port, Reader, Settings, did_you_mean, former_keys, is_struct
 
@@ -40,6 +42,9 @@ class SelfValidating(Protocol):
 
     def problems(self) -> Iterable[tuple[str, str]]:
         """Yield the key of each inconsistent setting, with what is wrong and what to write instead."""
+
+
+_MAX_DURATION = 36525 * 86400
 
 
 class Source(Struct, frozen=True):
@@ -112,14 +117,25 @@ def checked(section: S, name: str) -> S:
 
 def _inconsistencies(section: Any, path: str, reader: Reader) -> Iterator[Problem]:
     """Yield the `problems()` of a section and its groups, except for settings that already have an error."""
-    if isinstance(section, SelfValidating):
-        for name, text in section.problems():
-            full = f"{path}.{name}"
-            if all(problem.path != full for problem in reader.problems):
-                yield Problem(reader.lines.get(full) or reader.lines.get(path) or "default", full, text)
+    own = list(section.problems()) if isinstance(section, SelfValidating) else []
+    named = {name for name, _ in own}
+    for name, text in (*own, *(one for one in _out_of_range(section) if one[0] not in named)):
+        full = f"{path}.{name}"
+        if all(problem.path != full for problem in reader.problems):
+            yield Problem(reader.lines.get(full) or reader.lines.get(path) or "default", full, text)
     for field in msgspec.structs.fields(section):
         if is_struct(field.type):
             yield from _inconsistencies(getattr(section, field.name), f"{path}.{field.encode_name}", reader)
+
+
+def _out_of_range(section: Any) -> Iterator[tuple[str, str]]:
+    """Yield the numbers that are negative or absurdly large, or are 0 although the section lists them in `POSITIVE`."""
+    for field in msgspec.structs.fields(section):
+        value, positive = getattr(section, field.name), field.name in getattr(section, "POSITIVE", ())
+        if isinstance(value, int | float) and (value < 0 or (positive and value == 0)):
+            yield field.encode_name, "must be more than 0" if positive else "must not be negative"
+        elif isinstance(value, Duration) and value > _MAX_DURATION:
+            yield field.encode_name, "must not be more than 100 years"
 
 
 def _report_unknown_flags(sections: Mapping[str, type[Struct]], source: Source, reader: Reader) -> None:
@@ -217,3 +233,16 @@ def _override(values: dict[str, Any], kind: type[Struct], section: str, source: 
                 inner = inner.setdefault(key, {})
             inner[last] = reader.text(text, leaves[path], where, written)
             reader.lines[path] = where
+
+
+def read_file(path: Path) -> str:
+    """Return the text of a settings file. Raises ConfigError if it cannot be read or is too large."""
+    try:
+        with path.open("rb") as file:
+            return documents.read_text(file)
+    except OSError as error:
+        raise ConfigError(str(path), [Problem("file", "", f"cannot be read: {error.strerror}")]) from None
+    except documents.DocumentError as error:
+        raise ConfigError(
+            str(path), [Problem(f"line {error.line}" if error.line else "file", "", str(error))]
+        ) from None

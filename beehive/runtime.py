@@ -10,7 +10,7 @@ import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, ClassVar, Literal
 
 from msgspec import Struct
 
@@ -52,6 +52,8 @@ class AdminConfig(Struct, frozen=True, kw_only=True, rename="camel"):
 
 class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """The `runtime` section, which applies to the whole process."""
+
+    POSITIVE: ClassVar = ("blocked_after",)
 
     data: str = "/var/lib/beehive"
     """Directory for the journals and the other state of this process."""

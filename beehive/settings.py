@@ -11,17 +11,28 @@ import msgspec
 import yaml
 from msgspec import Meta, Struct, StructMeta
 
+from beehive import documents
 from beehive.errors import Problem
 
 Port = Annotated[int, Meta(ge=0, le=65535, title="a port; give 1 to 65535")]
 """A TCP port. 0 lets the kernel choose a free one."""
 
-_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
-_DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)(ms|s|m|h|d)")
+_UNITS = {
+    "ns": 1e-9,
+    "us": 1e-6,
+    "\u00b5s": 1e-6,
+    "\u03bcs": 1e-6,
+    "ms": 0.001,
+    "s": 1.0,
+    "m": 60.0,
+    "h": 3600.0,
+    "d": 86400.0,
+}
+_DURATION = re.compile(r"([0-9]+(?:\.[0-9]*)?|\.[0-9]+)(ns|us|\u00b5s|\u03bcs|ms|s|m|h|d)")
 
 
 class Duration(float):
-    """A number of seconds that is written with a unit: `250ms`, `30s`, `5m`, `1h` or `7d`."""
+    """A number of seconds that is written as in Go, such as `250ms` or `1h30m`, or in days, such as `7d`."""
 
     def formatted(self) -> str:
         """Format the duration in the largest unit that gives a whole number."""
@@ -33,9 +44,10 @@ class Duration(float):
     @classmethod
     def parse(cls, value: object) -> "Duration":
         """Parse a duration. Raises ValueError with advice on what to write instead."""
-        found = _DURATION.fullmatch(str(value)) if isinstance(value, str) else None
-        if found:
-            return cls(float(found[1]) * _UNITS[found[2]])
+        if isinstance(value, str) and re.fullmatch(rf"\+?(?:{_DURATION.pattern})+", value) and len(value) < 64:
+            return cls(sum(float(number) * _UNITS[unit] for number, unit in _DURATION.findall(value)))
+        if str(value) == "0":
+            return cls(0)
         if isinstance(value, int | float) or (isinstance(value, str) and value.replace(".", "", 1).isdigit()):
             raise ValueError(f'"{value}" has no unit; write {value}s')
         raise ValueError(f'"{value}" is not a duration; write one like 30s, 5m or 1h')
@@ -83,8 +95,8 @@ def _camel_case(name: str) -> str:
     return first + "".join(part.title() for part in rest)
 
 
-_UNREADABLE = (yaml.YAMLError, ValueError, TypeError, RecursionError, OverflowError)
-"""What PyYAML raises for input such as an impossible date, a mapping used as a key, or very deep nesting."""
+_LETTERS = ("y", "Y", "n", "N")
+"""These are booleans for kubectl, but text for a setting that takes text."""
 
 
 class Reader:
@@ -106,29 +118,22 @@ class Reader:
     def parse(self, text: str) -> yaml.Node | None:
         """Parse a file into a node tree. Return None if it is empty or invalid."""
         try:
-            return yaml.compose(text, Loader=yaml.SafeLoader)
-        except yaml.MarkedYAMLError as error:
-            mark = error.problem_mark
-            self.add_problem(
-                f"line {mark.line + 1}" if mark else "file", "", f"not YAML: {error.problem or error.context}"
-            )
-        except RecursionError:
-            self.add_problem("file", "", "not YAML: nested too deeply")
-        except yaml.YAMLError as error:
-            self.add_problem("file", "", f"not YAML: {error}")
-        return None
+            nodes = documents.parse(text)
+        except documents.DocumentError as error:
+            self.add_problem(f"line {error.line}" if error.line else "file", "", f"not YAML: {error}")
+            return None
+        for other in nodes[1:2]:
+            self.add_problem(_line(other), "", "a second document begins here; remove the --- before it")
+        return nodes[0] if nodes else None
 
     def mapping(self, node: yaml.Node, path: str) -> dict[str, tuple[str, yaml.Node]]:
-        """Return each key's location and value node. Duplicate and non-scalar keys are recorded as problems."""
+        """Return each key's location and value node. Duplicate keys are recorded as problems."""
         if not isinstance(node, yaml.MappingNode):
             if not (isinstance(node, yaml.ScalarNode) and node.tag.endswith(":null")):
                 self.add_problem(_line(node), path, "expected settings below it, one `name: value` per line")
             return {}
         found: dict[str, tuple[str, yaml.Node]] = {}
         for key, value in node.value:
-            if not isinstance(key, yaml.ScalarNode):
-                self.add_problem(_line(key), path, "a list or a mapping cannot be a name")
-                continue
             if key.value in found:
                 self.add_problem(
                     _line(key), join(path, key.value), f"is set twice, first in {found[key.value][0]}; remove one"
@@ -165,19 +170,24 @@ class Reader:
         if kind is str and not text.startswith(("'", '"')):
             return text
         try:
-            value = yaml.safe_load(text)
-        except _UNREADABLE as error:
-            self.add_problem(where, path, f"{text!r} cannot be read: {_first_line(error)}")
+            nodes = documents.parse(text)
+        except documents.DocumentError as error:
+            self.add_problem(where, path, f"cannot be read: {error}")
             return msgspec.UNSET
-        return self._leaf(value, kind, where, path)
+        return self._node(nodes[0], kind, where, path) if nodes else self._leaf(None, kind, where, path)
 
     def _node(self, node: yaml.Node, kind: Any, where: str, path: str) -> Any:
         try:
-            value = yaml.SafeLoader("").construct_object(node, deep=True)
-        except _UNREADABLE as error:
-            self.add_problem(where, path, f"cannot be read: {_first_line(error)}")
+            value = documents.value_of(node)
+        except ValueError:
+            self.add_problem(where, path, "cannot be read: a number has too many digits")
             return msgspec.UNSET
-        return self._leaf(value, kind, where, path)
+        if "\ufffd" in str(value):
+            self.add_problem(where, path, "is not UTF-8 text; save the file as UTF-8")
+            return msgspec.UNSET
+        if kind == tuple[str, ...] and isinstance(value, str) and not re.search(r"[\s,]", value):
+            value = [value] if value else []
+        return self._leaf(node.value if kind is str and node.value in _LETTERS else value, kind, where, path)
 
     def _leaf(self, value: object, kind: Any, where: str, path: str) -> Any:
         try:
@@ -210,6 +220,13 @@ def _convert_own(kind: type, value: object) -> object:
 
 
 def _explain(value: object, kind: Any, error: Exception) -> str:
+    base = get_args(kind)[0] if get_origin(kind) is Annotated else kind
+    if isinstance(value, str) and base in (int, float, bool) and re.fullmatch(r"-?[0-9.]+|true|false", value):
+        return f'"{value}" is text here; remove the quotes'
+    if isinstance(value, str) and get_origin(kind) is tuple:
+        return "expected a list; write one like [first, second]"
+    if isinstance(value, int | float) and kind is str:
+        return f"expected text, found {value}; put it in quotes"
     if get_origin(kind) is Annotated:
         for meta in kind.__metadata__:
             if isinstance(meta, Meta) and meta.title:
@@ -222,10 +239,6 @@ def _explain(value: object, kind: Any, error: Exception) -> str:
 
 def _lower(text: str) -> str:
     return text[:1].lower() + text[1:]
-
-
-def _first_line(error: BaseException) -> str:
-    return str(error).partition("\n")[0] or type(error).__name__
 
 
 def _line(node: yaml.Node) -> str:

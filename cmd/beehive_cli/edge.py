@@ -8,6 +8,7 @@ from socket import gethostname
 import click
 
 from beehive.config import load
+from beehive.documents import DocumentError, read_text
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.runtime import sections
@@ -113,11 +114,10 @@ def _token(file: Path | None) -> str:
     """Read the join token from a file or the environment. An argument would be visible to other processes."""
     if file is not None:
         try:
-            return file.read_text(encoding="utf-8").strip()
-        except UnicodeDecodeError:
-            raise RejectedError(
-                f"{file} is not a text file with a join token. Create one: beehive token create"
-            ) from None
+            with file.open("rb") as opened:
+                return read_text(opened)
+        except DocumentError:
+            raise RejectedError(f"{file} is too large to hold a join token. Create one: beehive token create") from None
     if "BEEHIVE_JOIN_TOKEN" in os.environ:
         return os.environ["BEEHIVE_JOIN_TOKEN"].strip()
     raise RejectedError(

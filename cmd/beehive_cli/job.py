@@ -14,7 +14,7 @@ from beehive_cli.job_options import (
     duration,
     lines,
     listed,
-    manifest_of,
+    manifests_of,
     name,
     now,
     output,
@@ -120,12 +120,21 @@ def watch(name: str, timeout: float | None, where: Cluster) -> int:
 @output
 def plan(output: str | None, where: Cluster, **flags: Any) -> None:
     """Show what a job would do, without creating it."""
-    manifest = manifest_of("", flags)
-    expected = where.do(lambda jobs: actions.preview(jobs, manifest, now()))
+    plans = _previews(where, manifests_of("", flags))
     if output in ("json", "yaml"):
-        show(job_plan.plain(expected), output)
-    else:
-        lines([*job_plan.lines(expected, everything=output == "wide", screen=columns()), "Nothing was changed."])
+        plain = [job_plan.plain(expected) for expected in plans]
+        show(plain[0] if len(plain) == 1 else {"items": plain}, output)
+        return
+    for expected in plans:
+        lines(job_plan.lines(expected, everything=output == "wide", screen=columns()))
+    click.echo("Nothing was changed.")
+
+
+def _previews(where: Cluster, manifests: list[build.Manifest]) -> list[job_plan.Preview]:
+    async def preview(jobs: Jobs) -> list[job_plan.Preview]:
+        return [await actions.preview(jobs, manifest, now()) for manifest in manifests]
+
+    return where.do(preview)
 
 
 # ---- commands that change jobs --------------------------------------------------------------------------------------
@@ -140,16 +149,30 @@ def plan(output: str | None, where: Cluster, **flags: Any) -> None:
 @output
 def create(name: str, yes: bool, dry: bool, output: str | None, where: Cluster, **flags: Any) -> int:
     """Create a job, after showing which nodes it will upgrade."""
-    manifest = manifest_of(name, flags)
+    manifests = manifests_of(name, flags)
     if not yes and not dry:
-        expected = where.do(lambda jobs: actions.preview(jobs, manifest, now()))
-        lines(job_plan.lines(expected, screen=columns()), err=True)
-        if not confirmed("Create it?"):
+        for expected in _previews(where, manifests):
+            lines(job_plan.lines(expected, screen=columns()), err=True)
+        if not confirmed("Create it?" if len(manifests) == 1 else f"Create these {len(manifests)} jobs?"):
             return EXIT_USAGE
-    build.job_of(manifest)
-    found = where.do(lambda jobs: jobs.create(manifest, dry=dry))
-    created = found.job.metadata.name
-    print_result(found, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")
+    for manifest in manifests:
+        build.job_of(manifest)
+    as_list = len(manifests) > 1 and output in ("json", "yaml")
+
+    async def create_all(jobs: Jobs) -> list[Found]:
+        for manifest in manifests if len(manifests) > 1 and not dry else ():
+            await jobs.create(manifest, dry=True)  # so that a rejected job does not leave the earlier ones running
+        results = []
+        for manifest in manifests:
+            results.append(found := await jobs.create(manifest, dry=dry))
+            created = found.job.metadata.name
+            if not as_list:
+                print_result(found, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")
+        return results
+
+    results = where.do(create_all)
+    if as_list and output:
+        show({"apiVersion": "v1", "kind": "List", "items": [one.raw for one in results]}, output)
     return EXIT_OK
 
 

@@ -4,8 +4,7 @@ import asyncio
 import functools
 import sys
 from collections.abc import Awaitable, Callable, Sequence
-from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, BinaryIO, NamedTuple, TypeVar, cast
 
 import click
 import msgspec
@@ -13,6 +12,7 @@ import yaml
 
 from beehive.api import limits
 from beehive.config import Duration, load
+from beehive.documents import DocumentError, read_text
 from beehive.environment import Environment
 from beehive.errors import BeehiveError, RejectedError
 from beehive.runtime import sections
@@ -156,7 +156,7 @@ def duration(_: click.Context, __: click.Parameter, value: str) -> float | None:
 def spec_options(command: Any) -> Any:
     """Add the options that specify a new job to a command."""
     options = (
-        click.option("-f", "--filename", default="", metavar="FILE", help="A job in YAML or JSON; - is stdin."),
+        click.option("-f", "--filename", default="", metavar="FILE", help="Jobs in YAML or JSON; - is stdin."),
         click.option("--version", default="", metavar="V", help="The version to upgrade to, such as v1.23.0."),
         click.option("--selector", "-l", default="", callback=selector, metavar="LABELS", help="Nodes by label."),
         click.option("--nodes", default="", metavar="A,B", help="Nodes by name."),
@@ -182,21 +182,25 @@ def spec_options(command: Any) -> Any:
     return command
 
 
-def manifest_of(name: str, flags: dict[str, Any]) -> build.Manifest:
+def manifests_of(name: str, flags: dict[str, Any]) -> list[build.Manifest]:
+    """Return the jobs in the file that `-f` names, or the one job that the other options describe."""
     file, version = flags.pop("filename"), flags.pop("version")
     given = {key: value for key, value in flags.items() if value is not None and value is not False and value != ""}
     if file and (version or given or name):
         raise click.UsageError("give either -f FILE or a name and options, not both")
     if file:
-        text = sys.stdin.read() if file == "-" else _text(file)
-        return build.from_text(text, "stdin" if file == "-" else file)
+        source = "stdin" if file == "-" else file
+        manifests, notes = build.from_text(_text(file, source), source)
+        lines(notes, err=True)
+        return manifests
     if not version:
         raise click.UsageError("a job needs --version, and --selector or --nodes; or -f FILE")
-    return build.manifest(name, build.spec(version, given))
+    return [build.manifest(name, build.spec(version, given))]
 
 
-def _text(file: str) -> str:
+def _text(file: str, source: str) -> str:
     try:
-        return Path(file).read_text(encoding="utf-8")
-    except UnicodeDecodeError:
-        raise RejectedError(f"{file} is not UTF-8 text.") from None
+        with click.open_file(file, "rb") as opened:
+            return read_text(cast("BinaryIO", opened))
+    except DocumentError as error:
+        raise RejectedError(f"{source} cannot be read: {error}.") from None

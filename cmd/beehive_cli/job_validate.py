@@ -1,10 +1,11 @@
 """`beehive job validate FILE…`: validate manifests without a cluster."""
 
 import sys
-from pathlib import Path
+from typing import BinaryIO, cast
 
 import click
 
+from beehive.documents import DocumentError, read_text
 from beehive.errors import EXIT_FAILED
 from modules.console.manifests import Problem, Validation, validate_text
 
@@ -20,7 +21,7 @@ def validate(files: tuple[str, ...]) -> None:
     for file in files:
         found = _read(file)
         good = good and not found.problems
-        for problem in found.problems:
+        for problem in (*found.skipped, *found.problems):
             where = f"{file}:{problem.line}" if problem.line else file
             click.echo(f"{where}: {problem.path + ': ' if problem.path else ''}{problem.message}")
         if not found.problems:
@@ -31,9 +32,9 @@ def validate(files: tuple[str, ...]) -> None:
 
 def _read(file: str) -> Validation:
     try:
-        raw = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
-        return validate_text(raw.decode())
+        with click.open_file(file, "rb") as opened:
+            return validate_text(read_text(cast("BinaryIO", opened)))
     except OSError as error:
         return Validation(0, (Problem(0, "", f"it cannot be read: {error.strerror}"),))
-    except UnicodeDecodeError:
-        return Validation(0, (Problem(0, "", "it is not UTF-8"),))
+    except DocumentError as error:
+        return Validation(0, (Problem(error.line, "", str(error)),))

@@ -7,8 +7,7 @@ from pathlib import Path
 import click
 
 from beehive import runtime
-from beehive.config import Source
-from beehive.errors import ConfigError, Problem
+from beehive.config import Source, read_file
 from beehive_cli.admin_port import avoiding_edgecore
 from modules.registry import MODULES
 from modules.upgrader.config import with_agent_proxy
@@ -20,12 +19,7 @@ def read(file: str | None, flags: Mapping[str, str]) -> Source:
         flags = {**context.meta.get("--set", {}), **flags}  # given before the subcommand
     if file is None:
         return avoiding_edgecore(with_agent_proxy(Source("the configuration", "", os.environ, flags)))
-    try:
-        text = Path(file).read_text(encoding="utf-8")
-    except OSError as error:
-        raise ConfigError(file, [Problem("file", "", f"cannot be read: {error.strerror}")]) from None
-    except UnicodeDecodeError:
-        raise ConfigError(file, [Problem("file", "", "is not text in UTF-8")]) from None
+    text = read_file(Path(file))
     return avoiding_edgecore(with_agent_proxy(Source(file, text, os.environ, flags)))
 
 

@@ -38,6 +38,8 @@ class Register(Struct, frozen=True, kw_only=True, rename="camel"):
 class Config(Settings, frozen=True, kw_only=True):
     """The webhook's port and certificate."""
 
+    POSITIVE: ClassVar = ("lifetime", "resync_interval", "initial_backoff", "max_backoff")
+
     FORMER_NAMES: ClassVar = {"look": "resync_interval", "retry_first": "initial_backoff", "retry_cap": "max_backoff"}
 
     address: str = "0.0.0.0"  # noqa: S104 - the API server connects from another host

@@ -1,5 +1,7 @@
 """The `cloudhub` settings: the ports for edge hosts, their certificates and their limits."""
 
+import re
+from collections.abc import Iterator
 from typing import ClassVar
 
 from msgspec import Struct
@@ -46,6 +48,17 @@ class Secrets(Struct, frozen=True, kw_only=True, rename="camel"):
 class Config(Settings, frozen=True, kw_only=True):
     """The listeners for edge hosts and their limits."""
 
+    POSITIVE: ClassVar = (
+        "keepalive",
+        "certificate_lifetime",
+        "write_timeout",
+        "max_handshakes",
+        "max_handshakes_per_address",
+        "messages_per_second",
+        "message_burst",
+        "handshake_timeout",
+    )
+
     FORMER_NAMES: ClassVar = {
         "unread": "write_timeout",
         "handshakes": "max_handshakes",
@@ -81,3 +94,9 @@ class Config(Settings, frozen=True, kw_only=True):
     """Number of messages that may exceed `messagesPerSecond` in a burst."""
     handshake_timeout: Duration = Duration(15)
     """Timeout for the TLS handshake, and separately for the websocket upgrade."""
+
+    def problems(self) -> Iterator[tuple[str, str]]:
+        """Yield the field name and error message for each invalid setting."""
+        for name in self.advertise:
+            if not re.fullmatch(r"(\*\.)?[\w.-]+|[0-9a-fA-F.]*:[0-9a-fA-F.]*:[0-9a-fA-F:.]*", name):
+                yield "advertise", f"{name!r} is not a DNS name or an IP address; leave out the scheme and the port"

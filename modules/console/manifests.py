@@ -11,6 +11,7 @@ import yaml
 from msgspec import Struct
 from msgspec import inspect as shapes
 
+from beehive import documents
 from beehive.api import limits, v1alpha1
 from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
 from beehive.api.immutability import creation_problems
@@ -27,18 +28,27 @@ _PATHS = {
 }
 """Field paths for the messages that match KubeEdge's, which do not name a field."""
 _SELECTORS = frozenset({"nodeNames", "labelSelector"})
-_SURROGATE = re.compile(r"[\ud800-\udfff]")
 _MAX_DIGITS = 18
 
 
-class _Loader(yaml.SafeLoader):
-    """A YAML loader that rejects aliases, because a few lines of them can expand beyond the available memory."""
+class _Metadata(Struct, rename="camel"):
+    """The fields of Kubernetes' ObjectMeta. Those of type Any are written by the API server or by other tools."""
 
-    def compose_node(self, parent: Node | None, index: int) -> Node | None:
-        if self.check_event(yaml.AliasEvent):
-            mark = self.peek_event().start_mark  # type: ignore[no-untyped-call]
-            raise yaml.composer.ComposerError(None, None, "aliases are not supported; write the value out", mark)
-        return super().compose_node(parent, index)
+    name: str = ""
+    generate_name: str = ""
+    namespace: str = ""
+    labels: dict[str, str] = {}
+    annotations: dict[str, str] = {}
+    finalizers: tuple[str, ...] = ()
+    uid: str = ""
+    resource_version: str = ""
+    self_link: str = ""
+    generation: int = 0
+    creation_timestamp: Any = None
+    deletion_timestamp: Any = None
+    deletion_grace_period_seconds: Any = None
+    owner_references: Any = None
+    managed_fields: Any = None
 
 
 class Problem(NamedTuple):
@@ -49,27 +59,49 @@ class Problem(NamedTuple):
     path: str
     message: str
 
+    def describe(self) -> str:
+        """Return the line, the path and the message, as far as they are known."""
+        return ": ".join(filter(None, (f"line {self.line}" if self.line else "", self.path, self.message)))
+
 
 class Validation(NamedTuple):
     """The result of validating a file: the number of jobs in it and all problems."""
 
     jobs: int
     problems: tuple[Problem, ...]
+    skipped: tuple[Problem, ...] = ()
+    """A note for each object of another kind."""
 
 
 def validate_text(text: str) -> Validation:
     """Validate a YAML or JSON text, which may contain several documents and Lists."""
+    return read(text)[0]
+
+
+def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
+    """Validate a text. If it has no problems, also return its jobs, converted to the current API version."""
     try:
-        documents = [one for one in yaml.compose_all(text, Loader=_Loader) if not _is_null(one)]
-    except yaml.YAMLError as error:
-        mark = getattr(error, "problem_mark", None)
-        what = getattr(error, "problem", None) or "it is not valid YAML"
-        return Validation(0, (Problem(mark.line + 1 if mark else 0, "", what),))
-    except RecursionError:
-        return Validation(0, (Problem(0, "", "it is nested too deeply"),))
-    items = [item for document in documents for item in _items(document)]
-    found = tuple(problem for item in items for problem in sorted(_validate_item(item), key=attrgetter("line")))
-    return Validation(len(items), found if items else (Problem(0, "", f"it contains no {KIND}"),))
+        items = [item for document in documents.parse(text) for item in _items(document)]
+    except documents.DocumentError as error:
+        return Validation(0, (Problem(error.line, "", str(error)),)), []
+    jobs = [item for item in items if not _other_kind(item)]
+    skipped = tuple(
+        Problem(_line(item), "", f"skipped a {printable(kind)}; apply it with kubectl")
+        for item in items
+        if (kind := _other_kind(item))
+    )
+    problems = tuple(problem for job in jobs for problem in sorted(_validate_item(job), key=attrgetter("line")))
+    if problems or not jobs:
+        return Validation(len(jobs), problems or (Problem(0, "", f"it contains no {KIND}"),), skipped), []
+    return Validation(len(jobs), (), skipped), [converted(_plain(job), V1ALPHA2) for job in jobs]
+
+
+def _other_kind(node: Node) -> str:
+    """Return the kind of an object that is not a job. A kind that looks like a misspelt job does not count."""
+    children = dict(_children(node))
+    kind = _text(children.get("kind"))
+    misspelt = difflib.get_close_matches(kind.lower(), [KIND.lower()], cutoff=0.8)
+    return kind if "apiVersion" in children and not misspelt else ""
 
 
 def _items(node: Node) -> list[Node]:
@@ -81,9 +113,6 @@ def _items(node: Node) -> list[Node]:
 
 
 def _validate_item(node: Node) -> Iterator[Problem]:
-    if unwritable := list(_unwritable(node)):
-        yield from unwritable
-        return
     children = dict(_children(node))
     if not isinstance(node, yaml.MappingNode) or _text(children.get("kind")) != KIND:
         yield Problem(
@@ -97,6 +126,8 @@ def _validate_item(node: Node) -> Iterator[Problem]:
         return
     yield from _unknown(node, ("apiVersion", "kind", "metadata", "spec", "status"), "")
     yield from _duplicates(node, "")
+    if "metadata" in children:
+        yield from _shape(children["metadata"], shapes.type_info(_Metadata), "metadata")
     yield from _metadata(children.get("metadata", node))
     if "spec" not in children:
         yield Problem(_line(node), "spec", "it is missing; it must say what to upgrade")
@@ -109,19 +140,6 @@ def _validate_item(node: Node) -> Iterator[Problem]:
 def _field_of(path: str) -> str:
     """Return the top-level spec field in a path, or an empty string for the spec itself."""
     return path.removeprefix("spec").lstrip(".").partition(".")[0].partition("[")[0]
-
-
-def _unwritable(node: Node) -> Iterator[Problem]:
-    """Yield a problem for each string with a surrogate code point, which cannot be encoded as JSON."""
-    if isinstance(node, yaml.ScalarNode):
-        if _SURROGATE.search(str(node.value)):
-            yield Problem(
-                _line(node), "", f"{printable(str(node.value))} contains an unpaired surrogate (\\ud800 to \\udfff)"
-            )
-        return
-    for part in node.value:
-        for one in part if isinstance(part, tuple) else (part,):
-            yield from _unwritable(one)
 
 
 def _metadata(node: Node) -> Iterator[Problem]:
@@ -142,6 +160,8 @@ def _metadata(node: Node) -> Iterator[Problem]:
 
 def _shape(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
     """Yield a problem for each field that is unknown, duplicated, missing or of the wrong type."""
+    if isinstance(kind, shapes.AnyType):
+        return
     if isinstance(kind, shapes.UnionType):
         if _is_null(node):
             return
@@ -179,16 +199,35 @@ _TYPE_NAMES: Mapping[type[shapes.Type], tuple[str, str]] = {
 
 def _leaf(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
     tag, wanted = _TYPE_NAMES[type(kind)]
-    found = node.tag.rpartition(":")[2]
-    if found == tag:
+    found = documents.type_of(node)
+    if found == tag or (found == "float" and type(_plain(node)).__name__ == tag):
         if tag == "int" and len(node.value) > _MAX_DIGITS:
             yield Problem(_line(node), path, f"a number of {len(node.value):,} digits is too large")
         return
     written = (
         printable(str(node.value)) if isinstance(node, yaml.ScalarNode) else {"map": "fields", "seq": "a list"}[found]
     )
-    hint = f'; write it in quotes: "{written}"' if tag == "str" and isinstance(node, yaml.ScalarNode) else ""
-    yield Problem(_line(node), path, f"expected {wanted}, found {written}{hint}")
+    yield Problem(
+        _line(node), path, f"expected {wanted}, found {written or 'nothing'}{_hint(node, tag, path, written)}"
+    )
+
+
+def _hint(node: Node, tag: str, path: str, written: str) -> str:
+    if not isinstance(node, yaml.ScalarNode):
+        return ""
+    if path == "spec.version":
+        return _version_hint(written)
+    if tag == "str":
+        return f'; write it in quotes: "{written}"'
+    if tag == "seq":
+        return f"; write [{written}]"
+    unquoted = r"-?[0-9]+" if tag == "int" else "true|false"
+    return "; remove the quotes" if node.style and tag in ("int", "bool") and re.fullmatch(unquoted, written) else ""
+
+
+def _version_hint(written: str) -> str:
+    found = re.fullmatch(r"[vV]?([0-9]+\.[0-9]+)(\.[0-9]+)?", written)
+    return f"; write one like v{found[1]}{found[2] or '.0'}" if found else "; write one like v1.23.0"
 
 
 def _unknown(node: Node, known: tuple[str, ...], path: str) -> Iterator[Problem]:
@@ -228,7 +267,8 @@ def _rule_problems(node: Node, version: str, without: frozenset[str]) -> Iterato
         path, detail = _with_path(message)
         if path == "spec" and without & _SELECTORS:
             continue  # a malformed selector was removed, so this check would mislead
-        yield Problem(_line_of(node, path), path, detail)
+        hint = _version_hint(str(spec["version"])) if detail.startswith("invalid version") else ""
+        yield Problem(_line_of(node, path), path, detail + hint)
 
 
 def _with_path(message: str) -> tuple[str, str]:
@@ -261,8 +301,8 @@ def _plain(node: Node) -> Any:
     if isinstance(node, yaml.SequenceNode):
         return [_plain(one) for one in node.value]
     try:
-        return yaml.SafeLoader("").construct_object(node)
-    except ValueError:  # for example a number with thousands of digits, or February 31
+        return documents.value_of(node)
+    except ValueError:  # a number with thousands of digits
         return str(node.value)
 
 

@@ -9,6 +9,8 @@ from beehive.config import Duration, Settings
 class Config(Settings, frozen=True, kw_only=True):
     """The agent's local control socket and its optional HTTP endpoint."""
 
+    POSITIVE: ClassVar = ("timeout",)
+
     FORMER_NAMES: ClassVar = {"patience": "timeout"}
 
     socket: str = ""

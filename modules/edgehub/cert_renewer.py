@@ -9,6 +9,7 @@ from itertools import product
 from pathlib import Path
 
 from beehive.backoff import doubling
+from beehive.documents import DocumentError, read_text
 from beehive.environment import Environment, rfc3339
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.edgehub import identity, renewal
@@ -124,8 +125,9 @@ class CertificateRenewer:
         if not self._config.token_file:
             raise RejectedError("it has expired; run `beehive edge join` on this host, or set edgehub.tokenFile")
         try:
-            return Path(self._config.token_file).read_text(encoding="utf-8").strip()
-        except (OSError, UnicodeDecodeError) as error:
+            with Path(self._config.token_file).open("rb") as file:
+                return read_text(file)
+        except (OSError, DocumentError) as error:
             raise RejectedError(f"the token for {about.node} cannot be read: {error}") from None
 
 

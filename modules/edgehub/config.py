@@ -1,17 +1,29 @@
 """The `edgehub` settings for the connection to the cloud."""
 
+import re
 from collections.abc import Iterator
 from typing import ClassVar
 
 from beehive.config import Duration, Settings
-from modules.net.proxy import parse
+from modules.net.proxy import parse, without_credentials
 
 NO_SOCKS = "the environment names a SOCKS proxy, and only HTTP proxies are supported; unset it, or set edgehub.proxy"
 """The first release's error message for a SOCKS proxy, kept for programs that import it."""
 
+_SERVER = re.compile(r"([\w.-]+|\[[\w:.%]+\])(:[0-9]{1,5})?")
+
 
 class Config(Settings, frozen=True, kw_only=True):
     """The agent's connection to the cloud."""
+
+    POSITIVE: ClassVar = (
+        "heartbeat",
+        "dead_after",
+        "connect_timeout",
+        "initial_backoff",
+        "max_backoff",
+        "resend_interval",
+    )
 
     FORMER_NAMES: ClassVar = {
         "first_delay": "initial_backoff",
@@ -61,6 +73,9 @@ class Config(Settings, frozen=True, kw_only=True):
 
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the field name and error message for each invalid setting."""
+        for server in self.servers:
+            if not _SERVER.fullmatch(server):
+                yield "servers", f"{without_credentials(server)!r} is not host:port; write one like cloud.example:10000"
         try:
             if self.proxy:
                 parse(self.proxy)

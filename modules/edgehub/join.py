@@ -6,6 +6,7 @@ The token's first segment is the hash of the CA certificate. The CA that the clo
 import asyncio
 import hashlib
 import hmac
+import re
 import ssl
 from datetime import UTC, datetime
 from pathlib import Path
@@ -138,8 +139,9 @@ def _checked(cloud_url: str, node_name: str) -> str:
 
 
 def _split(token: str) -> tuple[str, str]:
-    parts = token.strip().split(".")
-    if len(parts) != 4 or len(parts[0]) != 64 or not token.isascii():
+    """Return the CA's digest and the bearer token. Ignore the white space, quotes and marks that editors add."""
+    parts = re.sub(r"[\s\ufeff\u200b\"']|\\$", "", token, flags=re.MULTILINE).split(".")
+    if len(parts) != 4 or len(parts[0]) != 64 or not re.fullmatch(r"[A-Za-z0-9_=-]+", "".join(parts)):
         raise RejectedError("the token is in the wrong format: it has four parts; `beehive token create` makes one")
     return parts[0].lower(), ".".join(parts[1:])
 

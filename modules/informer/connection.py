@@ -16,6 +16,7 @@ import aiohttp
 from kubernetes_asyncio.client.configuration import Configuration
 from kubernetes_asyncio.config import ConfigException, load_kube_config_from_dict
 
+from beehive.documents import DocumentError, read_text
 from beehive.errors import UnavailableError
 from beehive.text import shortened
 from modules.informer import kubeconfig
@@ -152,9 +153,10 @@ class _TokenFile:
         try:
             state = self._path.stat()
             if self._read_at != (state.st_mtime_ns, state.st_ino):
-                self._token = self._path.read_text(encoding="ascii").strip()
+                with self._path.open("rb") as file:
+                    self._token = "".join(read_text(file).split())
                 self._read_at = (state.st_mtime_ns, state.st_ino)
-        except (OSError, UnicodeError) as error:
+        except (OSError, DocumentError) as error:
             raise UnavailableError(f"the token file {self._path}: {_error_text(error)}") from None
         self._fresh_until = now + _TOKEN_CHECK_INTERVAL
         return self._token

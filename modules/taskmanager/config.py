@@ -10,6 +10,8 @@ from beehive.config import Duration, Settings
 class CloudConfig(Settings, frozen=True, kw_only=True):
     """Timeouts and rate limits of the job controller."""
 
+    POSITIVE: ClassVar = ("initial_backoff", "max_backoff", "request_timeout")
+
     FORMER_NAMES: ClassVar = {
         "retry_first": "initial_backoff",
         "retry_cap": "max_backoff",
@@ -35,6 +37,14 @@ class CloudConfig(Settings, frozen=True, kw_only=True):
 
 class EdgeConfig(Settings, frozen=True, kw_only=True):
     """Timeouts and retry intervals of the agent's state machine."""
+
+    POSITIVE: ClassVar = (
+        "confirmation_limit",
+        "lease_retry_interval",
+        "stop_retry_interval",
+        "inspect_timeout",
+        "save_retry_interval",
+    )
 
     FORMER_NAMES: ClassVar = {
         "ask_again": "lease_retry_interval",

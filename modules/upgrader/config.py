@@ -45,6 +45,8 @@ class Probe(Struct, frozen=True, kw_only=True, rename="camel"):
 class Probing(Struct, frozen=True, kw_only=True, rename="camel"):
     """When a probe that passed before the upgrade causes a rollback."""
 
+    POSITIVE: ClassVar = ("timeout", "period", "failure_threshold")
+
     timeout: Duration = Duration(90)
     """How long after the start each probe may take to pass. The soak begins when all have passed."""
     period: Duration = Duration(2)
@@ -121,6 +123,8 @@ class Images(Struct, frozen=True, kw_only=True, rename="camel"):
     """The image sources, tried in this order: layout, archive, mirrors, containerd's mirrors, the image's own registry,
     and containerd's store.
     """
+
+    POSITIVE: ClassVar = ("attempts", "connect_timeout", "read_timeout")
 
     layout: str = ""
     """A directory in the OCI image layout."""
@@ -201,6 +205,8 @@ class Cloud(Settings, frozen=True, kw_only=True):
 
 class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """The section `upgrader`."""
+
+    POSITIVE: ClassVar = ("start_timeout", "stop_timeout", "version_timeout")
 
     root: str = "/"
     """A prefix for every path of the host, so that a directory can simulate a host in the demo and in tests."""

@@ -5,14 +5,13 @@ from collections.abc import Iterator
 from typing import Any
 
 import msgspec
-import yaml
 
 from beehive.api.immutability import creation_problems
-from beehive.api.nodeupgradejob import API_VERSION, GROUP, KIND, LabelSelector, NodeUpgradeJob
+from beehive.api.nodeupgradejob import API_VERSION, KIND, LabelSelector, NodeUpgradeJob
 from beehive.api.version import image_tag
 from beehive.errors import RejectedError
 from modules.console.job.errors import problems_text
-from modules.console.manifests import validate_text
+from modules.console.manifests import read
 
 Manifest = dict[str, Any]
 _TERM = re.compile(
@@ -28,51 +27,15 @@ def manifest(name: str, spec: dict[str, Any]) -> Manifest:
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": named, "spec": spec}
 
 
-def from_text(text: str, source: str) -> Manifest:
-    """Parse the single job in a YAML or JSON text. Raise RejectedError if it is invalid."""
-    try:
-        documents = [one for one in yaml.safe_load_all(text) if one is not None]
-    except yaml.YAMLError as error:
-        mark = getattr(error, "problem_mark", None)
-        where = f"line {mark.line + 1}: " if mark else ""
-        raise RejectedError(
-            f"{source} is not valid YAML: {where}{getattr(error, 'problem', None) or 'it cannot be read'}."
-        ) from None
-    except ValueError as error:  # for example a number with thousands of digits, or February 31
-        raise RejectedError(f"{source} contains an invalid number or date: {str(error).partition(';')[0]}.") from None
-    except RecursionError:
-        raise RejectedError(f"{source} is not a job: it is nested too deeply.") from None
-    if len(documents) != 1 or not isinstance(documents[0], dict):
-        raise RejectedError(f"{source} must contain one NodeUpgradeJob, but contains {len(documents)} documents.")
-    found: Manifest = documents[0]
-    if found.get("kind") != KIND or not str(found.get("apiVersion", "")).startswith(f"{GROUP}/"):
-        raise RejectedError(
-            f"{source} holds a {found.get('kind', 'document without a kind')}, not a {KIND} of {API_VERSION}."
-        )
-    if found["apiVersion"] != API_VERSION:
-        raise RejectedError(
-            f"{source} is written in {found['apiVersion']}; use kubectl for it, or write {API_VERSION}."
-        )
-    if not isinstance(found.get("metadata"), dict) or not isinstance(found.get("spec"), dict):
-        raise RejectedError(f"{source} needs both metadata and spec.")
-    _must_be_json(found, source)
-    if problems := validate_text(text).problems:
-        lines = (f"* line {one.line}: {one.path + ': ' if one.path else ''}{one.message}" for one in problems)
-        raise RejectedError("\n".join((f"{source} is invalid:", *lines)))
-    return found
-
-
-def _must_be_json(found: Manifest, source: str) -> None:
-    try:
-        msgspec.json.encode(found)
-    except UnicodeEncodeError:
-        raise RejectedError(
-            f"{source} contains an unpaired surrogate (\\ud800 to \\udfff), which JSON cannot encode."
-        ) from None
-    except RecursionError:
-        raise RejectedError(f"{source} is not a job: it is nested too deeply.") from None
-    except TypeError as error:
-        raise RejectedError(f"{source} contains a value that JSON cannot encode: {error}.") from None
+def from_text(text: str, source: str) -> tuple[list[Manifest], list[str]]:
+    """Return the jobs in a YAML or JSON text, and notes about what was skipped. Raise RejectedError if any is
+    invalid.
+    """
+    validation, jobs = read(text)
+    if validation.problems:
+        problems = (f"* {one.describe()}" for one in validation.problems)
+        raise RejectedError("\n".join((f"{source} is invalid:", *problems)))
+    return jobs, [f"{source}: {one.describe()}" for one in validation.skipped]
 
 
 def job_of(result: Manifest) -> NodeUpgradeJob:

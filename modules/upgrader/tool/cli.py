@@ -14,7 +14,6 @@ from beehive.errors import (
     EXIT_RUNTIME,
     BeehiveError,
     ConfigError,
-    Problem,
     RuntimeFailedError,
 )
 from modules.upgrader.config import Config, with_agent_proxy
@@ -67,13 +66,7 @@ def _settings_or_default(arguments: argparse.Namespace) -> Config:
 def _settings(arguments: argparse.Namespace) -> Config:
     """Load the `upgrader` section of the agent's configuration file and apply the flags on top."""
     path: Path = arguments.settings or _SETTINGS
-    if not path.exists() and arguments.settings is None:
-        text = ""
-    else:
-        try:
-            text = path.read_text(encoding="utf-8")
-        except (OSError, UnicodeDecodeError) as error:
-            raise ConfigError(str(path), [Problem("file", "", f"cannot be read: {error}")]) from error
+    text = configuration.read_file(path) if path.exists() or arguments.settings is not None else ""
     flags = {"upgrader.root": arguments.root} if arguments.root else {}
     if arguments.config:
         flags["upgrader.target.config"] = arguments.config

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gzip
 import ssl
+import textwrap
 import tracemalloc
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from beehive.errors import RejectedError, UnavailableError
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, NodeOnline
 from beehive.messages.uplink import CloudReached, LinkState
+from beehive_cli.root import run
 from modules.cloudhub import pki, tls
 from modules.edgehub import identity
 from modules.edgehub.join import join
@@ -213,3 +215,22 @@ async def test_untrusted_server_cannot_exhaust_host_memory(tmp_path: Path, encod
         most = tracemalloc.get_traced_memory()[1]
         tracemalloc.stop()
     assert most < 16 << 20, f"{len(bomb)} bytes became {most >> 20} MiB"
+
+
+@pytest.mark.parametrize(
+    "saved",
+    [
+        lambda token: f"{token}\r\n".encode("utf-8-sig"),
+        lambda token: f"{token}\r\n".encode("utf-16"),
+        lambda token: textwrap.fill(token, 60, subsequent_indent="  ").encode(),
+        lambda token: f'"{token}"'.encode(),
+    ],
+    ids=["byte order mark", "UTF-16", "wrapped", "quoted"],
+)
+async def test_token_file_as_editors_and_shells_save_it(tmp_path, saved):
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        (tmp_path / "token").write_bytes(saved(cloud.secrets.token()))
+        command = f"--set edgehub.identity={tmp_path}/a edge join --cloud {cloud.url} --node edge-a"
+        assert await asyncio.to_thread(run, [*command.split(), f"--token-file={tmp_path}/token"]) == 0
+    assert (tmp_path / "a/identity.json").exists()

@@ -90,12 +90,12 @@ def test_error_text_lists_problems_in_file_order() -> None:
     ("text", "where", "said"),
     [
         ("hub: [1, 2", "line 1", "not YAML: "),
-        ("a: b: c", "line 1", "not YAML: mapping values are not allowed here"),
+        ("a: b: c", "line 1", "not YAML: mapping values are not allowed"),
         ("\ttab: 1", "line 1", "not YAML: "),
         ("- a\n- b\n", "line 1", "expected settings below it"),
         ("hub: yes please", "line 1", "expected settings below it"),
         ("hub: !!python/object/apply:os.system [id]", "line 1", "expected settings below it"),
-        ("tasks: {version: !!python/object/apply:os.system [id]}", "line 1", "cannot be read"),
+        ("tasks: {version: !!python/object/apply:os.system [id]}", "line 1", "['id'] is invalid"),
         ("hub: \x00", "file", "not YAML: "),
     ],
 )
@@ -107,7 +107,7 @@ def test_malformed_document_is_rejected(text: str, where: str, said: str) -> Non
 
 def test_unquoted_numeric_version_is_rejected() -> None:
     assert problems("tasks: {version: 1.20}") == [
-        ("line 1", "tasks.version", "1.2 is invalid: expected `str`, got `float`")
+        ("line 1", "tasks.version", "expected text, found 1.2; put it in quotes")
     ]
 
 
@@ -182,10 +182,10 @@ def test_every_setting_has_a_variable() -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("? [a, b]\n: 1", ("line 1", "", "a list or a mapping cannot be a name")),
-        ("tasks: {version: 2026-13-45}", ("line 1", "tasks.version", "cannot be read: month must be in 1..12")),
-        ("hub: {websocket: {port: !!int abc}}", ("line 1", "hub.websocket.port", "cannot be read: invalid literal")),
-        ("[" * 3000, ("file", "", "not YAML: nested too deeply")),
+        ("? [a, b]\n: 1", ("line 1", "", "not YAML: a list or a mapping cannot be a name")),
+        ("tasks: {version: caf\ufffd}", ("line 1", "tasks.version", "is not UTF-8 text")),
+        ("hub: {websocket: {port: !!int abc}}", ("line 1", "hub.websocket.port", "abc is not a port")),
+        ("[" * 3000, ("line 1", "", "not YAML: it is nested too deeply")),
     ],
 )
 def test_yaml_construction_errors_are_reported(text: str, said: tuple[str, str, str]) -> None:

@@ -39,7 +39,8 @@ def test_kubeedge_objects_are_valid_as_json(name: str) -> None:
 
 BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD + SPEC, []),
-    (HEAD + "spec:\n  version: latest\n  nodeNames: [edge-a]\n", [(5, "spec.version", "invalid version latest")]),
+    (HEAD + "spec:\n  version: latest\n  nodeNames: [edge-a]\n",
+     [(5, "spec.version", "invalid version latest; write one like v1.23.0")]),
     (HEAD + SPEC + "  labelSelector: {}\n", [(5, "spec", "both NodeNames and LabelSelector are specified")]),
     (HEAD + "spec:\n  image: a/b\n", [(5, "spec.version", "it is missing")]),
     (HEAD, [(1, "spec", "it is missing; it must say what to upgrade")]),
@@ -48,7 +49,7 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD + SPEC + "  failureTolerate: 0.1\n",
      [(7, "spec.failureTolerate", 'expected a text, found 0.1; write it in quotes: "0.1"')]),
     (HEAD + "spec:\n  version: 1.20\n  nodeNames: [edge-a, 7]\n",
-     [(5, "spec.version", 'expected a text, found 1.20; write it in quotes: "1.20"'),
+     [(5, "spec.version", 'expected a text, found 1.20; write one like v1.20.0'),
       (6, "spec.nodeNames[1]", 'expected a text, found 7; write it in quotes: "7"')]),
     (HEAD + SPEC + "  concurrency: 0\n  timeoutSeconds: -1\n",
      [(7, "spec.concurrency", "0 is out of range; give 1 to 2147483647"),
@@ -56,7 +57,7 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD + SPEC + "  concurrency: " + "9" * 5000 + "\n",
      [(7, "spec.concurrency", "a number of 5,000 digits is too large")]),
     (HEAD + "spec: {version: v1.2.3, nodeNames: ['a', \"\\ud800\"]}\n",
-     [(4, "", "\\ud800 contains an unpaired surrogate (\\ud800 to \\udfff)")]),
+     [(4, "", "found invalid Unicode character escape code")]),
     (HEAD + "spec:\n  version: v1.2.3\n  retry: 3\n  unknown: 1\n  image: http://x\n  nodeNames: [a/b]\n  suspend: 7\n",
      [(6, "spec.retry", "it must be 0 in a new job, but is 3"),
       (7, "spec.unknown", "no such field"),
@@ -64,10 +65,10 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
       (9, "spec.nodeNames", '"a/b" is not a valid node name'),
       (10, "spec.suspend", "expected true or false, found 7")]),
     (HEAD + "spec:\n  version: v1.2.3\n  nodeNames: a\n",
-     [(6, "spec.nodeNames", "expected a list, found a")]),
+     [(6, "spec.nodeNames", "expected a list, found a; write [a]")]),
     (HEAD.replace("{name: north}", "{name: north, annotations: {a: 2026-02-31}}") + SPEC, []),
     (HEAD + SPEC + "  suspend: maybe\n", [(7, "spec.suspend", "expected true or false, found maybe")]),
-    (HEAD + SPEC + "  checkItems: cpu\n", [(7, "spec.checkItems", "expected a list, found cpu")]),
+    (HEAD + SPEC + "  checkItems: cpu\n", [(7, "spec.checkItems", "expected a list, found cpu; write [cpu]")]),
     (HEAD + SPEC + "  imageDigestGatter: {amd64: [x]}\n",
      [(7, "spec.imageDigestGatter.amd64", "expected a text, found a list")]),
     (HEAD + SPEC + "  imageDigestGatter:\n    amd65: x\n",
@@ -76,7 +77,7 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD + SPEC + "  retry: 3\n", [(7, "spec.retry", "it must be 0 in a new job, but is 3")]),
     (HEAD.replace("v1alpha2", "v1"), [(1, "apiVersion",
      "write operations.kubeedge.io/v1alpha2 or operations.kubeedge.io/v1alpha1")]),
-    (HEAD.replace("NodeUpgradeJob", "Pod"), [(1, "kind", "expected a NodeUpgradeJob, found Pod")]),
+    (HEAD.replace("NodeUpgradeJob", "Pod"), [(0, "", "it contains no NodeUpgradeJob")]),
     (HEAD.replace("north", "North") + SPEC,
      [(3, "metadata.name", '"North" is not a valid job name; write up to 200 of a-z, 0-9, - and .')]),
     (HEAD.replace("{name: north}", "{}") + SPEC, [(3, "metadata.name", "it is missing")]),
@@ -87,9 +88,13 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     ("", [(0, "", "it contains no NodeUpgradeJob")]),
     ("---\n---\n", [(0, "", "it contains no NodeUpgradeJob")]),
     ("7", [(1, "kind", "expected a NodeUpgradeJob, found none")]),
-    ("a: [", [(1, "", "expected the node content, but found '<stream end>'")]),
-    ("[" * 600, [(0, "", "it is nested too deeply")]),
-    ("a: &a [1]\nb: *a\n", [(2, "", "aliases are not supported; write the value out")]),
+    ("a: [", [(1, "", "did not find expected node content")]),
+    ("[" * 600, [(1, "", "it is nested too deeply (more than 100 levels)")]),
+    (HEAD + SPEC + '  timeoutSeconds: "300"\n  suspend: "true"\n',
+     [(7, "spec.timeoutSeconds", "expected a whole number, found 300; remove the quotes"),
+      (8, "spec.suspend", "expected true or false, found true; remove the quotes")]),
+    (HEAD + "spec:\n  version: v1.2.3\n  labelSelector:\n    matchLabels:\n      canary:\n",
+     [(8, "spec.labelSelector.matchLabels.canary", 'expected a text, found nothing; write it in quotes: ""')]),
     ("a: !!python/object:os.system x\n", [(1, "kind", "expected a NodeUpgradeJob, found none")]),
 ]  # fmt: skip
 
@@ -102,7 +107,7 @@ def test_problems_have_line_and_path(text: str, problems: list[Any]) -> None:
 def test_multiple_documents_and_lists() -> None:
     second = HEAD + "spec:\n  version: v1\n  nodeNames: [a]\n"
     found = validate_text(HEAD + SPEC + "---\n" + second + "---\n" + HEAD + SPEC)
-    assert found == Validation(3, (Problem(12, "spec.version", "invalid version v1"),))
+    assert found == Validation(3, (Problem(12, "spec.version", "invalid version v1; write one like v1.23.0"),))
     good = json.loads(json.dumps(vector("cr_v1alpha2_nodeupgradejob_failure")))
     assert validate_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [good, good]})) == Validation(2, ())
 

@@ -71,18 +71,16 @@ def test_options_map_to_spec_fields() -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("", "must contain one NodeUpgradeJob, but contains 0 documents"),
-        (GOOD + "---" + GOOD, "contains 2 documents"),
-        ("- a", "must contain one"),
-        ("a: [", "f.yaml is not valid YAML: line 1"),
-        ("!!python/object:os.system {}", "is not valid YAML"),
+        ("", "it contains no NodeUpgradeJob"),
+        ("- a", "expected a NodeUpgradeJob"),
+        ("a: [", "f.yaml is invalid:\n. line "),
+        ("!!python/object:os.system {}", "expected a NodeUpgradeJob"),
         ("[" * 1000, "nested too deeply"),
-        ("kind: Pod\napiVersion: v1", "holds a Pod, not a NodeUpgradeJob"),
-        (GOOD.replace("v1alpha2", "v1alpha1"), "is written in operations.kubeedge.io/v1alpha1"),
-        (GOOD.replace("spec:", "spce:"), "needs both metadata and spec"),
-        (GOOD.replace("[a]", "[a], concurrency: " + "9" * 5000), "an invalid number or date"),
-        (GOOD.replace("[a]", '["\\ud800"]'), "unpaired surrogate"),
-        ("a: &a [*a]", "holds a document without a kind"),
+        ("kind: Pod\napiVersion: v1", "it contains no NodeUpgradeJob"),
+        (GOOD.replace("spec:", "spce:"), "did you mean spec"),
+        (GOOD.replace("[a]", "[a], concurrency: " + "9" * 5000), "is too large"),
+        (GOOD.replace("[a]", '["\\ud800"]'), "invalid Unicode character"),
+        ("a: &a [*a]", "an alias has no anchor"),
     ],
 )
 def test_invalid_file_is_rejected_with_reason(text: str, said: str) -> None:
@@ -91,7 +89,10 @@ def test_invalid_file_is_rejected_with_reason(text: str, said: str) -> None:
 
 
 def test_valid_file_is_parsed() -> None:
-    assert job_of(from_text(GOOD, "f")).spec.node_names == ("a",)
+    older, namespace = GOOD.replace("v1alpha2", "v1alpha1"), "{apiVersion: v1, kind: Namespace}\n"
+    jobs, notes = from_text("---\n".join((namespace, GOOD, older)), "f")
+    assert [(job["apiVersion"][-8:], job_of(job).spec.node_names) for job in jobs] == [("v1alpha2", ("a",))] * 2
+    assert notes == ["f: line 1: skipped a Namespace; apply it with kubectl"]
 
 
 @pytest.mark.parametrize(
@@ -144,7 +145,7 @@ async def test_change_gives_up_after_repeated_conflicts() -> None:
         tried = 0
 
         async def get(self, _: str) -> Reply:
-            job = from_text(GOOD, "a file")
+            (job,), _ = from_text(GOOD, "a file")
             job["metadata"] = {"name": "north", "uid": "u", "resourceVersion": str(self.tried)}
             return Reply(200, msgspec.json.encode(job))
 

@@ -1,0 +1,189 @@
+"""Read YAML and JSON as kubectl does, within limits. Job manifests and settings files both go through here.
+
+A file is UTF-8 or, with a byte order mark, UTF-16; invalid bytes become U+FFFD. It may hold several documents, anchors
+and merge keys. Plain scalars have the types that Go's YAML library gives them, so a date or `12:30` is text and `1e3`
+is a number.
+"""
+
+import codecs
+import json
+import re
+from collections.abc import Iterator
+from typing import Any, BinaryIO
+
+import yaml
+
+MAX_BYTES = 8 * 1024 * 1024
+MAX_DEPTH = 100
+MAX_VALUES = 500_000
+"""The maximum number of values in a file. An alias counts as often as it is expanded, and so does each 64 bytes of
+text.
+"""
+
+_TOO_DEEP = f"it is nested too deeply (more than {MAX_DEPTH} levels)"
+_TAG = "tag:yaml.org,2002:"
+_PARSER = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
+_TRUE = re.compile("true|True|TRUE|yes|Yes|YES|on|On|ON|y|Y")
+_TYPES = (
+    ("null", re.compile("|~|null|Null|NULL")),
+    ("bool", re.compile(f"{_TRUE.pattern}|false|False|FALSE|no|No|NO|off|Off|OFF|n|N")),
+    ("int", re.compile("[-+]?(0b[01_]+|0x[0-9a-fA-F_]+|0o?[0-7_]+|0|[1-9][0-9_]*)")),
+    ("float", re.compile(r"[-+]?(\.[0-9]+|[0-9][0-9_]*(\.[0-9_]*)?)([eE][-+]?[0-9]+)?")),
+    ("merge", re.compile("<<")),
+)
+_SURROGATE_PAIR = re.compile(r"\\\\|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}")
+_SPACE = re.compile(r"\s*")
+
+
+class DocumentError(ValueError):
+    """A file that cannot be read. The message never quotes its content. `line` starts at 1, and is 0 if unknown."""
+
+    def __init__(self, message: str, line: int = 0) -> None:
+        super().__init__(message)
+        self.line = line
+
+
+def read_text(file: BinaryIO) -> str:
+    """Read and decode a file without ever holding more than `MAX_BYTES` of it. Raise DocumentError or OSError."""
+    data = file.read(MAX_BYTES + 1)
+    if len(data) > MAX_BYTES:
+        raise DocumentError(f"it is larger than {MAX_BYTES >> 20} MiB; check that it is the right file, or split it")
+    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
+
+
+def parse(text: str) -> list[yaml.Node]:
+    """Return the documents that are not empty, with aliases and merge keys resolved. Raise DocumentError."""
+    composer = _Composer()
+    try:
+        nodes = [node for part in _json_as_yaml(text) or [text] for node in composer.documents(part)]
+    except yaml.MarkedYAMLError as error:
+        problem = error.problem or "it is not YAML"
+        if "tab" in problem or "cannot start any token" in problem:
+            problem += "; indent with spaces, not tabs, and quote text that starts with @, ` or %"
+        line = min(error.problem_mark.line, text.count("\n")) + 1 if error.problem_mark else 0
+        raise DocumentError(_TOO_DEEP if "nesting depth" in problem else problem, line) from None
+    except (yaml.YAMLError, UnicodeError):
+        raise DocumentError("it contains control characters; save it as UTF-8") from None
+    return [node for node in nodes if type_of(node) != "null"]
+
+
+def type_of(node: yaml.Node) -> str:
+    """Return `null`, `bool`, `int`, `float`, `str`, `seq` or `map`."""
+    return node.tag.removeprefix(_TAG)
+
+
+def value_of(node: yaml.Node) -> Any:
+    """Return a node as JSON data. A number with thousands of digits raises ValueError."""
+    kind, text = type_of(node), node.value
+    if kind == "map":
+        return {str(key.value): value_of(value) for key, value in node.value}
+    if kind == "seq":
+        return [value_of(item) for item in node.value]
+    if kind == "int":
+        return int(re.sub(r"^([-+]?)0(?=[0-7])", r"\g<1>0o", text.replace("_", "")), 0)
+    if kind == "float":
+        number = float(text.replace("_", ""))
+        return int(number) if number.is_integer() else number  # JSON does not tell 300.0 from 300.
+    return bool(_TRUE.fullmatch(text)) if kind == "bool" else None if kind == "null" else text
+
+
+def _json_as_yaml(text: str) -> list[str]:
+    """Return each object of a JSON stream as YAML on the same lines. Return nothing if the text is not JSON."""
+    parts, at, line = [], _skip_space(text, 0), 0
+    leading = text.count("\n", 0, at)
+    try:
+        while text.startswith("{", at):
+            end = _skip_space(text, json.JSONDecoder().raw_decode(text, at)[1])
+            part = _SURROGATE_PAIR.sub(_joined_pair, text[at:end]).replace("\t", " ")
+            parts.append("\n" * (leading + line) + part)
+            line, at = line + part.count("\n"), end
+            if len(parts) > 1000:
+                raise DocumentError("it has more than 1,000 JSON objects; split it")
+    except (json.JSONDecodeError, RecursionError):
+        return []
+    except DocumentError:
+        raise
+    except ValueError:  # a number with thousands of digits
+        return []
+    return parts if at == len(text) else []
+
+
+def _skip_space(text: str, at: int) -> int:
+    found = _SPACE.match(text, at)
+    return found.end() if found else at
+
+
+def _joined_pair(match: re.Match[str]) -> str:
+    return match[0] if len(match[0]) == 2 else str(json.loads(f'"{match[0]}"'))
+
+
+class _Composer:
+    """Builds nodes from the parser's events, and stops as soon as a limit is exceeded."""
+
+    def __init__(self) -> None:
+        self._values = 0
+        self._anchors: dict[str, tuple[yaml.Node, int, int]] = {}
+        """By anchor, its node, the number of values in it, and its height."""
+        self._deepest = 0
+
+    def documents(self, text: str) -> Iterator[yaml.Node]:
+        events: Iterator[Any] = yaml.parse(text, Loader=_PARSER)
+        for event in events:
+            if isinstance(event, yaml.DocumentStartEvent):
+                self._anchors = {}
+                yield self._node(next(events), events, 0)
+
+    def _node(self, event: Any, events: Iterator[Any], depth: int) -> yaml.Node:
+        mark = event.start_mark
+        line = mark.line + 1
+        if isinstance(event, yaml.AliasEvent):
+            if event.anchor not in self._anchors:
+                raise DocumentError("an alias has no anchor before it; quote text that starts with *", line)
+            node, values, height = self._anchors[event.anchor]
+            self._count(values, depth + height, line)
+            return node
+        before, outer, self._deepest = self._values, self._deepest, 0
+        self._count(1 + len(getattr(event, "value", "")) // 64, depth, line)
+        if isinstance(event, yaml.ScalarEvent):
+            node = yaml.ScalarNode(_TAG + _scalar_type(event), event.value, mark, style=event.style)
+        else:
+            items = []
+            while not isinstance(following := next(events), yaml.CollectionEndEvent):
+                items.append(self._node(following, events, depth + 1))
+            node = yaml.SequenceNode(f"{_TAG}seq", items, mark)
+            if isinstance(event, yaml.MappingStartEvent):
+                node = yaml.MappingNode(f"{_TAG}map", _merged(items, line), mark)
+        if event.anchor:
+            self._anchors[event.anchor] = node, self._values - before, self._deepest - depth
+        self._deepest = max(outer, self._deepest)
+        return node
+
+    def _count(self, values: int, depth: int, line: int) -> None:
+        self._values, self._deepest = self._values + values, max(self._deepest, depth)
+        if depth > MAX_DEPTH:
+            raise DocumentError(_TOO_DEEP, line)
+        if self._values > MAX_VALUES:
+            raise DocumentError(f"it has more than {MAX_VALUES:,} values, counting each use of an alias", line)
+
+
+def _scalar_type(event: yaml.ScalarEvent) -> str:
+    if event.tag == f"{_TAG}str" or (event.style and not event.tag):
+        return "str"
+    return next((name for name, pattern in _TYPES if pattern.fullmatch(event.value)), "str")
+
+
+def _merged(items: list[yaml.Node], line: int) -> list[tuple[yaml.Node, yaml.Node]]:
+    """Pair a mapping's keys and values, and add those of its `<<` entries that it does not set itself."""
+    pairs = list(zip(items[::2], items[1::2], strict=True))
+    if any(not isinstance(key, yaml.ScalarNode) for key, _ in pairs):
+        raise DocumentError("a list or a mapping cannot be a name; quote text that starts with { or [", line)
+    result = [(key, value) for key, value in pairs if type_of(key) != "merge"]
+    taken = {key.value for key, _ in result}
+    for merged in (value for key, value in pairs if type_of(key) == "merge"):
+        for source in merged.value if isinstance(merged, yaml.SequenceNode) else [merged]:
+            if not isinstance(source, yaml.MappingNode):
+                raise DocumentError("<< must be followed by a mapping, or a list of mappings", line)
+            result += [(key, value) for key, value in source.value if key.value not in taken]
+            taken |= {key.value for key, _ in source.value}
+    return result
