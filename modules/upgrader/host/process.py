@@ -74,16 +74,17 @@ class ProcessServices:
     def launch(self, service: Service) -> None:
         self.start(service)
 
-    def stop(self, service: Service) -> None:
+    def stop(self, service: Service) -> Status:
         state = self._load(service)
         if state.supervisor and process_supervisor.start_ticks(state.supervisor) == state.supervisor_ticks:
             _signal(state.supervisor, signal.SIGTERM)  # Tell the supervisor not to restart the service.
         self._end(service, signal.SIGTERM)
         if self._wait(service, self._stop_timeout):
-            return
+            return self.status(service)
         self._end(service, signal.SIGKILL)
         if not self._wait(service, _AFTER_KILL):
             raise UnavailableError(f"{service.name} (pid {self._load(service).pid}) is still running after SIGKILL")
+        return self.status(service)
 
     def status(self, service: Service) -> Status:
         state = self._load(service)

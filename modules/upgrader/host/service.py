@@ -78,8 +78,8 @@ class ServiceManager(Protocol):
     def launch(self, service: Service) -> None:
         """Queue a start that follows the service's pending dependencies, and return without waiting for them."""
 
-    def stop(self, service: Service) -> None:
-        """Stop the service if it is running, killing it if necessary, and wait until it has exited."""
+    def stop(self, service: Service) -> Status:
+        """Stop the service if it is running, killing it if necessary. Return its status once it has exited."""
 
     def status(self, service: Service) -> Status:
         """Return the service's status. An unknown service is reported as inactive."""

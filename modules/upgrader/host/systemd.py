@@ -65,7 +65,7 @@ class SystemdServices:
         self.forget(service)
         _run(("systemctl", "start", "--no-block", _unit(service)), _COMMAND_TIMEOUT)
 
-    def stop(self, service: Service) -> None:
+    def stop(self, service: Service) -> Status:
         try:
             self._run_with_retry(service, ("systemctl", "stop"), self._stop_timeout)
         except UnavailableError:
@@ -74,12 +74,13 @@ class SystemdServices:
             with contextlib.suppress(UnavailableError):
                 _run(("systemctl", "kill", "--signal=SIGKILL", _unit(service)), _COMMAND_TIMEOUT)
         deadline = time.monotonic() + _MARGIN
-        while self.status(service).active:
+        while (status := self.status(service)).active:
             if time.monotonic() > deadline:
                 raise UnavailableError(
                     f"{_unit(service)} is still running after SIGKILL; see systemctl status {service.name}"
                 )
             time.sleep(_POLL)
+        return status
 
     def status(self, service: Service) -> Status:
         return read_status(_show(_STATUS_PROPERTIES, service))

@@ -315,9 +315,7 @@ class UpgradeExecutor:
 
     def _stop_service(self) -> None:
         """Stop the service and record its last run, so that any later start can be detected."""
-        services, service = self.host.services, self._service()
-        services.stop(service)
-        self.record = replace(self.record, last_run=services.status(service).run)
+        self.record = replace(self.record, last_run=self.host.services.stop(self._service()).run)
 
     def _save_database(self) -> None:
         database, saved = self.layout.database, self.layout.saved_database(self.key)

@@ -189,8 +189,9 @@ class _StoppedServices:
     def launch(self, service: Service) -> None:
         """Do nothing, as the boot starts the service."""
 
-    def stop(self, service: Service) -> None:
+    def stop(self, service: Service) -> Status:
         """Do nothing, as the service has not started yet."""
+        return self.status(service)
 
     def status(self, service: Service) -> Status:
         del service

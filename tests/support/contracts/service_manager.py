@@ -39,7 +39,7 @@ class Contract:
         os.kill(first.pid, 0)
         manager.start(service)
         assert manager.status(service).pid == first.pid, "starting what is active changes nothing"
-        manager.stop(service)
+        assert not manager.stop(service).active
         assert not manager.status(service).active
         with pytest.raises(ProcessLookupError):
             os.kill(first.pid, 0)

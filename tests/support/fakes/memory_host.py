@@ -152,10 +152,11 @@ class MemoryServices:
         if manner != "good":  # even a version that crashes migrates the data first
             migrate(self.database, version)
 
-    def stop(self, service: Service) -> None:
+    def stop(self, service: Service) -> Status:
         self._files._step(f"stop {service.name}")
         self.running = ""
         self.dependent = self.dependent and "stopped"
+        return self.status(service)
 
     def dependents(self, service: Service) -> tuple[str, ...]:
         del service
