@@ -151,10 +151,10 @@ class SystemdServices:
         return ""
 
     def _wait_for_slow_stop(self, service: Service) -> None:
-        """Keep waiting for a stop if the unit has raised `TimeoutStopSec`, at which systemd kills it by itself."""
+        """Keep waiting for a stop if the unit has a long but finite `TimeoutStopSec`, at which systemd kills it."""
         allowed = _seconds(self._shown(service, "TimeoutStopUSec"))
         left = min(allowed + _MARGIN, service.limit) - self._stop_timeout
-        if allowed > _DEFAULT_STOP_TIMEOUT and left > 0:
+        if _DEFAULT_STOP_TIMEOUT < allowed < math.inf and left > 0:
             _run(("systemctl", "stop", _unit(service)), left)
 
     def _ended_at_once(self, service: Service) -> bool:
