@@ -86,6 +86,10 @@ class ProcessServices:
             raise UnavailableError(f"{service.name} (pid {self._load(service).pid}) is still running after SIGKILL")
         return self.status(service)
 
+    def restart(self, service: Service) -> None:
+        self.stop(service)
+        self.start(service)
+
     def status(self, service: Service) -> Status:
         state = self._load(service)
         if _runs(state.pid, state.ticks):

@@ -81,6 +81,9 @@ class ServiceManager(Protocol):
     def stop(self, service: Service) -> Status:
         """Stop the service if it is running, killing it if necessary. Return its status once it has exited."""
 
+    def restart(self, service: Service) -> None:
+        """Stop and start the service with as little time in between as the manager allows. Return as `start` does."""
+
     def status(self, service: Service) -> Status:
         """Return the service's status. An unknown service is reported as inactive."""
 

@@ -49,25 +49,33 @@ class SystemdServices:
 
     def start(self, service: Service) -> None:
         self.forget(service)  # A unit that has hit its start limit cannot start until it is reset.
-        limit, name = max((self._start_timeout + _MARGIN, "upgrader.startTimeout"), (service.limit, service.limit_name))
-        deadline = time.monotonic() + limit
+        self._start_within_limit(service, time.monotonic())
+
+    def restart(self, service: Service) -> None:
+        self.forget(service)
+        before, began = self._last_run(service), time.monotonic()
         try:
-            self._run_with_retry(service, self._start, limit)
+            _run(("systemctl", "restart", _unit(service)), min(self._stop_timeout, self._start_limit(service)[0]))
         except UnavailableError as error:
-            if time.monotonic() >= deadline:
-                raise UnavailableError(f"{_unit(service)} timed out: not ready after {limit:g} s ({name})") from error
-            if timed_out := self._start_timed_out(service):
-                raise UnavailableError(timed_out) from error
-            if not self._ended_at_once(service):
-                raise UnavailableError(self._why(service, error.reason)) from error
+            status = self.status(service)
+            if status.run in (before, ""):  # The old process is slow to stop, or systemd has lost the request.
+                self._stop(service, max(1.0, began + self._stop_timeout - time.monotonic()))
+                self.start(service)
+            elif status.starting or status.pid:
+                self._start_within_limit(service, began)
+            else:
+                self._explain_failed_start(service, error)
 
     def launch(self, service: Service) -> None:
         self.forget(service)
         _run(("systemctl", "start", "--no-block", _unit(service)), _COMMAND_TIMEOUT)
 
     def stop(self, service: Service) -> Status:
+        return self._stop(service, self._stop_timeout)
+
+    def _stop(self, service: Service, timeout: float) -> Status:
         try:
-            self._run_with_retry(service, ("systemctl", "stop"), self._stop_timeout)
+            self._run_with_retry(service, ("systemctl", "stop"), timeout)
         except UnavailableError:
             with contextlib.suppress(UnavailableError):
                 self._wait_for_slow_stop(service)
@@ -140,6 +148,26 @@ class SystemdServices:
             if status.exit_code is not None or status.signal or left <= 0:
                 raise
             _run((*command, _unit(service)), left)
+
+    def _start_limit(self, service: Service) -> tuple[float, str]:
+        """Return how long to wait for a start, and what sets that limit. systemd enforces the unit's own timeout."""
+        return max((self._start_timeout + _MARGIN, "upgrader.startTimeout"), (service.limit, service.limit_name))
+
+    def _start_within_limit(self, service: Service, began: float) -> None:
+        limit, name = self._start_limit(service)
+        try:
+            self._run_with_retry(service, self._start, max(_POLL, began + limit - time.monotonic()))
+        except UnavailableError as error:
+            if time.monotonic() >= began + limit:
+                raise UnavailableError(f"{_unit(service)} timed out: not ready after {limit:g} s ({name})") from error
+            self._explain_failed_start(service, error)
+
+    def _explain_failed_start(self, service: Service, error: UnavailableError) -> None:
+        """Raise UnavailableError with the cause, unless the program ran and exited, which the status shows."""
+        if timed_out := self._start_timed_out(service):
+            raise UnavailableError(timed_out) from error
+        if not self._ended_at_once(service):
+            raise UnavailableError(self._why(service, error.reason)) from error
 
     def _start_timed_out(self, service: Service) -> str:
         """Describe a start that exceeded the unit's own timeout, or return an empty string."""

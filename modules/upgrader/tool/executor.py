@@ -282,9 +282,21 @@ class UpgradeExecutor:
         if not self.record.stopped_at:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
         before = self.record.last_run
-        self._stop_service()
+        if self.record.phase is Phase.STOP and self._swaps_while_running():
+            self.record = replace(self.record, last_run=self.host.services.status(self.host.service).run)
+        else:
+            self._stop_service()
         if self.record.last_run not in ("", before):  # The service was started since, possibly as the new version.
             self.record = replace(self.record, data_untouched=False)
+
+    def _swaps_while_running(self) -> bool:
+        """Return whether nothing needs a stopped service, so that the upgrade's downtime is that of one restart.
+
+        That requires a target without a database, whose process keeps its own file when another is renamed over it.
+        """
+        target = self.host.config.target
+        is_plain = target.format == "elf" and not (target.database or target.link or target.runs_from)
+        return is_plain and is_builtin(self.record.plan)
 
     def _note_dependents(self) -> None:
         """Persist the units that the stop will take down, because afterwards nothing shows that they were running."""
@@ -331,7 +343,9 @@ class UpgradeExecutor:
     def _swap(self) -> None:
         self._check_artefact()
         status = self.host.services.status(self.host.service)
-        if status.active or status.run != self.record.last_run:  # The old version was started again in the meantime.
+        if self._swaps_while_running():
+            self.record = replace(self.record, last_run=status.run)
+        elif status.active or status.run != self.record.last_run:  # The old version was started again in the meantime.
             self._stop_service()
             self.save()
         self.record = replace(self.record, plan=replace_program(self.host, self.record.plan))
@@ -348,6 +362,11 @@ class UpgradeExecutor:
         self.announce()
         services, service = self.host.services, self._service()
         status = services.status(service)
+        is_old_run = status.active and status.run == self.record.last_run
+        if is_old_run and self.record.phase is Phase.START and self._swaps_while_running():
+            self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
+            services.restart(service)
+            return
         if status.active and not self.host.runs_installed(status):
             self._stop_service()
             self.save()

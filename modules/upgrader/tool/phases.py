@@ -2,7 +2,8 @@
 
 An upgrade prepares, stops the service, saves the database, replaces the binary (`swap`), starts and verifies. A
 rollback stops, restores, starts and verifies. Before the swap the only change is that the service may be stopped, so
-rolling back just starts it. A requested rollback also saves what it replaces (see `manual_rollback.py`).
+rolling back just starts it. A requested rollback also saves what it replaces (see `manual_rollback.py`). A single
+program without a database keeps running until `start`, which then restarts it.
 """
 
 import enum

@@ -193,6 +193,9 @@ class _StoppedServices:
         """Do nothing, as the service has not started yet."""
         return self.status(service)
 
+    def restart(self, service: Service) -> None:
+        """Do nothing, as the boot starts the service."""
+
     def status(self, service: Service) -> Status:
         del service
         return Status()

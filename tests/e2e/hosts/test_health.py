@@ -6,6 +6,7 @@ requires it. That unit stores Lease renewals, as EdgeCore does while CloudCore r
 
 import itertools
 import json
+import subprocess
 
 import pytest
 from msgspec.structs import replace
@@ -123,6 +124,28 @@ def test_read_only_directory_is_refused_before_the_stop(host):
     assert (report.code, host.main_pid()) == ("CheckFailed", pid)
     assert report.reason.startswith(f"{EDGECORE} cannot be replaced: /usr/local/bin is on a read-only file system")
     assert (dry_run.returncode, dry_run.stderr.strip()) == (1, report.reason)
+
+
+def refusal(host, **target):
+    """Return why a dry run refuses to upgrade a target with these settings."""
+    host.machine.path("/other.yaml").write_text(json.dumps({"upgrader": {"target": target, "startTimeout": "0s"}}))
+    done = host.machine.say("keadm", "upgrade", "edge", "--toVersion", NEW, "--dry-run", "--settings", "/other.yaml")
+    assert done.returncode == 1, done.stdout
+    return done.stderr
+
+
+def test_dry_run_names_each_obstacle(host):
+    assert "absent.service does not exist" in refusal(host, service="absent")
+    assert f"bystander.service starts /bin/sleep, not {EDGECORE}" in refusal(host, service="bystander")
+    host.machine.run("systemd-run", "--unit=forks", "/bin/sh", "-c", f"sleep 600; {EDGECORE}")
+    assert "make a wrapper use exec" in refusal(host, service="forks")
+    host.machine.run("systemctl", "stop", "forks")
+    host.machine.run("mount", "--bind", EDGECORE, EDGECORE)
+    assert "it is a mount point" in refusal(host)
+    host.machine.run("umount", "--lazy", EDGECORE)
+    subprocess.run(["chattr", "+i", host.layout.executable], check=True)
+    assert "it is immutable" in refusal(host)
+    subprocess.run(["chattr", "-i", host.layout.executable], check=True)
 
 
 def test_frozen_version_is_rolled_back(host):

@@ -55,6 +55,18 @@ class Contract:
         assert manager.status(service).run not in ("", first)
         manager.stop(service)
 
+    @pytest.mark.parametrize("first", [STAYS, "trap '' TERM\nwhile :; do sleep 0.1; done"], ids=["stops", "hangs"])
+    def test_restart_runs_the_file_that_is_there_now(self, manager: ServiceManager, tmp_path: Path, first: str) -> None:
+        service = Service("swapped", (str(script(tmp_path, f"echo old\n{first}")),))
+        manager.start(service)
+        until(lambda: manager.log_tail(service, 1) == ["old"], "the old program's line")
+        (tmp_path / "program").unlink()
+        script(tmp_path, f"echo new\n{STAYS}")
+        manager.restart(service)
+        until(lambda: manager.log_tail(service, 1) == ["new"], "the new program's line")
+        assert (manager.status(service).active, manager.status(service).restarts) == (True, 0)
+        manager.stop(service)
+
     def test_crash_reports_exit_code_and_duration(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("crash", (str(script(tmp_path, "echo first\necho 'last words' >&2\nsleep 0.2\nexit 7")),))
         manager.start(service)

@@ -25,6 +25,9 @@ TREE = Target(
     executable="/usr/local/lib/edgecore/current/edgecore",
 )
 
+KUBELET = msgspec.structs.replace(FILE, database="")
+"""A target without a database, which is replaced while it runs and then restarted."""
+
 K3S = Target(
     executable="/usr/local/bin/k3s",
     image_path="/bin/k3s",
@@ -157,6 +160,10 @@ class MemoryServices:
         self.running = ""
         self.dependent = self.dependent and "stopped"
         return self.status(service)
+
+    def restart(self, service: Service) -> None:
+        self.stop(service)
+        self.start(service)
 
     def dependents(self, service: Service) -> tuple[str, ...]:
         del service

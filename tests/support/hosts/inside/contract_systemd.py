@@ -114,6 +114,9 @@ class TestSystemdServices(Contract):
         with pytest.raises(UnavailableError, match=error) if error else contextlib.nullcontext():
             manager.start(service)
         assert bool(manager.status(service).pid) is not bool(error)
+        with pytest.raises(UnavailableError, match=error) if error else contextlib.nullcontext():
+            manager.restart(service)
+        assert bool(manager.status(service).pid) is not bool(error)
 
     def test_raised_stop_timeout_is_honoured(self, manager: UnitWriting, tmp_path: Path) -> None:
         manager.extra = "TimeoutStopSec=5min\nKillMode=mixed\n"

@@ -18,11 +18,11 @@ from modules.upgrader.tool import executor, planning
 from modules.upgrader.tool.attempts import run_request
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Record, save_record
+from modules.upgrader.tool.record import Record, load_record, save_record
 from modules.upgrader.tool.request import Request, load_request, settings_of, write_request
 from modules.upgrader.tool.verify import baseline
 from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program, until
-from tests.support.fakes.memory_host import MemoryHost
+from tests.support.fakes.memory_host import KUBELET, Killed, MemoryHost
 from tests.support.fakes.peers import alone
 from tests.support.servers.standins import Variant, standin
 from tests.support.upgrader.driver import UID, after_exit, done, look, run_step, upgrader
@@ -109,6 +109,21 @@ def test_program_is_neither_copied_nor_read_while_the_service_is_down(tmp_path, 
     down = steps[steps.index("stop edgecore") : steps.index("start edgecore")]
     assert "rename edgecore" in down
     assert not {"read", "copy .edgecore.new"} & set(down)
+
+
+def test_target_without_a_database_is_only_restarted_wherever_keadm_is_killed(tmp_path, monkeypatch):
+    monkeypatch.setattr("os.fsync", lambda _: None)
+    whole = MemoryHost(tmp_path / "whole", target=KUBELET)
+    UpgradeExecutor(whole, "6b1f-0", whole.record()).run()
+    steps = whole.disk.steps
+    assert steps[steps.index("stop edgecore") + 1] == "start edgecore"
+    for step in range(steps.index("link .edgecore.previous"), len(steps)):
+        host = MemoryHost(tmp_path / str(step), target=KUBELET)
+        host.disk.kill_before = step
+        with pytest.raises(Killed):
+            UpgradeExecutor(host, "6b1f-0", host.record()).run()
+        assert UpgradeExecutor(host, "6b1f-0", load_record(host.layout, "6b1f-0")).run().step == "Upgrade"
+        assert host.memory.starts == [OLD, NEW], steps[step]
 
 
 # ---- A rollback after success ---------------------------------------------------------------------------------------

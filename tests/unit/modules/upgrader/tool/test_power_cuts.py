@@ -20,7 +20,7 @@ from modules.upgrader.tool.record import Plan
 from modules.upgrader.tool.reexec import request_of
 from modules.upgrader.tool.request import write_request
 from tests.support.fakes.cut_disk import RecordingFiles, lay
-from tests.support.fakes.memory_host import FILE, K3S, NEW, OLD, TREE
+from tests.support.fakes.memory_host import FILE, K3S, KUBELET, NEW, OLD, TREE
 from tests.support.fakes.sqlite_data import OWNERS, said
 from tests.support.upgrader.power_cuts import (
     ALL,
@@ -205,3 +205,10 @@ def test_any_cut_in_a_rollback_that_the_cloud_requested_restores_the_backup(plac
         after.memory.boot()
         assert attempts.run_request(after, request) == expected, cut.after
         assert (after.memory.running, said(after.layout.database)) == (OLD, OWNERS), cut.after
+
+
+@pytest.mark.parametrize(("new", "end"), [(GOOD, NEW), (DEAF, OLD)])
+def test_any_cut_with_a_target_that_is_replaced_while_it_runs(place: Path, new: str, end: str) -> None:
+    made = sweep(place, new, FEW, target=KUBELET)
+    assert made.states > 60
+    assert set(made.ends) == {end}
