@@ -1,9 +1,9 @@
-# Two images from one source; `make image` packs the tarball that `make dist` made. What dist/ lacks of this version, for
-# this machine, is made in here.
+# Two images from one source; `make image` packs the tarball from `make dist`. If dist/ lacks an artefact of this version
+# and architecture, it is built here.
 #   buildah build --format docker -t beehive:0.1.0 .                                                the cloud side
 #   buildah build --format docker --target installation-package -t …/installation-package:v0.1.0 .   an upgrade source
-# BUILDER is a Debian with Python 3.11 and objdump; a bare one if dist/ has it all. BASE needs a C library as new as the
-# one that the tarball was built on, and nothing else: no Python, no shell is used at run time.
+# BUILDER is a Debian with Python 3.11 and objdump, or a bare one if dist/ is complete. BASE needs only a C library as new
+# as the one on which the tarball was built; neither Python nor a shell is used at run time.
 ARG BUILDER=docker.io/library/python:3.11-bookworm
 ARG BASE=docker.io/library/debian:bookworm-slim
 
@@ -22,8 +22,8 @@ RUN set -e; tool=dist/keadm-$VERSION-linux-$(dpkg --print-architecture); \
     [ -e "$tool" ] || python3 shipping/build.py --one-file --out dist; \
     cp "$tool" /keadm
 
-# What a NodeUpgradeJob copies from: Beehive's own tree, and the tool as one file, because a real EdgeCore takes just that;
-# it does so with the image's own sh, sleep and cp. To upgrade EdgeCore by it, put the new one in /usr/local/bin/edgecore.
+# The image that a NodeUpgradeJob installs from. It holds Beehive's tree, and keadm as one file, which KubeEdge's EdgeCore
+# copies with the image's own sh, sleep and cp. To upgrade EdgeCore with it, add the new one as /usr/local/bin/edgecore.
 FROM ${BASE} AS installation-package
 ARG VERSION=0.1.0
 LABEL org.opencontainers.image.title="Beehive installation package" \
@@ -47,7 +47,7 @@ ENV PATH=/usr/local/lib/beehive:/usr/bin:/bin HOME=/var/lib/beehive TMPDIR=/var/
     SSL_CERT_FILE=/usr/local/lib/beehive/lib/certifi/cacert.pem
 USER 65532:65532
 WORKDIR /var/lib/beehive
-# The root file system may be read-only; this is the one place that is written to.
+# The root file system may be read-only; this is the only directory that is written to.
 VOLUME /var/lib/beehive
 EXPOSE 10000 10002 9443 10350
 HEALTHCHECK --interval=10s --timeout=10s --start-period=30s CMD ["beehive", "ready", "--config", "/etc/beehive/cloud.yaml"]

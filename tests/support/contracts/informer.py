@@ -82,7 +82,7 @@ class InformerContract:
 
     # ---- lists and watches ------------------------------------------------------------------------------------------
 
-    async def test_what_is_there_at_the_start_is_told_and_listed(self, kube: ApiFixture) -> None:
+    async def test_existing_objects_are_published_and_listed(self, kube: ApiFixture) -> None:
         node, job = await kube.node(), await kube.job()
         async with alone(kube.informer()) as peers:
             jobs, nodes = await peers.ask(ListJobs()), await peers.ask(ListNodes())
@@ -93,7 +93,7 @@ class InformerContract:
             seen = await receive(peers, NodeChanged, lambda said: said.node.metadata.name == node["metadata"]["name"])
             assert is_ready(seen.node)
 
-    async def test_a_life_of_a_job_is_told(self, kube: ApiFixture) -> None:
+    async def test_job_lifecycle_is_published(self, kube: ApiFixture) -> None:
         async with alone(kube.informer()) as peers:
             made = await kube.job()
             name, uid = made["metadata"]["name"], made["metadata"]["uid"]
@@ -109,7 +109,7 @@ class InformerContract:
             assert again["metadata"]["uid"] in listed
             assert uid not in listed
 
-    async def test_heartbeats_are_no_news_and_a_lost_node_is(self, kube: ApiFixture) -> None:
+    async def test_lost_node_is_published_but_heartbeats_are_not(self, kube: ApiFixture) -> None:
         name = (await kube.node())["metadata"]["name"]
         async with alone(kube.informer()) as peers:
             for beat in range(5):
@@ -137,7 +137,7 @@ class InformerContract:
 
     # ---- guarded writes ----------------------------------------------------------------------------------------
 
-    async def test_a_status_stands_in_the_server_and_in_the_cache_before_the_answer(self, kube: ApiFixture) -> None:
+    async def test_status_is_stored_and_cached_before_the_response(self, kube: ApiFixture) -> None:
         job = await kube.job()
         name = job["metadata"]["name"]
         async with leading(kube) as peers:
@@ -151,7 +151,7 @@ class InformerContract:
                 assert listed.status.total == total
                 assert (await kube.get(f"{JOBS}/{name}"))["status"]["total"] == total
 
-    async def test_what_somebody_else_changed_is_not_overwritten(self, kube: ApiFixture) -> None:
+    async def test_concurrent_change_is_not_overwritten(self, kube: ApiFixture) -> None:
         job = await kube.job()
         name = job["metadata"]["name"]
         async with leading(kube) as peers:
@@ -164,7 +164,7 @@ class InformerContract:
             answer = await peers.ask(PatchJobStatus(**guards(now), operations=INIT))
             assert isinstance(answer, Patched)
 
-    async def test_a_heartbeat_does_not_spoil_a_decision(self, kube: ApiFixture) -> None:
+    async def test_heartbeat_causes_no_conflict(self, kube: ApiFixture) -> None:
         node = await kube.node()
         name = node["metadata"]["name"]
         async with leading(kube) as peers:
@@ -177,7 +177,7 @@ class InformerContract:
             answer = await peers.ask(PatchNode(**guards(node), operations=cordon))
             assert isinstance(answer, Conflict)
 
-    async def test_a_failed_test_of_the_asker_answers_what_is_true(self, kube: ApiFixture) -> None:
+    async def test_failed_patch_test_returns_the_current_object(self, kube: ApiFixture) -> None:
         node = await kube.node()
         async with leading(kube) as peers:
             operations = (op("test", "/metadata/labels/step", "never"), op("add", "/spec/unschedulable", True))
@@ -185,7 +185,7 @@ class InformerContract:
             assert isinstance(answer, Conflict)
             assert not node_of(answer).spec.unschedulable
 
-    async def test_a_job_made_again_under_its_name_is_another_job(self, kube: ApiFixture) -> None:
+    async def test_recreated_job_is_a_different_job(self, kube: ApiFixture) -> None:
         old = await kube.job()
         name = old["metadata"]["name"]
         async with leading(kube) as peers:
@@ -200,7 +200,7 @@ class InformerContract:
                 assert await peers.ask(request) == NotFound()
             assert "status" not in await kube.get(f"{JOBS}/{name}")
 
-    async def test_what_the_schema_forbids_is_denied_for_good(self, kube: ApiFixture) -> None:
+    async def test_schema_violation_is_rejected_permanently(self, kube: ApiFixture) -> None:
         job = await kube.job()
         async with leading(kube) as peers:
             wrong = (op("add", "/status", {"phase": "Init", "total": "many"}),)

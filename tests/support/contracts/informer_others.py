@@ -56,7 +56,7 @@ class InformerOthersContract:
             await kube.delete(path)
             assert await peers.ask(second) == NotFound()
 
-    async def test_a_change_of_a_secret_is_told_by_name_only(self, kube: ApiFixture) -> None:
+    async def test_secret_change_is_published_by_name_only(self, kube: ApiFixture) -> None:
         name = fresh("secret")
         path = f"/api/v1/namespaces/{kube.namespace}/secrets"
         async with alone(kube.informer()) as peers:
@@ -115,7 +115,7 @@ class InformerOthersContract:
 
     # ---- leadership --------------------------------------------------------------------------------------------
 
-    async def test_who_does_not_lead_writes_nothing_but_secrets(self, kube: ApiFixture) -> None:
+    async def test_standby_writes_only_secrets(self, kube: ApiFixture) -> None:
         job, node, config = await kube.job(), await kube.node(), kube.config()
         path = f"/apis/coordination.k8s.io/v1/namespaces/{kube.namespace}/leases"
         spec = {"holderIdentity": "somebody", "leaseDurationSeconds": 3600}
@@ -135,7 +135,7 @@ class InformerOthersContract:
             assert not peers.all_of(LeadershipChanged)
         assert (await kube.get(f"{path}/{config.lease.name}"))["spec"]["holderIdentity"] == "somebody"
 
-    async def test_the_lease_passes_from_one_to_the_next_at_the_end(self, kube: ApiFixture) -> None:
+    async def test_lease_is_handed_over_at_shutdown(self, kube: ApiFixture) -> None:
         lease = kube.config().lease
         path = f"/apis/coordination.k8s.io/v1/namespaces/{kube.namespace}/leases/{lease.name}"
         first, second = (_named(lease, name) for name in ("first", "second"))

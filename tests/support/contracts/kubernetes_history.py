@@ -6,7 +6,7 @@ from tests.support.contracts.api import CONFIGMAPS, Api, Forget, configmap, fres
 class History:
     """Tests of the three kinds of request that get status 410."""
 
-    def test_a_watch_from_a_forgotten_version(self, api: Api, forget: Forget) -> None:
+    def test_watch_from_a_compacted_version(self, api: Api, forget: Forget) -> None:
         version = api.get(CONFIGMAPS)["metadata"]["resourceVersion"]
         name = fresh()
         api.make(CONFIGMAPS, configmap(name))
@@ -19,7 +19,7 @@ class History:
         assert error["object"]["kind"] == "Status"
         assert "too old resource version" in error["object"]["message"]
 
-    def test_a_continue_token_from_a_forgotten_version(self, api: Api, forget: Forget) -> None:
+    def test_continue_token_from_a_compacted_version(self, api: Api, forget: Forget) -> None:
         group = fresh()
         for i in range(3):
             api.make(CONFIGMAPS, configmap(f"{group}-{i}", {"group": group}))
@@ -31,14 +31,14 @@ class History:
         )
         assert "continue parameter is too old" in status["message"]
 
-    def test_an_exact_version_that_is_forgotten(self, api: Api, forget: Forget) -> None:
+    def test_exact_version_that_is_compacted(self, api: Api, forget: Forget) -> None:
         name = fresh()
         version = api.make(CONFIGMAPS, configmap(name))["metadata"]["resourceVersion"]
         api.patch(f"{CONFIGMAPS}/{name}", {"data": {"a": "b"}})
         forget()
         api.refused(410, "Expired", "GET", CONFIGMAPS, resourceVersion=version, resourceVersionMatch="Exact")
 
-    def test_life_goes_on_after_it(self, api: Api, forget: Forget) -> None:
+    def test_server_works_after_compaction(self, api: Api, forget: Forget) -> None:
         made = api.make(CONFIGMAPS, configmap(fresh()))
         forget()
         path = f"{CONFIGMAPS}/{made['metadata']['name']}"

@@ -48,7 +48,7 @@ class Jobs:
         ],
         ids=str,
     )
-    def test_refused_at_the_door(self, api: Api, spec: dict[str, Any], field: str, reason: str) -> None:
+    def test_rejected_on_creation(self, api: Api, spec: dict[str, Any], field: str, reason: str) -> None:
         assert (field, reason) in api.causes("POST", JOBS, job(**spec))
 
     @pytest.mark.parametrize(
@@ -71,11 +71,11 @@ class Jobs:
         [{"version": "v1.24.0"}, {"concurrency": 2}, {"nodeNames": ["edge-1"]}, {"image": "a.io/b"}],
         ids=str,
     )  # fmt: skip
-    def test_what_cannot_change(self, api: Api, change: dict[str, Any]) -> None:
+    def test_immutable_fields(self, api: Api, change: dict[str, Any]) -> None:
         path = f"{JOBS}/{api.make(JOBS, job())['metadata']['name']}"
         assert api.causes("PATCH", path, {"spec": change}, media=MERGE_PATCH) == {("spec", INVALID)}
 
-    def test_what_can_change(self, api: Api) -> None:
+    def test_mutable_fields(self, api: Api) -> None:
         path = f"{JOBS}/{api.make(JOBS, job())['metadata']['name']}"
         for change in ({"suspend": True}, {"suspend": False}, {"retry": 1}, {"abort": True}):
             api.patch(path, {"spec": change})

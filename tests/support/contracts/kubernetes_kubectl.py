@@ -72,7 +72,7 @@ class KubectlContract:
         assert json.loads(kubectl("get", "cm", name, "-o", "json"))["data"] == {"b": "3"}
         kubectl("delete", "cm", name)
 
-    def test_a_bad_object_is_refused_in_a_sentence(self, kubectl: Kubectl) -> None:
+    def test_invalid_object_is_rejected_with_a_message(self, kubectl: Kubectl) -> None:
         name = fresh()
         bad = rollout(name, version="latest", selector={})
         said = kubectl.run("apply", "-f", "-", stdin=bad)
@@ -118,7 +118,7 @@ class KubectlContract:
         assert late.returncode == 1
         assert "timed out" in late.stderr
 
-    def test_wait_for_what_comes_later(self, api: Api, kubectl: Kubectl, name: str) -> None:
+    def test_wait_for_a_later_change(self, api: Api, kubectl: Kubectl, name: str) -> None:
         process = kubectl.start("wait", "--for=condition=Complete", f"ro/{name}", "--timeout=20s")
         api.patch(f"{ROLLOUTS}/{name}/status", {"status": {"conditions": [{"type": "Complete", "status": "True"}]}})
         out, err = process.communicate(timeout=30)

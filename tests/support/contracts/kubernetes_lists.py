@@ -51,7 +51,7 @@ class Lists:
             f"{group}-{one}" for one in expected
         ]
 
-    def test_selectors_that_cannot_be_read(self, api: Api) -> None:
+    def test_malformed_selectors(self, api: Api) -> None:
         for selector in ("a b", "a in b", "=", "a in (b"):
             api.refused(400, "BadRequest", "GET", CONFIGMAPS, labelSelector=selector)
         api.refused(400, "BadRequest", "GET", CONFIGMAPS, fieldSelector="data.a=b")
@@ -82,7 +82,7 @@ class Lists:
         selector = f"involvedObject.uid={uid},involvedObject.kind=Node,reason=Started,type=Normal"
         assert _names(api.get("/api/v1/events", fieldSelector=selector)) == [f"{name}-0", f"{name}-1"]
 
-    def test_pages_show_one_moment(self, api: Api) -> None:
+    def test_pages_are_a_consistent_snapshot(self, api: Api) -> None:
         group = fresh()
         for i in range(5):
             api.make(CONFIGMAPS, configmap(f"{group}-{i}", {"group": group}))
@@ -102,7 +102,7 @@ class Lists:
                 break
         assert pages == [[f"{group}-0", f"{group}-1"], [f"{group}-2", f"{group}-3"], [f"{group}-4"]]
 
-    def test_pages_tell_how_many_remain(self, api: Api) -> None:
+    def test_pages_have_the_remaining_count(self, api: Api) -> None:
         namespace = fresh("ns")
         api.make("/api/v1/namespaces", {"metadata": {"name": namespace}})
         path = f"/api/v1/namespaces/{namespace}/configmaps"
@@ -111,10 +111,10 @@ class Lists:
         assert api.get(path, limit="1")["metadata"]["remainingItemCount"] == 2
         assert "continue" not in api.get(path, limit="3")["metadata"]
 
-    def test_a_continue_token_that_is_none(self, api: Api) -> None:
+    def test_invalid_continue_token(self, api: Api) -> None:
         api.refused(400, "BadRequest", "GET", CONFIGMAPS, **{"continue": "nonsense"})
 
-    def test_a_limit_that_is_none(self, api: Api) -> None:
+    def test_invalid_limit(self, api: Api) -> None:
         api.refused(400, "BadRequest", "GET", CONFIGMAPS, limit="few")
 
     def test_a_version_that_is_not_reached_yet(self, api: Api) -> None:

@@ -22,7 +22,7 @@ from tests.support.contracts.rollout import ROLLOUTS, rollout
 class Objects:
     """Tests of requests on whole objects."""
 
-    def test_create_gives_what_only_the_server_gives(self, api: Api) -> None:
+    def test_create_sets_server_side_metadata(self, api: Api) -> None:
         name = fresh()
         body = rollout(name)
         body["metadata"] |= {
@@ -46,14 +46,14 @@ class Objects:
         for path, body in ((NODES, node(fresh())), (CONFIGMAPS, configmap(fresh())), (LEASES, lease(fresh(), "me"))):
             assert "generation" not in api.make(path, body)["metadata"]
 
-    def test_a_taken_name_is_refused(self, api: Api) -> None:
+    def test_duplicate_name_is_rejected(self, api: Api) -> None:
         name = fresh()
         api.make(ROLLOUTS, rollout(name))
         status = api.refused(409, "AlreadyExists", "POST", ROLLOUTS, rollout(name))
         assert status["message"] == f'rollouts.contract.test "{name}" already exists'
         assert status["details"] == {"name": name, "group": "contract.test", "kind": "rollouts"}
 
-    def test_what_does_not_exist_is_not_found(self, api: Api) -> None:
+    def test_missing_object_is_not_found(self, api: Api) -> None:
         name = fresh()
         status = api.refused(404, "NotFound", "GET", f"{ROLLOUTS}/{name}")
         assert status["message"] == f'rollouts.contract.test "{name}" not found'
@@ -77,7 +77,7 @@ class Objects:
         body["metadata"] = {}
         assert ("metadata.name", "FieldValueRequired") in api.causes("POST", ROLLOUTS, body)
 
-    def test_a_new_object_brings_no_version(self, api: Api) -> None:
+    def test_new_object_may_not_have_a_resource_version(self, api: Api) -> None:
         body = rollout(fresh())
         body["metadata"]["resourceVersion"] = "1"
         assert api.request("POST", ROLLOUTS, body).status_code == 500
@@ -153,7 +153,7 @@ class Objects:
         stranger = {**made, "metadata": {**made["metadata"], "uid": "11111111-2222-3333-4444-555555555555"}}
         api.refused(409, "Conflict", "PUT", path, stranger)
 
-    def test_a_lease_is_made_by_replace(self, api: Api) -> None:
+    def test_replace_creates_a_lease(self, api: Api) -> None:
         name = fresh()
         answer = api.request("PUT", f"{LEASES}/{name}", lease(name, "me"))
         assert answer.status_code == 201
@@ -177,13 +177,13 @@ class Objects:
         body["spec"]["renewTime"] = "2026-01-02T03:04:05.123456Z"
         assert api.make(LEASES, body)["spec"]["renewTime"] == "2026-01-02T03:04:05.123456Z"
 
-    def test_a_change_that_changes_nothing_makes_no_version(self, api: Api) -> None:
+    def test_no_op_update_keeps_the_version(self, api: Api) -> None:
         for path, body in ((ROLLOUTS, rollout(fresh())), (CONFIGMAPS, configmap(fresh(), a="b"))):
             made = api.make(path, body)
             again = api.ok("PUT", f"{path}/{made['metadata']['name']}", made)
             assert again["metadata"]["resourceVersion"] == made["metadata"]["resourceVersion"]
 
-    def test_delete_tells_what_was_deleted(self, api: Api) -> None:
+    def test_delete_identifies_the_deleted_object(self, api: Api) -> None:
         made = api.make(ROLLOUTS, rollout(fresh()))
         name, uid = made["metadata"]["name"], made["metadata"]["uid"]
         status = api.ok("DELETE", f"{ROLLOUTS}/{name}")
@@ -193,7 +193,7 @@ class Objects:
         again = api.make(ROLLOUTS, rollout(name))
         assert again["metadata"]["uid"] != uid
 
-    def test_delete_of_another_than_was_meant(self, api: Api) -> None:
+    def test_delete_with_a_failed_precondition(self, api: Api) -> None:
         made = api.make(ROLLOUTS, rollout(fresh()))
         path = f"{ROLLOUTS}/{made['metadata']['name']}"
         for wrong in ({"uid": "11111111-2222-3333-4444-555555555555"}, {"resourceVersion": "1"}):
@@ -220,7 +220,7 @@ class Objects:
         assert last["metadata"]["uid"] == made["metadata"]["uid"]
         api.refused(404, "NotFound", "GET", path)
 
-    def test_finalizers_that_are_removed_by_and_by(self, api: Api) -> None:
+    def test_finalizers_removed_one_at_a_time(self, api: Api) -> None:
         body = rollout(fresh())
         body["metadata"]["finalizers"] = ["contract.test/a", "contract.test/b"]
         path = f"{ROLLOUTS}/{body['metadata']['name']}"
@@ -261,7 +261,7 @@ class Objects:
         assert "stringData" not in made
         api.refused(400, "BadRequest", "POST", SECRETS, {"metadata": {"name": fresh()}, "data": {"a": "not base64!"}})
 
-    def test_events_live_beside_what_they_are_about(self, api: Api) -> None:
+    def test_events_share_the_namespace_of_their_object(self, api: Api) -> None:
         name = fresh()
         event = {
             "metadata": {"name": name},

@@ -102,7 +102,7 @@ class Patches:
         after = api.patch(path, operations, JSON_PATCH)
         assert [one["name"] for one in after["status"]["nodes"]] == expected
 
-    def test_what_is_absent_reads_as_null(self, api: Api) -> None:
+    def test_absent_value_reads_as_null(self, api: Api) -> None:
         _, path = _with_nodes(api, "a")
         assert (
             api.patch(path, [{"op": "replace", "path": "/status/reason", "value": "x"}], JSON_PATCH)["status"]["reason"]
@@ -141,20 +141,20 @@ class Patches:
         api.refused(422, "Invalid", "PATCH", path, operations, media=JSON_PATCH)
         assert api.get(path) == made
 
-    def test_what_is_no_patch_at_all(self, api: Api) -> None:
+    def test_malformed_patch(self, api: Api) -> None:
         _, path = _with_nodes(api, "a")
         for body in (b'{"op":"add"}', b"[1]", b"nonsense", b'"text"'):
             api.refused(400, "BadRequest", "PATCH", path, body, media=JSON_PATCH)
         api.refused(400, "BadRequest", "PATCH", path, b"nonsense", media=MERGE_PATCH)
 
-    def test_a_patch_that_changes_nothing_makes_no_version(self, api: Api) -> None:
+    def test_no_op_patch_keeps_the_version(self, api: Api) -> None:
         made, path = _with_nodes(api, "a")
         same = [{"op": "replace", "path": "/status/nodes/0/phase", "value": "Pending"}]
         assert api.patch(path, same, JSON_PATCH)["metadata"]["resourceVersion"] == made["metadata"]["resourceVersion"]
         assert api.patch(path, {})["metadata"]["resourceVersion"] == made["metadata"]["resourceVersion"]
         assert api.patch(path, [], JSON_PATCH)["metadata"]["resourceVersion"] == made["metadata"]["resourceVersion"]
 
-    def test_a_patch_against_the_schema_tells_causes(self, api: Api) -> None:
+    def test_schema_violation_in_a_patch_lists_causes(self, api: Api) -> None:
         _, path = _with_nodes(api, "a")
         wrong = [{"op": "replace", "path": "/status/nodes/0/attempt", "value": "one"}]
         assert api.causes("PATCH", path, wrong, media=JSON_PATCH) == {

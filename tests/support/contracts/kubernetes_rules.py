@@ -29,7 +29,7 @@ class Rules:
             "nested": {"deep": "filled"},
         }  # fmt: skip
 
-    def test_null_stands_for_nothing(self, api: Api) -> None:
+    def test_null_is_treated_as_absent(self, api: Api) -> None:
         spec = api.make(ROLLOUTS, rollout(fresh(), concurrency=None, pattern=None, maybe=None, names=["node-1"]))[
             "spec"
         ]
@@ -37,7 +37,7 @@ class Rules:
         assert "pattern" not in spec
         assert spec["maybe"] is None
 
-    def test_unknown_fields_are_pruned_and_told(self, api: Api) -> None:
+    def test_unknown_fields_are_pruned_with_a_warning(self, api: Api) -> None:
         body = {**rollout(fresh(), unknown=1, nested={"strange": {}, "free": {"any": ["thing"]}}), "top": "level"}
         answer = api.request("POST", ROLLOUTS, body)
         assert answer.status_code == 201
@@ -49,7 +49,7 @@ class Rules:
             f'299 - "unknown field \\"{path}\\""' for path in ("spec.nested.strange", "spec.unknown", "top")
         ]
 
-    def test_unknown_fields_are_ignored_or_refused_as_asked(self, api: Api) -> None:
+    def test_field_validation_ignores_or_rejects_unknown_fields(self, api: Api) -> None:
         answer = api.request("POST", ROLLOUTS, rollout(fresh(), unknown=1), fieldValidation="Ignore")
         assert answer.status_code == 201
         assert "Warning" not in answer.headers
@@ -114,14 +114,14 @@ class Rules:
         ],
         ids=str,
     )  # fmt: skip
-    def test_what_just_fits(self, api: Api, change: dict[str, Any]) -> None:
+    def test_boundary_values_are_accepted(self, api: Api, change: dict[str, Any]) -> None:
         api.make(ROLLOUTS, rollout(fresh(), **change))
 
     def test_a_spec_is_required(self, api: Api) -> None:
         body = {key: value for key, value in rollout(fresh()).items() if key != "spec"}
         assert ("spec", "FieldValueRequired") in api.causes("POST", ROLLOUTS, body)
 
-    def test_the_message_names_everything(self, api: Api) -> None:
+    def test_message_lists_every_cause(self, api: Api) -> None:
         name = fresh()
         status = api.refused(422, "Invalid", "POST", ROLLOUTS, rollout(name, concurrency=0, offline="Panic"))
         assert status["message"].startswith(f'Rollout.contract.test "{name}" is invalid: [')
@@ -152,7 +152,7 @@ class Rules:
         told = {(cause["field"], cause["message"]) for cause in status["details"]["causes"]}
         assert (field, message) in told or (not message and field in {one[0] for one in told}), told
 
-    def test_rules_in_cel_wait_for_a_sound_object(self, api: Api) -> None:
+    def test_cel_rules_are_skipped_for_an_invalid_object(self, api: Api) -> None:
         causes = api.causes("POST", ROLLOUTS, rollout(fresh(), offline="Panic", version="latest"))
         assert causes == {("spec.offline", "FieldValueNotSupported"), UNCHECKED}
         causes = api.causes("POST", ROLLOUTS, rollout(fresh(), concurrency=0, version="latest"))
@@ -170,7 +170,7 @@ class Rules:
         ):
             api.refused(400, "BadRequest", "POST", path, body)
 
-    def test_rules_about_changes(self, api: Api) -> None:
+    def test_transition_rules(self, api: Api) -> None:
         made = api.make(ROLLOUTS, rollout(fresh(), retry=2))
         path = f"{ROLLOUTS}/{made['metadata']['name']}"
         assert api.causes("PATCH", path, {"spec": {"version": "v1.3"}}, media=MERGE_PATCH) == {

@@ -96,7 +96,7 @@ class Statuses:
         api.refused(409, "Conflict", "PATCH", path, stale, media=MERGE_PATCH)
         api.refused(409, "Conflict", "PUT", path, {**made, "status": {"phase": "Completed"}})
 
-    def test_the_status_is_held_to_the_schema(self, api: Api) -> None:
+    def test_status_is_validated(self, api: Api) -> None:
         made = api.make(ROLLOUTS, rollout(fresh()))
         path = f"{ROLLOUTS}/{made['metadata']['name']}/status"
         wrong = {"status": {"phase": "Sideways", "failed": "two", "counts": {"a": "b"}}}

@@ -53,7 +53,7 @@ class Surface:
         main = found.get("rollouts", {})
         assert prefix != "apis/contract.test/v1" or (main["shortNames"], main["categories"]) == (["ro"], ["contract"])
 
-    def test_discovery_in_one_answer(self, api: Api) -> None:
+    def test_aggregated_discovery(self, api: Api) -> None:
         answer = api.request("GET", "/apis", accept=f"{AGGREGATED},application/json")
         assert answer.headers["content-type"].replace(" ", "") == AGGREGATED
         groups = {group["metadata"].get("name"): group for group in answer.json()["items"]}
@@ -70,7 +70,7 @@ class Surface:
         assert "nodes" in {one["resource"] for one in core[0]["versions"][0]["resources"]}
 
     @pytest.mark.parametrize("prefix", USED)
-    def test_openapi_promises_field_validation(self, api: Api, prefix: str) -> None:
+    def test_openapi_advertises_field_validation(self, api: Api, prefix: str) -> None:
         address = api.get("/openapi/v3")["paths"][prefix]["serverRelativeURL"]
         document = api.client.get(address, headers={"Accept": "application/json"}).json()
         for name, (kind, namespaced) in USED[prefix].items():
@@ -96,7 +96,7 @@ class Surface:
             f"{ROLLOUTS}/a/scale", "/apis/contract.test/v1/namespaces/default/rollouts",
         ],
     )  # fmt: skip
-    def test_where_nothing_is_served(self, api: Api, path: str) -> None:
+    def test_unserved_paths(self, api: Api, path: str) -> None:
         assert api.request("GET", path).status_code == 404
 
     def test_verbs_that_do_not_exist(self, api: Api) -> None:
@@ -110,7 +110,7 @@ class Surface:
         assert api.request("PATCH", ROLLOUTS, {}, media="application/merge-patch+json").status_code >= 400
         assert api.request("DELETE", f"{ROLLOUTS}/a/status").status_code == 405
 
-    def test_bodies_that_cannot_be_read(self, api: Api) -> None:
+    def test_malformed_bodies(self, api: Api) -> None:
         for body in (b"", b"{", b"[]", b"nonsense", b'"text"', b"null"):
             answer = api.request("POST", ROLLOUTS, body)
             assert answer.status_code == 400, (body, answer.text)
@@ -169,7 +169,7 @@ class Surface:
         assert row["object"]["kind"] == "PartialObjectMetadata"
         assert row["object"]["metadata"]["name"] == name
 
-    def test_cells_of_what_is_absent(self, api: Api) -> None:
+    def test_cells_of_absent_fields(self, api: Api) -> None:
         name = api.make(ROLLOUTS, rollout(fresh()))["metadata"]["name"]
         listed = json.loads(
             api.request("GET", ROLLOUTS, accept=AS_TABLE, fieldSelector=f"metadata.name={name}").content

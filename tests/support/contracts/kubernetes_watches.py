@@ -23,7 +23,7 @@ def _take(events: Iterator[Object], count: int) -> list[tuple[str, str]]:
 class Watches:
     """Tests of watch streams."""
 
-    def test_from_a_version_on(self, api: Api) -> None:
+    def test_watch_from_a_version(self, api: Api) -> None:
         name = fresh()
         version = api.get(ROLLOUTS)["metadata"]["resourceVersion"]
         made = api.make(ROLLOUTS, rollout(name))
@@ -39,7 +39,7 @@ class Watches:
         assert int(last["object"]["metadata"]["resourceVersion"]) > int(changed["metadata"]["resourceVersion"])
 
     @pytest.mark.parametrize("version", ["", "0"])
-    def test_without_a_version_it_begins_with_what_there_is(self, api: Api, version: str) -> None:
+    def test_watch_without_a_version_begins_with_existing_objects(self, api: Api, version: str) -> None:
         group = fresh()
         for letter in "ab":
             api.make(CONFIGMAPS, configmap(f"{group}-{letter}", {"group": group}))
@@ -48,7 +48,7 @@ class Watches:
             api.make(CONFIGMAPS, configmap(f"{group}-c", {"group": group}))
             assert _told(next(events)) == ("ADDED", f"{group}-c")
 
-    def test_every_change_is_told_once_and_in_order(self, api: Api) -> None:
+    def test_every_change_is_sent_once_and_in_order(self, api: Api) -> None:
         group = fresh()
         version = api.get(CONFIGMAPS)["metadata"]["resourceVersion"]
         with api.watch(CONFIGMAPS, resourceVersion=version, labelSelector=f"group={group}") as events:
@@ -94,7 +94,7 @@ class Watches:
             api.make(CONFIGMAPS, configmap(name))
             assert _told(next(events)) == ("ADDED", name)
 
-    def test_a_marked_object_is_told_as_modified(self, api: Api) -> None:
+    def test_terminating_object_is_sent_as_modified(self, api: Api) -> None:
         body = rollout(fresh())
         body["metadata"]["finalizers"] = ["contract.test/hold"]
         made = api.make(ROLLOUTS, body)
@@ -113,14 +113,14 @@ class Watches:
             assert gone["type"] == "DELETED"
             assert gone["object"]["metadata"]["finalizers"] == ["contract.test/hold"], "as it was stored"
 
-    def test_it_ends_when_its_time_is_up(self, api: Api) -> None:
+    def test_watch_ends_at_its_timeout(self, api: Api) -> None:
         version = api.get(CONFIGMAPS)["metadata"]["resourceVersion"]
         began = time.monotonic()
         with api.watch(CONFIGMAPS, resourceVersion=version, timeoutSeconds="1") as events:
             assert [event for event in events if event["type"] == "ERROR"] == []
         assert time.monotonic() - began >= 0.5
 
-    def test_bookmarks_only_for_those_who_want_them(self, api: Api) -> None:
+    def test_bookmarks_are_sent_only_on_request(self, api: Api) -> None:
         made = api.make(ROLLOUTS, rollout(fresh()))
         path = f"{ROLLOUTS}/{made['metadata']['name']}"
         version = made["metadata"]["resourceVersion"]

@@ -124,7 +124,7 @@ async def test_chunked_body_is_limited_to_1_mib(tmp_path: Path) -> None:
 @pytest.mark.long
 async def test_unanswered_posts_time_out_and_block_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """KubeEdge's CloudCore stops working after 65 such requests."""
-    monkeypatch.setattr(pending_posts, "PATIENCE", 0.3)
+    monkeypatch.setattr(pending_posts, "POST_TIMEOUT", 0.3)
     monkeypatch.setattr(routes, "MAX_POSTS", 66)  # lets one node stand in for many
     async with hub(tmp_path) as cloud:
         await cloud.lead()

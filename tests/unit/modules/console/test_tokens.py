@@ -17,7 +17,7 @@ from tests.support.hub.loopback import Secrets
 NOW = 1_800_000_000.0
 
 
-def desk(secrets: Secrets) -> PkiAdmin:
+def admin(secrets: Secrets) -> PkiAdmin:
     async def ask(request: Any) -> Any:
         return secrets.put(request) if isinstance(request, PutSecret) else secrets.get(request)
 
@@ -33,7 +33,7 @@ def book(secrets: Secrets) -> tokens.TokenList:
 
 async def test_token_is_valid_until_revoked_and_is_not_stored() -> None:
     secrets = Secrets()
-    ours = desk(secrets)
+    ours = admin(secrets)
     text = await ours.create("edge-a", 1, 3600.0)
     jwt = text.partition(".")[2]
     assert tokens.redeem(book(secrets), jwt, Use("edge-a", "key"), NOW) is not None
@@ -55,19 +55,19 @@ async def test_token_is_valid_until_revoked_and_is_not_stored() -> None:
 async def test_unusable_token_is_rejected(node: str, lifetime: float, said: str) -> None:
     secrets = Secrets()
     with pytest.raises(RejectedError, match=said):
-        await desk(secrets).create(node, 1, lifetime)
+        await admin(secrets).create(node, 1, lifetime)
     assert secrets.stored == {}
 
 
 async def test_revoke_without_tokens_suggests_create() -> None:
     with pytest.raises(RejectedError, match="beehive token create"):
-        await desk(Secrets()).revoke("x")
-    assert await desk(Secrets()).all() == ()
+        await admin(Secrets()).revoke("x")
+    assert await admin(Secrets()).all() == ()
 
 
 async def test_node_revocations_accumulate_with_reasons() -> None:
     secrets = Secrets()
-    ours = desk(secrets)
+    ours = admin(secrets)
     assert await ours.revoked() == ()
     await ours.revoke_node("edge-b", "stolen")
     await ours.revoke_node("edge-a", "")
@@ -83,13 +83,13 @@ async def test_corrupt_revocation_list_is_not_overwritten() -> None:
     secrets = Secrets()
     secrets.write("beehive-revoked", {"revoked": b"{"})
     with pytest.raises(RejectedError, match="cannot be read"):
-        await desk(secrets).revoke_node("edge-a", "")
+        await admin(secrets).revoke_node("edge-a", "")
     assert secrets.stored["beehive-revoked"][1] == {"revoked": b"{"}
 
 
 async def test_retire_drops_all_earlier_cas() -> None:
     secrets = Secrets()
-    ours = desk(secrets)
+    ours = admin(secrets)
     first = (await ours.authority()).ca
     second = (await ours.rotate()).ca
     made = await ours.rotate()

@@ -136,7 +136,7 @@ class Laws(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.now = START
-        self.desks: dict[str, JobState] = {}
+        self.job_states: dict[str, JobState] = {}
         self.nodes: dict[str, Node] = {name: a_node(name, labels=labels(name)) for name in NAMES}
         self.online: set[str] = set(NAMES)
         self.lost: dict[str, float] = {}
@@ -154,15 +154,15 @@ class Laws(RuleBasedStateMachine):
         more: dict[str, Any] = {"concurrency": concurrency, "failure_tolerate": tolerate, "timeout_seconds": 60}
         north = a_job("a", "b", "c", "ghost", on_offline=policies[0], **more)
         south = a_job("d", "c", "b", name="south", created=START + 1, on_offline=policies[1], version="v1.24.0", **more)
-        self.desks = {one.metadata.uid: JobState(one, CONFIG, 0.0) for one in (north, south)}
+        self.job_states = {one.metadata.uid: JobState(one, CONFIG, 0.0) for one in (north, south)}
 
     @property
     def jobs(self) -> dict[str, NodeUpgradeJob]:
         """The jobs as the watch last delivered them."""
-        return {uid: desk.job for uid, desk in self.desks.items()}
+        return {uid: job_state.job for uid, job_state in self.job_states.items()}
 
     def _edit(self, uid: str, **changes: Any) -> None:
-        self.desks[uid].adopt(with_spec(self.desks[uid].job, **changes))
+        self.job_states[uid].adopt(with_spec(self.job_states[uid].job, **changes))
 
     # ---- the environment --------------------------------------------------------------------------------------------
 
@@ -218,7 +218,7 @@ class Laws(RuleBasedStateMachine):
     def a_node_in_flight_ends(self, uid: str, well: bool) -> None:
         """Finish one running node. This is the commonest event in practice, but too rare by chance."""
         self.comes_to_rest()
-        for entry in list(self.desks[uid].in_flight())[:1]:
+        for entry in list(self.job_states[uid].in_flight())[:1]:
             self.node_speaks(uid, entry.node_name, 0, 6, "success" if well else "rolled back")
 
     def _entry(self, uid: str, name: str) -> int | None:
@@ -245,7 +245,7 @@ class Laws(RuleBasedStateMachine):
         """Mark the job as deleted. It remains while it has its finalizer, but is no longer planned."""
         if sure == 0:
             meta = msgspec.structs.replace(self.jobs[uid].metadata, deletion_timestamp=rfc3339(self.now))
-            self.desks[uid].adopt(msgspec.structs.replace(self.jobs[uid], metadata=meta))
+            self.job_states[uid].adopt(msgspec.structs.replace(self.jobs[uid], metadata=meta))
 
     @rule(uid=st.sampled_from(UIDS))
     def goes_and_is_made_again(self, uid: str) -> None:
@@ -255,7 +255,7 @@ class Laws(RuleBasedStateMachine):
                 self.jobs[uid].metadata, deletion_timestamp=None, creation_timestamp=rfc3339(self.now)
             )
             spec = msgspec.structs.replace(self.jobs[uid].spec, retry=0, abort=False)
-            self.desks[uid] = JobState(NodeUpgradeJob(metadata=meta, spec=spec), CONFIG, 0.0)
+            self.job_states[uid] = JobState(NodeUpgradeJob(metadata=meta, spec=spec), CONFIG, 0.0)
             self.words.pop(uid, None)
 
     # ---- the planner -------------------------------------------------------------------------------------------
@@ -264,7 +264,7 @@ class Laws(RuleBasedStateMachine):
     def restarts(self) -> None:
         """Restart the controller, which loses everything but the stored statuses, including unwritten reports."""
         self.words = {}
-        self.desks = {uid: JobState(job, CONFIG, 0.0) for uid, job in self.jobs.items()}
+        self.job_states = {uid: JobState(job, CONFIG, 0.0) for uid, job in self.jobs.items()}
         self.open_since = self.now
         self.critical = None
         self.online = set()
@@ -283,9 +283,9 @@ class Laws(RuleBasedStateMachine):
     @rule(uid=st.sampled_from(UIDS), which=st.integers(0, 3))
     def watch_shows_a_write_that_was_not_answered(self, uid: str, which: int) -> None:
         """Deliver one of the unanswered writes by the watch. The resourceVersion lets at most one be stored."""
-        desk = self.desks[uid]
-        if desk.unanswered:
-            desk.adopt(with_status(desk.job, desk.unanswered[which % len(desk.unanswered)]))
+        job_state = self.job_states[uid]
+        if job_state.unanswered:
+            job_state.adopt(with_status(job_state.job, job_state.unanswered[which % len(job_state.unanswered)]))
 
     @rule(uid=st.sampled_from(UIDS))
     def resumes_while_the_other_jobs_write_is_unanswered(self, uid: str) -> None:
@@ -307,39 +307,41 @@ class Laws(RuleBasedStateMachine):
         raise AssertionError("the plan never comes to rest")
 
     def teardown(self) -> None:
-        if self.desks:
+        if self.job_states:
             self.comes_to_rest()
 
     def _all_marked_are_started(self, found: Plan) -> None:
         marked = {
             (uid, entry.node_name, entry.attempt)
-            for uid, desk in self.desks.items()
-            if not (desk.deleting or desk.job.spec.abort)
-            for entry in desk.in_flight()
+            for uid, job_state in self.job_states.items()
+            if not (job_state.deleting or job_state.job.spec.abort)
+            for entry in job_state.in_flight()
         }
         assert marked == {(one.uid, one.node, one.attempt) for one in found.start}
 
     def _write(self, uid: str, status: JobStatus, fate: str) -> None:
         """Perform a planned write with this outcome, as the controller's I/O layer would."""
-        desk = self.desks[uid]
-        obeys(desk.job, status)
-        desk.begin_write(status)
+        job_state = self.job_states[uid]
+        obeys(job_state.job, status)
+        job_state.begin_write(status)
         if fate in ("stands", "answer lost"):
-            desk.adopt(with_status(desk.job, status))
+            job_state.adopt(with_status(job_state.job, status))
         if fate == "stands":
-            desk.written()
+            job_state.written()
             self.words.pop(uid, None)
         elif fate == "refused":
-            desk.rejected(0.0, "", permanent=False)
+            job_state.rejected(0.0, "", permanent=False)
         else:
-            desk.unknown(0.0)
+            job_state.unknown(0.0)
         self.one_job_has_a_node()
 
     def _plan(self) -> Plan:
-        for desk in self.desks.values():
-            desk.found()
+        for job_state in self.job_states.values():
+            job_state.found()
         online = Fleet(dict.fromkeys(self.online, False), dict(self.lost), self.open_since)
-        unanswered = {uid: tuple(desk.unanswered) for uid, desk in self.desks.items() if desk.unanswered}
+        unanswered = {
+            uid: tuple(job_state.unanswered) for uid, job_state in self.job_states.items() if job_state.unanswered
+        }
         leases = {name: Observation(has_lease=name == MEMBER) for name in self.nodes}  # only its Node is maintained
         news = PendingUpdates(
             reports=self.words, free=self.free, critical=self.critical, unanswered=unanswered,
@@ -393,8 +395,8 @@ class Laws(RuleBasedStateMachine):
     @invariant()
     def one_job_has_a_node(self) -> None:
         holders: dict[str, set[str]] = {}
-        for uid, desk in self.desks.items():
-            for status in (desk.job.status, *desk.unanswered):
+        for uid, job_state in self.job_states.items():
+            for status in (job_state.job.status, *job_state.unanswered):
                 for entry in status.node_status or ():
                     if entry.phase == IN_PROGRESS:
                         holders.setdefault(entry.node_name, set()).add(uid)
