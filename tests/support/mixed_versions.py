@@ -26,6 +26,15 @@ def run(beehive: Command, *arguments: object) -> str:
     return done.stdout
 
 
+class _Host(Host):
+    """A host whose settings have the names that both versions know."""
+
+    def settings(self) -> dict[str, Any]:
+        settings = super().settings()
+        settings["edgehub"]["longestDelay"] = settings["edgehub"].pop("maxBackoff")
+        return settings
+
+
 class MixedFleet:
     """A fleet of mixed versions. The CRD is that of `installer`, and the upgraded programs are shell scripts."""
 
@@ -64,7 +73,7 @@ class MixedFleet:
     def join(self, name: str, beehive: Command, executable: bytes, **upgrader: Any) -> Host:
         """Create a host with a Node and an identity, without starting anything on it."""
         images = {"layout": str(self.images.folder), "registry": False}
-        host = Host(name, self.directory / name, self.cloud, {"images": images, **upgrader})
+        host = _Host(name, self.directory / name, self.cloud, {"images": images, **upgrader})
         self.hosts.append(host)
         host.install(executable, 7)
         metadata = {"name": name, "labels": {"node-role.kubernetes.io/edge": ""}}

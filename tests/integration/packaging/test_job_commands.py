@@ -171,7 +171,7 @@ def test_second_controller_is_reported(person: Person, tmp_path: Path) -> None:
         wait_until(lambda: "[!] informer cloudcore also writes the status" in cloud.readyz(), 20, "the warning")
         assert cloud.readyz().endswith("\nready\n"), "a warning only"
         said = person.job("describe", "north").stdout
-        assert "Warning: cloudcore also writes the status of job north; two controllers" in said
+        assert "Warning: cloudcore also writes the status of job north; the two controllers" in said
 
         def events() -> str:
             found: str = server.kubectl("get", "events", "--field-selector", "reason=AnotherController", "-o", "json")

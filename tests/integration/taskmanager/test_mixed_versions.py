@@ -62,6 +62,15 @@ def test_both_agents_work_with_both_clouds_and_read_each_others_files(fleet, rel
         run(beehive, "keadm", *back)
         assert host.starts()[-1] == NEW
 
+    # The host `new` now has the released agent, which can neither run a rollback job nor roll back on request.
+    fleet.apply_job("rollback", OLD, nodeNames=["new"], rollback={})
+    assert fleet.outcome("rollback") == [("Failure", "RollbackUnsupported")]
+    status = json.dumps({"status": {"nodeInfo": {"kubeletVersion": NEW}}})
+    fleet.server.kubectl("patch", "node", "new", "--subresource=status", "-p", status)
+    fleet.apply_job("unhealthy", "v1.25.0", nodeNames=["new"], verify={"node": "Required", "timeoutSeconds": 1})
+    assert fleet.outcome("unhealthy") == [("Failure", "NodeUnhealthy")]
+    assert new.starts()[-2:] == [NEW, "v1.25.0"]
+
 
 def agent_program(version, beehive):
     """Return an upgrade target that wraps the agent itself, and exits when the agent does."""
