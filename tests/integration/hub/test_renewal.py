@@ -73,7 +73,7 @@ async def test_a_clock_that_is_ahead_renews_once(tmp_path: Path, days: int) -> N
 @pytest.mark.parametrize("expired", [False, True], ids=["by its certificate", "by a token"])
 async def test_clock_stuck_in_1970_still_renews(tmp_path: Path, expired: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(renewal, "TO_BE_SET", 0.2)
-    monkeypatch.setattr(cert_renewer, "_LOOK", 0.1)
+    monkeypatch.setattr(cert_renewer, "_CHECK_INTERVAL", 0.1)
     async with hub(tmp_path, certificate_lifetime=Duration(4)) as cloud:
         await cloud.lead()
         directory, token = await cloud.join("edge-a", tmp_path / "a"), tmp_path / "token"
