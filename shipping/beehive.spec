@@ -21,7 +21,9 @@ analysis = Analysis(  # noqa: F821
     datas=[*copy_metadata("beehive")],
     # The CRD's descriptions are the docstrings of fields, which only the source has.
     module_collection_mode={"beehive.api": "pyz+py"},
-    excludes=["tkinter", "pip", "setuptools", "pkg_resources", "lib2to3", "idlelib", "curses", "cel.cli",
+    excludes=["tkinter", "pip", "setuptools", "pkg_resources", "lib2to3", "idlelib", "curses",
+              # The CEL package's command line and its dependencies, which other libraries import if they are installed.
+              "cel.cli", "typer", "prompt_toolkit", "wcwidth", "pydantic", "pydantic_core",
               "readline", *(("beehive_cli.root", "beehive_cli.edge", "modules.registry") if one_file else ())],
 )  # fmt: skip
 # pip's installation records contain paths of the build machine.
