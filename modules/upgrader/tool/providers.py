@@ -62,12 +62,15 @@ def check_provider(host: Host, tool: str, version: str) -> None:
     if tool == KEADM:
         return
     provider = _provider(host, tool)
-    needed = [name for name in ("{keadm}", "{program}") if any(name in argument for argument in provider.run)]
-    if needed and not provider.image:
-        raise RejectedError(f"upgradeTool {tool} uses {needed[0]}, so upgrader.providers.{tool}.image must be true")
-    if "{keadm}" in needed:
+    values = _placeholders(host, version, "")
+    needed = [name for name in ("keadm", "program") if any(f"{{{name}}}" in argument for argument in provider.run)]
+    if provider.image and "keadm" in needed:
         _check_keadm(host, tool, version)
-    command = next(iter(argv_of(provider, _placeholders(host, version, ""))), "")
+    if not provider.image and (missing := [name for name in needed if not Path(values[name]).exists()]):
+        raise RejectedError(
+            f"upgradeTool {tool} uses {{{missing[0]}}}, so upgrader.providers.{tool}.image must be true"
+        )
+    command = next(iter(argv_of(provider, values)), "")
     directories = ["/"] if "/" in command else COMMAND_ENVIRONMENT["PATH"].split(":")
     candidates = [host_view(host, Path(directory, command).resolve()) for directory in directories]
     if not any(path.is_file() and os.access(path, os.X_OK) for path in candidates):
