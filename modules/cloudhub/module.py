@@ -137,17 +137,17 @@ class _Running:
         self._watchers = [SecretWatcher(one, self._load_failed) for one in (self._load_revocations, self._load_pki)]
         self._web: HttpsServer | None = None
 
-    def _register_metrics(self, figures: ModuleMetrics) -> None:
+    def _register_metrics(self, registry: ModuleMetrics) -> None:
         """Register the metrics that are computed at scrape time."""
         fleet, cert_store, now = self._registry, self._cert_store, self._environment.now
-        figures.derived(metrics.CONNECTED, lambda: metrics.connected(fleet.sessions.all()))
-        figures.derived(
+        registry.derived(metrics.CONNECTED, lambda: metrics.connected(fleet.sessions.all()))
+        registry.derived(
             metrics.REFUSED,
             lambda: metrics.refused(dict(fleet.counters), sum(listener.rejected for listener in self._listeners)),
         )
-        figures.derived(metrics.DUPLICATES, lambda: float(len(fleet.duplicates)))
-        figures.derived(metrics.FRAMES, lambda: {("in",): fleet.frames_in, ("out",): fleet.frames_out})
-        figures.derived(CERTIFICATE_EXPIRY, lambda: {(name,): end - now() for name, end in cert_store.ends.items()})
+        registry.derived(metrics.DUPLICATES, lambda: float(len(fleet.duplicates)))
+        registry.derived(metrics.FRAMES, lambda: {("in",): fleet.frames_in, ("out",): fleet.frames_out})
+        registry.derived(CERTIFICATE_EXPIRY, lambda: {(name,): end - now() for name, end in cert_store.ends.items()})
 
     async def loop(self) -> None:
         self._shut()
