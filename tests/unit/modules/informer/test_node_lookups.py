@@ -19,36 +19,36 @@ def pod(name, ready, phase="Running", **metadata):
     return {"metadata": {"namespace": "shop", "name": name, **metadata}, "status": status}
 
 
-async def test_completed_and_terminating_pods_are_left_out(place, proxy):
+async def test_completed_and_terminating_pods_are_left_out(kube, proxy):
     items = [
         pod("web", True), pod("db", False), pod("crashed", False, "Failed"), pod("batch", False, "Succeeded"),
         pod("leaving", False, deletionTimestamp="2026-01-01T00:00:00Z"),
     ]  # fmt: skip
     proxy.fail(lookups, answers(200, json.dumps({"items": items})))
-    async with alone(place.informer()) as peers:
+    async with alone(kube.informer()) as peers:
         assert await peers.ask(ListPods(node="a")) == Pods(("shop/web",), ("shop/db", "shop/crashed"))
         assert await peers.ask(ListPods()) == Pods()
 
 
 @pytest.mark.parametrize("act", [answers(404, "404 page not found"), refuses(500, "InternalError"), breaks])
-async def test_failed_lookup_is_not_taken_for_a_missing_lease(place, proxy, act):
+async def test_failed_lookup_is_not_taken_for_a_missing_lease(kube, proxy, act):
     proxy.fail(lookups, act)
-    async with alone(place.informer()) as peers:
+    async with alone(kube.informer()) as peers:
         assert isinstance(await peers.ask(GetNodeLease(node="a")), Unreachable)
         assert isinstance(await peers.ask(ListPods(node="a")), Unreachable)
 
 
-async def test_forbidden_lookup_names_the_remedy(place, proxy):
+async def test_forbidden_lookup_names_the_remedy(kube, proxy):
     proxy.fail(lookups, refuses(403, "Forbidden"))
-    async with alone(place.informer()) as peers:
+    async with alone(kube.informer()) as peers:
         for request, remedy in ((GetNodeLease(node="a"), "configs/rbac.yaml"), (ListPods(), "allowPodVerification")):
             response = await peers.ask(request)
             assert isinstance(response, Rejected)
             assert remedy in response.reason
 
 
-async def test_outage_and_recovery_are_published(place, proxy):
-    async with leading(place) as peers:
+async def test_outage_and_recovery_are_published(kube, proxy):
+    async with leading(kube) as peers:
         assert peers.all_of(ApiReachabilityChanged) == []
         proxy.fail(lambda _: True, breaks)
         assert not (await peers.heard(ApiReachabilityChanged)).reachable
