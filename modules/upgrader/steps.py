@@ -33,6 +33,7 @@ from modules.upgrader.redaction import MAX_REASON, sanitised
 from modules.upgrader.tool.providers import check_provider
 from modules.upgrader.tool.prune import prune_staged, sweep
 from modules.upgrader.tool.record import open_records
+from modules.upgrader.tool.request import load_request
 from modules.upgrader.tool.result import ROLLBACK_FAILED, ignored_probes
 
 Task: TypeAlias = RunStep | WatchStep
@@ -220,9 +221,10 @@ class Steps:
     # ---- WaitingConfirmation --------------------------------------------------------------------------------------
 
     async def _wait(self, task: Task) -> Outcome:
-        if not task.spec.require_confirmation or await self._already_begun(task):
-            return Outcome()
         host, layout = self._host, self._host.layout
+        # A request to keadm shows that this attempt was confirmed before the agent lost its journal.
+        if not task.spec.require_confirmation or load_request(layout, task.uid, task.attempt):
+            return Outcome()
         version = checked_version(task.spec.version)
         waiting = Waiting(job=task.job, uid=task.uid, attempt=task.attempt, version=version, since=self._now())
         confirmation.wait_for(host.files, layout, waiting)

@@ -74,7 +74,7 @@ def kill_leftovers(key: str, timeout: float = 5.0) -> int:
     """Kill all processes of the attempt, wait until they are gone, and return their number.
 
     All are stopped before any is killed, because a shell would otherwise continue with its next command. Raises
-    RejectedError if one remains after `patience` seconds, since it is unsafe to continue while it runs.
+    RejectedError if one remains after `timeout` seconds, since it is unsafe to continue while it runs.
     """
     stopped: set[int] = set()
     deadline = time.monotonic() + timeout

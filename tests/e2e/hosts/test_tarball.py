@@ -379,7 +379,7 @@ def test_beehive_upgrades_itself_from_the_package_and_goes_back(
     code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
     assert code == 0, said
     images = {"allow": [image], "insecureHosts": [registry.address]}
-    host.owner_allows({"soak": "1s", "images": images, "target": itself()})
+    host.owner_allows({"soak": "1s", "images": images, "target": itself(), "limits": {"reserveBytes": 2**20}})
     host.machine.run("systemctl", "restart", AGENT)
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
     host.machine.run("rm", "-r", TREE)  # The disk is small.

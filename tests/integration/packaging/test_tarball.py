@@ -212,7 +212,7 @@ def command(name: str, does: str) -> str:
         (command("getconf", "echo glibc 2.28"), "this host has glibc 2.28; this build needs 2."),
         (command("getconf", "echo glibc 2.9"), "this host has glibc 2.9; this build needs 2."),
         (f"{command('getconf', 'exit 1')}; {command('ldd', 'echo musl libc >&2; exit 1')}",
-         "no GNU C library that can be asked; Beehive needs glibc 2."),
+         "C library cannot be determined; Beehive needs glibc 2."),
         ("echo riscv64 > ARCH", "this is Beehive for riscv64, and this host is x86_64"),
         ("echo x >> beehive/beehive", "this tarball is damaged; fetch it again. Nothing was changed."),
         ("rm LICENSE", "this tarball is damaged"),
