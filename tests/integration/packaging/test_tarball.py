@@ -282,7 +282,7 @@ def test_one_executable_has_many_names(host: Root) -> None:
     script = f"for name in {names}; do ln -sf /usr/local/bin/beehive /tmp/$name; done"
     assert host.sh(script).returncode == 0
     assert "upgrade" in host.run("/tmp/keadm", "--help").stdout
-    assert "Start no further node" in host.run("/tmp/kubectl-nuj", "--help").stdout
+    assert "Pause a job" in host.run("/tmp/kubectl-nuj", "--help").stdout
     assert "beehive demo" in host.run("/tmp/kubectl-beehive", "--help").stdout
     for name, needs in (("cloudcore", "runtime.data"), ("edgecore", "runtime.data")):
         done = host.run(f"/tmp/{name}", "--config", "/none.yaml")
