@@ -18,7 +18,7 @@ metadata:
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs]
-    verbs: [get, list, watch, patch]
+    verbs: [get, list, watch, patch, delete]  # delete: for ttlSecondsAfterFinished
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs/status]
     verbs: [get, patch]

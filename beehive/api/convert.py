@@ -46,11 +46,12 @@ class _OnlyV1alpha2(Struct, rename="camel", forbid_unknown_fields=True):
     verify: Verification | UnsetType | None = UNSET
     allow_not_ready: bool | UnsetType | None = UNSET
     rollback: Rollback | UnsetType | None = UNSET
+    ttl_seconds_after_finished: int | UnsetType | None = UNSET
 
 
 _DEFAULTS: Json = {"onOffline": "Skip", "allowDowngrade": False, "suspend": False, "abort": False, "retry": 0}
-_CARRIED = (*_DEFAULTS, "verify", "allowNotReady", "rollback")
-"""The spec fields that v1alpha1 lacks. The last three have no default in the schema."""
+_CARRIED = (*_DEFAULTS, "verify", "allowNotReady", "rollback", "ttlSecondsAfterFinished")
+"""The spec fields that v1alpha1 lacks. The last four have no default in the schema."""
 _ANNOTATION = msgspec.json.Decoder(_OnlyV1alpha2)
 
 

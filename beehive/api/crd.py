@@ -96,6 +96,8 @@ _COLUMNS: tuple[Column, ...] = (
     ("Phase", ".status.phase", "string", 0),
     ("Done", ".status.done", "string", 0),
     ("Failed", ".status.failed", "integer", 0),
+    ("Upgraded", ".status.successful", "integer", 0),
+    ("Skipped", ".status.skipped", "integer", 0),
     ("Age", ".metadata.creationTimestamp", "date", 0),
     ("Waiting", ".status.waiting", "string", 1),
     ("Reason", ".status.reason", "string", 1),

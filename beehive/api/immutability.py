@@ -6,16 +6,15 @@ import msgspec
 
 from beehive.api import limits
 from beehive.api.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
-from beehive.api.validate import problems, range_problem
+from beehive.api.validate import problems, range_problem, ttl_problems
 
-MUTABLE = frozenset({"suspend", "abort", "retry"})
+MUTABLE = frozenset({"suspend", "abort", "retry", "ttl_seconds_after_finished"})
 """The spec fields that may change after creation."""
 
 
 def creation_problems(spec: NodeUpgradeJobSpec) -> list[str]:
-    """Return the spec's validation errors, including those that apply only at creation."""
-    at_creation = [] if spec.retry == 0 else [f"spec.retry: it must be 0 in a new job, but is {spec.retry}"]
-    return [*problems(spec), *at_creation]
+    """Return the validation errors of a new job's spec. Any `retry` is valid, so that a saved job can be restored."""
+    return problems(spec)
 
 
 def change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str]:
@@ -34,6 +33,7 @@ def _change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> Iterat
         yield "spec.retry: an aborted job cannot be retried; create a new job"
     elif new.retry > limits.MAX_RETRIES:
         yield range_problem("retry", new.retry, 0, limits.MAX_RETRIES)
+    yield from ttl_problems(new)
 
 
 def changed_fields(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str]:

@@ -51,3 +51,4 @@ CHECK_ITEMS = ("cpu", "mem", "disk")
 ON_OFFLINE = ("Skip", "Wait", "Fail")
 VERIFY_MODES = ("Auto", "Required", "None")
 OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist")
+MAX_TTL_SECONDS = 2**31 - 1

@@ -113,14 +113,17 @@ _DEFAULT_VERIFICATION = Verification()
 
 
 class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """The nodes to upgrade, the target version and the rollout settings. Only suspend, abort and retry can change."""
+    """The nodes to upgrade, the target version and the rollout settings. Only suspend, abort, retry and
+    ttlSecondsAfterFinished can change.
+    """
 
     version: str
     """The version to upgrade to, such as v1.23.1, v1.30.4+k3s1 or v1.23.1-acme.5. 1.12.1 is read as v1.12.1."""
     node_names: tuple[str, ...] | None = None
     """The names of the nodes, at most 5000. A repeated name counts once. Set either nodeNames or labelSelector."""
     label_selector: LabelSelector | None = None
-    """Selects the nodes by their labels, once, when the job starts. Set either nodeNames or labelSelector."""
+    """Selects the edge nodes that have these labels when the job starts. A node that no longer has them when it is due
+    to start is skipped. Set either nodeNames or labelSelector."""
     image: str = DEFAULT_IMAGE
     """The repository of the installation image. The tag is derived from version, so a tag or digest given here is
     ignored. A repository without a host is on docker.io. Default kubeedge/installation-package."""
@@ -158,7 +161,7 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     It cannot be undone. Default false."""
     retry: int = 0
     """Increase it to retry the nodes that failed, timed out, or were skipped because they were offline or the failure
-    budget was exceeded. It is 0 at creation and can only increase. Default 0."""
+    budget was exceeded. It can only increase. Default 0."""
     verify: Verification | None = None
     """How the cloud verifies each Node after its host has reported success. Until then the node keeps its slot and its
     cordon, with the reason code Verifying. If it is omitted, the defaults of its fields apply."""
@@ -167,6 +170,9 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     rollback: Rollback | None = None
     """If set, each host returns to spec.version from its local backup, including the backup's data, and downloads
     nothing. It implies allowDowngrade and allowNotReady. `beehive job rollback` creates such a job."""
+    ttl_seconds_after_finished: int | None = None
+    """Seconds after which the finished job is deleted. It can change at any time. A deleted job cannot be retried or
+    rolled back, and a GitOps tool would create it again. By default the job is kept."""
 
     def verification(self) -> Verification:
         """Return `verify`, or the defaults if it is omitted."""
@@ -273,7 +279,9 @@ class NodeUpgradeJob(Struct, frozen=True, kw_only=True, rename="camel"):
     metadata: ObjectMeta
     """Standard object metadata."""
     spec: NodeUpgradeJobSpec
-    """The nodes to upgrade, the target version and the rollout settings. Only suspend, abort and retry can change."""
+    """The nodes to upgrade, the target version and the rollout settings. Only suspend, abort, retry and
+    ttlSecondsAfterFinished can change.
+    """
     status: JobStatus = JobStatus(phase=NEW)
     """The progress of the job. Only the controller writes it."""
     api_version: str = API_VERSION

@@ -50,6 +50,10 @@ REASONS: dict[str, Reason] = {
         f"Run `kubectl describe node {{node}}` and fix the cause, then {_RETRY} To upgrade it as it is, create a job "
         "with `allowNotReady: true`.",
     ),
+    "NoLongerSelected": Reason(
+        SKIPPED, "The Node's labels changed, and the job's selector no longer selected it when it was due to start.",
+        f"To include it again, restore its labels and {_RETRY}",
+    ),
     "DuplicateIdentity": Reason(
         FAILURE, "Two hosts are connected with this node's certificate, usually because one was cloned from the other.",
         "On the copy, stop beehive-edge, delete /etc/beehive/pki and join under a name of its own. Two minutes later, "
@@ -60,12 +64,13 @@ REASONS: dict[str, Reason] = {
         "Create a job with the correct name, or retry once `kubectl get node {node}` shows the Node.",
     ),
     "NotAnEdgeNode": Reason(
-        FAILURE, "The Node lacks the label node-role.kubernetes.io/edge.",
+        FAILURE, "The job names a Node that lacks the label node-role.kubernetes.io/edge.",
         f"If it is an edge node, run `kubectl label node {{node}} node-role.kubernetes.io/edge=`, then {_RETRY}",
     ),
     "CheckFailed": Reason(
         FAILURE, "A check on the host failed, such as of its resources, its policy or the image. Nothing was changed.",
-        f"The message names the check. Create a corrected job, or fix the host and {_RETRY}",
+        "The message names the check. If the job's version, image or digest is wrong, create a corrected job, because "
+        f"a retry uses the same values. Otherwise fix the host and {_RETRY}",
     ),
     "WaitingConfirmationFailed": Reason(
         FAILURE, "The host could not request its administrator's confirmation. Nothing was changed.",

@@ -11,7 +11,6 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.api import limits
-from beehive.api.immutability import MUTABLE
 from beehive.api.meta import Condition
 from beehive.api.nodeupgradejob import (
     ActionResult,
@@ -69,7 +68,7 @@ _FIELDS = (
 def immutable(field: str) -> Schema:
     return _rule(
         _SAME_WHEN.get(field, _SAME).format(field),
-        f"{field} cannot change after creation (only {', '.join(sorted(MUTABLE))} can); create a new job",
+        f"{field} cannot change after creation (only abort, retry, suspend and the TTL can); create a new job",
     )
 
 
@@ -153,6 +152,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
             "x-kubernetes-validations": [_rule("self || !oldSelf", "an abort cannot be undone; create a new job")]
         },
         "retry": _INT32 | {"x-kubernetes-validations": [_rule("self >= oldSelf", "it can only increase")]},
+        "ttlSecondsAfterFinished": _INT32 | {"maximum": limits.MAX_TTL_SECONDS},
     },
     Verification: {
         "node": {"enum": list(limits.VERIFY_MODES)},
@@ -170,7 +170,8 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
     LabelSelector: {
         "matchLabels": {
             "maxProperties": limits.MAX_SELECTOR_TERMS,
-            "additionalProperties": {"maxLength": limits.MAX_LABEL_LENGTH},
+            # Without a default, the API server would drop a label whose value is null, and select more nodes.
+            "additionalProperties": {"maxLength": limits.MAX_LABEL_LENGTH, "default": ""},
         },
         "matchExpressions": {"maxItems": limits.MAX_SELECTOR_TERMS, "x-kubernetes-list-type": "atomic"},
     },

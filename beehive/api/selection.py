@@ -3,17 +3,22 @@
 from collections.abc import Mapping
 
 from beehive.api.meta import Strings
-from beehive.api.node import Node
+from beehive.api.node import Node, is_edge
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, SelectorRequirement
 
 
 def selected(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> tuple[str, ...]:
-    """Return the listed names in order without duplicates, or else the selector's matches sorted by name.
+    """Return the listed names in order without duplicates, or else the edge nodes that the selector matches.
 
-    As everywhere in Kubernetes, an empty selector matches every node.
+    Other nodes are left out, so that they neither use up the failure budget nor enlarge it.
     """
     if spec.node_names:
         return tuple(dict.fromkeys(spec.node_names))
+    return tuple(name for name in matched(spec, nodes) if is_edge(nodes[name]))
+
+
+def matched(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> tuple[str, ...]:
+    """Return the sorted names of all nodes that the selector matches. An empty selector matches every node."""
     if spec.label_selector is None:
         return ()
     return tuple(name for name in sorted(nodes) if matches(spec.label_selector, nodes[name].metadata.labels or {}))

@@ -54,10 +54,18 @@ def _beehive_rules(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     yield from _enumerations(spec)
     if not 0 <= spec.retry <= limits.MAX_RETRIES:
         yield range_problem("retry", spec.retry, 0, limits.MAX_RETRIES)
+    yield from ttl_problems(spec)
     yield from _verification(spec.verification())
     if spec.rollback is not None:
         yield from _rollback(spec, spec.rollback)
     yield from size_problems(spec, ObjectMeta())
+
+
+def ttl_problems(spec: NodeUpgradeJobSpec) -> Iterator[str]:
+    """Yield the error for a `ttlSecondsAfterFinished` that is out of range."""
+    ttl = spec.ttl_seconds_after_finished
+    if ttl is not None and not 0 <= ttl <= limits.MAX_TTL_SECONDS:
+        yield range_problem("ttlSecondsAfterFinished", ttl, 0, limits.MAX_TTL_SECONDS)
 
 
 def _verification(verify: Verification) -> Iterator[str]:

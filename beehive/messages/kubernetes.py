@@ -178,6 +178,17 @@ class PatchJob(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="o
     operations: tuple[PatchOperation, ...]
 
 
+class DeleteJob(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.delete-job"):
+    """A request from taskmanager to delete an expired job, if its UID and resourceVersion are still these.
+
+    The response is NotFound once the job is gone, and Patched if another controller's finalizer keeps it.
+    """
+
+    name: str
+    uid: str
+    resource_version: str
+
+
 class PatchNode(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-node"):
     """A request from taskmanager to cordon or uncordon a Node or to update its history annotation.
 

@@ -54,6 +54,12 @@ def join(url: str, token_file: Path | None, node: str, file: str | None) -> None
 def revoke(where: Cluster, node: str, reason: str) -> None:
     """Revoke NODE's current certificates within two seconds. It can rejoin with a new token."""
     with_pki_admin(where, lambda admin: admin.revoke_node(node, reason))
+    if where.do(lambda jobs: jobs.lacks_node(node)):
+        click.echo(
+            f"Warning: there is no Node {node}. If you mistyped the name, the host that you meant can still connect. "
+            "To list the Nodes, run: kubectl get nodes",
+            err=True,
+        )
     click.echo(f"The certificates of {node} are revoked. To let it rejoin: beehive token create --node {node}")
 
 

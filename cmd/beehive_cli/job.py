@@ -6,19 +6,26 @@ import click
 
 from beehive.api.limits import ON_OFFLINE
 from beehive.api.node import Node
+from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
 from beehive_cli.job_options import (
     Cluster,
+    JobCommand,
+    client_dry_run,
     confirmed,
     dry_run,
     duration,
+    joined,
     lines,
     listed,
     manifests_of,
     name,
+    names,
     now,
     output,
     print_result,
+    print_warnings,
+    qualified,
     show,
     spec_options,
     where,
@@ -38,6 +45,7 @@ def job() -> None:
     """Create, watch, stop and roll back upgrade jobs."""
 
 
+job.command_class = JobCommand
 job.add_command(validate)
 
 
@@ -52,7 +60,7 @@ def list_(output: str | None, where: Cluster) -> None:
     found = where.do(lambda jobs: jobs.all())
     if output in ("json", "yaml"):
         show({"apiVersion": "v1", "kind": "List", "items": [one.raw for one in found]}, output)
-    elif found:
+    elif found or output == "name":
         listed(found, output)
     else:
         click.echo(render.EMPTY, err=True)
@@ -85,6 +93,8 @@ def describe(name: str, output: str | None, everything: bool, where: Cluster) ->
     found, events = where.do(read)
     if output in ("json", "yaml"):
         show(found.raw, output)
+    elif output == "name":
+        listed([found], output)
     else:
         wide = everything or output == "wide"
         lines(render.described(found.job, now(), everything=wide, screen=columns()))
@@ -109,9 +119,11 @@ def logs(name: str, node: str, follow: bool, output: str | None, where: Cluster)
 @name
 @where
 @click.option("--timeout", default="", callback=duration, metavar="T", help="Stop watching after this time.")
-def watch(name: str, timeout: float | None, where: Cluster) -> int:
+@click.option("--require-all", is_flag=True, help="Also exit with 1 unless every selected node is at the version.")
+def watch(name: str, timeout: float | None, require_all: bool, where: Cluster) -> int:
     """Watch a job until it ends. Exit with 0 if it is Completed, and with 1 otherwise."""
-    return EXIT_OK if where.do(lambda jobs: actions.watch(jobs, name, timeout)) else EXIT_FAILED
+    passed = where.do(lambda jobs: actions.watch(jobs, name, timeout, require_all=require_all))
+    return EXIT_OK if passed else EXIT_FAILED
 
 
 @job.command()
@@ -120,6 +132,8 @@ def watch(name: str, timeout: float | None, where: Cluster) -> int:
 @output
 def plan(output: str | None, where: Cluster, **flags: Any) -> None:
     """Show what a job would do, without creating it."""
+    if output == "name":
+        raise click.UsageError("a plan has no name; use -o wide, json or yaml")
     plans = _previews(where, manifests_of("", flags))
     if output in ("json", "yaml"):
         plain = [job_plan.plain(expected) for expected in plans]
@@ -146,10 +160,17 @@ def _previews(where: Cluster, manifests: list[build.Manifest]) -> list[job_plan.
 @where
 @yes
 @dry_run
+@client_dry_run
 @output
-def create(name: str, yes: bool, dry: bool, output: str | None, where: Cluster, **flags: Any) -> int:
-    """Create a job, after showing which nodes it will upgrade."""
+def create(name: str, yes: bool, dry: bool, offline: bool, output: str | None, where: Cluster, **flags: Any) -> int:
+    """Create a job, after showing which nodes it will upgrade.
+
+    With --dry-run=client, it validates the job without a cluster and prints its manifest.
+    """
     manifests = manifests_of(name, flags)
+    if offline:
+        _print_manifests(manifests, output)
+        return EXIT_OK
     if not yes and not dry:
         for expected in _previews(where, manifests):
             lines(job_plan.lines(expected, screen=columns()), err=True)
@@ -166,13 +187,53 @@ def create(name: str, yes: bool, dry: bool, output: str | None, where: Cluster, 
         for manifest in manifests:
             results.append(found := await jobs.create(manifest, dry=dry))
             created = found.job.metadata.name
-            if not as_list:
+            if as_list:
+                print_warnings(found.warnings)
+            else:
                 print_result(found, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")
         return results
 
     results = where.do(create_all)
     if as_list and output:
         show({"apiVersion": "v1", "kind": "List", "items": [one.raw for one in results]}, output)
+    return EXIT_OK
+
+
+def _print_manifests(manifests: list[build.Manifest], output: str | None) -> None:
+    for manifest in manifests:
+        spec = build.job_of(manifest).spec
+        print_warnings([*spec_warnings(spec), *selector_warnings(spec, None)])
+    if output == "name":
+        lines([qualified(one["metadata"].get("name") or one["metadata"]["generateName"]) for one in manifests])
+    else:
+        whole = manifests[0] if len(manifests) == 1 else {"apiVersion": "v1", "kind": "List", "items": manifests}
+        show(whole, "json" if output == "json" else "yaml")
+
+
+@job.command()
+@names
+@where
+@yes
+@dry_run
+@click.option("-o", "--output", type=click.Choice(["name"]), help="Print only the names.")
+def delete(names: list[str], yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
+    """Delete jobs. A running job stops as after an abort. Each node keeps its version and its upgrade history."""
+
+    async def read(jobs: Jobs) -> list[Found]:
+        return [await jobs.get(one) for one in dict.fromkeys(names)]
+
+    async def delete_all(jobs: Jobs) -> None:
+        for one in found:
+            await jobs.delete(one.job, dry=dry)
+            name = one.job.metadata.name
+            click.echo(qualified(name) if output else f"{'Would delete' if dry else 'Deleted'} job {name}.")
+
+    found = where.do(read)
+    if not yes and not dry:
+        lines([*wrapped((actions.would_delete(one.job) for one in found), columns())], err=True)
+        if not confirmed("Delete it?" if len(found) == 1 else f"Delete these {len(found)} jobs?"):
+            return EXIT_USAGE
+    where.do(delete_all)
     return EXIT_OK
 
 
@@ -234,7 +295,7 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
 
 @job.command()
 @name
-@click.option("--nodes", default=None, metavar="A,B", help="Only these nodes; default all that the job upgraded.")
+@click.option("--nodes", multiple=True, callback=joined, metavar="A,B", help="Only these; default all upgraded nodes.")
 @click.option("--name", "new_name", default="", metavar="NAME", help="The new job's name; default generated.")
 @click.option("--concurrency", type=int, metavar="N", help="How many nodes at once; default as in the job.")
 @click.option("--tolerate", metavar="SHARE", help="The share that may fail, such as 10%; default as in the job.")
@@ -250,15 +311,15 @@ def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Cluster
     that are NotReady but connected are included.
     """
     listed_names, new_name = flags.pop("nodes"), flags.pop("new_name")
-    names = build.split_list(listed_names or "")
-    if listed_names is not None and not names:
+    chosen = build.split_list(listed_names or "")
+    if listed_names is not None and not chosen:
         raise click.UsageError("--nodes names no node; leave it out to roll back all nodes")
 
     async def read(jobs: Jobs) -> tuple[Found, dict[str, Node]]:
         return await jobs.get(name), await jobs.nodes()
 
     source, nodes = where.do(read)
-    selection = job_rollback.select(source.job, nodes, names)
+    selection = job_rollback.select(source.job, nodes, chosen)
     overrides = build.fields({flag: value for flag, value in flags.items() if value is not None})
     manifest = job_rollback.manifest(source.job, selection, new_name, overrides)
     summary = job_rollback.describe(source.job, selection, build.job_of(manifest).spec.concurrency)

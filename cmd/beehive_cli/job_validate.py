@@ -24,6 +24,8 @@ def validate(files: tuple[str, ...]) -> None:
         for problem in (*found.skipped, *found.problems):
             where = f"{file}:{problem.line}" if problem.line else file
             click.echo(f"{where}: {problem.path + ': ' if problem.path else ''}{problem.message}")
+        for warning in found.warnings:
+            click.echo(f"{file}:{warning.line}: {warning.message}", err=True)
         if not found.problems:
             click.echo(f"{file}: {found.jobs} {'job is' if found.jobs == 1 else 'jobs are'} valid")
     if not good:

@@ -64,7 +64,7 @@ def list_(where: Cluster, output: str | None) -> None:
         return
     rows = [(one.id, one.node or "any", f"{len(one.used)}/{one.uses}" if one.uses else "any", until(one.expires, now()))
             for one in known]  # fmt: skip
-    lines(table([("ID", "NODE", "USED", "EXPIRES"), *rows], None))
+    lines(table([("ID", "NODE", "USED", "EXPIRES"), *rows]))
 
 
 @token.command()

@@ -45,6 +45,12 @@ spec:
     - name: Failed
       type: integer
       jsonPath: .status.failed
+    - name: Upgraded
+      type: integer
+      jsonPath: .status.successful
+    - name: Skipped
+      type: integer
+      jsonPath: .status.skipped
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
@@ -74,7 +80,8 @@ spec:
             type: object
           spec:
             description: The nodes to upgrade, the target version and the rollout
-              settings. Only suspend, abort and retry can change.
+              settings. Only suspend, abort, retry and ttlSecondsAfterFinished can
+              change.
             type: object
             properties:
               version:
@@ -98,8 +105,9 @@ spec:
                 maxItems: 5000
                 x-kubernetes-list-type: atomic
               labelSelector:
-                description: Selects the nodes by their labels, once, when the job
-                  starts. Set either nodeNames or labelSelector.
+                description: Selects the edge nodes that have these labels when the
+                  job starts. A node that no longer has them when it is due to start
+                  is skipped. Set either nodeNames or labelSelector.
                 type: object
                 properties:
                   matchLabels:
@@ -108,6 +116,7 @@ spec:
                     additionalProperties:
                       type: string
                       maxLength: 63
+                      default: ''
                     maxProperties: 64
                   matchExpressions:
                     description: Requirements that must all be met, in addition to
@@ -319,8 +328,7 @@ spec:
               retry:
                 description: Increase it to retry the nodes that failed, timed out,
                   or were skipped because they were offline or the failure budget
-                  was exceeded. It is 0 at creation and can only increase. Default
-                  0.
+                  was exceeded. It can only increase. Default 0.
                 type: integer
                 default: 0
                 format: int32
@@ -401,6 +409,14 @@ spec:
                       pattern: ^(v?[0-9]+\.[0-9]+\.[0-9]+(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?)$
                     maxProperties: 5000
                     x-kubernetes-map-type: atomic
+              ttlSecondsAfterFinished:
+                description: Seconds after which the finished job is deleted. It can
+                  change at any time. A deleted job cannot be retried or rolled back,
+                  and a GitOps tool would create it again. By default the job is kept.
+                type: integer
+                format: int32
+                minimum: 0
+                maximum: 2147483647
             required:
             - version
             x-kubernetes-validations:
@@ -411,68 +427,68 @@ spec:
             - rule: has(self.version) == has(oldSelf.version) && (!has(self.version)
                 || self.version == oldSelf.version)
               message: version cannot change after creation (only abort, retry, suspend
-                can); create a new job
+                and the TTL can); create a new job
             - rule: '(has(self.nodeNames) ? self.nodeNames : []) == (has(oldSelf.nodeNames)
                 ? oldSelf.nodeNames : [])'
               message: nodeNames cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.labelSelector) == has(oldSelf.labelSelector) && (!has(self.labelSelector)
                 || self.labelSelector == oldSelf.labelSelector)
               message: labelSelector cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.image) == has(oldSelf.image) && (!has(self.image) ||
                 self.image == oldSelf.image)
               message: image cannot change after creation (only abort, retry, suspend
-                can); create a new job
+                and the TTL can); create a new job
             - rule: has(self.imageDigestGatter) == has(oldSelf.imageDigestGatter)
                 && (!has(self.imageDigestGatter) || self.imageDigestGatter == oldSelf.imageDigestGatter)
               message: imageDigestGatter cannot change after creation (only abort,
-                retry, suspend can); create a new job
+                retry, suspend and the TTL can); create a new job
             - rule: has(self.upgradeTool) == has(oldSelf.upgradeTool) && (!has(self.upgradeTool)
                 || self.upgradeTool == oldSelf.upgradeTool)
               message: upgradeTool cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.timeoutSeconds) == has(oldSelf.timeoutSeconds) && (!has(self.timeoutSeconds)
                 || self.timeoutSeconds == oldSelf.timeoutSeconds)
               message: timeoutSeconds cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.concurrency) == has(oldSelf.concurrency) && (!has(self.concurrency)
                 || self.concurrency == oldSelf.concurrency)
               message: concurrency cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.failureTolerate) == has(oldSelf.failureTolerate) && (!has(self.failureTolerate)
                 || self.failureTolerate == oldSelf.failureTolerate)
               message: failureTolerate cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: '(has(self.checkItems) ? self.checkItems : []) == (has(oldSelf.checkItems)
                 ? oldSelf.checkItems : [])'
               message: checkItems cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.requireConfirmation) == has(oldSelf.requireConfirmation)
                 && (!has(self.requireConfirmation) || self.requireConfirmation ==
                 oldSelf.requireConfirmation)
               message: requireConfirmation cannot change after creation (only abort,
-                retry, suspend can); create a new job
+                retry, suspend and the TTL can); create a new job
             - rule: has(self.onOffline) == has(oldSelf.onOffline) && (!has(self.onOffline)
                 || self.onOffline == oldSelf.onOffline)
               message: onOffline cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.allowDowngrade) == has(oldSelf.allowDowngrade) && (!has(self.allowDowngrade)
                 || self.allowDowngrade == oldSelf.allowDowngrade)
               message: allowDowngrade cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.verify) == has(oldSelf.verify) && (!has(self.verify)
                 || self.verify == oldSelf.verify)
               message: verify cannot change after creation (only abort, retry, suspend
-                can); create a new job
+                and the TTL can); create a new job
             - rule: (has(self.allowNotReady) && self.allowNotReady) == (has(oldSelf.allowNotReady)
                 && oldSelf.allowNotReady)
               message: allowNotReady cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.rollback) == has(oldSelf.rollback) && (!has(self.rollback)
                 || self.rollback == oldSelf.rollback)
               message: rollback cannot change after creation (only abort, retry, suspend
-                can); create a new job
+                and the TTL can); create a new job
             - rule: '!self.abort || self.retry == oldSelf.retry'
               message: retry cannot change in an aborted job; create a new job
           status:
@@ -845,6 +861,7 @@ spec:
                     additionalProperties:
                       type: string
                       maxLength: 63
+                      default: ''
                     maxProperties: 64
                   matchExpressions:
                     description: Requirements that must all be met, in addition to
@@ -988,48 +1005,48 @@ spec:
             - rule: has(self.version) == has(oldSelf.version) && (!has(self.version)
                 || self.version == oldSelf.version)
               message: version cannot change after creation (only abort, retry, suspend
-                can); create a new job
+                and the TTL can); create a new job
             - rule: has(self.upgradeTool) == has(oldSelf.upgradeTool) && (!has(self.upgradeTool)
                 || self.upgradeTool == oldSelf.upgradeTool)
               message: upgradeTool cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.timeoutSeconds) == has(oldSelf.timeoutSeconds) && (!has(self.timeoutSeconds)
                 || self.timeoutSeconds == oldSelf.timeoutSeconds)
               message: timeoutSeconds cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: '(has(self.nodeNames) ? self.nodeNames : []) == (has(oldSelf.nodeNames)
                 ? oldSelf.nodeNames : [])'
               message: nodeNames cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.labelSelector) == has(oldSelf.labelSelector) && (!has(self.labelSelector)
                 || self.labelSelector == oldSelf.labelSelector)
               message: labelSelector cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.image) == has(oldSelf.image) && (!has(self.image) ||
                 self.image == oldSelf.image)
               message: image cannot change after creation (only abort, retry, suspend
-                can); create a new job
+                and the TTL can); create a new job
             - rule: has(self.imageDigestGatter) == has(oldSelf.imageDigestGatter)
                 && (!has(self.imageDigestGatter) || self.imageDigestGatter == oldSelf.imageDigestGatter)
               message: imageDigestGatter cannot change after creation (only abort,
-                retry, suspend can); create a new job
+                retry, suspend and the TTL can); create a new job
             - rule: has(self.concurrency) == has(oldSelf.concurrency) && (!has(self.concurrency)
                 || self.concurrency == oldSelf.concurrency)
               message: concurrency cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.failureTolerate) == has(oldSelf.failureTolerate) && (!has(self.failureTolerate)
                 || self.failureTolerate == oldSelf.failureTolerate)
               message: failureTolerate cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: '(has(self.checkItems) ? self.checkItems : []) == (has(oldSelf.checkItems)
                 ? oldSelf.checkItems : [])'
               message: checkItems cannot change after creation (only abort, retry,
-                suspend can); create a new job
+                suspend and the TTL can); create a new job
             - rule: has(self.requireConfirmation) == has(oldSelf.requireConfirmation)
                 && (!has(self.requireConfirmation) || self.requireConfirmation ==
                 oldSelf.requireConfirmation)
               message: requireConfirmation cannot change after creation (only abort,
-                retry, suspend can); create a new job
+                retry, suspend and the TTL can); create a new job
           status:
             description: The progress of the job. Only the controller writes it.
             type: object

@@ -15,11 +15,13 @@ from beehive.api.convert import ONLY_V1ALPHA2, V1ALPHA2, converted
 from beehive.api.immutability import change_problems, creation_problems
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL, NodeUpgradeJobSpec
-from beehive.api.validate import size_problems
+from beehive.api.validate import printable, size_problems
 from beehive.errors import RejectedError
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView
 from modules.admission.review_types import Request, Response, Status
 from modules.admission.warnings import warnings_for
+
+_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 class _Object(Struct, frozen=True):
@@ -71,7 +73,7 @@ def _created(request: Request, view: ClusterView) -> Response:
     if new is None:
         return _denied(request, ["validation failed with error: the request has no object"])
     spec = _spec(new)
-    problems = [*creation_problems(spec), *_name_problems(request, new)]
+    problems = [*creation_problems(spec), *_name_problems(request, new), *_dropped_labels(new)]
     problems = problems or size_problems(spec, new.metadata or ObjectMeta())
     if problems:
         return _denied(request, problems)
@@ -86,6 +88,26 @@ def _name_problems(request: Request, new: _Object) -> list[str]:
     return [
         f"metadata.name: {len(name)} characters; a job's name may have at most {limits.MAX_JOB_NAME_LENGTH}, "
         "because its Events are named after it"
+    ]
+
+
+def _dropped_labels(new: _Object) -> list[str]:
+    """Reject a selector from which `kubectl apply` has removed a label without a value, and so selects more nodes.
+
+    The manifest as it was written is in the annotation that kubectl adds.
+    """
+    annotations = (new.metadata.annotations if new.metadata else None) or {}
+    try:
+        written = msgspec.json.decode(annotations.get(_LAST_APPLIED, "{}"), type=dict[str, Any])
+    except (msgspec.MsgspecError, RecursionError):
+        return []
+    labels = _part(_part(_part(written, "spec"), "labelSelector"), "matchLabels")
+    selector = _spec(new).label_selector
+    kept = (selector.match_labels if selector else None) or {}
+    return [
+        f'spec.labelSelector.matchLabels: {printable(key)} has no value; write "" for an empty one'
+        for key, value in labels.items()
+        if value is None and key not in kept
     ]
 
 

@@ -17,6 +17,7 @@ from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
 from beehive.api.immutability import creation_problems
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
 from beehive.api.validate import is_text, printable
+from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.errors import RejectedError
 
 Node = yaml.Node
@@ -71,6 +72,8 @@ class Validation(NamedTuple):
     problems: tuple[Problem, ...]
     skipped: tuple[Problem, ...] = ()
     """A note for each object of another kind."""
+    warnings: tuple[Problem, ...] = ()
+    """What is valid but may not do what its author expects."""
 
 
 def validate_text(text: str) -> Validation:
@@ -93,7 +96,14 @@ def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
     problems = tuple(problem for job in jobs for problem in sorted(_validate_item(job), key=attrgetter("line")))
     if problems or not jobs:
         return Validation(len(jobs), problems or (Problem(0, "", f"it contains no {KIND}"),), skipped), []
-    return Validation(len(jobs), (), skipped), [converted(_plain(job), V1ALPHA2) for job in jobs]
+    manifests = [converted(_plain(job), V1ALPHA2) for job in jobs]
+    specs = (msgspec.convert(manifest["spec"], NodeUpgradeJobSpec) for manifest in manifests)
+    warnings = tuple(
+        Problem(_line(job), "", f"warning: {text}")
+        for job, spec in zip(jobs, specs, strict=True)
+        for text in (*spec_warnings(spec), *selector_warnings(spec, None))
+    )
+    return Validation(len(jobs), (), skipped, warnings), manifests
 
 
 def _other_kind(node: Node) -> str:

@@ -8,24 +8,34 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from beehive.environment import from_rfc3339
 
-WIDTH = 100
 _MIN_WIDTH = 24
 """The minimum width for wrapping the last column. With less space, its text moves below the row."""
+_SHORT_NAME = 12
+"""The width up to which a name always shares its line with the rest of its row."""
 _BELOW = "    "
 
 
-def table(
-    rows: Sequence[Sequence[str]], width: int | None = WIDTH, *, screen: int | None = None, gap: int = 3
-) -> list[str]:
-    """Align the rows in columns. The first row is the header.
+def table(rows: Sequence[Sequence[str]], *, screen: int | None = None, gap: int = 3) -> list[str]:
+    """Align the rows in columns. The first row is the header. Nothing is truncated.
 
-    The last column is truncated to fit `width`. If `screen` gives a terminal's width, that column is wrapped instead.
+    If `screen` gives a terminal's width, the last column is wrapped to fit it.
     """
-    widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]) - 1)]
+    return [line for row in aligned(rows, screen, gap) for line in row]
+
+
+def aligned(rows: Sequence[Sequence[str]], screen: int | None, gap: int, margin: str = "") -> list[list[str]]:
+    """Return the lines of each row. A name in the first column that would push the rest off the screen has its own."""
+    widths = [max(len(row[column]) for row in rows) + gap for column in range(len(rows[0]) - 1)]
+    if screen and widths:
+        last = min(_MIN_WIDTH, max(len(row[-1]) for row in rows))
+        room = max(screen - len(margin) - sum(widths[1:]) - last, len(rows[0][0]) + gap, _SHORT_NAME)
+        widths[0] = max(size for row in rows if (size := len(row[0]) + gap) <= room)
     drawn = []
     for row in rows:
-        start = "".join(f"{text:<{size + gap}}" for text, size in zip(row, widths, strict=False))
-        drawn += hanging_indent(start, row[-1], screen) if screen else [cut(f"{start}{row[-1]}".rstrip(), width)]
+        own_line = [margin + row[0]] if widths and len(row[0]) + gap > widths[0] else []
+        cells = ("", *row[1:]) if own_line else row
+        start = margin + "".join(f"{text:<{size}}" for text, size in zip(cells, widths, strict=False))
+        drawn.append(own_line + (hanging_indent(start, row[-1], screen) if screen else [f"{start}{row[-1]}".rstrip()]))
     return drawn
 
 

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from beehive.api import nodeupgradejob as api
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
-from modules.console.output import cut, hanging_indent, parse_time, relative
+from modules.console.output import aligned, cut, parse_time, relative
 from modules.taskmanager.cloud.plan.summary import step_of
 
 COLOURS = {
@@ -15,6 +15,7 @@ COLOURS = {
 
 _BAR = 36
 MIN_BAR_WIDTH = 10
+_MIN_NAME_WIDTH = 12
 _MIN_MESSAGE_WIDTH = 30
 """The minimum width of the WHY column. With less space, FROM and RUNNING are omitted."""
 NARROW = 100
@@ -49,8 +50,15 @@ def row(entry: NodeEntry, running: str, why: str) -> Row:
 
 def lines(rows: Sequence[Row], width: int = 100) -> list[str]:
     """Format a borderless table with one line per row, truncating the last column to fit `width`."""
+    rows = [one._replace(node=_abbreviated(one.node, max(_MIN_NAME_WIDTH, width // 3))) for one in rows]
     table = narrowed([HEADER, *rows]) if width < NARROW else [HEADER, *rows]
     return [cut(f"{start}{why}".rstrip(), width) for start, why in _starts(table)]
+
+
+def _abbreviated(name: str, width: int) -> str:
+    """Shorten a name in the middle, because the names in a fleet differ at their start or their end."""
+    end = width // 2
+    return name if len(name) <= width else f"{name[: width - end - 1]}…{name[-end:]}"
 
 
 def narrowed(table: Sequence[Row]) -> list[tuple[str, ...]]:
@@ -63,7 +71,7 @@ def whole(rows: Sequence[Row], width: int) -> list[list[str]]:
     table: Sequence[tuple[str, ...]] = [HEADER, *rows]
     if width - max(len(start) for start, _ in _starts(table)) < _MIN_MESSAGE_WIDTH:
         table = narrowed([HEADER, *rows])
-    return [hanging_indent(start, why, width) for start, why in _starts(table)]
+    return aligned(table, width, gap=2, margin=" ")
 
 
 def _starts(table: Sequence[tuple[str, ...]]) -> Iterator[tuple[str, str]]:

@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 from msgspec import Struct
 
+from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
 from beehive.files import Files
 from beehive.journal import write_durably
@@ -110,7 +111,8 @@ async def _certify(
     _check(made, _parsed(ca), key, node)
     private = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
     begins, ends = made.not_valid_before_utc.timestamp(), made.not_valid_after_utc.timestamp()
-    joined = renewed.joined if renewed else begins
+    # The certificate is backdated, so its start is used only if this host's clock is even earlier.
+    joined = renewed.joined if renewed else max(begins, Environment().now())
     about = identity.About(node, url, begins, ends, hashlib.sha256(ca).hexdigest(), joined)
     try:
         identity.store(directory, about, _pem(ca), made.public_bytes(Encoding.PEM), private)

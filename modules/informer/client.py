@@ -18,7 +18,7 @@ import yarl
 from beehive.errors import UnavailableError
 from modules.informer.connection import Connection, explain, untrusted
 from modules.informer.deadline import CallDeadline, Check, LeaderUntil
-from modules.informer.responses import Reply, retry_after
+from modules.informer.responses import Reply, retry_after, warning_texts
 
 JSON = "application/json"
 JSON_PATCH = "application/json-patch+json"
@@ -111,9 +111,9 @@ class Client:
         """
         return await self._call("PATCH", path, query, body, kind, timeout_factor * self._timeout, leader_until)
 
-    async def delete(self, path: str, body: bytes = b"") -> Reply:
-        """Delete an object. The body may contain DeleteOptions."""
-        return await self._call("DELETE", path, body=body)
+    async def delete(self, path: str, body: bytes = b"", leader_until: LeaderUntil | None = None) -> Reply:
+        """Delete an object. The body may contain DeleteOptions. `leader_until` works as in `patch`."""
+        return await self._call("DELETE", path, body=body, leader_until=leader_until)
 
     @asynccontextmanager
     async def watch(
@@ -237,7 +237,8 @@ class Client:
         except _ERRORS as error:
             raise UnavailableError(f"{self.where}: {explain(error)}") from None
         after = response.headers.get("Retry-After")
-        return Reply(response.status, body, retry_after(after, self._now()) if after else None)
+        warnings = warning_texts(response.headers.getall("Warning")) if "Warning" in response.headers else ()
+        return Reply(response.status, body, retry_after(after, self._now()) if after else None, warnings=warnings)
 
 
 def _target(path: str, query: Mapping[str, str]) -> str:

@@ -15,6 +15,7 @@ from beehive.inbox import fail
 from beehive.message import Envelope, Event
 from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
+    DeleteJob,
     GetNodeLease,
     GetSecret,
     JobChanged,
@@ -69,6 +70,7 @@ class Informer:
         ListNodes,
         PatchJobStatus,
         PatchJob,
+        DeleteJob,
         PatchNode,
         PatchNodeCondition,
         PatchObject,
@@ -161,6 +163,7 @@ class _Run:
             ListNodes: lambda request, _: self._list_nodes(),
             PatchJobStatus: lambda request, wanted: jobs.patch(request, "/status", wanted),
             PatchJob: lambda request, wanted: jobs.patch(request, "", wanted),
+            DeleteJob: jobs.delete,
             PatchNode: lambda request, wanted: nodes.patch(request, "", wanted),
             PatchNodeCondition: nodes.condition,
             PatchObject: lambda request, _: others.patch_object(request),

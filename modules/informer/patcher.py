@@ -17,6 +17,7 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import (
     Conflict,
+    DeleteJob,
     NotFound,
     Patched,
     PatchJob,
@@ -106,6 +107,24 @@ class Patcher(Generic[T]):
                 return rejection or self._patched(reply)
             except UnavailableError as error:
                 return Unreachable(error.reason)
+
+    async def delete(self, request: DeleteJob, wanted: Callable[[], bool]) -> WriteResult:
+        """Delete the object if it is unchanged."""
+        preconditions = {"uid": request.uid, "resourceVersion": request.resource_version}
+        body = msgspec.json.encode({"preconditions": preconditions})
+        async with self._slots:
+            if not wanted():
+                return Unreachable("the requester is no longer waiting for this write")
+            try:
+                failure = write_failure(
+                    await self._client.delete(self._address(request.name), body, self._leader_until)
+                )
+                if failure is not None and not isinstance(failure, Conflict):
+                    return failure
+                current = await self._read_current(request.name, request.uid)
+            except UnavailableError as error:
+                return Unreachable(error.reason)
+        return Patched(current.object) if failure is None and isinstance(current, Conflict) else current
 
     async def _guarded(self, request: Guarded, subresource: str) -> WriteResult:
         name, uid, decided = request.name, request.uid, request.resource_version

@@ -1,5 +1,7 @@
 """Map the API server's HTTP responses to results for the requester. No I/O is performed."""
 
+import re
+from collections.abc import Iterable
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 
@@ -12,6 +14,7 @@ from beehive.text import shortened
 from modules.informer import crd_check
 
 _MAX_RETRY_AFTER = 60.0
+_WARNING = re.compile(r'299 \S+ "((?:[^"\\]|\\.)*)"')
 _NO_STATUS = Status()
 _status = msgspec.json.Decoder(Status)
 
@@ -25,6 +28,8 @@ class Reply(Struct, frozen=True, gc=False):
     """The delay in seconds that the server requested in Retry-After."""
     took: float = 0.0
     """Seconds from the start of the request to the end of the response."""
+    warnings: tuple[str, ...] = ()
+    """The texts of the response's Warning headers, such as those of an admission webhook."""
 
 
 def succeeded(reply: Reply) -> bool:
@@ -96,3 +101,9 @@ def retry_after(header: str | None, now: datetime) -> float | None:
         return min(_MAX_RETRY_AFTER, max(0.0, (until - now).total_seconds()))
     except (ValueError, TypeError):
         return None
+
+
+def warning_texts(headers: Iterable[str]) -> tuple[str, ...]:
+    """Return the texts of Warning headers in Kubernetes' form, `299 - "text"`."""
+    quoted = (text for header in headers for text in _WARNING.findall(header))
+    return tuple(re.sub(r"\\(.)", r"\1", text) for text in quoted)

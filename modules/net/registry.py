@@ -160,7 +160,11 @@ class RegistryHttp:
         login = await anyio.to_thread.run_sync(self._endpoint.login) if self._endpoint.login else None
         for one in challenges:
             if one.scheme == "bearer":
-                return f"Bearer {await self._token(one, login)}"
+                try:
+                    return f"Bearer {await self._token(one, login)}"
+                except RejectedError:
+                    if not self._endpoint.token:  # otherwise the rejection of that token is the error to report
+                        raise
         if login and login.password and any(one.scheme == "basic" for one in challenges):
             return challenge.basic(login.username, login.password)
         if self._endpoint.token:

@@ -14,7 +14,7 @@ NOT_FOUND, NOT_AN_EDGE_NODE = "NotFound", "NotAnEdgeNode"
 NOT_CONNECTED, NOT_READY = "NotConnected", "NotReady"
 BUDGET_EXCEEDED, CORDON_FAILED, TIMED_OUT = "BudgetExceeded", "CordonFailed", "TimedOut"
 WAITING, QUORUM_AT_RISK = "WaitingConfirmation", "QuorumAtRisk"
-DUPLICATE_IDENTITY = "DuplicateIdentity"
+DUPLICATE_IDENTITY, NO_LONGER_SELECTED = "DuplicateIdentity", "NoLongerSelected"
 BUSY = "Busy"
 """The code of a Pending entry whose node is busy with another attempt. The entry's `reason` names that attempt."""
 CANCELLING = "Cancelling"
@@ -27,7 +27,7 @@ AFTER_SUCCESS = frozenset({VERIFYING, ROLLBACK_REQUESTED, ROLLING_BACK})
 NODE_UNHEALTHY, ROLLBACK_UNSUPPORTED = "NodeUnhealthy", "RollbackUnsupported"
 INVALID, NOTHING_SELECTED = "Invalid", "NothingSelected"
 
-RETRIED = frozenset({BUDGET_EXCEEDED, NOT_CONNECTED, NOT_READY})
+RETRIED = frozenset({BUDGET_EXCEEDED, NOT_CONNECTED, NOT_READY, NO_LONGER_SELECTED})
 """The codes of the Skipped entries that `spec.retry` runs again. Failure and Unknown entries are always retried."""
 
 _SKIPS = frozenset({ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED})
@@ -41,6 +41,7 @@ _CONTROLLERS = frozenset(
     {
         NOT_FOUND,
         NOT_AN_EDGE_NODE,
+        NO_LONGER_SELECTED,
         NOT_CONNECTED,
         NOT_READY,
         BUDGET_EXCEEDED,
@@ -113,6 +114,7 @@ _MESSAGES = {
     REJECTED: "the host administrator rejected the upgrade",
     NOT_FOUND: "the Node does not exist",
     NOT_AN_EDGE_NODE: "the node is not an edge node (label node-role.kubernetes.io/edge)",
+    NO_LONGER_SELECTED: "its labels no longer matched the selector when it was due to start",
     NOT_CONNECTED: "not connected when it was due to start",
     NOT_READY: "not Ready when it was due to start",
     BUDGET_EXCEEDED: "not started because the job's failure budget was exceeded",

@@ -7,7 +7,7 @@ from typing import Any
 
 from rich.console import Console
 
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, SKIPPED, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import COMPLETED, FAILURE, SKIPPED, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.errors import RejectedError
 from modules.console.job import plan
 from modules.console.job.build import Manifest, job_of
@@ -15,6 +15,7 @@ from modules.console.job.client import Jobs
 from modules.console.job.explain import ended
 from modules.console.output import nodes
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.summary import some
 
 Change = dict[str, Any]
 
@@ -72,6 +73,16 @@ def would_abort(job: NodeUpgradeJob) -> list[str]:
     ]
 
 
+def would_delete(job: NodeUpgradeJob) -> str:
+    """Describe the effect of deleting the job."""
+    if ended(job):
+        return f"{_has_ended(job)}. Once it is deleted, it cannot be retried or rolled back."
+    return (
+        f"Job {job.metadata.name} has not ended. {nodes(job.status.pending)} will not be started, and "
+        f"{nodes(job.status.in_progress)} in progress will stop, unless they have begun to replace their program."
+    )
+
+
 def would_retry(job: NodeUpgradeJob) -> list[str]:
     """Describe the effect of a retry. Raise RejectedError as `retry` does."""
     retry(job)
@@ -106,9 +117,10 @@ async def preview(jobs: Jobs, manifest: Manifest, now: float) -> plan.Preview:
     return plan.preview(job, [one.job for one in others], known, now)
 
 
-async def watch(jobs: Jobs, name: str, timeout: float | None) -> bool:
+async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bool = False) -> bool:
     """Display the job until it finishes, and return whether its phase is Completed.
 
+    With `require_all`, every selected node must also be at the job's version.
     Raise RejectedError if it does not finish within `timeout` seconds.
     """
     from modules.console.job.watch import final_summary, screen  # noqa: PLC0415 - only needed for the live view
@@ -132,7 +144,23 @@ async def watch(jobs: Jobs, name: str, timeout: float | None) -> bool:
     if last is None:
         return False
     console.print(final_summary(last), soft_wrap=not console.is_terminal, markup=False)
+    if last.status.phase == COMPLETED and not last.status.successful:
+        _warn("Warning: no node was upgraded.")
+    if require_all and (shortfall := _shortfall(last)):
+        _warn(f"{shortfall} For the reasons, run: beehive job describe {name}")
+        return False
     return last.status.phase == COMPLETED
+
+
+def _shortfall(job: NodeUpgradeJob) -> str:
+    """Describe the selected nodes that did not end at the job's version. Return an empty string if all did."""
+    entries = job.status.node_status or ()
+    behind = [
+        one.node_name for one in entries if one.phase != SUCCESSFUL and one.reason_code != codes.ALREADY_AT_VERSION
+    ]
+    if behind:
+        return f"Not at the job's version: {some(behind)}."
+    return "" if entries else "No node was selected."
 
 
 def _warn(text: str) -> None:

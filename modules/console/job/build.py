@@ -42,7 +42,8 @@ def job_of(result: Manifest) -> NodeUpgradeJob:
     """Validate the manifest for creation and return the job. Raise RejectedError, listing all problems."""
     name = str(result["metadata"].get("name", ""))
     try:
-        job = msgspec.convert({"metadata": {"name": name}, "spec": result["spec"]}, NodeUpgradeJob)
+        kept = {key: result["metadata"].get(key) for key in ("labels", "annotations")}
+        job = msgspec.convert({"metadata": {"name": name, **kept}, "spec": result["spec"]}, NodeUpgradeJob)
     except msgspec.ValidationError as error:
         text, _, place = str(error).partition(" - at `$")
         raise RejectedError(problems_text(name, [f"{place.strip('`.') or 'spec'}: {text}"])) from None
@@ -93,7 +94,7 @@ def _expression(found: re.Match[str], negated: bool) -> dict[str, Any]:
 _FIELDS = {
     "selector": "labelSelector", "concurrency": "concurrency", "tolerate": "failureTolerate", "image": "image",
     "timeout": "timeoutSeconds", "on_offline": "onOffline", "confirm": "requireConfirmation", "suspend": "suspend",
-    "allow_downgrade": "allowDowngrade", "allow_not_ready": "allowNotReady",
+    "allow_downgrade": "allowDowngrade", "allow_not_ready": "allowNotReady", "ttl": "ttlSecondsAfterFinished",
 }  # fmt: skip
 _LISTS = {"nodes": "nodeNames", "check": "checkItems"}
 _VERIFY = {"verify": "node", "verify_timeout": "timeoutSeconds", "min_ready": "minReadySeconds", "verify_pods": "pods"}

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any, NoReturn, TypeVar
+from urllib.parse import quote
 
 import msgspec
 from msgspec import Struct
@@ -17,7 +18,7 @@ from modules.console.job.errors import error_for
 from modules.console.kube_client import reached
 from modules.informer.client import MERGE_PATCH, Client
 from modules.informer.config import Config as ApiConfig
-from modules.informer.responses import Reply, succeeded
+from modules.informer.responses import Reply, is_missing, succeeded
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"
 NODES = "/api/v1/nodes"
@@ -26,6 +27,8 @@ _PAGE = 500
 _WATCH = 60.0
 _INITIAL_BACKOFF, _MAX_BACKOFF = 0.5, 10.0
 _TRIES = 5
+_SET_BY_SERVER = frozenset({"resourceVersion", "uid", "creationTimestamp", "generation", "managedFields"})
+"""The metadata that a saved job has and a new one must not have."""
 
 T = TypeVar("T")
 
@@ -36,6 +39,8 @@ class Found(Struct, frozen=True):
     job: NodeUpgradeJob
     raw: dict[str, Any]
     """The complete object, for `-o json`."""
+    warnings: tuple[str, ...] = ()
+    """The server's warnings about a job that was just created."""
 
 
 class _ListMeta(Struct, frozen=True):
@@ -72,6 +77,10 @@ class Jobs:
         nodes = [_decoded(item, Node) for item in await self._items(NODES, "list", "nodes")]
         return {node.metadata.name: node for node in nodes}
 
+    async def lacks_node(self, name: str) -> bool:
+        """Return whether the Node is known not to exist. A user who may not read Nodes gets False."""
+        return is_missing(await self._client.get(f"{NODES}/{quote(name, safe='')}"))
+
     async def events(self) -> list[msgspec.Raw]:
         """List Beehive's Events about jobs and Nodes. Both are cluster-scoped, so their Events are in `default`."""
         return await self._items(_EVENTS, "list", "events")
@@ -84,9 +93,16 @@ class Jobs:
         """Create a job. With `dry`, the API server validates it but does not store it."""
         name = str(manifest["metadata"].get("name", ""))
         path = f"{JOBS}?fieldValidation=Strict{'&dryRun=All' if dry else ''}"
-        return _found(
-            self._checked(await self._client.create(path, msgspec.json.encode(manifest)), "create", name).body
-        )
+        metadata = {key: value for key, value in manifest["metadata"].items() if key not in _SET_BY_SERVER}
+        body = {key: value for key, value in manifest.items() if key != "status"} | {"metadata": metadata}
+        reply = self._checked(await self._client.create(path, msgspec.json.encode(body)), "create", name)
+        return msgspec.structs.replace(_found(reply.body), warnings=reply.warnings)
+
+    async def delete(self, job: NodeUpgradeJob, *, dry: bool = False) -> None:
+        """Delete this job, but not another that has since been created under its name."""
+        options = {"preconditions": {"uid": job.metadata.uid}, **({"dryRun": ["All"]} if dry else {})}
+        name = job.metadata.name
+        self._checked(await self._client.delete(_path(name), msgspec.json.encode(options)), "delete", name)
 
     async def change(self, name: str, spec: Callable[[NodeUpgradeJob], dict[str, Any]], *, dry: bool = False) -> Found:
         """Patch the spec with the fields that `spec` returns for the current job. On a conflict, reread and retry."""
@@ -106,7 +122,7 @@ class Jobs:
     async def follow(self, name: str, on_error: Callable[[str], None]) -> AsyncGenerator[Found, None]:
         """Yield the job's current state and then each update. Raise RejectedError when the job is deleted.
 
-        If the API server becomes unavailable after the first read, pass the error to `cut` and retry with backoff.
+        If the API server becomes unavailable after the first read, pass the error to `on_error` and retry with backoff.
         """
         delay, seen = _INITIAL_BACKOFF, False
         while True:

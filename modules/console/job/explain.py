@@ -10,6 +10,7 @@ from beehive.api.nodeupgradejob import (
     DEFAULT_TIMEOUT,
     FAILURE,
     IN_PROGRESS,
+    SUCCESSFUL,
     UNKNOWN,
     WAITING_CONFIRMATION,
     NodeEntry,
@@ -19,10 +20,12 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.reasons import REASONS
 from beehive.api.tolerance import tolerance
 from modules.console.output import format_duration, nodes, parse_time, relative
+from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.hold import hold_message, is_on_hold
 from modules.taskmanager.cloud.plan.summary import VERIFY, step_of
 
 _MAX_REMEDIES = 3
+_CHECK_FAILED = "CheckFailed"
 _IGNORED_AFTER = 30.0
 """Seconds after which a job without a status suggests that no controller is running."""
 
@@ -132,10 +135,13 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
     if status.reason == "BudgetExceeded":
         yield f"It exceeded its failure budget. {budget(job)}"
     failed = status.failed + status.unknown
-    if failed:
+    found = {entry.reason_code for entry in status.node_status or () if entry.phase != SUCCESSFUL}
+    if status.phase == COMPLETED and not status.successful:
+        yield "No node was upgraded."
+    if failed and _CHECK_FAILED not in found:  # that code's remedy says when a retry cannot help
         yield f"Fix {nodes(failed)} (the table gives the reasons), then run: beehive job retry {name}"
-    elif status.skipped:
-        yield f"Skipped: {nodes(status.skipped)}. To retry those that were offline, run: beehive job retry {name}"
+    elif not failed and found & codes.RETRIED:
+        yield f"Skipped: {nodes(status.skipped)}. To retry those that were unavailable, run: beehive job retry {name}"
 
 
 def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:

@@ -21,13 +21,15 @@ from beehive.api.nodeupgradejob import (
 )  # fmt: skip
 from beehive.api.selection import selected
 from beehive.api.tolerance import tolerance
+from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.tasks import FEATURES
 from modules.console.job.explain import tolerates
-from modules.console.output import WIDTH, cut, hanging_indent, wrapped
+from modules.console.output import hanging_indent, wrapped
 from modules.console.output import nodes as count_of_nodes
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, begins, plan
+from modules.taskmanager.cloud.plan.hold import is_copy
 from modules.taskmanager.cloud.plan.summary import ACCEPTED
 
 _UID = "~ planned"
@@ -67,7 +69,8 @@ def preview(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mappin
     accepted = condition(status.conditions or (), ACCEPTED)
     if accepted and accepted.status == "False":
         raise RejectedError(f"The job would be rejected: {accepted.message}")
-    remarks = tuple(_remarks(job, exists=len(other_jobs) < len(others)))
+    warnings = (*spec_warnings(job.spec), *selector_warnings(job.spec, nodes))
+    remarks = (*_remarks(job, exists=len(other_jobs) < len(others)), *(f"Warning: {one}" for one in warnings))
     return Preview(job, status.total, _grouped(status, job, other_jobs, nodes), remarks)
 
 
@@ -81,8 +84,9 @@ def _all_at_once(
     fleet = Fleet(online=dict.fromkeys(nodes, False), open_since=1.0, features=dict.fromkeys(nodes, FEATURES))
     updates = PendingUpdates(digests={_UID: {}}, pod_access={_UID: ""})  # a preview assumes that lookups succeed
     while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):
-        jobs[_UID] = msgspec.structs.replace(jobs[_UID], status=status)
-        # Remove the etcd label only after Init, because the job's selector may use it.
+        # The selector may use the etcd label, so both are removed once Init has selected the nodes.
+        unselective = msgspec.structs.replace(spec, label_selector=None)
+        jobs[_UID] = msgspec.structs.replace(jobs[_UID], spec=unselective, status=status)
         nodes = {name: _without_etcd(node) for name, node in nodes.items()}
     return jobs[_UID].status
 
@@ -95,6 +99,8 @@ def _without_etcd(node: Node) -> Node:
 def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
     if job.spec.suspend:
         yield "It is suspended: no node starts before it is resumed."
+    if is_copy(job):
+        yield "It is a saved copy of an earlier job, so it is held until you run beehive job resume."
     if job.spec.rollback is not None:
         yield "It is a rollback: each host restores its local backup, including its configuration and data."
     if exists:
@@ -141,10 +147,11 @@ _OUTCOMES = {IN_PROGRESS: "will be upgraded", PENDING: "will wait", SKIPPED: "sk
 
 
 def lines(expected: Preview, *, everything: bool = False, screen: int | None = None) -> list[str]:
-    """Format the preview as text. `everything` disables truncation, and `screen` is the terminal's width, if any."""
+    """Format the preview as text. `everything` lists all nodes, and `screen` is the terminal's width, if any."""
     spec = expected.job.spec
     if not expected.selected:
-        return ["Would upgrade nothing: no node is selected. Check the labels: kubectl get nodes --show-labels"]
+        nothing = "Would upgrade nothing: no node is selected. Check the labels: kubectl get nodes --show-labels"
+        return [nothing, *wrapped(expected.remarks, screen)]
     tolerated = tolerance(spec.failure_tolerate).max_failures(expected.selected)
     pace = f"{spec.concurrency:,} at a time"
     result = [
@@ -156,8 +163,7 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
         why = f": {group.why}" if group.why else ""
         names = ", ".join(group.nodes) if everything else _some(group.nodes)
         start = f"  {len(group.nodes):>5,}  {_OUTCOMES[group.phase]:<17}  "
-        width = None if everything else WIDTH
-        result += hanging_indent(start, f"{names}{why}", screen) if screen else [cut(f"{start}{names}{why}", width)]
+        result += hanging_indent(start, f"{names}{why}", screen) if screen else [f"{start}{names}{why}"]
     if any(group.phase == PENDING for group in expected.groups):
         result.append("The job stays open until the waiting nodes become available, or until it is aborted.")
     return [*wrapped([*result, *expected.remarks], screen)]

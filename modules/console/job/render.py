@@ -14,28 +14,33 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
 )
 from modules.console.job.explain import headline, reasons
-from modules.console.output import WIDTH, relative, since, table, wrapped
+from modules.console.output import relative, since, table, wrapped
 from modules.console.view import HEADER, Row, message_of, row, whole
 
 EMPTY = "No jobs. Create one: beehive job create --version v1.23.0 --selector region=north, or kubectl apply -f FILE"
 SHOWN = 20
 """The number of nodes that are listed. The remaining nodes are only counted."""
+_NARROW = 80
+"""On a narrower terminal, the list of jobs omits UPGRADED and SKIPPED."""
 _ORDER = (FAILURE, UNKNOWN, IN_PROGRESS, PENDING, SKIPPED, SUCCESSFUL)
 """The display order of phases. Those that need an operator's attention come first."""
 
 
 def listing(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool = False, screen: int | None = None) -> list[str]:
     """Format one row per job, newest first. `screen` is the terminal's width, or None without a terminal."""
-    header = ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "AGE"]
+    header = ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "UPGRADED", "SKIPPED", "AGE"]
     rows = [header + (["REASON", "WAITING"] if wide else [])]
     for job in sorted(jobs, key=lambda one: (one.metadata.creation_timestamp or "", one.metadata.name), reverse=True):
         status = job.status
         line = [
             job.metadata.name, job.spec.version, _phase(job), status.done or "-",
-            str(status.failed + status.unknown), since(job.metadata.creation_timestamp, now),
+            str(status.failed + status.unknown), str(status.successful), str(status.skipped),
+            since(job.metadata.creation_timestamp, now),
         ]  # fmt: skip
         rows.append(line + ([status.reason or "-", relative(status.waiting, now) or "-"] if wide else []))
-    return table(rows, None if wide else WIDTH, screen=screen)
+    if screen and screen < _NARROW:
+        rows = [row[:5] + row[7:] for row in rows]
+    return table(rows, screen=screen, gap=2 if screen else 3)
 
 
 def _phase(job: NodeUpgradeJob) -> str:
@@ -52,8 +57,7 @@ def _phase(job: NodeUpgradeJob) -> str:
 def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, screen: int | None = None) -> list[str]:
     """Format the job's summary, the explanation of its state, and its nodes, with problems first.
 
-    `screen` is the terminal's width. Without a terminal, each node has one line, which is truncated unless `everything`
-    is set.
+    `screen` is the terminal's width. Without a terminal, each node has one line. `everything` lists all nodes.
     """
     lines = [*wrapped([headline(job, now), *(f"  {reason}" for reason in reasons(job, now))], screen)]
     entries = job.status.node_status or ()
@@ -64,7 +68,7 @@ def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, scre
     if screen:
         lines += ["", *(line.removeprefix(" ") for row in whole(rows, screen + 1) for line in row)]
     else:
-        lines += ["", *table([HEADER, *rows], None if everything else WIDTH)]
+        lines += ["", *table([HEADER, *rows])]
     if len(entries) > len(shown):
         lines += wrapped([f"{others(entries, shown)}: beehive job describe {job.metadata.name} --all"], screen)
     return lines

@@ -11,6 +11,7 @@ from beehive.api.nodeupgradejob import FINALIZER, JobStatus, NodeEntry, NodeUpgr
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import (
     Conflict,
+    DeleteJob,
     NotFound,
     Patched,
     PatchJob,
@@ -26,7 +27,7 @@ from beehive.text import shortened
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.job_state import RESTORED, JobErrorBoundary, JobState, PendingReport, is_alike, went_back
 from modules.taskmanager.cloud.metrics import ERRORS
-from modules.taskmanager.cloud.plan.hold import hold_patch
+from modules.taskmanager.cloud.plan.hold import hold_patch, uid_patch
 from modules.taskmanager.cloud.plan.scheduler import head_start
 from modules.taskmanager.cloud.plan.status_patch import status_patch
 from modules.taskmanager.cloud.plan.summary import PROGRESSING
@@ -105,18 +106,25 @@ class JobWriter:
             self.status(state, status, planned=False)
 
     def finalizer(self, state: JobState, present: bool) -> None:
-        """Add Beehive's finalizer to the job if `there` is true, and remove it otherwise."""
+        """Add Beehive's finalizer to the job and annotate it with its UID, or remove the finalizer."""
         finalizers = state.job.metadata.finalizers or ()
         if present:
             where = "/metadata/finalizers/-" if finalizers else "/metadata/finalizers"
             operation = PatchOperation(op="add", path=where, value=FINALIZER if finalizers else [FINALIZER])
         else:
             operation = PatchOperation(op="remove", path=f"/metadata/finalizers/{finalizers.index(FINALIZER)}")
-        self._patch_job(state, (operation,))
+        self._patch_job(state, (operation, *(uid_patch(state.job) if present else ())))
 
     def hold(self, state: JobState, now: float) -> None:
-        """Suspend a job that is too old to start without an operator's approval. `now` is wall-clock time."""
+        """Suspend a job that must not start without an operator's approval. `now` is wall-clock time."""
         self._patch_job(state, hold_patch(state.job, now))
+
+    def delete(self, state: JobState) -> None:
+        """Delete the job, unless it has changed since it was cached."""
+        meta, term = state.job.metadata, self._requests.term
+        state.begin()
+        request = DeleteJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version)
+        self._requests.ask(request, lambda answer, _: JobWritten(term=term, uid=meta.uid, answer=answer))
 
     def _patch_job(self, state: JobState, operations: tuple[PatchOperation, ...]) -> None:
         meta, term = state.job.metadata, self._requests.term

@@ -18,6 +18,7 @@ from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnl
 from beehive.messages.images import LookUpDigests
 from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
+    DeleteJob,
     GetNodeLease,
     JobChanged,
     JobGone,
@@ -55,6 +56,7 @@ class CloudTaskManager:
     sends: Kinds = (SendToNode, PostResult, RecordEvent, *_RESULTS)
     asks: Kinds = (
         ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests, GetNodeLease, ListPods,
+        DeleteJob,
     )  # fmt: skip
 
     def __init__(self, config: CloudConfig, environment: Environment) -> None:

@@ -46,6 +46,7 @@ from modules.taskmanager.cloud.requests import (
     StatusWritten,
 )
 from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.ttl import delete_expired
 from modules.taskmanager.cloud.verifier import Verifier
 from modules.taskmanager.cloud.yielder import Yielder
 from modules.taskmanager.config import CloudConfig
@@ -232,11 +233,12 @@ class Reconciler:
         await self._acknowledge_repeated(planned)
         await self._act(planned)
         self._finalizers.release_finished()
+        delete_expired(self.cache, self._writer, self.timer, self._environment)
         self.timer.ended(began)
 
     async def _plan(self) -> Plan:
         cache = self.cache
-        self._hold_old_jobs()
+        self._hold_jobs()
         self._finalizers.reconcile()
         digests = self._lookups.reconcile()
         held = frozenset(uid for uid, state in cache.states.items() if self._is_held(state))
@@ -265,8 +267,8 @@ class Reconciler:
             self.handler.free.clear()
         return one.result()
 
-    def _hold_old_jobs(self) -> None:
-        """Hold the jobs that are too old. The hold is the first write to such a job, and precedes any planning."""
+    def _hold_jobs(self) -> None:
+        """Hold old and restored jobs. The hold is the first write to such a job, and precedes any planning."""
         now = self._environment.now()
         for state in self.cache.states.values():
             if needs_hold(state.job, now) and self._may_write(state):

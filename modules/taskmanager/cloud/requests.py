@@ -81,7 +81,7 @@ class StatusWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanag
 
 
 class JobWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.job-written"):
-    """The response to a PatchJob (finalizer or hold). If it is lost, a restart lists all jobs again."""
+    """The response to a PatchJob (finalizer or hold) or a DeleteJob. If it is lost, a restart lists all jobs again."""
 
     term: int
     uid: str

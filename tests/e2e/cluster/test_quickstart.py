@@ -96,7 +96,7 @@ def faulty_rollout(cluster, workstation, containers, record_property, name, **sp
 def test_host_rolls_back_a_kubelet_that_never_serves(cluster, workstation, containers, record_property):
     with faulty_rollout(cluster, workstation, containers, record_property, "idle"):
         pass
-    assert "10248/healthz" in cluster.entries("idle")["edge-7"]["reason"]
+    assert "did not pass probe healthz" in cluster.entries("idle")["edge-7"]["reason"]
 
 
 @contextlib.contextmanager

@@ -6,10 +6,12 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
+import anyio
 import pytest
 
 from beehive.environment import Environment
 from modules.admission.certificates import make_ca
+from modules.demo.children import COMMAND
 from tests.support.admission.serving import Secrets, until
 from tests.support.admission.webhook import (
     DEFINITION,
@@ -90,6 +92,27 @@ async def test_kubectl_prints_warnings_including_for_v1alpha1(apiserver: ApiServ
         assert (stored["version"], stored["image"]) == ("1.23.1", "a/b:v1"), "nothing is rewritten: GitOps tools"
         again = await kubectl(apiserver, "apply", "-f", "-", stdin=json.dumps(odd))
         assert "unchanged" in again.stdout
+
+
+@pytest.mark.parametrize("verb", [("apply",), ("apply", "--server-side"), ("create",)], ids=" ".join)
+async def test_label_without_a_value_never_widens_a_selector(apiserver: ApiServer, token: str, verb) -> None:
+    written = job("canary", nodeNames=None, labelSelector={"matchLabels": {"region": "north", "canary": None}})
+    async with webhook(apiserver, token):
+        done = await kubectl(apiserver, *verb, "-f", "-", "--dry-run=server", "-o", "json", stdin=json.dumps(written))
+    if done.returncode:
+        assert "canary" in done.stderr
+    else:
+        assert json.loads(done.stdout)["spec"]["labelSelector"]["matchLabels"] == {"region": "north", "canary": ""}
+
+
+async def test_job_create_prints_the_same_warnings_as_kubectl(apiserver: ApiServer, token: str) -> None:
+    odd = json.dumps(job("odd", image="a/b:v1", failureTolerate="1"))
+    command = (*COMMAND, "job", "create", "-f", "-", "--dry-run=server", "--kubeconfig", str(apiserver.kubeconfig))
+    async with webhook(apiserver, token):
+        theirs = await kubectl(apiserver, "create", "-f", "-", "--dry-run=server", stdin=odd)
+        ours = await anyio.run_process(command, input=odd.encode())
+    assert '"1" is a ratio' in theirs.stderr
+    assert ours.stderr.decode() == theirs.stderr
 
 
 async def test_schema_still_validates_while_webhook_is_down(apiserver: ApiServer, token: str) -> None:

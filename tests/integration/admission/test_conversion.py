@@ -225,4 +225,4 @@ def test_kubectl_explain_describes_every_field_of_both_versions(apiserver: ApiSe
             "explain", "nuj.spec.imageDigestGatter.value", "--api-version=operations.kubeedge.io/v1alpha1"
         ).split()
     )
-    assert "Digest of the image, for amd64 and arm64 nodes alike" in text
+    assert "The digest for both amd64 and arm64 nodes" in text

@@ -225,7 +225,7 @@ def without_value(message):
     return re.sub(r'Invalid value: (("object"|"string"|"boolean"|"integer"|"latest"|false|\d+): )?', "", message)
 
 
-_LATER = "cannot change after creation (only abort, retry, suspend can); create a new job"
+_LATER = "cannot change after creation (only abort, retry, suspend and the TTL can); create a new job"
 CHANGES: list[tuple[dict[str, Any], dict[str, Any], str, str]] = [
     ({}, {"version": "v1.23.2"}, "spec", f"version {_LATER}"),
     ({}, {"nodeNames": ["edge-a", "edge-b"]}, "spec", f"nodeNames {_LATER}"),
@@ -336,10 +336,21 @@ def test_columns_short_name_and_category(jobs: ApiServer) -> None:
     status = {"phase": "InProgress", "done": "7/10", "failed": 1, "waiting": "for edge-a", "reason": "none"}
     jobs.request("PATCH", f"{JOBS}/one/status", {"status": status}, kind="application/merge-patch+json")
     narrow = jobs.kubectl("get", "nuj").splitlines()
-    assert narrow[0].split() == ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "AGE"]
+    assert narrow[0].split() == ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "UPGRADED", "SKIPPED", "AGE"]
     assert narrow[1].split()[:5] == ["one", "v1.23.1", "InProgress", "7/10", "1"]
     wide = jobs.kubectl("get", "beehive", "-o", "wide").splitlines()
-    assert wide[0].split() == ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "AGE", "WAITING", "REASON"]
+    assert wide[0].split() == [
+        "NAME",
+        "VERSION",
+        "PHASE",
+        "DONE",
+        "FAILED",
+        "UPGRADED",
+        "SKIPPED",
+        "AGE",
+        "WAITING",
+        "REASON",
+    ]
     assert "for edge-a" in wide[1]
 
 

@@ -24,7 +24,7 @@ from tests.support.servers.processes import wait_until
 
 
 def beehive(*arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run((*COMMAND, *arguments), capture_output=True, text=True, timeout=60, check=False)
+    return subprocess.run((*COMMAND, *arguments), input="", capture_output=True, text=True, timeout=60, check=False)
 
 
 class Operator:
@@ -47,6 +47,12 @@ class Operator:
 
     def does(self, *arguments: str) -> str:
         done = beehive(*arguments, "--config", str(self.cloud.config))
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def job(self, *arguments: str) -> str:
+        """Run `beehive job` as the cluster's administrator."""
+        done = beehive("job", *arguments, "--kubeconfig", str(self.server.kubeconfig))
         assert done.returncode == 0, done.stderr
         return done.stdout
 
@@ -124,6 +130,42 @@ def test_revoked_node_is_disconnected_promptly(operator: Operator) -> None:
         session.ping().wait(5)
 
 
+def test_revoking_an_unknown_node_warns(operator: Operator) -> None:
+    operator.add_node("op-known")
+    config = ("--config", str(operator.cloud.config))
+    assert beehive("edge", "revoke", "op-known", *config).stderr == ""
+    assert "there is no Node op-knwon" in beehive("edge", "revoke", "op-knwon", *config).stderr
+
+
+def test_join_time_is_not_the_backdated_start_of_the_certificate(operator: Operator) -> None:
+    token, before = operator.does("token", "create").strip(), time.time()
+    assert operator.joins("op-time", token).returncode == 0
+    assert identity.read(operator.directory / "op-time" / "pki").joined >= before
+
+
+def test_finished_job_is_deleted_after_its_ttl(operator: Operator) -> None:
+    operator.job("create", "op-ttl", "--version", "v1.23.0", "--nodes", "op-nobody", "--ttl", "1h", "--yes")
+    operator.server.kubectl("wait", "--for=condition=Failed", "nuj/op-ttl")
+    operator.server.kubectl("patch", "nuj/op-ttl", "--type=merge", "-p", '{"spec": {"ttlSecondsAfterFinished": 0}}')
+    operator.server.kubectl("wait", "--for=delete", "nuj/op-ttl")
+    assert "op-ttl" not in operator.job("list", "-o", "name")
+
+
+def test_saved_job_is_created_again_and_held(operator: Operator) -> None:
+    kubectl, saved = operator.server.kubectl, operator.directory / "saved.yaml"
+    operator.job("create", "op-saved", "--version", "v1.23.0", "--nodes", "op-nobody", "--yes")
+    kubectl("wait", "--for=condition=Failed", "nuj/op-saved")
+    operator.job("retry", "op-saved", "--yes")
+    saved.write_text(operator.job("get", "op-saved", "-o", "yaml"))
+    assert "managedFields" not in saved.read_text()
+    operator.job("delete", operator.job("get", "op-saved", "-o", "name").strip(), "--yes")
+    kubectl("wait", "--for=delete", "nuj/op-saved")
+
+    operator.job("create", "-f", str(saved), "--yes")
+    kubectl("wait", "--for=condition=Suspended", "nuj/op-saved")
+    assert json.loads(kubectl("get", "nuj/op-saved", "-o", "json"))["spec"]["retry"] == 1
+
+
 def test_keadm_result_by_post_finishes_the_entry(operator: Operator) -> None:
     """The node is assigned, dispatched over the WebSocket and finished by POST. A report without an entry gets 404."""
     node, job = "op-d", "op-job"
@@ -180,6 +222,8 @@ def refusal(operator: Operator, node: str) -> Exception:
 def test_ca_is_rotated_while_cloud_runs(operator: Operator) -> None:
     assert operator.joins("op-f", operator.does("token", "create").strip()).returncode == 0
     digest = identity.read(operator.directory / "op-f" / "pki").ca
+    assert f"{digest}  signs" in operator.does("ca", "show")
+    assert "Nothing was changed." in operator.does("ca", "rotate", "--dry-run")
     assert f"{digest}  signs" in operator.does("ca", "show")
     operator.does("ca", "rotate")
     assert f"{digest}  trusted until" in operator.does("ca", "show")

@@ -90,6 +90,15 @@ def test_job_commands_from_plan_to_completion(person: Person) -> None:
     assert watched.stdout.splitlines()[-1] == f"Job {name} is Completed: 1 upgraded."
     assert "west-1  Successful  upgraded from v1.22.0" in watched.stdout
 
+    assert person.job("watch", name, "--require-all").returncode == 0
+    status["nodeStatus"].append({"nodeName": "west-2", "phase": "Skipped", "reasonCode": "NotConnected"})
+    server.kubectl(*patch[:-1], json.dumps({"status": status}))
+    strict = person.job("watch", name, "--require-all")
+    assert (strict.returncode, "Not at the job's version: west-2." in strict.stderr) == (1, True)
+    status["nodeStatus"][1]["reasonCode"] = "AlreadyAtVersion"
+    server.kubectl(*patch[:-1], json.dumps({"status": status}))
+    assert person.job("watch", name, "--require-all").returncode == 0
+
     refused = person.job("retry", name, "--yes")
     assert (refused.returncode, "no node to retry" in refused.stderr) == (1, True)
 

@@ -234,7 +234,7 @@ class TokenRegistry:
         config.write_text(
             f"{config.read_text()}"
             f"  tls: {{certificate: {folder}/serving.pem, key: {folder}/serving.pem}}\n"
-            "auth:\n  token:\n    realm: https://127.0.0.1/token\n    service: pack\n    issuer: test\n"
+            f"auth:\n  token:\n    realm: https://{self.registry.address}/token\n    service: pack\n    issuer: test\n"
             f"    rootcertbundle: {folder}/ca.crt\n"
         )
         self.registry.secure = True
@@ -275,8 +275,8 @@ def test_digests_are_resolved_from_real_registry_without_leaking_token(
         return {"imageDigestGatter": {"registryAPI": {"host": where, "token": token}}, **image}
 
     bad = {
-        "wrong-token": (pins("not.a.token"), "rejected the token in spec.imageDigestGatter (HTTP 401)"),
-        "other-repository": (pins(tokens.token("kubeedge/other")), "rejected the token"),
+        "wrong-token": (pins("not.a.token"), "denied the pull (HTTP 401); check spec.imageDigestGatter"),
+        "other-repository": (pins(tokens.token("kubeedge/other")), "denied the pull"),
         "no-such-tag": ({**pins(tokens.token()), "version": "v9.9.9"}, "has no kubeedge/pack:v9.9.9"),
         "not-listed": (pins(tokens.token(), "registry.example.org"), "add it to digests.hosts"),
     }

@@ -13,6 +13,7 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.message import Message
 from beehive.messages.kubernetes import (
     Conflict,
+    DeleteJob,
     JobChanged,
     JobGone,
     LeadershipChanged,
@@ -234,6 +235,20 @@ class InformerContract:
             answer = await peers.ask(request)
             assert isinstance(answer, Patched)
             await receive(peers, JobGone, lambda said: said.name == name)
+
+    async def test_a_job_is_deleted_only_if_it_is_unchanged(self, kube: ApiFixture) -> None:
+        job, kept = await kube.job(), await kube.job()
+        async with leading(kube) as peers:
+            meta = job_of(await peers.ask(PatchJobStatus(**guards(job), operations=INIT))).metadata
+            assert isinstance(await peers.ask(DeleteJob(**guards(job))), Conflict)
+            current = DeleteJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version)
+            assert await peers.ask(current) == NotFound()
+            await receive(peers, JobGone, lambda said: said.name == meta.name)
+
+            add = (op("add", "/metadata/finalizers", ["example.org/other"]),)
+            other = job_of(await peers.ask(PatchJob(**guards(kept), operations=add))).metadata
+            request = DeleteJob(name=other.name, uid=other.uid, resource_version=other.resource_version)
+            assert job_of(await peers.ask(request)).metadata.deletion_timestamp
 
     async def test_a_job_patch_tests_the_stored_status(self, kube: ApiFixture) -> None:
         job = await kube.job()

@@ -8,6 +8,7 @@ from beehive.api.node import NodeCondition
 from beehive.message import Request
 from beehive.messages.kubernetes import (
     Conflict,
+    DeleteJob,
     GetSecret,
     LeadershipChanged,
     NotFound,
@@ -125,6 +126,7 @@ class InformerOthersContract:
             asked: tuple[Request[WriteResult], ...] = (
                 PatchJobStatus(**guards(job), operations=INIT),
                 PatchJob(**guards(job), operations=(op("add", "/metadata/finalizers", ["a/b"]),)),
+                DeleteJob(**guards(job)),
                 PatchNode(**guards(node), operations=(op("add", "/spec/unschedulable", True),)),
                 PatchNodeCondition(name=node["metadata"]["name"], condition=condition),
             )

@@ -16,6 +16,7 @@ from beehive.message import Envelope
 from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
     Conflict,
+    DeleteJob,
     GetNodeLease,
     JobChanged,
     JobGone,
@@ -112,6 +113,20 @@ class Store:
             self.nodes[patch.name] = changed
         return Patched(changed)
 
+    def deleted(self, request: DeleteJob) -> WriteResult:
+        """Check the UID and resourceVersion, then delete the job, which stays while it has finalizers."""
+        job = self.jobs.get(request.name)
+        if job is None or job.metadata.uid != request.uid:
+            return NotFound()
+        if job.metadata.resource_version != request.resource_version:
+            return Conflict(job)
+        if not job.metadata.finalizers:
+            del self.jobs[request.name]
+            return NotFound()
+        mark = PatchOperation("add", "/metadata/deletionTimestamp", rfc3339(self.environment.now()))
+        self.jobs[request.name] = self._applied(job, (mark,))
+        return Patched(self.jobs[request.name])
+
     def _applied(self, found: Object, operations: tuple[PatchOperation, ...]) -> Object:
         plain: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(found))
         if isinstance(found, NodeUpgradeJob) and not found.status.phase:
@@ -137,6 +152,7 @@ class MemoryInformer:
         ListNodes,
         PatchJobStatus,
         PatchJob,
+        DeleteJob,
         PatchNode,
         PatchNodeCondition,
         GetNodeLease,
@@ -168,6 +184,8 @@ class MemoryInformer:
             endpoint.reply(envelope, body.node in self.store.leases)
         elif isinstance(body, ListPods):
             endpoint.reply(envelope, self.store.list_pods(body))
+        elif isinstance(body, DeleteJob):
+            endpoint.reply(envelope, self.store.deleted(body))
         else:
             answer = self.store.patched(body)
             endpoint.reply(envelope, answer)

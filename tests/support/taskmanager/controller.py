@@ -24,6 +24,7 @@ from beehive.messages.fleet import (
     Session,
 )
 from beehive.messages.kubernetes import (
+    DeleteJob,
     GetNodeLease,
     JobChanged,
     JobGone,
@@ -90,6 +91,7 @@ class Cluster:
             self._read, self.dead_at, self._over = 0, None, asyncio.Event()
             for kind in WRITES:
                 self.peers.answer(kind, self._write)
+            self.peers.answer(DeleteJob, self.store.deleted)
             self.peers.answer(ListJobs, self._list_jobs)
             self.peers.answer(ListNodes, lambda _: Nodes(tuple(self.store.nodes.values())))
             self.peers.answer(ListOnline, lambda _: Online(tuple(self.sessions.values()), self.open_since))

@@ -82,9 +82,9 @@ def _summary(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
         text = f"{codes.nodes(status.total)}, {spec.concurrency} at a time, tolerance {spec.failure_tolerate or '0.1'}"
         yield _on_job(job, "Started", text)
     elif status.phase != before.phase and status.phase in _ENDED:
-        failed = status.phase == FAILURE
+        warning = status.phase == FAILURE or not status.successful
         text = f"{status.successful} upgraded, {status.failed + status.unknown} failed, {status.skipped} skipped"
-        yield _on_job(job, status.reason or status.phase, text, warning=failed)
+        yield _on_job(job, status.reason or status.phase, text, warning=warning)
     elif before.phase in _ENDED and status.phase == IN_PROGRESS:
         yield _on_job(job, "Retried", f"{codes.nodes(status.pending + status.in_progress)} to retry")
 

@@ -18,6 +18,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )
+from beehive.api.selection import matches
 from beehive.api.version import is_newer, same
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
@@ -46,6 +47,14 @@ def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
         return ALLOW
     until = since(entry) + delay
     return ALLOW if context.now >= until or offline(entry.node_name, job.spec, context)[0] else Wait(reason, until)
+
+
+def still_selected(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Skip a node that the job's selector no longer selects, so that a node can opt out by changing a label."""
+    selector, node = job.spec.label_selector, context.nodes.get(entry.node_name)
+    if selector is None or node is None or (is_edge(node) and matches(selector, node.metadata.labels or {})):
+        return ALLOW
+    return End(SKIPPED, codes.NO_LONGER_SELECTED, codes.explain(SKIPPED, codes.NO_LONGER_SELECTED, ""))
 
 
 def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -128,6 +137,7 @@ def keeps_etcd_quorum(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
 GATES: tuple[Gate, ...] = (
     not_in_another_job,
     not_backing_off,
+    still_selected,
     eligible,
     reachable,
     one_host,
@@ -193,9 +203,10 @@ def offline(name: str, spec: NodeUpgradeJobSpec, context: PlanContext) -> tuple[
 
 def eligibility_changed(before: Node, now: Node) -> bool:
     """Return whether the node changed in a way that can affect its eligibility or its verification."""
-    alike = before.status == now.status and before.metadata.labels == now.metadata.labels
-    return not alike and _eligibility_inputs(before) != _eligibility_inputs(now)
+    if before.metadata.labels != now.metadata.labels:
+        return True
+    return before.status != now.status and _eligibility_inputs(before) != _eligibility_inputs(now)
 
 
-def _eligibility_inputs(node: Node) -> tuple[bool, bool, str, str]:
-    return is_edge(node), is_ready(node), ready_changed_at(node), version_of(node)
+def _eligibility_inputs(node: Node) -> tuple[bool, str, str]:
+    return is_ready(node), ready_changed_at(node), version_of(node)

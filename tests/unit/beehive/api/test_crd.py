@@ -71,7 +71,7 @@ def test_every_immutable_field_has_a_rule() -> None:
         for rule in OF_OBJECTS[NodeUpgradeJobSpec]["x-kubernetes-validations"]
     }
     fields = {one.encode_name for one in msgspec.structs.fields(NodeUpgradeJobSpec)}
-    assert fields - {"suspend", "abort"} == told & fields
+    assert fields - {"suspend", "abort", "ttlSecondsAfterFinished"} == told & fields
 
 
 def test_rules_use_only_keys_that_kubernetes_1_27_knows():

@@ -180,8 +180,8 @@ def test_job_without_a_version_is_denied() -> None:
     assert denial_message(request()) == "validation failed with error: the request has no object"
 
 
-def test_new_job_may_not_set_retry() -> None:
-    assert denial_message(request(new=job(retry=3))) == "spec.retry: it must be 0 in a new job, but is 3"
+def test_new_job_may_have_any_retry() -> None:
+    assert review_response(request(new=job(retry=3))).allowed
 
 
 def test_job_name_is_limited_to_200_characters() -> None:

@@ -37,7 +37,6 @@ def test_abort_cannot_be_undone_through_v1alpha1() -> None:
         ("UPDATE", only_v1alpha2(retry=1), only_v1alpha2(retry=2), "spec.retry: it can only increase; it is 2"),
         ("UPDATE", only_v1alpha2(onOffline="Wait"), job(),
          "spec fields are not allowed to update once it's created: onOffline"),
-        ("CREATE", only_v1alpha2(retry=3), None, "spec.retry: it must be 0 in a new job, but is 3"),
         ("CREATE", only_v1alpha2(onOffline="x"), None, 'spec.onOffline: "x" is not a valid value; '
          "write Skip, Wait or Fail"),
         ("CREATE", only_v1alpha2(more=1), None,

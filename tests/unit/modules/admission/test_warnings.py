@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from beehive.api.meta import ObjectMeta
-from beehive.api.node import Node, NodeCondition, NodeInfo, NodeStatus
+from beehive.api.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeStatus
 from beehive.api.nodeupgradejob import JobStatus, LabelSelector, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec, Rollback
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, build_view
 from modules.admission.warnings import MAX_WARNING_LENGTH, warnings_for
@@ -16,7 +16,7 @@ from tests.support.job_specs import spec
 
 def node(name: str, version: str = "v1.22.0", ready: bool = True, **labels: str) -> Node:
     return Node(
-        metadata=ObjectMeta(name=name, labels=labels),
+        metadata=ObjectMeta(name=name, labels={EDGE_LABEL: "", **labels}),
         status=NodeStatus(
             conditions=(NodeCondition(type="Ready", status=str(ready)),),
             node_info=NodeInfo(kubelet_version=f"v1.30.7-kubeedge-{version}"),
@@ -47,7 +47,7 @@ SAID: list[tuple[dict[str, Any], list[str]]] = [
     ({"nodeNames": [f"ghost-{i}" for i in range(9)]},
      ["spec.nodeNames: there is no Node ghost-0, ghost-1, ghost-2 and 6 more; the job will count them as failed"]),
     ({"nodeNames": None, "labelSelector": {"matchLabels": {"region": "south"}}},
-     ["spec.labelSelector: no node has these labels now; the selector is evaluated once, when the job starts"]),
+     ["spec.labelSelector: no edge node has these labels now, and nodes that get them later are not added"]),
     ({"nodeNames": None, "labelSelector": {"matchLabels": {"region": "north"}}}, []),
     ({"nodeNames": ["edge-b"]}, ["spec.version: edge-b already at v1.23.1; will be skipped"]),
     ({"nodeNames": ["edge-c"]},

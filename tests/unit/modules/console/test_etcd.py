@@ -53,8 +53,8 @@ def test_unhealthy_cluster_output() -> None:
     assert table == [
         "server-1 m-1 leader True 0 41 MB",
         "server-2 m-2 voter True 0 41 MB",
-        "server-3 m-3 voter False - - Unhealthy: did not respond in 2 s (3 probes); last …",
-        "server-4 m-4 learner False 5,000 41 MB catching up, 5,000 entries behind; last made progre…",
+        "server-3 m-3 voter False - - Unhealthy: did not respond in 2 s (3 probes); last seen 47 s ago",
+        "server-4 m-4 learner False 5,000 41 MB catching up, 5,000 entries behind; last made progress 40 s ago",
         "server-5 m-5 - False - - NotAMember: Node is not a member of the etcd cluster",
         "- ghost voter - 0 41 MB orphan: no Node claims this member",
     ]

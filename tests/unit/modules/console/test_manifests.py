@@ -27,7 +27,7 @@ def said(text: str) -> list[tuple[int, str, str]]:
 
 @pytest.mark.parametrize("path", EXAMPLES, ids=lambda path: path.name)
 def test_examples_are_valid(path: Path) -> None:
-    assert validate_text(path.read_text()) == Validation(1, ())
+    assert validate_text(path.read_text())._replace(warnings=()) == Validation(1, ())
 
 
 @pytest.mark.parametrize(
@@ -59,8 +59,7 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD + "spec: {version: v1.2.3, nodeNames: ['a', \"\\ud800\"]}\n",
      [(4, "", "found invalid Unicode character escape code")]),
     (HEAD + "spec:\n  version: v1.2.3\n  retry: 3\n  unknown: 1\n  image: http://x\n  nodeNames: [a/b]\n  suspend: 7\n",
-     [(6, "spec.retry", "it must be 0 in a new job, but is 3"),
-      (7, "spec.unknown", "no such field"),
+     [(7, "spec.unknown", "no such field"),
       (8, "spec.image", "invalid image repo http://x"),
       (9, "spec.nodeNames", '"a/b" is not a valid node name'),
       (10, "spec.suspend", "expected true or false, found 7")]),
@@ -74,7 +73,7 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD + SPEC + "  imageDigestGatter:\n    amd65: x\n",
      [(8, "spec.imageDigestGatter.amd65", "no such field; did you mean amd64?")]),
     (HEAD + SPEC + "  imageDigestGatter: null\n  checkItems: ~\n", []),
-    (HEAD + SPEC + "  retry: 3\n", [(7, "spec.retry", "it must be 0 in a new job, but is 3")]),
+    (HEAD + SPEC + "  retry: 3\n", []),
     (HEAD.replace("v1alpha2", "v1"), [(1, "apiVersion",
      "write operations.kubeedge.io/v1alpha2 or operations.kubeedge.io/v1alpha1")]),
     (HEAD.replace("NodeUpgradeJob", "Pod"), [(0, "", "it contains no NodeUpgradeJob")]),

@@ -100,7 +100,7 @@ def test_valid_file_is_parsed() -> None:
     [
         ({"version": "latest", "nodeNames": ["a"]}, "* invalid version latest"),
         ({"version": "v1.2.3"}, "both NodeNames and LabelSelector are NOT specified"),
-        ({"version": "v1.2.3", "nodeNames": ["a"], "retry": 1}, "it must be 0 in a new job"),
+        ({"version": "v1.2.3", "nodeNames": ["a"], "ttlSecondsAfterFinished": -1}, "ttlSecondsAfterFinished"),
         ({"version": 1.2, "nodeNames": ["a"]}, "* spec.version: Expected `str`, got `float`"),
         ({"version": "v1.2.3", "nodeNames": ["a"], "concurrency": 0}, "spec.concurrency: 0 is out of range"),
     ],

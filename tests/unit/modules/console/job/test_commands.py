@@ -213,7 +213,8 @@ def test_create_from_file_or_stdin(api: Embedded, beehive: Run, tmp_path: Path) 
     })  # fmt: skip
     (tmp_path / "job.yaml").write_text(text)
     assert beehive("create", "-f", str(tmp_path / "job.yaml"), "--yes")[0] == 0
-    assert beehive("create", "-f", "-", "--yes", stdin=text.replace("filed", "piped"))[0] == 0
+    code, _, err = beehive("create", "-f", "-", "--yes", stdin=text.replace("filed", "piped"))
+    assert code == 0, err
     assert {item["metadata"]["name"] for item in api.http.get(JOBS).json()["items"]} == {"filed", "piped"}
     assert beehive("create", "-f", "-", "--version", "v1.23.0", stdin=text)[0] == 2
     assert beehive("create", "--nodes", "a")[0] == 2

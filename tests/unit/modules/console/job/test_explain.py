@@ -48,8 +48,8 @@ def test_summary_line() -> None:
          "It exceeded its failure budget. Tolerates no failure, stops at the first (1 so far)."),
         (job_with(an_entry("a", "Failure"), *done(9), phase="Completed"),
          "Fix 1 node (the table gives the reasons), then run: beehive job retry north"),
-        (job_with(*done(1), an_entry("b", "Skipped"), phase="Completed"),
-         "Skipped: 1 node. To retry those that were offline, run: beehive job retry north"),
+        (job_with(*done(1), an_entry("b", "Skipped", reason_code="NotConnected"), phase="Completed"),
+         "Skipped: 1 node. To retry those that were unavailable, run: beehive job retry north"),
         (job_with(phase="Completed", reason="NothingSelected"),
          "No node was selected. Check the labels: kubectl get nodes --show-labels"),
         (job_with(an_entry("a", "Skipped"), phase="Failure", reason="Aborted"),
@@ -112,9 +112,9 @@ def test_list_shows_newest_job_first() -> None:
     old = job_with(*done(9), an_entry("a", "Failure"), phase="Failure", begun=NOW - 7200, reason="BudgetExceeded")
     new = a_job("a", name="south", created=NOW - 3, suspend=True)
     assert listing([old, new], NOW) == [
-        "NAME    VERSION   PHASE            DONE    FAILED   AGE",
-        "south   v1.23.0   new, suspended   -       0        3s",
-        "north   v1.23.0   Failure          10/10   1        2h",
+        "NAME    VERSION   PHASE            DONE    FAILED   UPGRADED   SKIPPED   AGE",
+        "south   v1.23.0   new, suspended   -       0        0          0         3s",
+        "north   v1.23.0   Failure          10/10   1        9          0         2h",
     ]
     wide = listing([old], NOW, wide=True)
     assert wide[0].split()[-2:] == ["REASON", "WAITING"]

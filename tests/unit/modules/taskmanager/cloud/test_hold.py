@@ -155,3 +155,34 @@ async def test_an_old_job_that_has_ended_is_not_held(environment):
     async with cluster.planner():
         await cluster.rest()
         assert cluster.store.writes == []
+
+
+@pytest.mark.parametrize("with_status", [False, True], ids=["spec-only", "with-status"])
+@pytest.mark.parametrize("by_label", [False, True], ids=["annotation", "velero-label"])
+async def test_restored_copy_is_held_until_it_is_resumed(environment, with_status, by_label):
+    original = Cluster(environment, "edge-a")
+    original.connect("edge-a")
+    async with original.planner():
+        original.apply("edge-a", allow_downgrade=True, retry=2)
+        await original.rest(30)
+        assert original.started(), "a new job starts whatever its retry is"
+    saved = original.store.jobs["north"]
+    marks = {"annotations": None, "labels": {"velero.io/restore-name": "nightly"}} if by_label else {}
+    metadata = replace(saved.metadata, uid="new-uid", creation_timestamp=rfc3339(environment.now()), **marks)
+
+    cluster = Cluster(environment, "edge-a")
+    cluster.store.jobs["north"] = replace(
+        saved,
+        metadata=replace(metadata, resource_version=cluster.store.next()),
+        status=saved.status if with_status else JobStatus(phase=""),
+    )
+    cluster.connect("edge-a")
+    async with cluster.planner():
+        await cluster.rest(60)
+        assert not touched(cluster)
+        assert suspension(cluster) == ("True", "Held")
+        assert "restored copy" in cluster.status().waiting
+        cluster.edit("north", suspend=False)
+        await cluster.rest()
+        assert cluster.started()
+        assert suspension(cluster) == ("False", "Running")

@@ -1,0 +1,54 @@
+"""Warnings about a job that is valid but may not do what its author expects, for the webhook and the CLI."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+
+from beehive.api.node import EDGE_LABEL, Node, is_edge
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.selection import matched
+from beehive.api.version import normalised
+
+_MAX_NAMES = 3
+
+
+def spec_warnings(spec: NodeUpgradeJobSpec) -> Iterator[str]:
+    """Yield the warnings that follow from the spec alone."""
+    if normalised(spec.version) != spec.version:
+        yield f"spec.version: {spec.version} is read as {normalised(spec.version)}; use that form"
+    if "@" in spec.image or ":" in spec.image.rpartition("/")[2]:
+        yield "spec.image: its tag or digest is ignored, because the tag comes from spec.version; omit it"
+    if spec.timeout_seconds == 0:
+        yield "spec.timeoutSeconds: 0 is read as 300; omit it"
+    if spec.failure_tolerate == "1":
+        yield (
+            'spec.failureTolerate: "1" is a ratio and lets all nodes fail, not one node; '
+            'write "0" to stop at the first failure, or "100%" if you mean all'
+        )
+    names = spec.node_names or ()
+    if len(set(names)) < len(names):
+        twice = [name for name, count in Counter(names).items() if count > 1]
+        yield f"spec.nodeNames: {listed(twice)} listed more than once; duplicates are ignored"
+
+
+def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None) -> Iterator[str]:
+    """Yield the warnings about the nodes that the selector matches. `nodes` is None if the cluster is not known."""
+    selector = spec.label_selector
+    if selector is None:
+        return
+    names = matched(spec, nodes or {})
+    others = [name for name in names if nodes and not is_edge(nodes[name])]
+    edge_nodes = sum(map(is_edge, (nodes or {}).values()))
+    if not selector.match_labels and not selector.match_expressions:
+        count = "" if nodes is None else f" ({edge_nodes:,} now)"
+        yield f"spec.labelSelector: it is empty, so it selects every edge node{count}"
+    elif len(names) - len(others) == edge_nodes > 1:
+        yield f"spec.labelSelector: it selects every edge node ({edge_nodes:,} now)"
+    if others:
+        yield f"spec.labelSelector: {listed(others)} matched but left out, without the label {EDGE_LABEL}"
+
+
+def listed(names: Sequence[str]) -> str:
+    """Format names as `edge-1, edge-2, edge-3 and 4 more`, truncating long ones."""
+    shown = [name if len(name) <= 30 else f"{name[:29]}…" for name in names[:_MAX_NAMES]]
+    more = len(names) - len(shown)
+    return ", ".join(shown) + (f" and {more} more" if more else "")
