@@ -73,6 +73,7 @@ def test_real_edgecore_is_upgraded_and_taken_back(cluster, workstation, installe
         record_property("transcript", workstation.type(f"{create}; beehive job watch {job}; kubectl get nodes"))
         (entry,) = cluster.api.get("nodeupgradejob", job)["status"]["nodeStatus"]
         assert entry["phase"] == "Successful", entry
+        assert "ignored probes" not in entry.get("reason", ""), "the default probes must pass on a real EdgeCore"
         assert_runs(cluster, edge, version)
         assert cloudcore.displaced_sessions("edge-7") == displaced
         assert edge.containers() == containers
@@ -110,6 +111,7 @@ def test_edgecore_that_runs_but_does_not_work_is_rolled_back(cluster, workstatio
     record_property("transcript", workstation.type(f"beehive job describe {fault}"))
     entry = cluster.entries(fault)["edge-7"]
     assert (entry["phase"], entry["reasonCode"]) == ("Failure", "RolledBack"), entry
+    assert "probe" in entry["reason"], "the host must notice the fault without the cloud"
     assert_runs(cluster, edge, OLD)
     assert edge.containers() == containers
     drop_in.unlink()
