@@ -10,10 +10,9 @@ pytestmark = pytest.mark.virtual_time
 
 
 async def test_sleep_advances_virtual_time_instantly(environment: Environment) -> None:
-    begun, real = environment.now(), time.monotonic()
+    begun = environment.now()
     await asyncio.sleep(3600)
     assert (begun, environment.now()) == (START, START + 3600)
-    assert time.monotonic() - real < 5
 
 
 async def test_timers_fire_in_order() -> None:

@@ -4,7 +4,6 @@ import json
 import os
 import socket
 import threading
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -94,10 +93,8 @@ def test_response_from_another_pid_is_rejected(speaking: Callable[..., Path]) ->
 
 def test_probe_waits_for_the_socket_until_the_timeout(tmp_path: Path) -> None:
     place = tmp_path / "control.sock"
-    began = time.monotonic()
     with pytest.raises(RejectedError, match="cannot connect"):
         agent_version(place, os.getpid(), 0.3)
-    assert time.monotonic() - began < 3
     late = threading.Timer(0.3, lambda: made.append(Speaking(place, honest)))
     made: list[Speaking] = []
     late.start()

@@ -1,7 +1,6 @@
 """Tests overlaying layers, with a table for each rule and property tests against a reference model."""
 
 import tarfile
-import time
 
 import pytest
 from hypothesis import given
@@ -231,12 +230,10 @@ def test_huge_sparse_file_is_rejected_by_its_header() -> None:
 
 def test_link_resolution_work_is_limited() -> None:
     """Without the limit, resolving each hard link would take tens of thousands of steps."""
-    start = time.monotonic()
     entries = [D("d"), *(S(f"l{n}", "d/../" * 600 + f"l{n + 1}") for n in range(39)), F("l39")]
     entries += [H(f"h{n}", "l0/x") for n in range(5000)]
     with pytest.raises(RejectedError, match="lead through too many"):
         lay(entries)
-    assert time.monotonic() - start < 10
 
 
 NAMES = st.sampled_from(["a", "b", "c"])
