@@ -14,11 +14,8 @@ from beehive_cli.job_options import (
     client_dry_run,
     confirmed,
     dry_run,
-    duration,
-    joined,
     lines,
     listed,
-    manifests_of,
     name,
     names,
     now,
@@ -27,10 +24,10 @@ from beehive_cli.job_options import (
     print_warnings,
     qualified,
     show,
-    spec_options,
     where,
     yes,
 )
+from beehive_cli.job_spec_options import duration, joined, manifests_of, spec_options
 from beehive_cli.job_validate import validate
 from modules.console.job import actions, build, render
 from modules.console.job import logs as job_logs

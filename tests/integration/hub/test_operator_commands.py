@@ -143,14 +143,6 @@ def test_join_time_is_not_the_backdated_start_of_the_certificate(operator: Opera
     assert identity.read(operator.directory / "op-time" / "pki").joined >= before
 
 
-def test_finished_job_is_deleted_after_its_ttl(operator: Operator) -> None:
-    operator.job("create", "op-ttl", "--version", "v1.23.0", "--nodes", "op-nobody", "--ttl", "1h", "--yes")
-    operator.server.kubectl("wait", "--for=condition=Failed", "nuj/op-ttl")
-    operator.server.kubectl("patch", "nuj/op-ttl", "--type=merge", "-p", '{"spec": {"ttlSecondsAfterFinished": 0}}')
-    operator.server.kubectl("wait", "--for=delete", "nuj/op-ttl")
-    assert "op-ttl" not in operator.job("list", "-o", "name")
-
-
 def test_saved_job_is_created_again_and_held(operator: Operator) -> None:
     kubectl, saved = operator.server.kubectl, operator.directory / "saved.yaml"
     operator.job("create", "op-saved", "--version", "v1.23.0", "--nodes", "op-nobody", "--yes")

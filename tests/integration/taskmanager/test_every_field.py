@@ -445,6 +445,16 @@ def test_v1alpha1(fleet):
     assert fleet.versions() == [NEW, OLD]
 
 
+@covers("ttlSecondsAfterFinished")
+def test_finished_job_is_deleted_after_its_ttl(fleet):
+    fleet.create("expiring", nodeNames=["missing"], ttlSecondsAfterFinished=3600)
+    fleet.wait_for("Failure NotFound")
+    fleet.edit(ttlSecondsAfterFinished=0)
+    wait_until(
+        lambda: "expiring" not in fleet.server.kubectl("get", "nuj", "-o", "name"), 60, "The deletion", fleet.cloud
+    )
+
+
 def check_etcd_example(fleet, cluster, file, settings):
     """Check that a cloud with these settings marks the Node of a real etcd member as a voter."""
     name, client = Path(file).stem, cluster.client

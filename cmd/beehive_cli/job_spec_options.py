@@ -1,0 +1,105 @@
+"""The options and files from which `beehive job create` and `plan` build job manifests."""
+
+from typing import Any, BinaryIO, cast
+
+import click
+
+from beehive.api import limits
+from beehive.config import Duration
+from beehive.documents import DocumentError, read_text
+from beehive.errors import RejectedError
+from beehive_cli.job_options import lines
+from modules.console.job import build
+
+
+def selector(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> dict[str, Any] | None:
+    """Combine the selectors. A node must match all of them."""
+    try:
+        return build.selector(",".join(given)) if any(given) else None
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+def joined(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> str | None:
+    """Combine the values of a repeated, comma-separated option."""
+    return ",".join(given) if given else None
+
+
+def duration(_: click.Context, __: click.Parameter, value: str) -> float | None:
+    try:
+        return float(Duration.parse(value)) if value else None
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+def spec_options(command: Any) -> Any:
+    """Add the options that specify a new job to a command."""
+    options = (
+        click.option("-f", "--filename", multiple=True, metavar="FILE", help="Jobs in YAML or JSON; - is stdin."),
+        click.option("--version", default="", metavar="V", help="The version to upgrade to, such as v1.23.0."),
+        click.option("--selector", "-l", multiple=True, callback=selector, metavar="LABELS",
+                     help="Nodes by label. If repeated, all must match."),
+        click.option("--nodes", multiple=True, callback=joined, metavar="A,B", help="Nodes by name; may be repeated."),
+        click.option("--nodes-file", multiple=True, metavar="FILE", help="Nodes by name, one per line; - is stdin."),
+        click.option("--concurrency", type=int, metavar="N", help="Nodes at once; default 1."),
+        click.option("--tolerate", metavar="SHARE", help="Share that may fail, such as 0.1 or 10%; default 0.1."),
+        click.option("--timeout", default="", callback=duration, metavar="T", help="Report timeout; default 5m."),
+        click.option("--on-offline", type=click.Choice(limits.ON_OFFLINE), help="Offline nodes; default Skip."),
+        click.option("--check", multiple=True, callback=joined, metavar="ITEMS",
+                     help="What each node checks first: cpu,mem,disk."),
+        click.option("--image", metavar="REPOSITORY", help="Repository of the installation image."),
+        click.option("--confirm", is_flag=True, help="Each host's administrator must confirm."),
+        click.option("--allow-downgrade", is_flag=True, help="Downgrade nodes that run a newer version."),
+        click.option("--allow-not-ready", is_flag=True, help="Also start connected nodes that are NotReady."),
+        click.option("--verify", type=click.Choice(limits.VERIFY_MODES), help="How Nodes are verified; default Auto."),
+        click.option("--verify-timeout", default="", callback=duration, metavar="T",
+                     help="Time for a Node to become healthy; default 5m."),
+        click.option("--min-ready", default="", callback=duration, metavar="T",
+                     help="Time that a Node must stay healthy; default 0s."),
+        click.option("--verify-pods", is_flag=True, help="Pods that were Ready must be Ready again."),
+        click.option("--ttl", default="", callback=duration, metavar="T", help="Delete it this long after it ends."),
+        click.option("--suspend", is_flag=True, help="Create the job suspended."),
+    )  # fmt: skip
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
+def manifests_of(name: str, flags: dict[str, Any]) -> list[build.Manifest]:
+    """Return the jobs in the files that `-f` names, or the one job that the other options describe."""
+    files, version = flags.pop("filename"), flags.pop("version")
+    flags["nodes"] = ",".join(filter(None, (flags["nodes"], *map(_names_in, flags.pop("nodes_file")))))
+    given = {key: value for key, value in flags.items() if value is not None and value is not False and value != ""}
+    if files and (version or given or name):
+        raise click.UsageError("give either -f FILE or a name and options, not both")
+    if files:
+        return [manifest for file in files for manifest in _manifests_in(file)]
+    if not version:
+        raise click.UsageError("a job needs --version, and --selector or --nodes; or -f FILE")
+    return [build.manifest(name, build.spec(version, given))]
+
+
+def _manifests_in(file: str) -> list[build.Manifest]:
+    manifests, notes = build.from_text(_text(file), _source(file))
+    lines(notes, err=True)
+    return manifests
+
+
+def _names_in(file: str) -> str:
+    """Return a file's node names, separated by commas. It may have comments, and be the output of `kubectl -o name`."""
+    words = " ".join(line.partition("#")[0] for line in _text(file).splitlines()).replace(",", " ").split()
+    if not words:
+        raise RejectedError(f"{_source(file)} names no node; write one name per line.")
+    return ",".join(word.removeprefix("node/") for word in words)
+
+
+def _source(file: str) -> str:
+    return "stdin" if file == "-" else file
+
+
+def _text(file: str) -> str:
+    try:
+        with click.open_file(file, "rb") as opened:
+            return read_text(cast("BinaryIO", opened))
+    except DocumentError as error:
+        raise RejectedError(f"{_source(file)} cannot be read: {error}.") from None
