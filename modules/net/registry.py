@@ -162,9 +162,8 @@ class RegistryHttp:
             if one.scheme == "bearer":
                 try:
                     return f"Bearer {await self._token(one, login)}"
-                except RejectedError:
-                    if not self._endpoint.token:  # otherwise the rejection of that token is the error to report
-                        raise
+                except ImageNotFoundError:  # the 404 is the token server's, and says nothing about the image
+                    raise self._status_error(response, self._address) from None
         if login and login.password and any(one.scheme == "basic" for one in challenges):
             return challenge.basic(login.username, login.password)
         if self._endpoint.token:

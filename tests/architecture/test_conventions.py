@@ -18,6 +18,7 @@ def test_source_files_are_found() -> None:
     assert len(PYTHON) > 50
 
 
+@pytest.mark.long
 def test_functions_are_short() -> None:
     measured = [function for path in PYTHON for function in functions(path)]
     lengths = sorted(function.lines for function in measured)
@@ -81,6 +82,7 @@ ALLOWED_BREADTH = {
 """The paths where `except Exception` is allowed. Other code uses `beehive.error_boundary`."""
 
 
+@pytest.mark.long
 def test_broad_except_only_where_allowed() -> None:
     broad = [
         relative(path)

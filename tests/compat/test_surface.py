@@ -27,6 +27,7 @@ def test_nothing_that_operators_use_was_removed(topic, facts):
     assert sorted(set(recorded) - set(facts[topic])) == []
 
 
+@pytest.mark.long
 def test_every_public_python_name_can_be_used_as_before():
     assert {"modules.registry:MODULES", "beehive.endpoint:Endpoint.ask", "modules.edgehub.config:Config"} <= set(API)
     assert [problem for name, recorded in API.items() for problem in python_api.broken(name, recorded)] == []

@@ -217,7 +217,7 @@ async def test_queued_request_fails_when_owner_stops() -> None:
 
 async def test_undeclared_message_is_rejected() -> None:
     caller, owner, _ = pair()
-    with pytest.raises(UndeliverableError, match="caller does not declare that it sends Unsaid"):
+    with pytest.raises(UndeliverableError, match="caller does not declare that it sends Undeclared"):
         await caller.send(Undeclared())
     with pytest.raises(UndeliverableError, match="owner does not declare that it sends Done"):
         owner.publish(Done(n=1))
@@ -254,6 +254,7 @@ async def test_stalled_subscriber_inbox_is_bounded() -> None:
     assert len(owner.inbox.queue) <= 9
 
 
+@pytest.mark.long
 async def test_completed_requests_leak_no_envelopes() -> None:
     caller, owner, bus = pair(capacity=64)
     taking = asyncio.create_task(drain(owner))

@@ -46,7 +46,7 @@ async def test_sender_waits_and_times_out_like_send() -> None:
 
 async def test_sender_for_undeclared_type_is_rejected() -> None:
     caller, owner, _ = pair()
-    with pytest.raises(UndeliverableError, match="caller does not declare that it sends Unsaid"):
+    with pytest.raises(UndeliverableError, match="caller does not declare that it sends Undeclared"):
         caller.sender(Undeclared)
     with pytest.raises(UndeliverableError, match="owner does not declare that it sends Do"):
         owner.sender(Do)
@@ -220,6 +220,7 @@ async def test_receiver_wakes_after_tracing_is_toggled(say: str) -> None:
     await taking
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "say",
     [

@@ -76,6 +76,7 @@ async def make_much() -> None:
         await asyncio.sleep(0)
 
 
+@pytest.mark.long
 async def test_collects_when_idle_and_freezes_survivors(bus: Bus, closing: contextlib.ExitStack) -> None:
     gc.collect()
     closing.callback(GcScheduler(bus, asyncio.get_running_loop()).close)
@@ -84,6 +85,7 @@ async def test_collects_when_idle_and_freezes_survivors(bus: Bus, closing: conte
     assert gc.get_freeze_count() > 1000
 
 
+@pytest.mark.long
 async def test_no_collection_while_message_is_queued(bus: Bus, closing: contextlib.ExitStack) -> None:
     gc.collect()
     inbox = bus.inboxes["a"]

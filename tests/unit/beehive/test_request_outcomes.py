@@ -23,6 +23,7 @@ CALLERS = 64
 EACH = 40
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("capacity", "seed"), [(3, 1), (1024, 2)])
 async def test_every_request_has_one_outcome(capacity: int, seed: int) -> None:
     caller, owner, bus = pair(capacity)
@@ -71,6 +72,7 @@ async def test_every_request_has_one_outcome(capacity: int, seed: int) -> None:
     await answering
 
 
+@pytest.mark.long
 async def test_stalled_receiver_bounds_sender_memory() -> None:
     """The receiver takes nothing for an hour while other modules keep sending, requesting and publishing."""
     caller, owner, bus = pair(capacity=8)

@@ -18,6 +18,7 @@ FRAMES = [path.read_bytes() for path in sorted(KUBEEDGE.glob("ws_*.json"))]
 FRAMES.append(wire.to_cloud(report(1), "edge-a", "m-1", 1.0))
 
 
+@pytest.mark.long
 @settings(max_examples=150)
 @given(st.sampled_from(FRAMES), FAULTS, st.booleans())
 def test_no_frame_causes_an_internal_error(data: bytes, faults: list[tuple[int, int, bytes]], legacy: bool) -> None:

@@ -77,6 +77,7 @@ def test_only_documented_statuses_are_returned(app: Any, path: str, verb: str, c
     assert not refused or set(seen) == {401}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", ["/nodeupgrade", "/edge.crt"])
 async def test_requests_with_unique_names_leak_no_memory(app: Any, path: str) -> None:
     request = csr()

@@ -65,6 +65,7 @@ async def test_recorded_kubeedge_requests_get_the_same_responses(tmp_path: Path)
                 assert answer.headers["content-type"] == theirs["content_type"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", ["/nodeupgrade", "/task/upgrade/name/job-1/node/edge-a/status"])
 async def test_unauthorised_or_invalid_report_is_not_forwarded(tmp_path: Path, path: str) -> None:
     async with hub(tmp_path) as cloud:

@@ -3,6 +3,7 @@
 import asyncio
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -33,6 +34,7 @@ CERTIFICATES: Any = st.sampled_from([
 ])  # fmt: skip
 
 
+@pytest.mark.long
 @settings(max_examples=150)
 @given(REQUESTS, HEADERS, BODIES, CERTIFICATES)
 def test_no_request_causes_a_500(

@@ -163,6 +163,7 @@ async def test_oversized_request_is_not_buffered(place: Path) -> None:
         assert "node" in await answer(place, Status())
 
 
+@pytest.mark.long
 async def test_incomplete_request_times_out_or_is_dropped(place: Path) -> None:
     async with serving(place):
         assert await said(place, b'{"ask": "sta') == '{"problem":"no request arrived within 1 s"}\n'

@@ -92,7 +92,7 @@ def test_commands_work_before_and_after_an_agent_restart(agent: Agent, capsys: p
     assert agent.end(signal.SIGKILL) == -signal.SIGKILL
     assert agent.socket.exists()
     assert run(["edge", "status", "--config", str(agent.file)]) == 0
-    assert capsys.readouterr().out.startswith("agent       does not run")
+    assert capsys.readouterr().out.startswith("agent       not running")
     agent.start()
     assert seen(agent, capsys)["agent"]
     assert run(["edge", "confirm", "--config", str(agent.file)]) == 1

@@ -267,6 +267,7 @@ async def test_backpressure_pauses_reading_without_disconnecting(tmp_path: Path,
         assert [(await host.heard(StartTask)).attempt for _ in range(3)] == [0, 1, 2]
 
 
+@pytest.mark.long
 def test_import_loads_no_cloud_libraries() -> None:
     """The edge process must stay small. `cryptography` and `httpx` are loaded only to join or renew."""
     code = (

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -165,6 +166,7 @@ CHECKS = (
 )
 
 
+@pytest.mark.long
 @EXAMPLES
 @given(several, st.frozensets(st.integers(1, 6), max_size=1))
 def test_invariants_hold_over_successive_probes(
@@ -175,6 +177,7 @@ def test_invariants_hold_over_successive_probes(
         check(found)
 
 
+@pytest.mark.long
 @EXAMPLES
 @given(looks())
 def test_unchanged_cluster_gives_a_stable_report(look: ClusterSnapshot) -> None:

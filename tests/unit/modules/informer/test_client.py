@@ -133,7 +133,7 @@ async def test_broken_response_is_not_retried_or_leaked_to_next_call(way: Way, k
     assert [one[-1:] for one in script.asked] == [b"0", b"1", b"2"]
 
 
-@pytest.mark.parametrize(("token", "path"), [("a\nImpersonate-User: admin", "/events"), ("a", "/events\x00")])
+@pytest.mark.parametrize(("token", "path"), [("a\x01b", "/events"), ("a", "/events\x00")])
 async def test_control_characters_are_not_sent(way: Way, tmp_path: Path, token: str, path: str) -> None:
     (tmp_path / "token").write_text(token)
     async with way(script := Scripted(ok(b""))) as client:

@@ -72,6 +72,7 @@ async def play(cluster: Cluster, seconds: float, counted: list[float]) -> None:
     await cluster.until(lambda: len(cluster.seen()) == len(nodes), "every word is acknowledged")
 
 
+@pytest.mark.long
 async def test_reconciles_scale_with_writes_not_reports(environment: Environment, looks: list[float]) -> None:
     cluster = Cluster(environment, *names(200))
     async with cluster.planner():
@@ -80,6 +81,7 @@ async def test_reconciles_scale_with_writes_not_reports(environment: Environment
     assert len(looks) <= 2 * cluster.writes() + 10, f"{len(looks)} looks, {cluster.writes()} writes"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("count", "marked"), [(500, 500), (600, 75)])
 async def test_dispatch_log_follows_cordons_and_survives_lease_loss(
     environment: Environment, caplog: pytest.LogCaptureFixture, count: int, marked: int

@@ -4,6 +4,7 @@ import asyncio
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -77,6 +78,7 @@ evidence = st.builds(
 )
 
 
+@pytest.mark.long
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.one_of(messages, evidence), max_size=30))
 def test_record_is_saved_before_any_action(heard: list[object]) -> None:
@@ -90,9 +92,9 @@ def test_record_is_saved_before_any_action(heard: list[object]) -> None:
             now = Moment(0.0, "boot", 1.0)
             if isinstance(word, ObservedState):
                 known = word if record.attempt else None
-                await module._do(endpoint, resume(record, known, now, Policy()))
+                await module._apply(endpoint, resume(record, known, now, Policy()))
                 continue
             message = attempt_endings(record, word == "it goes well") if isinstance(word, str) else word
-            await module._do(endpoint, step(record, message, now, Policy()))  # type: ignore[arg-type]
+            await module._apply(endpoint, step(record, message, now, Policy()))  # type: ignore[arg-type]
 
     asyncio.run(play())

@@ -117,6 +117,7 @@ def order(attempt: int = 1, lease: float = 600.0, **spec: object) -> StartTask:
     return StartTask(job="north", uid=UID, attempt=attempt, spec=task, lease_seconds=lease)
 
 
+@pytest.mark.long
 async def test_successful_upgrade(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
@@ -136,6 +137,7 @@ async def test_successful_upgrade(host: EdgeHost) -> None:
     assert host.starts() == [OLD, NEW]
 
 
+@pytest.mark.long
 async def test_crashing_version_is_rolled_back(host: EdgeHost) -> None:
     host.offer(CRASHING)
     async with agent(host) as (cloud, _):
@@ -191,6 +193,7 @@ def kill_tool_and_keeper(host: EdgeHost) -> None:
     until(lambda: process_supervisor.start_ticks(pid) == 0, "its end")
 
 
+@pytest.mark.long
 async def test_attempt_cancelled_during_confirmation_can_restart(
     host: EdgeHost,
 ) -> None:
@@ -213,6 +216,7 @@ async def ask(host: EdgeHost, question: ControlRequest) -> ControlResponse:
     return await anyio.to_thread.run_sync(call, host.root / "control.sock", question)
 
 
+@pytest.mark.long
 async def test_administrator_can_confirm_after_a_restart(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
@@ -264,6 +268,7 @@ async def test_rejection_is_final_across_restarts(host: EdgeHost) -> None:
     assert host.starts() == [OLD]
 
 
+@pytest.mark.long
 async def test_no_upgrade_without_a_lease(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):

@@ -161,6 +161,7 @@ def annotated(job: NodeUpgradeJob, annotations: dict[str, str]) -> NodeUpgradeJo
     return msgspec.structs.replace(job, metadata=msgspec.structs.replace(job.metadata, annotations=annotations))
 
 
+@pytest.mark.long
 def test_5000_nodes_fit_through_verification_and_rollback() -> None:
     known = nodes(*(f"edge-{number:04}.{'x' * 20}" for number in range(5000)))
     job = a_job(*known, concurrency=5000, failure_tolerate="1")
