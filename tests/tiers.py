@@ -6,13 +6,17 @@ counts as failed, with a message that says what to install. To add a tier, add a
 """
 
 import argparse
+import contextlib
 import os
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import IO
 
 from tests.support.servers import build
 from tests.support.servers.go import BuildError, install_go
@@ -41,6 +45,8 @@ class Tier:
     """Whether the tier needs Go, because its tests build programs."""
     root: bool = False
     """Whether the tier must run as root, to mount disks and boot hosts."""
+    background: bool = False
+    """Whether the tier runs while the others do, because it mostly waits. Its output is printed last."""
     variables: tuple[str, ...] = ()
     """Environment variables that name programs which cannot be installed. The tier is not run by default without
     them.
@@ -91,7 +97,9 @@ TIERS = {
         go=True,
         root=True,
     ),
-    "cluster": Tier(("tests/e2e/cluster",), workers=0, programs=_HOST_PROGRAMS, servers=True, root=True),
+    "cluster": Tier(
+        ("tests/e2e/cluster",), workers=0, programs=_HOST_PROGRAMS, servers=True, root=True, background=True
+    ),
     "kubeedge": Tier(
         ("tests/e2e/kubeedge",),
         workers=0,
@@ -163,12 +171,35 @@ def run(name: str, tier: Tier, expression: str, exhaustive: bool = False) -> str
         prepare(name, tier)
     except CannotRunError as problem:
         return f"failed: {problem}"
+    return _test(tier, expression, exhaustive)
+
+
+def run_all(names: Sequence[str], expression: str, exhaustive: bool) -> dict[str, str]:
+    """Run the tiers in order, with the first background tier beside the others. Return each tier's result."""
+    beside = next((name for name in names if TIERS[name].background), "") if len(names) > 1 else ""
+    with ThreadPoolExecutor() as pool, tempfile.TemporaryFile("w+", errors="replace") as output:
+        started: Future[str] | None = None
+        if beside:
+            with contextlib.suppress(CannotRunError):  # it then takes its turn, and `run` reports the problem
+                prepare(beside, TIERS[beside])
+                started = pool.submit(_test, TIERS[beside], expression, exhaustive, output)
+        results = {
+            name: run(name, TIERS[name], expression, exhaustive) for name in names if not (started and name == beside)
+        }
+        if started:
+            results[beside] = started.result()
+            output.seek(0)
+            sys.stdout.write(f"== {beside}\n{output.read()}")
+    return {name: results[name] for name in names}
+
+
+def _test(tier: Tier, expression: str, exhaustive: bool, output: IO[str] | None = None) -> str:
     selection = ["-k", expression] if expression else []
     checks = () if expression else tier.checks
     broken = [check.split()[0] for check in checks if _code([str(BIN / check.split()[0]), *check.split()[1:]])]
     selection += [] if exhaustive else ["-m", "not exhaustive"]
     workers = ("-n", str(tier.workers), "--dist", "worksteal") if tier.workers else ()
-    code = _code([sys.executable, "-m", "pytest", "-q", *workers, *tier.folders, *selection])
+    code = _code([sys.executable, "-m", "pytest", "-q", *workers, *tier.folders, *selection], output)
     if code == NO_TESTS and expression:
         return "nothing selected"
     if code:
@@ -176,8 +207,8 @@ def run(name: str, tier: Tier, expression: str, exhaustive: bool = False) -> str
     return f"failed: {', '.join(broken)}" if broken else "passed"
 
 
-def _code(command: list[str]) -> int:
-    return subprocess.run(command, check=False).returncode
+def _code(command: list[str], output: IO[str] | None = None) -> int:
+    return subprocess.run(command, stdout=output, stderr=output, check=False).returncode
 
 
 def summary(results: Mapping[str, str]) -> str:
@@ -210,7 +241,7 @@ def main(arguments: Sequence[str]) -> int:
     if asked.all:
         os.environ.update(EXHAUSTIVE | dict(os.environ))
     names = dict.fromkeys(asked.tiers or default_tiers())
-    results = {name: run(name, TIERS[name], asked.expression, asked.all) for name in names}
+    results = run_all(list(names), asked.expression, asked.all)
     sys.stdout.write(f"{summary(results)}\n")
     return 0 if succeeded(results) else 1
 

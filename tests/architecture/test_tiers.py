@@ -150,3 +150,15 @@ def test_unknown_tier_is_usage_error(arguments: list[str]) -> None:
     assert done.returncode == 2
     assert "Traceback" not in done.stderr
     assert not done.stdout
+
+
+@pytest.mark.long
+def test_background_tier_runs_beside_the_others_and_its_failure_counts(project, monkeypatch, capfd):
+    """The first tier can finish only once the second has begun."""
+    waits = "import os, time\ndef test_waits():\n    while not os.path.exists('begun'): time.sleep(0.05)\n"
+    (project / "test_first.py").write_text(waits)
+    (project / "test_second.py").write_text("def test_fails():\n    open('begun', 'w').close()\n    assert False\n")
+    first, second = Tier(("test_first.py",), workers=0), Tier(("test_second.py",), workers=0, background=True)
+    monkeypatch.setattr(tiers, "TIERS", {"first": first, "second": second})
+    assert tiers.run_all(["first", "second"], "", False) == {"first": "passed", "second": "failed: pytest"}
+    assert "test_fails" in capfd.readouterr().out.partition("== second")[2]

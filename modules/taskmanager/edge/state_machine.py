@@ -15,6 +15,7 @@ from beehive.message import Command
 from beehive.messages.host import StepDone
 from beehive.messages.tasks import RollBackTask, StartTask
 from beehive.messages.uplink import SendToCloud
+from beehive.text import shortened
 from modules.taskmanager import codes
 from modules.taskmanager.edge.reports import busy, final, found, free, freed, kept, lease_request, run, snapshot
 from modules.taskmanager.edge.state import Attempt, Deadline, Decision, Moment, Policy, Record
@@ -37,6 +38,8 @@ ROLLED_BACK, ROLLBACK_FAILED = "RolledBack", "RollbackFailed"
 _NOT_FAILURES = (codes.ALREADY_AT_VERSION, codes.NEWER)
 _FAILED: Mapping[str, str] = {CHECK: "CheckFailed", WAITING_CONFIRMATION: codes.REJECTED, BACK_UP: "BackUpFailed"}
 _MAX_LEASE = 366 * 86400.0
+_MAX_FAULT_LENGTH = 80
+"""Short enough that a long path does not push the cause out of the status, which cuts long messages."""
 _REVISION_AFTER_FAULT = 1000
 """The revision from which an attempt counts after the journal was lost. It exceeds any that was sent before."""
 _replace = msgspec.structs.replace
@@ -54,7 +57,7 @@ def begin(record: Record, task: StartTask, revision: int, now: Moment, policy: P
         spec=task.spec,
         revision=max(revision, _REVISION_AFTER_FAULT) if record.fault else revision,
         lease=lease_of(task.attempt, task.lease_seconds, now),
-        note=f"the agent's journal was damaged: {record.fault}" if record.fault else "",
+        note=f"the agent's journal was damaged: {shortened(record.fault, _MAX_FAULT_LENGTH)}" if record.fault else "",
     )
     refused = tuple(one for one in record.refused if not attempt.is_of(one.report.uid, one.report.attempt))
     return enter(_replace(record, refused=refused, fault=""), attempt, CHECK, now, policy)

@@ -148,6 +148,17 @@ def test_demo_that_keeps_running_serves_kubectl(tmp_path: Path) -> None:
         assert running.wait(60) == 0, told
     assert asked.returncode == 0, asked.stderr
     header, line = asked.stdout.splitlines()
-    assert header.split() == ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "AGE", "WAITING", "REASON"]
+    assert header.split() == [
+        "NAME",
+        "VERSION",
+        "PHASE",
+        "DONE",
+        "FAILED",
+        "UPGRADED",
+        "SKIPPED",
+        "AGE",
+        "WAITING",
+        "REASON",
+    ]
     assert line.split()[:5] == ["demo", "v1.23.0", "Completed", "5/5", "1"]
     assert left_behind(tmp_path) == []

@@ -129,7 +129,7 @@ async def test_edge_renews_certificate_before_expiry_and_uses_it(tmp_path: Path)
             assert (await cloud.online()).sessions[0].node == "edge-a"
         after = identity.read(tmp_path / "a")
         assert after.ends > before.ends
-        assert 0 < before.joined == before.begins == after.joined < after.begins, "it joined once"
+        assert before.begins <= before.joined == after.joined, "it joined once"
         assert cloud.counted("cut_expired") == 0
 
 

@@ -226,4 +226,4 @@ async def test_repeated_rejections_are_logged_once(tmp_path: Path, caplog: pytes
             await until(lambda: cloud.counted("handshakes_failed") == 5, "all have failed")
         assert cloud.counted("refused_identity") == 5
         said = [record.getMessage() for record in caplog.records]
-        assert [sum("edge-b" in text for text in said), sum("TLS with" in text for text in said)] == [1, 1]
+        assert [sum("edge-b" in text for text in said), sum("TLS handshake with" in text for text in said)] == [1, 1]

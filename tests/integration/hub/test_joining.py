@@ -173,7 +173,7 @@ async def test_unjoined_edge_reports_waiting_and_connects_after_join(tmp_path: P
     [
         ("http://127.0.0.1:1", "edge-a", "https://cloud.example.org:10002"),
         ("127.0.0.1:10002", "edge-a", "https://cloud.example.org:10002"),
-        ("https://127.0.0.1:1", "Edge_A", "cannot be the name"),
+        ("https://127.0.0.1:1", "Edge_A", "is not a valid node name"),
     ],
 )
 async def test_join_error_suggests_correction(tmp_path: Path, url: str, node: str, text: str) -> None:

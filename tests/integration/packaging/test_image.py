@@ -33,6 +33,7 @@ def buildah(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Buildah]:
     made.remove()
 
 
+@pytest.mark.exhaustive
 def test_image_is_small_labelled_and_runs_as_nobody(buildah: Buildah) -> None:
     assert buildah.packed("beehive") <= SIZE_LIMIT
     config = buildah.inspect("beehive")
@@ -53,6 +54,7 @@ def config_version() -> str:
         return text.read().decode().strip()
 
 
+@pytest.mark.exhaustive
 def test_image_has_no_build_or_download_tools(buildah: Buildah) -> None:
     root = buildah.mount("beehive")
     places = [root / place for place in ("usr/bin", "usr/local/bin", "usr/sbin", "usr/local/lib/beehive")]

@@ -154,6 +154,7 @@ def test_server_rejection_is_printed_as_one_sentence(person: Person) -> None:
     assert "connect" in away.stderr
 
 
+@pytest.mark.exhaustive
 def test_second_controller_is_reported(person: Person, tmp_path: Path) -> None:
     server = person.server
     node(server, "west-1", "v1.22.0")

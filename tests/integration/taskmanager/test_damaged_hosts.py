@@ -17,7 +17,7 @@ def test_journal_lost_during_the_soak_does_not_hide_the_rollback(fleet, standin)
     fleet.registry.push(REPOSITORY, NEW, installation_package(standin(NEW, Variant.DYING, lives="8s")))
     host = fleet.add_host("edge-1", schema=8, online=False)
     settings = host.settings()
-    settings["upgrader"]["soak"] = "60s"
+    settings["upgrader"]["soak"] = "15s"
     (host.directory / "edge.yaml").write_text(json.dumps(settings))
     host.start_agent()
     fleet.apply_job("north", nodeNames=["edge-1"], failureTolerate="0", onOffline="Wait")

@@ -37,7 +37,7 @@ def test_job_has_three_kinds_of_outcome(fleet: Fleet) -> None:
     assert fleet.node("edge-1")["metadata"]["annotations"][HISTORY] == f"{OLD}->{NEW}"
     assert HISTORY not in fleet.node("edge-2")["metadata"].get("annotations", {})
     table = fleet.server.kubectl("get", "nuj", "north").splitlines()
-    assert table[0].split() == ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "AGE"]
+    assert table[0].split() == ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "UPGRADED", "SKIPPED", "AGE"]
     assert table[1].split()[:5] == ["north", NEW, "Completed", "3/3", "1"]
 
 
@@ -114,6 +114,7 @@ def test_cloud_waits_for_api_server_and_second_cloud_fails_on_used_ports(fleet: 
     assert "Traceback" not in refused.stderr
 
 
+@pytest.mark.exhaustive
 def test_the_programs_are_real_executables(fleet: Fleet) -> None:
     host = fleet.add_host("edge-1", schema=8, online=False)
     assert (host.directory / EXECUTABLE).read_bytes()[:4] == b"\x7fELF"

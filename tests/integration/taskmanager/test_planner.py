@@ -118,6 +118,7 @@ EVERY = {
 }  # fmt: skip
 
 
+@pytest.mark.exhaustive
 def test_kubectl_shows_every_node_outcome(field: RolloutEnvironment) -> None:
     """Each node has a phase, a reason code, a message and a time, and the job explains its result."""
     versions = {"server": OLD, "there": NEW, "newer": "v9.0.0", "offline": OLD}

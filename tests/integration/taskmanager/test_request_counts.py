@@ -29,6 +29,7 @@ def field(own_apiserver: ApiServer, tmp_path: Path) -> Iterator[RolloutEnvironme
         made.end()
 
 
+@pytest.mark.exhaustive
 @pytest.mark.timeout(300)
 def test_rollout_patches_each_node_twice_and_job_rarely(field: RolloutEnvironment) -> None:
     figures, made, _ = wave(field, field.clouds[0])

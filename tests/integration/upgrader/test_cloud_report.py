@@ -1,5 +1,7 @@
 """keadm's result, sent by POST to a real cloud, finishes an entry whose agent is dead and is counted once."""
 
+import pytest
+
 from modules.demo.children import wait_until
 from tests.support.fleet import HISTORY, NEW, OLD, Fleet, assert_runs
 
@@ -10,6 +12,7 @@ def outcome(fleet: Fleet) -> dict[str, tuple[str, str]]:
     return {name: (one["phase"], one.get("reasonCode", "")) for name, one in fleet.entries("north").items()}
 
 
+@pytest.mark.exhaustive
 def test_job_finishes_with_dead_agents_and_late_reports_change_no_count(fleet: Fleet) -> None:
     fleet.push(NEW, schema=8)
     good, unsuited = fleet.add_host("edge-1", schema=8), fleet.add_host("edge-2", schema=9)
