@@ -38,7 +38,7 @@ ROLLED_BACK, ROLLBACK_FAILED = "RolledBack", "RollbackFailed"
 _NOT_FAILURES = (codes.ALREADY_AT_VERSION, codes.NEWER)
 _FAILED: Mapping[str, str] = {CHECK: "CheckFailed", WAITING_CONFIRMATION: codes.REJECTED, BACK_UP: "BackUpFailed"}
 _MAX_LEASE = 366 * 86400.0
-_MAX_FAULT_LENGTH = 80
+_MAX_FAULT_LENGTH = 120
 """Short enough that a long path does not push the cause out of the status, which cuts long messages."""
 _REVISION_AFTER_FAULT = 1000
 """The revision from which an attempt counts after the journal was lost. It exceeds any that was sent before."""

@@ -128,7 +128,7 @@ def test_read_only_directory_is_refused_before_the_stop(host):
 
 def refusal(host, **target):
     """Return why a dry run refuses to upgrade a target with these settings."""
-    host.machine.path("/other.yaml").write_text(json.dumps({"upgrader": {"target": target, "startTimeout": "0s"}}))
+    host.machine.path("/other.yaml").write_text(json.dumps({"upgrader": {"target": target, "startTimeout": "1s"}}))
     done = host.machine.say("keadm", "upgrade", "edge", "--toVersion", NEW, "--dry-run", "--settings", "/other.yaml")
     assert done.returncode == 1, done.stdout
     return done.stderr
