@@ -137,3 +137,16 @@ def test_arbitrary_text_does_not_raise(text: str) -> None:
 
 def test_validate_is_job_subcommand() -> None:
     assert job.commands["validate"] is validate
+
+
+@pytest.mark.parametrize(
+    ("spec", "warning"),
+    [
+        ("  labelSelector:\n    matchLabels:\n", "selects every edge node"),
+        ('  nodeNames: [a]\n  failureTolerate: "1"\n', "lets all nodes fail"),
+    ],
+)
+def test_valid_but_risky_job_gets_a_warning(spec: str, warning: str) -> None:
+    found = validate_text(f"{HEAD}spec:\n  version: v1.23.0\n{spec}")
+    assert not found.problems
+    assert [warning in one.message for one in found.warnings] == [True]

@@ -196,3 +196,9 @@ def test_live_table_fits_terminal(width: int) -> None:
     assert len(lines) <= 23
     assert max(map(len, lines)) <= width
     assert ("RUNNING" in lines[1]) == (width >= 100)
+
+
+def test_failed_check_is_not_answered_with_a_plain_retry() -> None:
+    job = job_with(an_entry("a", "Failure", reason_code="CheckFailed"), phase="Failure", reason="BudgetExceeded")
+    (advice,) = [line for line in reasons(job, NOW) if "job retry" in line]
+    assert "digest is wrong, create a corrected job" in advice
