@@ -1,5 +1,6 @@
 """Set-up for every tier: virtual time, the option that regenerates transcripts, and a check for secrets in logs."""
 
+import os
 from collections.abc import Iterator
 
 import pytest
@@ -12,7 +13,13 @@ from tests.support.servers.secret_leaks import leaked_secrets
 pytest_plugins = ["tests.support.timeouts"]
 
 # Hypothesis' timings depend on the load of the machine, not on the product.
-settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+# Examples are generated from a fixed seed, so that a change fails only for its own faults. `make test-all` explores.
+settings.register_profile(
+    "any machine",
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    derandomize=os.environ.get("TESTS_RANDOM_EXAMPLES") != "1",
+)
 settings.load_profile("any machine")
 
 

@@ -22,8 +22,8 @@ from tests.support.servers import build
 from tests.support.servers.go import BuildError, install_go
 
 BIN = Path(sys.executable).parent
-EXHAUSTIVE = {"BEEHIVE_CUTS": "all", "BEEHIVE_BACK_AND_FORTH": "50"}
-"""The variables that make sampling tests try every case."""
+EXHAUSTIVE = {"BEEHIVE_CUTS": "all", "BEEHIVE_BACK_AND_FORTH": "50", "TESTS_RANDOM_EXAMPLES": "1"}
+"""The variables that make sampling tests try every case, and property tests try new examples."""
 NO_TESTS = 5
 """pytest's exit code when nothing was selected."""
 

@@ -126,7 +126,8 @@ def tells_what_it_waits_for(status: JobStatus) -> None:
     named = {
         entry.node_name for entry in entries if re.search(rf"\b{entry.node_name} \(|\b{entry.node_name}[:,]", text)
     }
-    flying = [entry.node_name for entry in entries if entry.phase == IN_PROGRESS]
+    # A node that is being verified is listed with what it is waiting for, not with a step.
+    flying = [one.node_name for one in entries if one.phase == IN_PROGRESS and one.reason_code != codes.VERIFYING]
     assert named >= set(flying[:3]), f"{flying} in flight: {text}"
     assert all(f"{name} (" in text for name in flying[:3]), text
     assert named <= {entry.node_name for entry in entries if entry.phase in OPEN}, f"a closed node: {text}"
@@ -316,6 +317,7 @@ class Laws(RuleBasedStateMachine):
             for uid, job_state in self.job_states.items()
             if not (job_state.deleting or job_state.job.spec.abort)
             for entry in job_state.in_flight()
+            if entry.reason_code not in codes.AFTER_SUCCESS  # its host has finished the upgrade already
         }
         assert marked == {(one.uid, one.node, one.attempt) for one in found.start}
 
