@@ -24,7 +24,7 @@ settings.load_profile("any machine")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--rewrite", action="store_true", help="write the transcripts of tests/scenarios anew")
+    parser.addoption("--rewrite", action="store_true", help="regenerate the transcripts in tests/scenarios")
 
 
 LONG = ("tests/unit/modules/demo/", "tests/unit/modules/informer/", "tests/unit/modules/upgrader/")

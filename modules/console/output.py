@@ -1,4 +1,4 @@
-"""Format tables, wrapped text, times and counts for a terminal or a pipe."""
+"""Format tables, wrapped text and times for a terminal or a pipe."""
 
 import re
 import shutil
@@ -110,8 +110,3 @@ def relative(text: str, now: float) -> str:
     A status stores the timestamp because it stays the same between writes, but a duration is easier to read.
     """
     return _SINCE.sub(lambda found: f"for {since(found[1], now)}", text)
-
-
-def nodes(count: int) -> str:
-    """Format a node count, as in `1 node` or `4,212 nodes`."""
-    return "1 node" if count == 1 else f"{count:,} nodes"

@@ -13,9 +13,9 @@ from modules.console.job import plan
 from modules.console.job.build import Manifest, job_of
 from modules.console.job.client import Jobs
 from modules.console.job.explain import ended
-from modules.console.output import nodes
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.summary import some
+from modules.taskmanager.codes import nodes
 
 Change = dict[str, Any]
 

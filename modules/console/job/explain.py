@@ -19,10 +19,11 @@ from beehive.api.nodeupgradejob import (
 )  # fmt: skip
 from beehive.api.reasons import REASONS
 from beehive.api.tolerance import tolerance
-from modules.console.output import format_duration, nodes, parse_time, relative
+from modules.console.output import format_duration, parse_time, relative
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.hold import hold_message, is_on_hold
 from modules.taskmanager.cloud.plan.summary import VERIFY, step_of
+from modules.taskmanager.codes import nodes
 
 _MAX_REMEDIES = 3
 _CHECK_FAILED = "CheckFailed"

@@ -27,10 +27,10 @@ from beehive.errors import RejectedError
 from beehive.messages.tasks import FEATURES
 from modules.console.job.explain import tolerates
 from modules.console.output import hanging_indent, wrapped
-from modules.console.output import nodes as count_of_nodes
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, begins, plan
 from modules.taskmanager.cloud.plan.hold import is_copy
 from modules.taskmanager.cloud.plan.summary import ACCEPTED
+from modules.taskmanager.codes import nodes as count_of_nodes
 
 _UID = "~ planned"
 """The previewed job's UID. It sorts after every real UID, so the job is the newest within its second."""
