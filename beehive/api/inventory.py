@@ -1,0 +1,108 @@
+"""What an agent reports about its host, and how the cloud keeps that on the Node.
+
+The inventory is an annotation, and whether the agent is connected is a condition. Only the cloud writes them, and only
+when they change. A Node has no inventory if its agent has never connected or is too old to report one.
+"""
+
+from functools import lru_cache
+
+import msgspec
+from msgspec import Struct
+
+from beehive.api.node import Node, NodeCondition, version_of
+
+INVENTORY = "beehive/inventory"
+"""The annotation whose value is an `Inventory` as JSON."""
+AGENT_CONNECTED = "BeehiveAgentConnected"
+"""The type of the condition that is True while the agent has a session, and False after `offlineAfter` without one."""
+AGENT_TARGET = "beehive"
+"""The name of the target that is the agent itself."""
+
+
+class TargetInfo(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
+    """A program on the host that a job can upgrade."""
+
+    name: str
+    version: str = ""
+    """The running version, or the installed one while the service is stopped. It is empty if it is unknown."""
+    shown_by_node: bool = False
+    """Whether the Node's `kubeletVersion` shows this version, as it does for EdgeCore, a kubelet, K3s and RKE2."""
+    kubernetes: bool = False
+    """Whether this version is also the Node's Kubernetes version. EdgeCore's is not, as KubeEdge has its own."""
+    agent: bool = False
+    """Whether this is Beehive's agent, whose upgrade does not disturb the node's Pods."""
+
+
+class Inventory(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
+    """An agent's description of itself and its host. It is untrusted input, which the hub bounds and sanitises."""
+
+    agent_version: str = ""
+    architecture: str = ""
+    """The architecture as images name it, such as `amd64`."""
+    os: str = ""
+    """The distribution, such as `Debian GNU/Linux 12 (bookworm)`."""
+    capabilities: tuple[str, ...] = ()
+    """What the agent understands beyond the first release's protocol. See `beehive.messages.tasks.FEATURES`."""
+    targets: tuple[TargetInfo, ...] = ()
+    default_target: str = ""
+    """The name of the target that a job without `spec.target` upgrades, or empty if the host has none."""
+    trusted_cas: tuple[str, ...] = ()
+    """The hex SHA-256 digest of each CA certificate that the agent trusts, as `beehive ca show` prints them."""
+    certificate_ends: str = ""
+    """When the node's certificate expires, in RFC 3339, or empty if that is unknown."""
+
+    def target(self, name: str | None) -> TargetInfo | None:
+        """Return the target with this name, or the default target if `name` is None or empty."""
+        wanted = name or self.default_target
+        return next((one for one in self.targets if one.name == wanted), None)
+
+
+def encoded(inventory: Inventory) -> str:
+    """Return the value of the annotation. Equal inventories have equal values."""
+    return msgspec.json.encode(inventory).decode()
+
+
+def inventory_of(node: Node) -> Inventory | None:
+    """Return the Node's inventory, or None if it has none or the annotation is damaged."""
+    text = (node.metadata.annotations or {}).get(INVENTORY)
+    return _decoded(text) if text else None
+
+
+@lru_cache(maxsize=64)  # several gates in a row read the same Node
+def _decoded(text: str) -> Inventory | None:
+    try:
+        return _DECODER.decode(text)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        return None
+
+
+def connection_of(node: Node) -> NodeCondition | None:
+    """Return the `AGENT_CONNECTED` condition. If it is False, its transition time is when the agent was last seen."""
+    return next((one for one in node.status.conditions or () if one.type == AGENT_CONNECTED), None)
+
+
+def is_connected(node: Node) -> bool:
+    """Return whether the Node says that its agent is connected."""
+    found = connection_of(node)
+    return found is not None and found.status == "True"
+
+
+def target_of(node: Node, name: str | None) -> TargetInfo | None:
+    """Return the target that a job with this `spec.target` upgrades, or None if the Node's inventory lacks it."""
+    inventory = inventory_of(node)
+    return inventory.target(name) if inventory else None
+
+
+def running_version(node: Node, name: str | None) -> str:
+    """Return the version of the target that a job with this `spec.target` upgrades, or "" if it is unknown.
+
+    For a target whose version the Node shows, that is the Node's. So it is for the default target of an agent that
+    reports no inventory.
+    """
+    target = target_of(node, name)
+    if target is None:
+        return "" if name else version_of(node)
+    return version_of(node) if target.shown_by_node else target.version
+
+
+_DECODER = msgspec.json.Decoder(Inventory)
