@@ -4,13 +4,24 @@ from beehive.message import Event
 
 
 class QuorumEvaluated(Event, frozen=True, kw_only=True, gc=False, tag="etcd.membership-judged"):
-    """Published by etcdmanager after each probe cycle, the first of which runs when the Lease is acquired.
+    """The verdict on etcd's quorum, published by etcdmanager at its start and after each cycle.
 
-    With no etcd endpoints configured, it is published at each Lease renewal. If it is lost, the next one replaces it.
-    The controller starts no upgrade of an etcd member until it has received one in the current leader term.
+    With endpoints, it comes from this process's own probe. Without them, it comes from the report that another process
+    has stored. If it is lost, the next one replaces it.
     """
 
     critical_nodes: tuple[str, ...]
     """The Nodes whose loss would currently break the quorum. No upgrade may begin on them."""
     reason: str = ""
-    """A message that explains the result."""
+    """A message that explains the result, or why there is none."""
+    known: bool = True
+    """False if there is no verdict. No upgrade may then begin on any etcd Node."""
+    nodes: tuple[str, ...] | None = ()
+    """The Nodes that are known to run a member, or None until that has been looked up."""
+    node_selector: dict[str, str] | None = None
+    """The labels that identify an etcd Node, in addition to the etcd role label."""
+    voters: int | None = None
+    observed_at: float | None = None
+    """When the probe began, in seconds since the epoch."""
+    valid_until: float | None = None
+    """When the verdict expires, in seconds since the epoch."""

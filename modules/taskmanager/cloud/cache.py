@@ -31,8 +31,6 @@ class ClusterCache:
         """
         self._duplicates: frozenset[str] = frozenset()
         self._features: dict[str, tuple[str, ...]] = {}
-        self.critical: frozenset[str] | None = None
-        """The nodes that etcd needs for its quorum, or None until etcdmanager has reported them in this term."""
         self.open_since = 0.0
         self._watching_since = 0.0
         self._lost: dict[str, float] = {}
@@ -122,11 +120,6 @@ class ClusterCache:
         """Return the sessions for the planner. No node counts as offline until this leader has watched for a while."""
         since = max(self.open_since, self._watching_since) if self.open_since else 0.0
         return Fleet(self._online, self._lost, since, self._config.offline_after, self._duplicates, self._features)
-
-    def set_critical(self, critical: Iterable[str]) -> bool:
-        """Record the nodes that etcd needs for its quorum. Return whether the set changed."""
-        before, self.critical = self.critical, frozenset(critical)
-        return before != self.critical
 
     def in_flight(self) -> Iterator[tuple[JobState, NodeEntry]]:
         """Yield every stored InProgress entry with its job."""

@@ -38,6 +38,7 @@ from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
 from modules.taskmanager.cloud.metrics import ALL, ERRORS, INITIAL_SERIES
+from modules.taskmanager.cloud.quorum import no_verdict
 from modules.taskmanager.cloud.reconciler import Reconciler
 from modules.taskmanager.cloud.requests import Response
 from modules.taskmanager.cloud.yielder import LeadershipLostError
@@ -120,22 +121,21 @@ class CloudTaskManager:
     def _begin(self) -> None:
         """Start a new term with an empty cache, and schedule a full list."""
         legacy_started = self._reconciler.dispatcher.legacy_started if self._term else set()
+        expected = self._endpoint.has_publisher(QuorumEvaluated)
+        verdict = self._reconciler.quorum.verdict if self._term else no_verdict(expected=expected)
         self._term += 1
         self._reconciler = Reconciler(
             self._term, self._endpoint, self._group, self._config, self._environment, self.metrics, self._leads
         )
         self._reconciler.dispatcher.legacy_started = legacy_started  # a restored etcd may have lost these assignments
-        if not self._endpoint.has_publisher(QuorumEvaluated):
-            self._reconciler.cache.set_critical(())
+        self._reconciler.quorum.adopt(verdict)
         self._delays = doubling(self._config.initial_backoff, self._config.max_backoff)
         self._list_at, self._fresh = self._loop.time(), True
 
     def _begin_again(self) -> None:
-        """Start a new term after an etcd restore, keeping only what did not come from the API server."""
-        former = self._reconciler
-        former.requests.end()
+        """Start a new term after an etcd restore."""
+        self._reconciler.requests.end()
         self._begin()
-        self._reconciler.cache.critical = former.cache.critical
 
     # ---- messages ----------------------------------------------------------------------------------------------
 
@@ -144,6 +144,9 @@ class CloudTaskManager:
             self._reachable = isinstance(body, Lagged) or body.reachable
         if isinstance(body, LeadershipChanged):
             self._update_lease(body.until)
+        elif isinstance(body, QuorumEvaluated):  # kept between terms too, since it says which Nodes run etcd
+            if self._reconciler.quorum.adopt(body):
+                self._reconciler.timer.soon()
         elif self._leads():
             await self._handle_as_leader(body)
         elif isinstance(body, NodeMessage):
@@ -160,9 +163,6 @@ class CloudTaskManager:
                 self._reconciler.node_changed(node)
             case JobChanged(job=job):
                 self._reconciler.job_changed(job)
-            case QuorumEvaluated(critical_nodes=critical):
-                if self._reconciler.cache.set_critical(critical):
-                    self._reconciler.timer.soon()
             case Lagged():
                 self._list_at = self._loop.time()
                 self._reconciler.timer.soon()

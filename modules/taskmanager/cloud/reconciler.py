@@ -33,6 +33,7 @@ from modules.taskmanager.cloud.plan.hold import needs_hold
 from modules.taskmanager.cloud.plan.reports import is_free
 from modules.taskmanager.cloud.pod_baseline import PodBaseline
 from modules.taskmanager.cloud.preparation import Preparations
+from modules.taskmanager.cloud.quorum import QuorumTracker
 from modules.taskmanager.cloud.report_handler import ReportHandler
 from modules.taskmanager.cloud.requests import (
     AsyncRequests,
@@ -67,6 +68,7 @@ class Reconciler:
         self._boundary = JobErrorBoundary(self.timer, environment, metrics)
         self.requests = AsyncRequests(number, endpoint, group, config.request_timeout)
         self.cache = ClusterCache(config)
+        self.quorum = QuorumTracker(self.cache)
         self._yielder = Yielder(leads)
         self.dispatcher = Dispatcher(endpoint, self.cache, environment, metrics, self._yielder)
         self._pods = PodBaseline(self.cache, self.requests, self.timer, environment)
@@ -248,7 +250,8 @@ class Reconciler:
             delayed=self._preparations.delays(),
             cordoned_at=self._preparations.prepared_at,
             free=frozenset(self.handler.free),
-            critical=cache.critical,
+            quorum=self.quorum.verdict,
+            etcd_idle_since=self.quorum.idle_since(self._environment.now()),
             digests=digests,
             unanswered={uid: tuple(state.unanswered) for uid, state in cache.states.items() if state.unanswered},
             held=held,

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 
 from beehive.api.limits import MAX_VERSION_LENGTH
-from beehive.api.node import Node, is_edge, is_etcd, is_ready, ready_changed_at, version_of
+from beehive.api.node import Node, is_edge, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import (
     DEFAULT_TIMEOUT,
     FAILURE,
@@ -23,6 +23,7 @@ from beehive.api.version import is_newer, same
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import moved, since
+from modules.taskmanager.cloud.plan.etcd import keeps_etcd_quorum, one_etcd_node_at_a_time
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, Gate, PlanContext, Wait
 
 BUSY_RETRY_SECONDS = 30.0
@@ -108,30 +109,6 @@ def not_wanted_by_older_job(job: NodeUpgradeJob, entry: NodeEntry, context: Plan
     """Wait while an older job is waiting to start the node."""
     older = context.wanted_by_older(entry.node_name, job)
     return Wait(f"job {older} is older and also selects it") if older else ALLOW
-
-
-def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Make an etcd node wait while another etcd node is InProgress.
-
-    The set of critical nodes can be one probe cycle old, and two members that can each be spared may not be spared
-    together.
-    """
-    name, nodes = entry.node_name, context.nodes
-    if not is_etcd(nodes[name]):
-        return ALLOW
-    other = next((one for one in context.taken if one != name and one in nodes and is_etcd(nodes[one])), "")
-    return Wait(f"etcd nodes are upgraded one at a time, and {other} is in progress") if other else ALLOW
-
-
-def keeps_etcd_quorum(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Wait while etcd needs the node for its quorum, or while that is not known for an etcd node."""
-    critical = context.updates.critical
-    if critical is None:
-        unknown = is_etcd(context.nodes[entry.node_name])
-        return Wait("it is not known yet whether etcd needs it for its quorum") if unknown else ALLOW
-    if entry.node_name in critical:
-        return Wait(codes.explain(PENDING, codes.QUORUM_AT_RISK, ""), code=codes.QUORUM_AT_RISK)
-    return ALLOW
 
 
 GATES: tuple[Gate, ...] = (

@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport
 
 
@@ -63,8 +64,10 @@ class PendingUpdates(Struct, frozen=True):
     """By assigned node, when this leader prepared it, in seconds since the epoch, or infinity while that is pending."""
     free: frozenset[str] = frozenset()
     """The nodes that were busy and have reported that they are free."""
-    critical: frozenset[str] | None = frozenset()
-    """The nodes that etcd needs for its quorum, or None if this leader does not know them yet."""
+    quorum: QuorumEvaluated = QuorumEvaluated(critical_nodes=())
+    """The latest verdict on etcd's quorum."""
+    etcd_idle_since: float = 0.0
+    """Since when this leader has seen no etcd Node InProgress, in seconds since the epoch."""
     digests: Mapping[str, Mapping[str, str] | str] = {}
     """By job UID, the digests by architecture from its registry, or the reason why there are none."""
     unanswered: Mapping[str, tuple[JobStatus, ...]] = {}

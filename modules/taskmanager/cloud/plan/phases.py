@@ -35,6 +35,7 @@ from beehive.environment import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.deadline import expire
 from modules.taskmanager.cloud.plan.entries import OPEN, Budget, attempt_of, entries_of, moved
+from modules.taskmanager.cloud.plan.etcd import clear_quorum_risk
 from modules.taskmanager.cloud.plan.gates import first_entries
 from modules.taskmanager.cloud.plan.hold import is_on_hold
 from modules.taskmanager.cloud.plan.model import PlanContext
@@ -122,7 +123,7 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
         _retry(job, entries, context.now)
     verifying = verify(job, entries, context)
     expire(job, entries, context)
-    _clear_quorum_risk(entries, context)
+    clear_quorum_risk(job, entries, context)
     _skip_pending(job, entries, context.now)
     notes = [] if job.spec.suspend or job.spec.abort else assign(job, entries, context)
     _skip_pending(job, entries, context.now)
@@ -184,16 +185,6 @@ def _retry(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
 def _awaits_start(entry: NodeEntry) -> bool:
     """Return whether the entry is Pending, and its host has not reported a late success."""
     return entry.phase == PENDING and entry.reason_code != codes.VERIFYING
-
-
-def _clear_quorum_risk(entries: list[NodeEntry], context: PlanContext) -> None:
-    """Clear QuorumAtRisk from the nodes that etcd no longer needs for its quorum."""
-    critical = context.updates.critical
-    if critical is None:
-        return
-    for index, entry in enumerate(entries):
-        if entry.reason_code == codes.QUORUM_AT_RISK and entry.node_name not in critical:
-            entries[index] = moved(entry, context.now, PENDING)
 
 
 def _skip_pending(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:

@@ -6,7 +6,7 @@ import pytest
 from beehive.api.node import EDGE_LABEL, ETCD_LABEL
 from beehive.environment import Environment
 from beehive.messages.etcd import QuorumEvaluated
-from tests.support.fakes.jobs import phases
+from tests.support.fakes.jobs import phases, success
 from tests.support.taskmanager.controller import Cluster
 
 pytestmark = pytest.mark.virtual_time
@@ -67,13 +67,42 @@ async def test_only_etcd_nodes_wait_for_the_first_quorum_result(
         await cluster.rest(60)
         assert phases(cluster.status()) == {"a": "Pending", "b": "InProgress"}
         assert cluster.started() == ["b#1"]
-        assert "a: it is not known yet whether etcd needs it for its quorum" in cluster.status().waiting
-        judge(cluster, "b")
+        assert "a: it is not known whether etcd needs it for its quorum" in cluster.status().waiting
+        judge(cluster)
         await cluster.until(lambda: len(cluster.started()) == 2, "it may go")
 
 
-async def test_etcd_node_does_not_wait_without_etcdmanager(environment: Environment) -> None:
+async def test_etcd_node_waits_without_etcdmanager(environment: Environment) -> None:
     cluster = with_member(environment)
     async with cluster.planner(left_out=(QuorumEvaluated,)):
         cluster.apply("a")
-        await cluster.until(cluster.started, "it goes at once", limit=5)
+        await cluster.rest(60)
+        assert cluster.started() == []
+        assert "this process runs without the module etcdmanager" in cluster.status().waiting
+
+
+async def test_next_etcd_node_needs_a_probe_after_the_previous_one_has_ended(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b")
+
+    def probed() -> None:
+        now = environment.now()
+        verdict = QuorumEvaluated(critical_nodes=(), nodes=("a", "b"), voters=3, observed_at=now, valid_until=now + 900)
+        cluster.peers.publish(verdict)
+
+    async with cluster.planner():
+        probed()
+        cluster.apply("a", "b", concurrency=2)
+        await cluster.rest(5)
+        assert cluster.started() == []
+        probed()
+        await cluster.until(cluster.started, "the first one starts")
+        await cluster.rest(5)
+        probed()
+        await cluster.rest(5)
+        await cluster.say("a", success())
+        await cluster.rest(60)
+        assert phases(cluster.status()) == {"a": "Successful", "b": "Pending"}
+        assert cluster.status().waiting == "b: waiting for the next probe of the etcd members"
+        probed()
+        await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the second one starts")

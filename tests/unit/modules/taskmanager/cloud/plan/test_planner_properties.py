@@ -19,6 +19,7 @@ from beehive.api.node import ETCD_LABEL, Node, is_ready
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, UNKNOWN, JobStatus, NodeUpgradeJob
 from beehive.api.tolerance import tolerance
 from beehive.environment import from_rfc3339, rfc3339
+from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.job_state import JobState
@@ -345,8 +346,9 @@ class Laws(RuleBasedStateMachine):
             uid: tuple(job_state.unanswered) for uid, job_state in self.job_states.items() if job_state.unanswered
         }
         leases = {name: Observation(has_lease=name == MEMBER) for name in self.nodes}  # only its Node is maintained
+        quorum = QuorumEvaluated(critical_nodes=tuple(self.critical or ()), known=self.critical is not None)
         news = PendingUpdates(
-            reports=self.words, free=self.free, critical=self.critical, unanswered=unanswered,
+            reports=self.words, free=self.free, quorum=quorum, unanswered=unanswered,
             observations=dict.fromkeys(self.jobs, leases),
         )  # fmt: skip
         found = plan(self.jobs, self.nodes, online, news, self.now)

@@ -2,10 +2,9 @@
 
 from typing import Any
 
-import msgspec
 import pytest
 
-from beehive.api.node import EDGE_LABEL, ETCD_LABEL, Node, NodeCondition, NodeStatus
+from beehive.api.node import Node, NodeCondition, NodeStatus
 from beehive.environment import rfc3339
 from modules.taskmanager.cloud.plan.gates import BUSY_RETRY_SECONDS
 from tests.support.fakes.jobs import (
@@ -307,35 +306,6 @@ def test_progress_does_not_reassign_a_requeued_node() -> None:
     assert (phases(done.status), done.status.phase) == ({"a": "Successful"}, "Completed")
     later = settled(works, nodes=nodes("a"), at=131)
     assert phases(later.status) == {"a": "InProgress"}, "it never answered; to start it again is idempotent"
-
-
-def test_node_needed_for_quorum_waits() -> None:
-    job = begun(a_job("a", "b", concurrency=2), nodes("a", "b"), critical=frozenset({"a"}))
-    assert phases(job.status) == {"a": "Pending/QuorumAtRisk", "b": "InProgress"}
-    assert "quorum" in job.status.waiting
-    assert phases(settled(job, nodes=nodes("a", "b")).status)["a"] == "InProgress"
-
-
-def etcd_nodes(*names: str) -> dict[str, Node]:
-    """Build edge nodes that are also etcd members."""
-    made = nodes(*names)
-    labels = {EDGE_LABEL: "", ETCD_LABEL: "true"}
-    return {
-        name: msgspec.structs.replace(one, metadata=msgspec.structs.replace(one.metadata, labels=labels))
-        for name, one in made.items()
-    }
-
-
-def test_etcd_nodes_run_one_at_a_time_across_jobs() -> None:
-    members = {**etcd_nodes("a", "b", "c"), **nodes("d")}
-    job = begun(a_job("a", "b", "d", concurrency=3), members)
-    assert phases(job.status) == {"a": "InProgress", "b": "Pending", "d": "InProgress"}
-    waiting = begun(a_job("a", "b", concurrency=3), members).status.waiting
-    assert "etcd nodes are upgraded one at a time, and a is in progress" in waiting
-    other = settled(a_job("c", name="south"), job, nodes=members)
-    assert phases(other.status) == {"c": "Pending"}
-    after = settled(job, nodes=members, said={"a": success()})
-    assert phases(after.status) == {"a": "Successful", "b": "InProgress", "d": "InProgress"}
 
 
 def test_node_is_assigned_after_the_clock_goes_back() -> None:

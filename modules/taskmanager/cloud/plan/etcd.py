@@ -1,0 +1,87 @@
+"""The gates that protect etcd's quorum.
+
+An etcd Node starts only while no other one is in progress, and only on a verdict that allows it. The verdict must come
+from a probe that began after the node became Pending and after the previous etcd Node had finished. An older one could
+count a member that has stopped since.
+"""
+
+from beehive.api.node import Node, is_etcd
+from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.environment import rfc3339
+from beehive.messages.etcd import QuorumEvaluated
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.entries import moved, since
+from modules.taskmanager.cloud.plan.model import ALLOW, Decision, PlanContext, Wait
+
+_CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
+_SMALLEST_WITH_A_SPARE = 3
+_OVERRIDE = "set allowQuorumLoss"
+
+
+def runs_etcd(node: Node, verdict: QuorumEvaluated) -> bool:
+    """Return whether the Node runs an etcd member. Until the members have been looked up, any control plane may."""
+    name, labels = node.metadata.name, node.metadata.labels or {}
+    if is_etcd(node) or name in verdict.critical_nodes:
+        return True
+    if verdict.node_selector and verdict.node_selector.items() <= labels.items():
+        return True
+    return _CONTROL_PLANE_LABEL in labels if verdict.nodes is None else name in verdict.nodes
+
+
+def objection(name: str, spec: NodeUpgradeJobSpec, verdict: QuorumEvaluated, now: float) -> Wait | None:
+    """Return why the verdict does not let this etcd Node go down, or None if it does."""
+    if not verdict.known:
+        return _unknown(verdict.reason)
+    if verdict.valid_until is not None and now >= verdict.valid_until:
+        return _unknown(f"the members were last probed at {rfc3339(verdict.observed_at or 0)}")
+    if verdict.voters and verdict.nodes is not None and name not in verdict.nodes:
+        return _unknown("the last probe did not cover this Node; check etcdmanager.nodeSelector")
+    if name not in verdict.critical_nodes:
+        return None
+    reason = codes.explain(PENDING, codes.QUORUM_AT_RISK, spec.version)
+    if verdict.voters and verdict.voters < _SMALLEST_WITH_A_SPARE:
+        size = "one voter" if verdict.voters == 1 else "two voters"
+        reason = f"etcd has only {size}, so it loses its quorum while this node restarts; {_OVERRIDE} to accept that"
+    return Wait(reason, verdict.valid_until, codes.QUORUM_AT_RISK)
+
+
+def _unknown(why: str) -> Wait:
+    return Wait(f"it is not known whether etcd needs it for its quorum ({why}); run beehive etcd status or {_OVERRIDE}")
+
+
+def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Make an etcd node wait while another is InProgress. Two members that can each be spared may not be together."""
+    name, nodes, verdict = entry.node_name, context.nodes, context.updates.quorum
+    if not runs_etcd(nodes[name], verdict):
+        return ALLOW
+    other = next((one for one in context.taken if one != name and one in nodes and runs_etcd(nodes[one], verdict)), "")
+    return Wait(f"etcd nodes are upgraded one at a time, and {other} is in progress") if other else ALLOW
+
+
+def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Make an etcd node wait until a recent enough verdict says that the quorum survives without it."""
+    verdict = context.updates.quorum
+    if not runs_etcd(context.nodes[entry.node_name], verdict):
+        return ALLOW
+    if wait := objection(entry.node_name, job.spec, verdict, context.now):
+        return wait
+    if verdict.observed_at is not None and verdict.observed_at < _due_at(entry, context):
+        return Wait("waiting for the next probe of the etcd members", verdict.valid_until)
+    return ALLOW
+
+
+def _due_at(entry: NodeEntry, context: PlanContext) -> float:
+    """Return the time before which a probe says nothing about this node's start."""
+    pending_since = since(entry)
+    if pending_since > context.now:  # the clock has gone back
+        return context.updates.etcd_idle_since
+    return max(context.updates.etcd_idle_since, pending_since + 1)  # the entry's time is rounded down to seconds
+
+
+def clear_quorum_risk(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:
+    """Clear QuorumAtRisk from the nodes that the verdict no longer holds back."""
+    for index, entry in enumerate(entries):
+        if entry.reason_code != codes.QUORUM_AT_RISK:
+            continue
+        if objection(entry.node_name, job.spec, context.updates.quorum, context.now) is None:
+            entries[index] = moved(entry, context.now, PENDING)

@@ -1,0 +1,34 @@
+"""What the controller knows about etcd's quorum: the latest verdict, and when an etcd Node was last in progress."""
+
+from beehive.messages.etcd import QuorumEvaluated
+from modules.taskmanager.cloud.cache import ClusterCache
+from modules.taskmanager.cloud.plan.etcd import runs_etcd
+
+
+def no_verdict(*, expected: bool) -> QuorumEvaluated:
+    """Return the verdict to use before the first one arrives. `expected` says whether any module publishes one."""
+    why = "there is no verdict yet" if expected else "this process runs without the module etcdmanager"
+    return QuorumEvaluated(critical_nodes=(), known=False, nodes=None, reason=why)
+
+
+class QuorumTracker:
+    """The input of the etcd gates during one leader term."""
+
+    def __init__(self, cache: ClusterCache) -> None:
+        self._cache = cache
+        self.verdict = no_verdict(expected=True)
+        self._idle_since: float | None = None
+
+    def adopt(self, verdict: QuorumEvaluated) -> bool:
+        """Store the verdict, and return whether it can change the plan."""
+        before, self.verdict = self.verdict, verdict
+        return verdict != before and any(state.active for state in self._cache.states.values())
+
+    def idle_since(self, now: float) -> float:
+        """Return since when no etcd Node has been InProgress, as far as this leader has seen. Call it for each plan."""
+        nodes = (self._cache.nodes.get(entry.node_name) for _, entry in self._cache.in_flight())
+        if any(node and runs_etcd(node, self.verdict) for node in nodes):
+            self._idle_since = None
+            return now
+        self._idle_since = now if self._idle_since is None else min(self._idle_since, now)
+        return self._idle_since
