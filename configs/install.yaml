@@ -424,6 +424,157 @@ spec:
                 format: int32
                 minimum: 0
                 maximum: 2147483647
+              target:
+                description: The name of what is upgraded on each host, such as edgecore,
+                  kubelet, k3s or beehive. A node whose agent does not report that
+                  target is skipped. By default each host's default target is upgraded.
+                type: string
+                maxLength: 63
+                x-kubernetes-validations:
+                - rule: self.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?)$')
+                  message: not the name of a target; write one like kubelet
+                  messageExpression: '''"'' + self + ''" is not the name of a target;
+                    write one like kubelet'''
+              allowVersionSkew:
+                description: Whether a node may be taken beyond the oldest API server's
+                  minor version or across a skipped minor version, and may start before
+                  the job's control-plane nodes. Default false.
+                type: boolean
+              allowQuorumLoss:
+                description: Whether an etcd node is started even if etcd needs it
+                  for its quorum, or if that is not known. Clusters with one or two
+                  voters need it. Default false.
+                type: boolean
+              windows:
+                description: The maintenance windows. A node starts only inside one
+                  of them, and does not stop its service after that window has closed.
+                  Waiting uses no timeout and no failure budget. By default nodes
+                  start at any time.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    days:
+                      description: 'The days on which the window opens: Mon, Tue,
+                        Wed, Thu, Fri, Sat, Sun. Default every day.'
+                      type: array
+                      items:
+                        type: string
+                        enum:
+                        - Mon
+                        - Tue
+                        - Wed
+                        - Thu
+                        - Fri
+                        - Sat
+                        - Sun
+                      maxItems: 7
+                      x-kubernetes-list-type: atomic
+                    start:
+                      description: The local time at which the window opens, such
+                        as "22:00". It is inclusive.
+                      type: string
+                      maxLength: 16
+                      x-kubernetes-validations:
+                      - rule: self.matches(r'^(([01][0-9]|2[0-3]):[0-5][0-9])$')
+                        message: not a time of day; write one like 22:00
+                        messageExpression: '''"'' + self + ''" is not a time of day;
+                          write one like 22:00'''
+                    end:
+                      description: The local time at which the window closes, such
+                        as "04:00" or "24:00". It is exclusive. A time before start
+                        is on the next day.
+                      type: string
+                      maxLength: 16
+                      x-kubernetes-validations:
+                      - rule: self.matches(r'^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00)$')
+                        message: not a time of day; write one like 04:00
+                        messageExpression: '''"'' + self + ''" is not a time of day;
+                          write one like 04:00'''
+                    timeZone:
+                      description: An IANA time zone such as Europe/Berlin. With timeZoneLabel,
+                        it applies to the nodes that lack the label. Otherwise the
+                        default is UTC.
+                      type: string
+                      maxLength: 64
+                    timeZoneLabel:
+                      description: 'The key of a Node label that holds each node''s
+                        time zone, with dots for slashes: Europe.Berlin. The window
+                        never opens for a node whose zone is not known.'
+                      type: string
+                      maxLength: 317
+                    except:
+                      description: The local dates on which the window does not open,
+                        such as "2027-12-24".
+                      type: array
+                      items:
+                        type: string
+                        maxLength: 32
+                        x-kubernetes-validations:
+                        - rule: self.matches(r'^([0-9]{4}-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01]))$')
+                          message: not a date; write one like 2027-12-24
+                          messageExpression: '''"'' + self + ''" is not a date; write
+                            one like 2027-12-24'''
+                      maxItems: 128
+                      x-kubernetes-list-type: atomic
+                  required:
+                  - start
+                  - end
+                  x-kubernetes-validations:
+                  - rule: self.start != self.end
+                    message: start and end must differ; for a whole day write "00:00"
+                      and "24:00"
+                maxItems: 16
+                x-kubernetes-list-type: atomic
+              disruptionBudget:
+                description: Limits how many nodes of a group, such as a site, are
+                  unavailable at once. By default there is no limit.
+                type: object
+                properties:
+                  groupBy:
+                    description: The keys of Node labels, such as site. Nodes with
+                      the same values form a group, and a missing label counts as
+                      a value of its own. By default all Nodes of the cluster form
+                      one group.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 317
+                    maxItems: 8
+                    x-kubernetes-list-type: atomic
+                  maxUnavailable:
+                    description: How many nodes of a group may be unavailable. Nodes
+                      in progress for any job count, and so do Nodes that are not
+                      Ready for any reason. Default 1.
+                    type: integer
+                    default: 1
+                    format: int32
+                    minimum: 1
+                    maximum: 2147483647
+              drain:
+                description: If set, each node's Pods are evicted before its upgrade,
+                  as by kubectl drain --ignore-daemonsets. It needs the chart value
+                  allowDrain. By default a node is only cordoned.
+                type: object
+                properties:
+                  timeoutSeconds:
+                    description: Seconds after which a node that still has Pods fails
+                      with DrainFailed and is uncordoned. Default 600.
+                    type: integer
+                    default: 600
+                    format: int32
+                    minimum: 1
+                    maximum: 2147483647
+                  deleteEmptyDirData:
+                    description: Whether Pods with emptyDir volumes are evicted, which
+                      deletes that data. Default false.
+                    type: boolean
+                    default: false
+                  force:
+                    description: Whether Pods without a controller are evicted. Nothing
+                      creates them again. Default false.
+                    type: boolean
+                    default: false
             required:
             - version
             x-kubernetes-validations:
@@ -495,6 +646,30 @@ spec:
             - rule: has(self.rollback) == has(oldSelf.rollback) && (!has(self.rollback)
                 || self.rollback == oldSelf.rollback)
               message: rollback cannot change after creation (only abort, retry, suspend
+                and the TTL can); create a new job
+            - rule: has(self.target) == has(oldSelf.target) && (!has(self.target)
+                || self.target == oldSelf.target)
+              message: target cannot change after creation (only abort, retry, suspend
+                and the TTL can); create a new job
+            - rule: (has(self.allowVersionSkew) && self.allowVersionSkew) == (has(oldSelf.allowVersionSkew)
+                && oldSelf.allowVersionSkew)
+              message: allowVersionSkew cannot change after creation (only abort,
+                retry, suspend and the TTL can); create a new job
+            - rule: (has(self.allowQuorumLoss) && self.allowQuorumLoss) == (has(oldSelf.allowQuorumLoss)
+                && oldSelf.allowQuorumLoss)
+              message: allowQuorumLoss cannot change after creation (only abort, retry,
+                suspend and the TTL can); create a new job
+            - rule: '(has(self.windows) ? self.windows : []) == (has(oldSelf.windows)
+                ? oldSelf.windows : [])'
+              message: windows cannot change after creation (only abort, retry, suspend
+                and the TTL can); create a new job
+            - rule: has(self.disruptionBudget) == has(oldSelf.disruptionBudget) &&
+                (!has(self.disruptionBudget) || self.disruptionBudget == oldSelf.disruptionBudget)
+              message: disruptionBudget cannot change after creation (only abort,
+                retry, suspend and the TTL can); create a new job
+            - rule: has(self.drain) == has(oldSelf.drain) && (!has(self.drain) ||
+                self.drain == oldSelf.drain)
+              message: drain cannot change after creation (only abort, retry, suspend
                 and the TTL can); create a new job
             - rule: '!self.abort || self.retry == oldSelf.retry'
               message: retry cannot change in an aborted job; create a new job

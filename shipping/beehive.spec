@@ -13,7 +13,7 @@ ours = [module for package in packages for module in collect_submodules(package)
 mains = ["modules.upgrader.tool.__main__"]
 if not one_file:
     mains += ["beehive_cli.__main__", "modules.demo.apiserver.__main__"]
-    mains += ["uvloop", "httptools", "uvicorn.protocols.http.httptools_impl", "uvicorn.lifespan.off"]
+    mains += ["uvloop", "httptools", "uvicorn.protocols.http.httptools_impl", "uvicorn.lifespan.off", "tzdata"]
 
 analysis = Analysis(  # noqa: F821
     [str(source / "shipping" / f"{name}_entry.py")],

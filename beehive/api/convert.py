@@ -13,7 +13,17 @@ from msgspec import UNSET, Struct, UnsetType
 from beehive.api import v1alpha1
 from beehive.api.convert_entry import Job
 from beehive.api.convert_status import to_v1alpha1, to_v1alpha2
-from beehive.api.nodeupgradejob import API_VERSION, GROUP, KIND, ImageDigests, Rollback, Verification
+from beehive.api.nodeupgradejob import (
+    API_VERSION,
+    GROUP,
+    KIND,
+    DisruptionBudget,
+    Drain,
+    ImageDigests,
+    Rollback,
+    Verification,
+    Window,
+)
 from beehive.errors import RejectedError
 
 Json = dict[str, Any]
@@ -47,11 +57,17 @@ class _OnlyV1alpha2(Struct, rename="camel", forbid_unknown_fields=True):
     allow_not_ready: bool | UnsetType | None = UNSET
     rollback: Rollback | UnsetType | None = UNSET
     ttl_seconds_after_finished: int | UnsetType | None = UNSET
+    target: str | UnsetType | None = UNSET
+    allow_version_skew: bool | UnsetType | None = UNSET
+    allow_quorum_loss: bool | UnsetType | None = UNSET
+    windows: tuple[Window, ...] | UnsetType | None = UNSET
+    disruption_budget: DisruptionBudget | UnsetType | None = UNSET
+    drain: Drain | UnsetType | None = UNSET
 
 
 _DEFAULTS: Json = {"onOffline": "Skip", "allowDowngrade": False, "suspend": False, "abort": False, "retry": 0}
-_CARRIED = (*_DEFAULTS, "verify", "allowNotReady", "rollback", "ttlSecondsAfterFinished")
-"""The spec fields that v1alpha1 lacks. The last four have no default in the schema."""
+_CARRIED = tuple(one.encode_name for one in msgspec.structs.fields(_OnlyV1alpha2) if one.encode_name != _PINS)
+"""The spec fields that v1alpha1 lacks. Only those in `_DEFAULTS` have a default in the schema."""
 _ANNOTATION = msgspec.json.Decoder(_OnlyV1alpha2)
 
 

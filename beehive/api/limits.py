@@ -23,6 +23,9 @@ MAX_LABEL_KEY_LENGTH = MAX_NAME_LENGTH + 1 + MAX_LABEL_LENGTH
 MAX_TOLERANCE_LENGTH = 16
 MAX_DIGEST_LENGTH = 71
 MAX_TOKEN_LENGTH = 8192
+MAX_WINDOWS = 16
+MAX_WINDOW_EXCEPTIONS = 128
+MAX_GROUP_KEYS = 8
 
 _SUFFIX = r"(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?"
 VERSION = rf"v?[0-9]+\.[0-9]+\.[0-9]+{_SUFFIX}"
@@ -46,7 +49,12 @@ REGISTRY_HOST = r"([A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?|\[[0-9a-fA-F:]+\])(:[
 RATIO = r"(0?\.[0-9]{1,9}|0|1|1\.0{1,9})"
 PERCENT = r"([0-9]{1,2}(\.[0-9]{1,9})?|100(\.0{1,9})?)%"
 TOLERANCE = rf"({RATIO}|{PERCENT})"
+TARGET = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+CLOCK = r"([01][0-9]|2[0-3]):[0-5][0-9]"
+END_CLOCK = rf"{CLOCK}|24:00"
+DATE = r"[0-9]{4}-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])"
 
+DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 CHECK_ITEMS = ("cpu", "mem", "disk")
 ON_OFFLINE = ("Skip", "Wait", "Fail")
 VERIFY_MODES = ("Auto", "Required", "None")

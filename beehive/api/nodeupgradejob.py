@@ -109,6 +109,48 @@ class Rollback(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """By node name, the version to return to, for the nodes whose previous version is not spec.version."""
 
 
+class Window(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """A recurring period in which nodes may start."""
+
+    days: tuple[str, ...] | None = None
+    """The days on which the window opens: Mon, Tue, Wed, Thu, Fri, Sat, Sun. Default every day."""
+    start: str
+    """The local time at which the window opens, such as "22:00". It is inclusive."""
+    end: str
+    """The local time at which the window closes, such as "04:00" or "24:00". It is exclusive. A time before start is on
+    the next day."""
+    time_zone: str = ""
+    """An IANA time zone such as Europe/Berlin. With timeZoneLabel, it applies to the nodes that lack the label.
+    Otherwise the default is UTC."""
+    time_zone_label: str = ""
+    """The key of a Node label that holds each node's time zone, with dots for slashes: Europe.Berlin. The window never
+    opens for a node whose zone is not known."""
+    except_: tuple[str, ...] | None = msgspec.field(name="except", default=None)
+    """The local dates on which the window does not open, such as "2027-12-24"."""
+
+
+class DisruptionBudget(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """A limit on the nodes that are unavailable at the same time."""
+
+    group_by: tuple[str, ...] | None = None
+    """The keys of Node labels, such as site. Nodes with the same values form a group, and a missing label counts as a
+    value of its own. By default all Nodes of the cluster form one group."""
+    max_unavailable: int = 1
+    """How many nodes of a group may be unavailable. Nodes in progress for any job count, and so do Nodes that are not
+    Ready for any reason. Default 1."""
+
+
+class Drain(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """How a node's Pods are evicted before its upgrade."""
+
+    timeout_seconds: int = 600
+    """Seconds after which a node that still has Pods fails with DrainFailed and is uncordoned. Default 600."""
+    delete_empty_dir_data: bool = False
+    """Whether Pods with emptyDir volumes are evicted, which deletes that data. Default false."""
+    force: bool = False
+    """Whether Pods without a controller are evicted. Nothing creates them again. Default false."""
+
+
 _DEFAULT_VERIFICATION = Verification()
 
 
@@ -173,6 +215,23 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     ttl_seconds_after_finished: int | None = None
     """Seconds after which the finished job is deleted. It can change at any time. A deleted job cannot be retried or
     rolled back, and a GitOps tool would create it again. By default the job is kept."""
+    target: str | None = None
+    """The name of what is upgraded on each host, such as edgecore, kubelet, k3s or beehive. A node whose agent does not
+    report that target is skipped. By default each host's default target is upgraded."""
+    allow_version_skew: bool | None = None
+    """Whether a node may be taken beyond the oldest API server's minor version or across a skipped minor version, and
+    may start before the job's control-plane nodes. Default false."""
+    allow_quorum_loss: bool | None = None
+    """Whether an etcd node is started even if etcd needs it for its quorum, or if that is not known. Clusters with one
+    or two voters need it. Default false."""
+    windows: tuple[Window, ...] | None = None
+    """The maintenance windows. A node starts only inside one of them, and does not stop its service after that window
+    has closed. Waiting uses no timeout and no failure budget. By default nodes start at any time."""
+    disruption_budget: DisruptionBudget | None = None
+    """Limits how many nodes of a group, such as a site, are unavailable at once. By default there is no limit."""
+    drain: Drain | None = None
+    """If set, each node's Pods are evicted before its upgrade, as by kubectl drain --ignore-daemonsets. It needs the
+    chart value allowDrain. By default a node is only cordoned."""
 
     def verification(self) -> Verification:
         """Return `verify`, or the defaults if it is omitted."""

@@ -14,6 +14,8 @@ from beehive.api import limits
 from beehive.api.meta import Condition
 from beehive.api.nodeupgradejob import (
     ActionResult,
+    DisruptionBudget,
+    Drain,
     ImageDigests,
     JobStatus,
     LabelSelector,
@@ -23,6 +25,7 @@ from beehive.api.nodeupgradejob import (
     Rollback,
     SelectorRequirement,
     Verification,
+    Window,
 )
 
 Schema = dict[str, Any]
@@ -52,16 +55,18 @@ DIGEST = _matches(limits.DIGEST, "not a digest; write sha256: and 64 digits of 0
 _INT32 = {"format": "int32", "minimum": 0, "maximum": limits.MAX_RETRIES}
 _INT64 = {"format": "int64", "minimum": 0}
 
+_SAME_LIST = "(has(self.{0}) ? self.{0} : []) == (has(oldSelf.{0}) ? oldSelf.{0} : [])"
+_SAME_FLAG = "(has(self.{0}) && self.{0}) == (has(oldSelf.{0}) && oldSelf.{0})"
 _SAME_WHEN = {
-    "nodeNames": "(has(self.{0}) ? self.{0} : []) == (has(oldSelf.{0}) ? oldSelf.{0} : [])",
-    "checkItems": "(has(self.{0}) ? self.{0} : []) == (has(oldSelf.{0}) ? oldSelf.{0} : [])",
-    "allowNotReady": "(has(self.{0}) && self.{0}) == (has(oldSelf.{0}) && oldSelf.{0})",
+    **dict.fromkeys(("nodeNames", "checkItems", "windows"), _SAME_LIST),
+    **dict.fromkeys(("allowNotReady", "allowVersionSkew", "allowQuorumLoss"), _SAME_FLAG),
 }
 _SAME = "has(self.{0}) == has(oldSelf.{0}) && (!has(self.{0}) || self.{0} == oldSelf.{0})"
 _FIELDS = (
     "version", "nodeNames", "labelSelector", "image", "imageDigestGatter", "upgradeTool", "timeoutSeconds",
     "concurrency", "failureTolerate", "checkItems", "requireConfirmation", "onOffline", "allowDowngrade",
-    "verify", "allowNotReady", "rollback",
+    "verify", "allowNotReady", "rollback", "target", "allowVersionSkew", "allowQuorumLoss", "windows",
+    "disruptionBudget", "drain",
 )  # fmt: skip
 
 
@@ -104,6 +109,11 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
     Verification: {
         "x-kubernetes-validations": [
             _rule("self.node != 'None' || !self.pods", "pods cannot be verified if node is None; use Auto or Required")
+        ]
+    },
+    Window: {
+        "x-kubernetes-validations": [
+            _rule("self.start != self.end", 'start and end must differ; for a whole day write "00:00" and "24:00"')
         ]
     },
     SelectorRequirement: {
@@ -153,7 +163,34 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         },
         "retry": _INT32 | {"x-kubernetes-validations": [_rule("self >= oldSelf", "it can only increase")]},
         "ttlSecondsAfterFinished": _INT32 | {"maximum": limits.MAX_TTL_SECONDS},
+        "target": _matches(limits.TARGET, "not the name of a target; write one like kubelet", limits.MAX_LABEL_LENGTH),
+        "windows": {"maxItems": limits.MAX_WINDOWS, "x-kubernetes-list-type": "atomic"},
     },
+    Window: {
+        "days": {
+            "maxItems": len(limits.DAYS),
+            "items": {"enum": list(limits.DAYS)},
+            "x-kubernetes-list-type": "atomic",
+        },
+        "start": _matches(limits.CLOCK, "not a time of day; write one like 22:00", 16),
+        "end": _matches(limits.END_CLOCK, "not a time of day; write one like 04:00", 16),
+        "timeZone": _SHORT_STRING,
+        "timeZoneLabel": {"maxLength": limits.MAX_LABEL_KEY_LENGTH},
+        "except": {
+            "maxItems": limits.MAX_WINDOW_EXCEPTIONS,
+            "items": _matches(limits.DATE, "not a date; write one like 2027-12-24", 32),
+            "x-kubernetes-list-type": "atomic",
+        },
+    },
+    DisruptionBudget: {
+        "groupBy": {
+            "maxItems": limits.MAX_GROUP_KEYS,
+            "items": {"maxLength": limits.MAX_LABEL_KEY_LENGTH},
+            "x-kubernetes-list-type": "atomic",
+        },
+        "maxUnavailable": _INT32 | {"minimum": 1, "maximum": limits.MAX_CONCURRENCY},
+    },
+    Drain: {"timeoutSeconds": _INT32 | {"minimum": 1, "maximum": limits.MAX_SECONDS}},
     Verification: {
         "node": {"enum": list(limits.VERIFY_MODES)},
         "timeoutSeconds": _INT32 | {"minimum": 1, "maximum": limits.MAX_SECONDS},

@@ -6,13 +6,23 @@ follow, and each names its field.
 
 import re
 from collections.abc import Iterator
+from datetime import date
 
 from beehive.api import limits
 from beehive.api.meta import ObjectMeta
-from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJobSpec, Rollback, Verification
+from beehive.api.nodeupgradejob import (
+    DisruptionBudget,
+    ImageDigests,
+    LabelSelector,
+    NodeUpgradeJobSpec,
+    Rollback,
+    Verification,
+    Window,
+)
 from beehive.api.size import base_size, fits
 from beehive.api.tolerance import tolerance
 from beehive.api.version import is_version
+from beehive.api.windows import zone_names
 
 _MAX_PRINTED_LENGTH = 80
 
@@ -58,7 +68,61 @@ def _beehive_rules(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     yield from _verification(spec.verification())
     if spec.rollback is not None:
         yield from _rollback(spec, spec.rollback)
+    if spec.target is not None and not is_text(spec.target, limits.TARGET, limits.MAX_LABEL_LENGTH):
+        yield f"spec.target: {_quoted(spec.target)} is not the name of a target; write one like kubelet"
+    yield from _disruption(spec)
     yield from size_problems(spec, ObjectMeta())
+
+
+def _disruption(spec: NodeUpgradeJobSpec) -> Iterator[str]:
+    if len(spec.windows or ()) > limits.MAX_WINDOWS:
+        yield f"spec.windows: a job has at most {limits.MAX_WINDOWS} windows; list several days in one window"
+    for index, window in enumerate((spec.windows or ())[: limits.MAX_WINDOWS]):
+        yield from (f"spec.windows[{index}].{problem}" for problem in (*_times(window), *_calendar(window)))
+    if spec.disruption_budget is not None:
+        yield from _budget(spec.disruption_budget)
+    if spec.drain is not None and not 1 <= spec.drain.timeout_seconds <= limits.MAX_SECONDS:
+        yield range_problem("drain.timeoutSeconds", spec.drain.timeout_seconds, 1, limits.MAX_SECONDS)
+
+
+def _times(window: Window) -> Iterator[str]:
+    if not re.fullmatch(limits.CLOCK, window.start):
+        yield f'start: {_quoted(window.start)} is not a time of day; write one like "22:00"'
+    if not re.fullmatch(limits.END_CLOCK, window.end):
+        yield f'end: {_quoted(window.end)} is not a time of day; write one like "04:00"'
+    elif window.start == window.end:
+        yield 'end: it must differ from start; for a whole day write "00:00" and "24:00"'
+    if window.time_zone and window.time_zone not in zone_names():
+        yield f"timeZone: {_quoted(window.time_zone)} is not an IANA time zone; write one like Europe/Berlin"
+    if window.time_zone_label and not _is_label_key(window.time_zone_label):
+        yield f"timeZoneLabel: {_quoted(window.time_zone_label)} is not a label key; write one like example.com/zone"
+
+
+def _calendar(window: Window) -> Iterator[str]:
+    if invalid := [day for day in window.days or () if day not in limits.DAYS]:
+        yield f"days: {_quoted(invalid[0])} is not a day; write {', '.join(limits.DAYS)}"
+    elif len(window.days or ()) > len(limits.DAYS):
+        yield "days: list each day once"
+    if len(window.except_ or ()) > limits.MAX_WINDOW_EXCEPTIONS:
+        yield f"except: a window has at most {limits.MAX_WINDOW_EXCEPTIONS} dates; remove those that have passed"
+    if invalid := [text for text in window.except_ or () if not _is_date(text)]:
+        yield f'except: {_quoted(invalid[0])} is not a date; write one like "2027-12-24"'
+
+
+def _is_date(text: str) -> bool:
+    try:
+        return date.fromisoformat(text).isoformat() == text
+    except ValueError:
+        return False
+
+
+def _budget(budget: DisruptionBudget) -> Iterator[str]:
+    if len(budget.group_by or ()) > limits.MAX_GROUP_KEYS:
+        yield f"spec.disruptionBudget.groupBy: at most {limits.MAX_GROUP_KEYS} label keys"
+    if invalid := [key for key in budget.group_by or () if not _is_label_key(key)]:
+        yield f"spec.disruptionBudget.groupBy: {_quoted(invalid[0])} is not a label key; write one like site"
+    if not 1 <= budget.max_unavailable <= limits.MAX_CONCURRENCY:
+        yield range_problem("disruptionBudget.maxUnavailable", budget.max_unavailable, 1, limits.MAX_CONCURRENCY)
 
 
 def ttl_problems(spec: NodeUpgradeJobSpec) -> Iterator[str]:
@@ -140,9 +204,13 @@ def _selector(selector: LabelSelector) -> Iterator[str]:
 _OPERATORS = "In, NotIn, Exists and DoesNotExist"
 
 
-def _key(where: str, key: str) -> Iterator[str]:
+def _is_label_key(key: str) -> bool:
     name = key.rpartition("/")[2]
-    if not is_text(key, limits.LABEL_KEY, limits.MAX_LABEL_KEY_LENGTH) or len(name) > limits.MAX_LABEL_LENGTH:
+    return is_text(key, limits.LABEL_KEY, limits.MAX_LABEL_KEY_LENGTH) and len(name) <= limits.MAX_LABEL_LENGTH
+
+
+def _key(where: str, key: str) -> Iterator[str]:
+    if not _is_label_key(key):
         yield f"spec.labelSelector.{where}: {_quoted(key)} is not a valid label key"
 
 

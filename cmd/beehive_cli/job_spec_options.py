@@ -32,11 +32,19 @@ def duration(_: click.Context, __: click.Parameter, value: str) -> float | None:
         raise click.BadParameter(str(error)) from None
 
 
+def windows(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[dict[str, Any]] | None:
+    try:
+        return [build.window(one) for one in given] or None
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
 def spec_options(command: Any) -> Any:
     """Add the options that specify a new job to a command."""
     options = (
         click.option("-f", "--filename", multiple=True, metavar="FILE", help="Jobs in YAML or JSON; - is stdin."),
         click.option("--version", default="", metavar="V", help="The version to upgrade to, such as v1.23.0."),
+        click.option("--target", metavar="NAME", help="What to upgrade, such as kubelet; default each host's own."),
         click.option("--selector", "-l", multiple=True, callback=selector, metavar="LABELS",
                      help="Nodes by label. If repeated, all must match."),
         click.option("--nodes", multiple=True, callback=joined, metavar="A,B", help="Nodes by name; may be repeated."),
@@ -51,6 +59,17 @@ def spec_options(command: Any) -> Any:
         click.option("--confirm", is_flag=True, help="Each host's administrator must confirm."),
         click.option("--allow-downgrade", is_flag=True, help="Downgrade nodes that run a newer version."),
         click.option("--allow-not-ready", is_flag=True, help="Also start connected nodes that are NotReady."),
+        click.option("--allow-version-skew", is_flag=True, help="Ignore Kubernetes' version skew rules."),
+        click.option("--allow-quorum-loss", is_flag=True, help="Also start nodes that etcd needs for its quorum."),
+        click.option("--window", multiple=True, callback=windows, metavar="WHEN",
+                     help='Such as "Sat,Sun 22:00-04:00 Europe/Berlin"; may be repeated.'),
+        click.option("--group-by", multiple=True, callback=joined, metavar="LABELS",
+                     help="Label keys that form the groups of a disruption budget."),
+        click.option("--max-unavailable", type=int, metavar="N", help="Unavailable nodes per group; default 1."),
+        click.option("--drain", is_flag=True, help="Evict each node's Pods first."),
+        click.option("--drain-timeout", default="", callback=duration, metavar="T", help="Time to drain; default 10m."),
+        click.option("--drain-delete-emptydir-data", is_flag=True, help="Also evict Pods with emptyDir volumes."),
+        click.option("--drain-force", is_flag=True, help="Also evict Pods without a controller."),
         click.option("--verify", type=click.Choice(limits.VERIFY_MODES), help="How Nodes are verified; default Auto."),
         click.option("--verify-timeout", default="", callback=duration, metavar="T",
                      help="Time for a Node to become healthy; default 5m."),

@@ -17,6 +17,7 @@ Manifest = dict[str, Any]
 _TERM = re.compile(
     r"\s*(?P<key>[^\s=!,()]+)\s*(?:(?P<op>==?|!=)\s*(?P<value>[^\s,()=!]*)|(?P<set>in|notin)\s*\((?P<values>[^()]*)\))?\s*"
 )
+_WINDOW = re.compile(r"(?:(?P<days>[A-Za-z, ]+) )?(?P<start>[0-9:]+)-(?P<end>[0-9:]+)(?: +(?P<zone>\S+))?")
 _MAX_STEM_LENGTH = 50
 
 
@@ -91,13 +92,31 @@ def _expression(found: re.Match[str], negated: bool) -> dict[str, Any]:
     return {"operator": "DoesNotExist" if negated else "Exists"}
 
 
+def window(text: str) -> dict[str, Any]:
+    """Parse `Sat,Sun 22:00-04:00 Europe/Berlin`, whose days and zone are optional. Raise ValueError if invalid."""
+    found = _WINDOW.fullmatch(text.strip())
+    if not found:
+        raise ValueError(f'"{text}" is not a window; write one like "Sat,Sun 22:00-04:00 Europe/Berlin"')
+    days = [day.capitalize() for day in split_list(found["days"] or "")]
+    result = {"days": days, "start": found["start"].zfill(5), "end": found["end"].zfill(5), "timeZone": found["zone"]}
+    return {key: value for key, value in result.items() if value}
+
+
 _FIELDS = {
     "selector": "labelSelector", "concurrency": "concurrency", "tolerate": "failureTolerate", "image": "image",
     "timeout": "timeoutSeconds", "on_offline": "onOffline", "confirm": "requireConfirmation", "suspend": "suspend",
     "allow_downgrade": "allowDowngrade", "allow_not_ready": "allowNotReady", "ttl": "ttlSecondsAfterFinished",
+    "target": "target", "allow_version_skew": "allowVersionSkew", "allow_quorum_loss": "allowQuorumLoss",
+    "window": "windows",
 }  # fmt: skip
 _LISTS = {"nodes": "nodeNames", "check": "checkItems"}
-_VERIFY = {"verify": "node", "verify_timeout": "timeoutSeconds", "min_ready": "minReadySeconds", "verify_pods": "pods"}
+_NESTED = {
+    "verify": ("verify", "node"), "verify_timeout": ("verify", "timeoutSeconds"),
+    "min_ready": ("verify", "minReadySeconds"), "verify_pods": ("verify", "pods"),
+    "group_by": ("disruptionBudget", "groupBy"), "max_unavailable": ("disruptionBudget", "maxUnavailable"),
+    "drain_timeout": ("drain", "timeoutSeconds"), "drain_delete_emptydir_data": ("drain", "deleteEmptyDirData"),
+    "drain_force": ("drain", "force"),
+}  # fmt: skip
 
 
 def spec(version: str, flags: dict[str, Any]) -> dict[str, Any]:
@@ -112,8 +131,11 @@ def fields(flags: dict[str, Any]) -> dict[str, Any]:
         value = round(given) if isinstance(given, float) else given
         if flag in _LISTS:
             result[_LISTS[flag]] = split_list(given)
-        elif flag in _VERIFY:
-            result.setdefault("verify", {})[_VERIFY[flag]] = value
+        elif flag in _NESTED:
+            parent, field = _NESTED[flag]
+            result.setdefault(parent, {})[field] = split_list(given) if flag == "group_by" else value
+        elif flag == "drain":
+            result.setdefault("drain", {})
         else:
             result[_FIELDS[flag]] = value
     return result

@@ -22,8 +22,11 @@ DATA_WARNING = (
 )
 _INHERITED = (
     "image", "upgradeTool", "timeoutSeconds", "concurrency", "failureTolerate", "requireConfirmation", "verify",
+    "target", "allowQuorumLoss", "disruptionBudget",
 )  # fmt: skip
-"""The spec fields that a rollback takes over from the job that it undoes."""
+"""The spec fields that a rollback takes over from the job that it undoes. It neither waits for a window nor drains,
+because a broken node must be repaired now and may be unable to stop its Pods.
+"""
 _SUFFIX = "-rollback-"
 _GENERATED_LENGTH = 5
 

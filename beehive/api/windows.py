@@ -1,0 +1,96 @@
+"""Compute when a job's maintenance windows are open.
+
+A window opens and closes at the first moment at which the local clock shows that time or a later one. A time that
+daylight saving skips therefore means the moment of the change, and a time that occurs twice means its first occurrence.
+"""
+
+import bisect
+import math
+from collections.abc import Iterator, Mapping
+from datetime import date, datetime, time, timedelta
+from functools import cache, lru_cache
+from typing import NamedTuple
+from zoneinfo import ZoneInfo, available_timezones
+
+from beehive.api.limits import DAYS, MAX_WINDOW_EXCEPTIONS
+from beehive.api.nodeupgradejob import Window
+
+_DAY = timedelta(days=1)
+_LOOKAHEAD_DAYS = 7 * (MAX_WINDOW_EXCEPTIONS + 2)
+"""Enough days to find the next opening of a weekly window whose every exception is in use."""
+_MAX_OPEN_SECONDS = 8 * 86400.0
+"""Windows that follow each other without a gap for this long are treated as never closing."""
+
+
+class WindowState(NamedTuple):
+    """Whether a node is inside a window at some moment."""
+
+    is_open: bool
+    changes_at: float
+    """When `is_open` next changes, in seconds since the epoch. It is infinity if no change is in sight."""
+    problem: str = ""
+    """Why the node is in no window and never will be."""
+
+
+ALWAYS_OPEN = WindowState(True, math.inf)
+
+
+@cache
+def zone_names() -> frozenset[str]:
+    """Return the IANA time zone names. `localtime` is left out, because it differs between machines."""
+    return frozenset(available_timezones() - {"localtime"})
+
+
+def window_state(windows: tuple[Window, ...] | None, labels: Mapping[str, str] | None, now: float) -> WindowState:
+    """Return the state of these valid windows for a node with these labels."""
+    if not windows:
+        return ALWAYS_OPEN
+    values = tuple((labels or {}).get(one.time_zone_label) for one in windows)
+    return _state(windows, values, int(now // 60 * 60))
+
+
+@lru_cache(maxsize=1024)  # windows change on whole minutes, and a fleet has few zones
+def _state(windows: tuple[Window, ...], values: tuple[str | None, ...], now: int) -> WindowState:
+    zoned = [(window, _zone(window, value)) for window, value in zip(windows, values, strict=True)]
+    usable = [(window, ZoneInfo(name)) for window, name in zoned if name in zone_names()]
+    if not usable:
+        label = windows[0].time_zone_label
+        found = "is missing" if values[0] is None else "does not name a time zone"
+        return WindowState(False, math.inf, f"its label {label} {found}; set it to a zone such as Europe.Berlin")
+    moment: float = now
+    while moment < now + _MAX_OPEN_SECONDS:
+        periods = [next(_periods(window, zone, moment), (math.inf, math.inf)) for window, zone in usable]
+        ends = [end for start, end in periods if start <= moment]
+        if not ends:
+            return WindowState(True, moment) if moment > now else WindowState(False, min(periods)[0])
+        moment = max(ends)
+    return WindowState(True, now + _MAX_OPEN_SECONDS) if any(one.except_ for one in windows) else ALWAYS_OPEN
+
+
+def _zone(window: Window, label_value: str | None) -> str:
+    """Return the name of the window's zone for one node. It may be empty or invalid if it depends on a label."""
+    if label_value is not None:
+        return label_value.replace(".", "/")
+    return window.time_zone or ("" if window.time_zone_label else "UTC")
+
+
+def _periods(window: Window, zone: ZoneInfo, now: float) -> Iterator[tuple[float, float]]:
+    """Yield the start and end of each period of the window that ends after `now`, in order."""
+    first, excepted = datetime.fromtimestamp(now, zone).date() - _DAY, frozenset(window.except_ or ())
+    for day in (first + offset * _DAY for offset in range(_LOOKAHEAD_DAYS)):
+        if DAYS[day.weekday()] not in (window.days or DAYS) or day.isoformat() in excepted:
+            continue
+        start = _moment(day, window.start, zone)
+        end = _moment(day + _DAY if window.end < window.start else day, window.end, zone)
+        if start < end > now:
+            yield start, end
+
+
+def _moment(day: date, clock: str, zone: ZoneInfo) -> float:
+    """Return the first moment at which the zone's clock shows this day and `HH:MM`, or a later time."""
+    local = datetime.combine(day, time()) + timedelta(hours=int(clock[:2]), minutes=int(clock[3:]))
+    before_change, after_change = (int(local.replace(tzinfo=zone, fold=fold).timestamp()) for fold in (0, 1))
+    if before_change <= after_change:
+        return before_change
+    gap = range(after_change, before_change + 1)
+    return gap[bisect.bisect_left(gap, local, key=lambda at: datetime.fromtimestamp(at, zone).replace(tzinfo=None))]
