@@ -100,7 +100,7 @@ async def test_next_etcd_node_needs_a_probe_after_the_previous_one_has_ended(env
         await cluster.rest(5)
         probed()
         await cluster.rest(5)
-        await cluster.say("a", success())
+        await cluster.say("a", success(uid=cluster.store.jobs["north"].metadata.uid))
         await cluster.rest(60)
         assert phases(cluster.status()) == {"a": "Successful", "b": "Pending"}
         assert cluster.status().waiting == "b: waiting for the next probe of the etcd members"
