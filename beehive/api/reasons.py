@@ -54,6 +54,10 @@ REASONS: dict[str, Reason] = {
         SKIPPED, "The Node's labels changed, and the job's selector no longer selected it when it was due to start.",
         f"To include it again, restore its labels and {_RETRY}",
     ),
+    "VersionSkew": Reason(
+        SKIPPED, "The upgrade would skip a Kubernetes minor version, or take the node beyond the oldest API server.",
+        f"Upgrade the control plane, then {_RETRY} Go up one minor version per job, or set `allowVersionSkew: true`.",
+    ),
     "DuplicateIdentity": Reason(
         FAILURE, "Two hosts are connected with this node's certificate, usually because one was cloned from the other.",
         "On the copy, stop beehive-edge, delete /etc/beehive/pki and join under a name of its own. Two minutes later, "
@@ -110,6 +114,10 @@ REASONS: dict[str, Reason] = {
         FAILURE, "The Node could not be cordoned, so the node was not started.",
         "Check that the service account may patch Nodes (configs/rbac.yaml), and that no webhook rejects the patch. "
         f"Then {_RETRY}",
+    ),
+    "DrainFailed": Reason(
+        FAILURE, "Pods were still on the node after drain.timeoutSeconds. It was not upgraded, and is uncordoned.",
+        f"The message names the Pod and what held it. Fix that, then {_RETRY}",
     ),
     "TimedOut": Reason(
         UNKNOWN, "The node sent no report before its deadline (timeoutSeconds). A later report still counts.",

@@ -6,6 +6,8 @@ from beehive.api.limits import MAX_VERSION_LENGTH, VERSION
 
 _VERSION = re.compile(VERSION)
 _NUMBERS = re.compile(r"v?([0-9]{1,18})\.([0-9]{1,18})\.([0-9]{1,18})(?![0-9])")
+_DISTRIBUTION = re.compile(r"[-+](k3s[0-9]+|rke2r[0-9]+)\Z")
+_STANDARD_SUFFIX = re.compile(r"(?:-((?:alpha|beta|rc)[0-9]*(?:\.[0-9A-Za-z]{1,18})*))?(?:\+.*)?")
 
 
 def normalised(version: str) -> str:
@@ -23,9 +25,19 @@ def image_tag(version: str) -> str:
     return normalised(version).replace("+", "-")
 
 
+def canonical(version: str) -> str:
+    """Return the version as its program prints it. The image tag `v1.30.4-k3s1` becomes `v1.30.4+k3s1`."""
+    return _DISTRIBUTION.sub(r"+\1", normalised(version))
+
+
+def is_distribution(version: str) -> bool:
+    """Return whether this is a version of K3s or RKE2."""
+    return _DISTRIBUTION.search(version) is not None
+
+
 def same(one: str, other: str) -> bool:
-    """Return whether two versions are equal, ignoring a missing leading `v`."""
-    return normalised(one) == normalised(other)
+    """Return whether two versions are equal, ignoring a missing leading `v` and the spelling of an image tag."""
+    return one == other or canonical(one) == canonical(other)
 
 
 def agent_version(whole: str) -> str:
@@ -34,9 +46,24 @@ def agent_version(whole: str) -> str:
 
 
 def is_newer(one: str, other: str) -> bool:
-    """Return whether `one` is newer than `other` by major.minor.patch. Vendor suffixes have no order."""
+    """Return whether `one` is newer than `other`.
+
+    Alpha, beta and rc releases are ordered as in semantic versioning. Other suffixes and build metadata have no order.
+    """
     own, others = numbers(one), numbers(other)
-    return own is not None and others is not None and own > others
+    if own is None or others is None or own != others:
+        return own is not None and others is not None and own > others
+    own_rank, other_rank = _rank(one), _rank(other)
+    return own_rank is not None and other_rank is not None and own_rank > other_rank
+
+
+def _rank(version: str) -> tuple[bool, list[tuple[bool, int, str]]] | None:
+    """Return the key that orders the pre-releases and the release of one patch version, or None for a vendor's."""
+    found = _STANDARD_SUFFIX.fullmatch(_NUMBERS.sub("", canonical(version), count=1))
+    if not found:
+        return None
+    parts = found[1].split(".") if found[1] else []
+    return not parts, [(False, int(part), "") if part.isdigit() else (True, 0, part) for part in parts]
 
 
 def numbers(version: str) -> tuple[int, int, int] | None:

@@ -27,7 +27,7 @@ from beehive_cli.job_options import (
     where,
     yes,
 )
-from beehive_cli.job_spec_options import duration, joined, manifests_of, spec_options
+from beehive_cli.job_spec_options import duration, joined, manifests_of, moment, spec_options
 from beehive_cli.job_validate import validate
 from modules.console.job import actions, build, render
 from modules.console.job import logs as job_logs
@@ -127,11 +127,12 @@ def watch(name: str, timeout: float | None, require_all: bool, where: Cluster) -
 @spec_options
 @where
 @output
-def plan(output: str | None, where: Cluster, **flags: Any) -> None:
+@click.option("--at", default="", callback=moment, metavar="TIME", help="Plan for this time: 2027-01-02T22:00+01:00.")
+def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> None:
     """Show what a job would do, without creating it."""
     if output == "name":
         raise click.UsageError("a plan has no name; use -o wide, json or yaml")
-    plans = _previews(where, manifests_of("", flags))
+    plans = _previews(where, manifests_of("", flags), at)
     if output in ("json", "yaml"):
         plain = [job_plan.plain(expected) for expected in plans]
         show(plain[0] if len(plain) == 1 else {"items": plain}, output)
@@ -141,9 +142,9 @@ def plan(output: str | None, where: Cluster, **flags: Any) -> None:
     click.echo("Nothing was changed.")
 
 
-def _previews(where: Cluster, manifests: list[build.Manifest]) -> list[job_plan.Preview]:
+def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None = None) -> list[job_plan.Preview]:
     async def preview(jobs: Jobs) -> list[job_plan.Preview]:
-        return [await actions.preview(jobs, manifest, now()) for manifest in manifests]
+        return [await actions.preview(jobs, manifest, now() if at is None else at) for manifest in manifests]
 
     return where.do(preview)
 

@@ -1,5 +1,6 @@
 """The options and files from which `beehive job create` and `plan` build job manifests."""
 
+from datetime import datetime
 from typing import Any, BinaryIO, cast
 
 import click
@@ -10,6 +11,8 @@ from beehive.documents import DocumentError, read_text
 from beehive.errors import RejectedError
 from beehive_cli.job_options import lines
 from modules.console.job import build
+
+_YEARS = range(2000, 3000)
 
 
 def selector(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> dict[str, Any] | None:
@@ -30,6 +33,17 @@ def duration(_: click.Context, __: click.Parameter, value: str) -> float | None:
         return float(Duration.parse(value)) if value else None
     except ValueError as error:
         raise click.BadParameter(str(error)) from None
+
+
+def moment(_: click.Context, __: click.Parameter, value: str) -> float | None:
+    """Parse an ISO 8601 time. One without an offset is in this machine's time zone."""
+    try:
+        parsed = datetime.fromisoformat(value) if value else None
+    except ValueError:
+        raise click.BadParameter(f'"{value}" is not a time; write one like 2027-01-02T22:00+01:00') from None
+    if parsed and parsed.year not in _YEARS:
+        raise click.BadParameter(f"the year must be from {_YEARS[0]} to {_YEARS[-1]}")
+    return parsed.timestamp() if parsed else None
 
 
 def windows(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[dict[str, Any]] | None:

@@ -124,7 +124,8 @@ groups:
     expr: >-
       max(beehive_nodes{phase="InProgress"}) == 0
       and max(sum by (instance) (beehive_nodes{phase="Pending"})) > 0
-      and max(beehive_jobs{phase="InProgress"}) > max(beehive_jobs_suspended)
+      and max(beehive_jobs{phase="InProgress"}) >
+      max(beehive_jobs_suspended) + (max(beehive_jobs_outside_window) or vector(0))
     for: 1h
     labels: {severity: info}
     annotations:

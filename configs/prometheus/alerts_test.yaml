@@ -95,6 +95,16 @@ tests:
   - {expr: 'count(ALERTS{alertname="BeehiveJobStands",alertstate="firing"}) or vector(0)', eval_time: 70m, exp_samples: [{labels: '{}', value: 0}]}
   - {expr: 'count(ALERTS{alertname="BeehiveJobStands",alertstate="firing"})', eval_time: 90m, exp_samples: [{labels: '{}', value: 1}]}
 - interval: 1m
+  name: a job waits for its window
+  input_series:
+  - {series: 'beehive_jobs{phase="InProgress",instance="a"}', values: '1x120'}
+  - {series: 'beehive_jobs_suspended{instance="a"}', values: '0x120'}
+  - {series: 'beehive_jobs_outside_window{instance="a"}', values: '1x120'}
+  - {series: 'beehive_nodes{phase="Pending",reason="none",instance="a"}', values: '4x120'}
+  - {series: 'beehive_nodes{phase="InProgress",reason="none",instance="a"}', values: '0x120'}
+  promql_expr_test:
+  - {expr: 'count(ALERTS{alertname="BeehiveJobStands"}) or vector(0)', eval_time: 90m, exp_samples: [{labels: '{}', value: 0}]}
+- interval: 1m
   name: one failing job
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}

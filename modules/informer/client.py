@@ -18,7 +18,7 @@ import yarl
 from beehive.errors import UnavailableError
 from modules.informer.connection import Connection, explain, untrusted
 from modules.informer.deadline import CallDeadline, Check, LeaderUntil
-from modules.informer.responses import Reply, retry_after, warning_texts
+from modules.informer.responses import Reply, budget_cause, retry_after, warning_texts
 
 JSON = "application/json"
 JSON_PATCH = "application/json-patch+json"
@@ -173,7 +173,7 @@ class Client:
                 self._connection.renew(generation)
                 continue
             delay = max(0.05, reply.retry_after or 1.0)
-            if reply.status != 429 or loop.time() + delay >= limit.end():
+            if reply.status != 429 or loop.time() + delay >= limit.end() or budget_cause(reply):
                 return msgspec.structs.replace(reply, took=loop.time() - started)
             await anyio.sleep(delay)
 

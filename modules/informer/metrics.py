@@ -17,6 +17,7 @@ from beehive.api.nodeupgradejob import (
 )
 from beehive.api.reasons import NONE, bounded
 from beehive.api.tolerance import tolerance
+from beehive.api.windows import window_state
 from beehive.environment import from_rfc3339
 from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
 
@@ -25,6 +26,10 @@ LEASE = Metric(
 )
 JOBS = Metric("beehive_jobs", GAUGE, "Jobs by phase. `New` means that the job has not been reconciled yet", ("phase",))
 SUSPENDED = Metric("beehive_jobs_suspended", GAUGE, "Unfinished jobs that are suspended")
+OUTSIDE_WINDOW = Metric(
+    "beehive_jobs_outside_window", GAUGE,
+    "Unfinished jobs that are not suspended and whose maintenance windows are closed or depend on a Node label",
+)  # fmt: skip
 NODES = Metric(
     "beehive_nodes", GAUGE, "Node entries of all jobs, by phase and reason code",
     ("phase", "reason"),
@@ -40,7 +45,7 @@ SPENT = Metric(
 )  # fmt: skip
 UNANSWERED = Metric(
     "beehive_dispatch_unanswered_seconds", GAUGE,
-    "Age of the oldest assignment for which the node has sent no report yet, or 0 if there is none",
+    "Age of the oldest assignment for which the node has sent no report yet, less any drain timeout; otherwise 0",
 )  # fmt: skip
 CALLS = Metric(
     "beehive_api_calls", COUNTER, "Calls to kube-apiserver by verb and HTTP status. `none` means no response",
@@ -51,7 +56,7 @@ EVENTS_DROPPED = Metric(
     "beehive_kubernetes_events_dropped", COUNTER, "Kubernetes Events that could not be queued or written"
 )
 
-ALL = (LEASE, JOBS, SUSPENDED, NODES, BUDGET, SPENT, UNANSWERED, CALLS, CONTESTED, EVENTS_DROPPED)
+ALL = (LEASE, JOBS, SUSPENDED, OUTSIDE_WINDOW, NODES, BUDGET, SPENT, UNANSWERED, CALLS, CONTESTED, EVENTS_DROPPED)
 
 _JOB_PHASES = {NEW: "New", INIT: "Init", IN_PROGRESS: "InProgress", COMPLETED: "Completed", FAILURE: "Failure"}
 _NODE_PHASES = (PENDING, IN_PROGRESS, SUCCESSFUL, FAILURE, UNKNOWN, SKIPPED)
@@ -72,6 +77,12 @@ def by_phase(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
 def suspended(jobs: Iterable[NodeUpgradeJob]) -> float:
     """Count the unfinished jobs that are suspended."""
     return sum(job.spec.suspend and is_open(job) for job in jobs)
+
+
+def outside_window(jobs: Iterable[NodeUpgradeJob], now: float) -> float:
+    """Count the running jobs whose windows are not known to be open. Only a valid job gets past the phase New."""
+    running = (job for job in jobs if job.status.phase in (INIT, IN_PROGRESS) and not job.spec.suspend)
+    return sum(not window_state(job.spec.windows, None, now).is_open for job in running)
 
 
 class NodeCount:
@@ -126,14 +137,14 @@ def _oldest_open(jobs: Iterable[NodeUpgradeJob]) -> Sequence[NodeUpgradeJob]:
 
 def unanswered(jobs: Iterable[NodeUpgradeJob], now: float) -> float:
     """Return the age in seconds of the oldest InProgress entry that has no report. `now` is wall-clock time."""
-    assigned_at = [
-        entry.since
+    assigned = {
+        (entry.since, job.spec.drain.timeout_seconds if job.spec.drain else 0)
         for job in jobs
         if is_open(job) and job.status.in_progress
         for entry in job.status.node_status or ()
         if entry.phase == IN_PROGRESS and entry.revision == 0 and not entry.action_flow and entry.since
-    ]
+    }
     try:
-        return max(0.0, now - from_rfc3339(min(assigned_at))) if assigned_at else 0.0
+        return max([0.0, *(now - from_rfc3339(since) - drain for since, drain in assigned)])
     except (ValueError, OverflowError):
         return 0.0

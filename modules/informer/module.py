@@ -13,6 +13,8 @@ from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.inbox import fail
 from beehive.message import Envelope, Event
+from beehive.messages.apiserver import GetServerVersion
+from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods
 from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
     DeleteJob,
@@ -46,6 +48,7 @@ from modules.informer.cache import Change, Gone
 from modules.informer.client import Client
 from modules.informer.config import Config, checked
 from modules.informer.connection import Connection
+from modules.informer.evictions import check_drain_access, evict_pod, list_node_pods
 from modules.informer.foreign_writers import ForeignWriters, warning
 from modules.informer.kinds import JOBS, NODES, SecretDigest, secrets_in
 from modules.informer.leader_election import LeaderElector
@@ -55,6 +58,7 @@ from modules.informer.node_lookups import get_node_lease, list_pods
 from modules.informer.patcher import Patcher
 from modules.informer.recorder import Recorder
 from modules.informer.reflector import Reflector
+from modules.informer.server_version import get_server_version
 from modules.informer.uncached import UncachedObjects
 
 _WRITE_DRAIN_TIMEOUT = 5.0
@@ -78,6 +82,10 @@ class Informer:
         PutSecret,
         GetNodeLease,
         ListPods,
+        GetServerVersion,
+        CheckDrainAccess,
+        ListNodePods,
+        EvictPod,
         RecordEvent,
         Draining,
     )
@@ -171,6 +179,10 @@ class _Run:
             PutSecret: lambda request, _: others.put_secret(request),
             GetNodeLease: lambda request, _: get_node_lease(client, request),
             ListPods: lambda request, _: list_pods(client, request),
+            GetServerVersion: lambda request, _: get_server_version(client),
+            CheckDrainAccess: lambda request, _: check_drain_access(client),
+            ListNodePods: lambda request, _: list_node_pods(client, request),
+            EvictPod: lambda request, _: evict_pod(client, request, leader_until),
         }
         self._reachable = True
 

@@ -43,6 +43,7 @@ class JobMonitor:
         of_jobs: dict[Metric, Callable[[tuple[NodeUpgradeJob, ...]], Values | float]] = {
             declared.JOBS: declared.by_phase,
             declared.SUSPENDED: declared.suspended,
+            declared.OUTSIDE_WINDOW: lambda jobs: declared.outside_window(jobs, self._environment.now()),
             declared.NODES: count,
             declared.BUDGET: declared.budgets,
             declared.SPENT: declared.spent,

@@ -78,6 +78,13 @@ def status_of(body: bytes) -> Status:
         return _NO_STATUS
 
 
+def budget_cause(reply: Reply) -> str:
+    """Return which PodDisruptionBudget refused an eviction, or an empty string. That 429 is not a rate limit."""
+    details = status_of(reply.body).details
+    causes = details.causes if details and details.causes else ()
+    return next((cause.message for cause in causes if cause.reason == "DisruptionBudget"), "")
+
+
 def _invalid(reply: Reply) -> Conflict | Rejected:
     """Classify a 422 response by its causes.
 

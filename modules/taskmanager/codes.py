@@ -15,6 +15,7 @@ NOT_CONNECTED, NOT_READY = "NotConnected", "NotReady"
 BUDGET_EXCEEDED, CORDON_FAILED, TIMED_OUT = "BudgetExceeded", "CordonFailed", "TimedOut"
 WAITING, QUORUM_AT_RISK = "WaitingConfirmation", "QuorumAtRisk"
 DUPLICATE_IDENTITY, NO_LONGER_SELECTED = "DuplicateIdentity", "NoLongerSelected"
+DRAIN_FAILED, VERSION_SKEW = "DrainFailed", "VersionSkew"
 BUSY = "Busy"
 """The code of a Pending entry whose node is busy with another attempt. The entry's `reason` names that attempt."""
 CANCELLING = "Cancelling"
@@ -27,7 +28,7 @@ AFTER_SUCCESS = frozenset({VERIFYING, ROLLBACK_REQUESTED, ROLLING_BACK})
 NODE_UNHEALTHY, ROLLBACK_UNSUPPORTED = "NodeUnhealthy", "RollbackUnsupported"
 INVALID, NOTHING_SELECTED = "Invalid", "NothingSelected"
 
-RETRIED = frozenset({BUDGET_EXCEEDED, NOT_CONNECTED, NOT_READY, NO_LONGER_SELECTED})
+RETRIED = frozenset({BUDGET_EXCEEDED, NOT_CONNECTED, NOT_READY, VERSION_SKEW, NO_LONGER_SELECTED})
 """The codes of the Skipped entries that `spec.retry` runs again. Failure and Unknown entries are always retried."""
 
 _SKIPS = frozenset({ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED})
@@ -46,6 +47,8 @@ _CONTROLLERS = frozenset(
         NOT_READY,
         BUDGET_EXCEEDED,
         CORDON_FAILED,
+        DRAIN_FAILED,
+        VERSION_SKEW,
         TIMED_OUT,
         DUPLICATE_IDENTITY,
         ROLLBACK_UNSUPPORTED,

@@ -76,6 +76,8 @@ nodeSelector: {}
 allowEdgeNodes: false
 # Lets Beehive list the Pods of all namespaces, which jobs with spec.verify.pods need. A Pod's spec may contain secrets.
 allowPodVerification: false
+# Lets Beehive list and evict the Pods of all namespaces, which jobs with spec.drain need.
+allowDrain: false
 # Affinity of the Pods. The rule against edge nodes is added to each required node selector term.
 affinity: {}
 # More environment variables of the container, such as HTTPS_PROXY: [{ name: …, value: … }], or with valueFrom.

@@ -21,11 +21,13 @@ from beehive.api.nodeupgradejob import (
 )  # fmt: skip
 from beehive.api.selection import selected
 from beehive.api.tolerance import tolerance
+from beehive.api.validate import problems
 from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.tasks import FEATURES
 from modules.console.job.explain import tolerates
+from modules.console.job.plan_rules import WindowPreview, rule_remarks, window_preview, with_rules, without_rules
 from modules.console.output import hanging_indent, wrapped
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, begins, plan
 from modules.taskmanager.cloud.plan.hold import is_copy
@@ -52,6 +54,7 @@ class Preview(Struct, frozen=True):
     selected: int
     groups: tuple[Group, ...]
     remarks: tuple[str, ...] = ()
+    window: WindowPreview = WindowPreview()
 
     @property
     def upgraded(self) -> int:
@@ -59,19 +62,33 @@ class Preview(Struct, frozen=True):
         return sum(len(group.nodes) for group in self.groups if group.phase == IN_PROGRESS)
 
 
-def preview(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], now: float) -> Preview:
+def preview(
+    job: NodeUpgradeJob,
+    others: Sequence[NodeUpgradeJob],
+    nodes: Mapping[str, Node],
+    now: float,
+    api_server: str | None = None,
+) -> Preview:
     """Run the planner on the job, assuming that every node is connected, as only CloudHub knows which are.
 
-    Raise RejectedError if the planner would reject the job.
+    `api_server` is the API server's version, if known. Raise RejectedError if the planner would reject the job.
     """
     other_jobs = [one for one in others if one.metadata.name != job.metadata.name]
-    status = _all_at_once(job, other_jobs, nodes, now)
+    if errors := problems(job.spec):
+        raise RejectedError(f"The job would be rejected: {'; '.join(errors)}")
+    status = _all_at_once(without_rules(job), other_jobs, nodes, now)
     accepted = condition(status.conditions or (), ACCEPTED)
     if accepted and accepted.status == "False":
         raise RejectedError(f"The job would be rejected: {accepted.message}")
+    status = with_rules(status, job, nodes, now, api_server)
+    window = window_preview(job, [nodes.get(entry.node_name) for entry in status.node_status or ()], now)
     warnings = (*spec_warnings(job.spec), *selector_warnings(job.spec, nodes))
-    remarks = (*_remarks(job, exists=len(other_jobs) < len(others)), *(f"Warning: {one}" for one in warnings))
-    return Preview(job, status.total, _grouped(status, job, other_jobs, nodes), remarks)
+    remarks = (
+        *rule_remarks(job, status, nodes, window),
+        *_remarks(job, exists=len(other_jobs) < len(others)),
+        *(f"Warning: {one}" for one in warnings),
+    )
+    return Preview(job, status.total, _grouped(status, job, other_jobs, nodes), remarks, window)
 
 
 def _all_at_once(
@@ -82,7 +99,7 @@ def _all_at_once(
     spec = msgspec.structs.replace(job.spec, concurrency=MAX_CONCURRENCY, suspend=False)
     jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec))}
     fleet = Fleet(online=dict.fromkeys(nodes, False), open_since=1.0, features=dict.fromkeys(nodes, FEATURES))
-    updates = PendingUpdates(digests={_UID: {}}, pod_access={_UID: ""})  # a preview assumes that lookups succeed
+    updates = PendingUpdates(digests={_UID: {}}, pod_access={_UID: ""}, drain_access={_UID: ""})  # lookups succeed
     while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):
         # The selector may use the etcd label, so both are removed once Init has selected the nodes.
         unselective = msgspec.structs.replace(spec, label_selector=None)
@@ -184,4 +201,5 @@ def plain(expected: Preview) -> dict[str, object]:
             {"outcome": _OUTCOMES[one.phase], "reason": one.why, "nodes": list(one.nodes)} for one in expected.groups
         ],
         "remarks": list(expected.remarks),
+        "window": msgspec.structs.asdict(expected.window),
     }

@@ -161,7 +161,7 @@ class Dispatcher:
         entry = state.entry(message.node) if state else None
         running = entry is not None and entry.phase == IN_PROGRESS and entry.attempt == report.attempt
         left = (
-            lease(state.job, entry, self._environment.now())
+            lease(state.job, entry, self._environment.now(), self._cache.nodes.get(message.node))
             if state and entry and running and not state.job.spec.abort
             else 0
         )

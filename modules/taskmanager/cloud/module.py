@@ -13,6 +13,8 @@ from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Lagged, Message
+from beehive.messages.apiserver import GetServerVersion
+from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline, PostResult, SendToNode
 from beehive.messages.images import LookUpDigests
@@ -57,7 +59,7 @@ class CloudTaskManager:
     sends: Kinds = (SendToNode, PostResult, RecordEvent, *_RESULTS)
     asks: Kinds = (
         ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests, GetNodeLease, ListPods,
-        DeleteJob,
+        DeleteJob, GetServerVersion, CheckDrainAccess, ListNodePods, EvictPod,
     )  # fmt: skip
 
     def __init__(self, config: CloudConfig, environment: Environment) -> None:

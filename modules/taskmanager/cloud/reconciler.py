@@ -20,6 +20,7 @@ from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.cordons import CordonReconciler
 from modules.taskmanager.cloud.digest_resolver import DigestResolver
 from modules.taskmanager.cloud.dispatcher import Dispatcher
+from modules.taskmanager.cloud.drainer import Drainer
 from modules.taskmanager.cloud.event_recorder import EventRecorder
 from modules.taskmanager.cloud.finalizer import FinalizerWriter
 from modules.taskmanager.cloud.job_state import JobErrorBoundary, JobState, PendingReport
@@ -38,15 +39,19 @@ from modules.taskmanager.cloud.report_handler import ReportHandler
 from modules.taskmanager.cloud.requests import (
     AsyncRequests,
     DigestsFound,
+    DrainAccessChecked,
+    DrainPolled,
     JobsListed,
     JobWritten,
     NodeInspected,
     NodeWritten,
     PodsListed,
     Response,
+    ServerVersionRead,
     StatusWritten,
 )
 from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.server_version import ServerVersion
 from modules.taskmanager.cloud.ttl import delete_expired
 from modules.taskmanager.cloud.verifier import Verifier
 from modules.taskmanager.cloud.yielder import Yielder
@@ -73,7 +78,9 @@ class Reconciler:
         self.dispatcher = Dispatcher(endpoint, self.cache, environment, metrics, self._yielder)
         self._pods = PodBaseline(self.cache, self.requests, self.timer, environment)
         self._cordons = CordonReconciler(self.cache, self.requests, self.timer, config, environment, self._pods)
-        self._preparations = Preparations((self._pods, self._cordons), self.cache, environment)
+        self._drainer = Drainer(self.cache, self.requests, self.timer, environment)
+        self._preparations = Preparations((self._pods, self._cordons, self._drainer), self.cache, environment)
+        self._server_version = ServerVersion(self.requests, self.timer)
         self.verifier = Verifier(self.cache, self.requests, self.timer, self._boundary, environment)
         self._orphans = OrphanRecorder(self.cache, self._cordons, self.dispatcher, self.requests)
         self.handler = ReportHandler(
@@ -140,20 +147,32 @@ class Reconciler:
                 if self._finalizers.waits or self._preparations.awaits_later_step(result.node, self._cordons):
                     self.timer.soon()
                 return
-            case DigestsFound():
-                self._lookups.handle_response(result)
             case NodeInspected():
                 self.verifier.handle_response(result)
                 self._reconcile_when_writable(self.cache.states.get(result.uid))
                 return
-            case PodsListed():
-                self._pods.handle_response(result)
             case JobsListed():
                 await self.handler.handle_list(result)
-            case _:
+            case StatusWritten() | JobWritten():
                 if state := self.cache.states.get(result.uid):
                     await self._written(state, result)
+            case _:
+                self._record(result)
         self.timer.soon()
+
+    def _record(self, result: DigestsFound | PodsListed | DrainAccessChecked | DrainPolled | ServerVersionRead) -> None:
+        """Record a response on which only the next reconcile acts."""
+        match result:
+            case DigestsFound():
+                self._lookups.handle_response(result)
+            case PodsListed():
+                self._pods.handle_response(result)
+            case DrainAccessChecked():
+                self._drainer.handle_access(result)
+            case DrainPolled():
+                self._drainer.handle_response(result)
+            case ServerVersionRead():
+                self._server_version.handle_response(result)
 
     def job_changed(self, job: NodeUpgradeJob) -> None:
         """Cache a changed job and schedule a reconcile, unless the change is probably the controller's own write."""
@@ -225,6 +244,8 @@ class Reconciler:
             self._preparations.assign()  # the planner must know that no overdue assignment was dispatched
         planned = await self._plan()
         self.timer.plan_at = planned.requeue_at
+        if planned.needs_api_server_version:
+            self._server_version.refresh()
         await self._yielder.pause()
         for uid, status in planned.statuses.items():
             self.dispatcher.assume_started(self.cache.states[uid])
@@ -259,6 +280,9 @@ class Reconciler:
             observations=self.verifier.reconcile(),
             outages=self.verifier.outages,
             pod_access=self._pods.check_access(),
+            drain_access=self._drainer.check_access(),
+            failed_drains=self._drainer.failures(),
+            api_server_version=self._server_version.current(),
         )
         one = Planner(cache.jobs(), cache.nodes, cache.fleet(), updates, self._environment.now())
         for step, job in one.steps():
@@ -324,6 +348,13 @@ class Reconciler:
         if resend_at := await self.dispatcher.request_rollbacks(self.timer.now):
             self.timer.soon(resend_at)
         await self._orphans.acknowledge_recorded()
+        await self._cancel(planned)
+
+    async def _cancel(self, planned: Plan) -> None:
+        """Cancel the nodes whose window has closed, and those of aborted and deleted jobs."""
+        for one in planned.outside_window:
+            if (state := self.cache.states.get(one.uid)) and (entry := state.entry(one.node)):
+                await self.dispatcher.cancel(state, entry, "the maintenance window has closed")
         for state in list(self.cache.states.values()):
             if state.stopped:
                 why = "the job is being deleted" if state.deleting else "the job was aborted"
@@ -341,7 +372,7 @@ class Reconciler:
         if entry.phase == IN_PROGRESS and key == (owner.uid, owner.attempt) == (state.uid, entry.attempt):
             command = None
             with self._boundary.job(state):
-                command = start_task(state.job, entry, self._environment.now())
+                command = start_task(state.job, entry, self._environment.now(), self.cache.nodes.get(node))
             if command is not None:
                 await self.dispatcher.start(state, entry, command)
 

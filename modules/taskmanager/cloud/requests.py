@@ -52,13 +52,20 @@ class AsyncRequests:
     async def _ask(self, request: Request[R], then: Callable[[R | Unreachable, float], Command]) -> None:
         loop = asyncio.get_running_loop()
         began = loop.time()
-        answer: R | Unreachable
+        answer = await self.response(request)
+        await self.deliver(then(answer, loop.time() - began))
+
+    async def response(self, request: Request[R]) -> R | Unreachable:
+        """Send a request and wait for its response. Only background work may call this."""
         try:
-            answer = await self._endpoint.ask(request, self._timeout)
+            return await self._endpoint.ask(request, self._timeout)
         except (RequestTimeoutError, PeerFailedError, UndeliverableError) as error:
-            answer = Unreachable(str(error))
+            return Unreachable(str(error))
+
+    async def deliver(self, result: Command) -> None:
+        """Put the result of background work into the controller's inbox."""
         try:
-            await self._endpoint.send(then(answer, loop.time() - began), _DELIVERY_TIMEOUT)
+            await self._endpoint.send(result, _DELIVERY_TIMEOUT)
         except UndeliverableError:
             return  # the inbox is closed because the module is stopping
 
@@ -130,4 +137,35 @@ class PodsListed(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.
     answer: Pods | Rejected | Unreachable
 
 
-Response: TypeAlias = StatusWritten | JobWritten | NodeWritten | DigestsFound | JobsListed | NodeInspected | PodsListed
+class DrainAccessChecked(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.drain-access-checked"):
+    """The response to a CheckDrainAccess. If it is lost, a restart repeats the check."""
+
+    term: int
+    uid: str
+    answer: Rejected | Unreachable | None
+
+
+class DrainPolled(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.drain-polled"):
+    """The result of listing a node's Pods and evicting them. If it is lost, a restart lists them again."""
+
+    term: int
+    node: str
+    began_at: float
+    """When the drain began, which tells it from a later drain of the node."""
+    obstacle: str
+    """What the drain waits for, or an empty string if the Pods are gone."""
+    is_certain: bool
+    """Whether the API server responded. A drain does not time out during an outage."""
+
+
+class ServerVersionRead(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.server-version-read"):
+    """The response to a GetServerVersion. If it is lost, a restart repeats the request."""
+
+    term: int
+    answer: str | Unreachable
+
+
+Response: TypeAlias = (
+    StatusWritten | JobWritten | NodeWritten | DigestsFound | JobsListed | NodeInspected | PodsListed
+    | DrainAccessChecked | DrainPolled | ServerVersionRead
+)  # fmt: skip

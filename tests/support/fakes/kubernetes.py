@@ -13,6 +13,8 @@ from beehive.api.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeStat
 from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.environment import Environment, rfc3339
 from beehive.message import Envelope
+from beehive.messages.apiserver import GetServerVersion
+from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods
 from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
     Conflict,
@@ -157,6 +159,10 @@ class MemoryInformer:
         PatchNodeCondition,
         GetNodeLease,
         ListPods,
+        GetServerVersion,
+        CheckDrainAccess,
+        ListNodePods,
+        EvictPod,
     )
     sends = (JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, ApiReachabilityChanged)
     asks = ()
@@ -184,6 +190,8 @@ class MemoryInformer:
             endpoint.reply(envelope, body.node in self.store.leases)
         elif isinstance(body, ListPods):
             endpoint.reply(envelope, self.store.list_pods(body))
+        elif isinstance(body, GetServerVersion | CheckDrainAccess | ListNodePods | EvictPod):
+            raise NotImplementedError("no scenario drains a node or changes a Kubernetes version")
         elif isinstance(body, DeleteJob):
             endpoint.reply(envelope, self.store.deleted(body))
         else:

@@ -3,14 +3,16 @@
 import math
 from collections.abc import Mapping
 
+from beehive.api.node import Node
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE, DEFAULT_TIMEOUT, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.version import normalised
+from beehive.api.version import canonical
 from beehive.messages.tasks import CancelTask, RollBackTask, StartTask, TaskSpec
 from modules.taskmanager.cloud.plan.deadline import deadline
+from modules.taskmanager.cloud.plan.windows import seconds_left
 
 
-def start_task(job: NodeUpgradeJob, entry: NodeEntry, now: float) -> StartTask:
-    """Build the command that starts or continues an attempt. Its lease is the time left until the node's deadline.
+def start_task(job: NodeUpgradeJob, entry: NodeEntry, now: float, node: Node | None = None) -> StartTask:
+    """Build the command that starts or continues an attempt. `node` gives the time zone of the job's windows.
 
     The lease is rounded down to tenths of a second, so that nodes that start together get identical commands, which
     CloudHub encodes only once.
@@ -20,7 +22,7 @@ def start_task(job: NodeUpgradeJob, entry: NodeEntry, now: float) -> StartTask:
         uid=job.metadata.uid,
         attempt=entry.attempt,
         spec=task_spec(job.spec, job.status.digests, entry.node_name),
-        lease_seconds=math.floor(10 * lease(job, entry, now)) / 10,
+        lease_seconds=math.floor(10 * lease(job, entry, now, node)) / 10,
     )
 
 
@@ -42,9 +44,9 @@ def cancel_task(job: str, uid: str, attempt: int, reason: str) -> CancelTask:
     return CancelTask(job=job, uid=uid, attempt=attempt, reason=reason)
 
 
-def lease(job: NodeUpgradeJob, entry: NodeEntry, now: float) -> float:
-    """Return the seconds in which the node may still begin `Upgrade`, or 0.0 after its deadline."""
-    return max(0.0, deadline(entry, job.spec) - now)
+def lease(job: NodeUpgradeJob, entry: NodeEntry, now: float, node: Node | None = None) -> float:
+    """Return the seconds in which the node may still begin `Upgrade`: until its deadline or the end of its window."""
+    return max(0.0, min(deadline(entry, job.spec) - now, seconds_left(job, node, now)))
 
 
 def task_spec(spec: NodeUpgradeJobSpec, digests: Mapping[str, str] | None = None, node: str = "") -> TaskSpec:
@@ -55,7 +57,7 @@ def task_spec(spec: NodeUpgradeJobSpec, digests: Mapping[str, str] | None = None
     pins = spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}
     pins = pins or dict(digests or {})
     return TaskSpec(
-        version=normalised(spec.version_for(node)),
+        version=canonical(spec.version_for(node)),
         image=spec.image or DEFAULT_IMAGE,
         digests=pins or None,
         check_items=spec.check_items or (),

@@ -19,6 +19,7 @@ from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.gates import ended, offline, on_offline, supports_rollback
 from modules.taskmanager.cloud.plan.model import End, PlanContext
+from modules.taskmanager.cloud.plan.windows import window_of
 
 DEFAULT_CONFIRMATION_SECONDS = 3600
 """Seconds that a node is assumed to wait for its administrator's confirmation if it reported no limit."""
@@ -45,13 +46,36 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
         if not entry.revision and isinstance(decision := supports_rollback(job, entry, context), End):
             entries[index] = ended(entry, decision, context.now)  # an older agent has connected since the assignment
             continue
-        at = max(deadline(entry, job.spec), fleet.open_since + fleet.offline_after)
+        entries[index] = _failed_drain(job, entry, context) or _expired(job, entry, context)
+
+
+def _failed_drain(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry | None:
+    obstacle = context.updates.failed_drains.get((job.metadata.uid, entry.node_name, entry.attempt))
+    if obstacle is None or job.spec.drain is None or job.spec.abort or entry.action_flow:
+        return None
+    reason = codes.one_line(f"not drained within {job.spec.drain.timeout_seconds} s: {obstacle}")
+    return moved(entry, context.now, FAILURE, codes.DRAIN_FAILED, reason)
+
+
+def _expired(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:
+    """Return the entry as it is, or as it becomes once it is overdue.
+
+    A node whose window closed before it finished any action is requeued rather than failed: at once if it was still
+    being prepared, and otherwise at its deadline, in case it does not respond to the cancel. So is a node whose drain
+    an abort has stopped.
+    """
+    name, at = entry.node_name, context.fleet.open_since + context.fleet.offline_after
+    unprepared = context.updates.cordoned_at.get(name) == math.inf
+    is_closed = not window_of(job, context.nodes.get(name), context.now).is_open
+    is_cut_short = not entry.action_flow and (is_closed or (unprepared and job.spec.abort and bool(job.spec.drain)))
+    if not (is_cut_short and unprepared):
+        at = max(at, deadline(entry, job.spec))
         if at <= context.now:
             at = _since_cordon(entry, job.spec, context)
-        if at <= context.now:
-            entries[index] = _overdue(entry, job.spec, context)
-        else:
-            context.requeue_times.append(at)
+    if at > context.now:
+        context.requeue_times.append(at)
+        return entry
+    return moved(entry, context.now, PENDING) if is_cut_short else _overdue(entry, job.spec, context)
 
 
 def _since_cordon(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> float:

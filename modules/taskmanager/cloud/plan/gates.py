@@ -22,9 +22,12 @@ from beehive.api.selection import matches
 from beehive.api.version import is_newer, same
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
 from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.etcd import keeps_etcd_quorum, one_etcd_node_at_a_time
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, Gate, PlanContext, Wait
+from modules.taskmanager.cloud.plan.version_skew import keeps_version_skew
+from modules.taskmanager.cloud.plan.windows import in_window
 
 BUSY_RETRY_SECONDS = 30.0
 """Seconds after which a busy node is tried again if it has not reported that it is free."""
@@ -116,10 +119,13 @@ GATES: tuple[Gate, ...] = (
     not_backing_off,
     still_selected,
     eligible,
+    in_window,
     reachable,
     one_host,
     supports_rollback,
     not_wanted_by_older_job,
+    keeps_version_skew,
+    within_disruption_budget,
     one_etcd_node_at_a_time,
     keeps_etcd_quorum,
 )

@@ -1,7 +1,7 @@
 """The planner's input and output types."""
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import TypeAlias
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from typing import Any, TypeAlias, TypeVar, cast
 
 from msgspec import Struct
 
@@ -9,6 +9,8 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport
+
+T = TypeVar("T")
 
 
 class Fleet(Struct, frozen=True):
@@ -84,6 +86,12 @@ class PendingUpdates(Struct, frozen=True):
     """The periods in which no leader could see the API server, oldest first. A current outage ends at infinity."""
     pod_access: Mapping[str, str] = {}
     """By UID of a new job that verifies Pods, why Beehive may not list them, or an empty string if it may."""
+    drain_access: Mapping[str, str] = {}
+    """By UID of a new job that drains, why Beehive may not evict Pods, or an empty string if it may."""
+    failed_drains: Mapping[tuple[str, str, int], str] = {}
+    """By job UID, node and attempt, what was in the way when the drain timed out."""
+    api_server_version: str | None = None
+    """The API server's version, or None if it has not been read recently."""
 
 
 class Start(Struct, frozen=True):
@@ -102,6 +110,9 @@ class Plan(Struct, frozen=True):
     start: tuple[Start, ...]
     requeue_at: float | None
     """When the plan next changes through time alone, in seconds since the epoch, or None if it never does."""
+    outside_window: tuple[Start, ...] = ()
+    """The stored assignments whose window has closed. They are cancelled instead of started."""
+    needs_api_server_version: bool = False
 
 
 class Holder(Struct, frozen=True):
@@ -127,6 +138,15 @@ class PlanContext:
         """By UID of each job to be planned, its entries with the pending reports merged in."""
         self.requeue_times: list[float] = []
         """The times, in seconds since the epoch, at which the plan changes without any new input."""
+        self.needs_api_server_version = False
+        """Whether a gate has used the API server's version, or is waiting for it."""
+        self._computed: dict[Hashable, Any] = {}
+
+    def once(self, key: Hashable, compute: Callable[[], T]) -> T:
+        """Return a value that is computed at most once in this pass, so that no gate scans the fleet per node."""
+        if key not in self._computed:
+            self._computed[key] = compute()
+        return cast("T", self._computed[key])
 
     def taken_by_other(self, node: str, job: NodeUpgradeJob) -> str:
         """Return the name of another job that has this node InProgress, or an empty string."""

@@ -59,12 +59,15 @@ def next_status(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
 def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     digests = context.updates.digests.get(job.metadata.uid)
     pod_access = context.updates.pod_access.get(job.metadata.uid)
-    if (registry_to_query(job) and digests is None) or (needs_pod_access(job) and pod_access is None):
+    drain_access = context.updates.drain_access.get(job.metadata.uid)
+    unchecked = (needs_pod_access(job) and pod_access is None) or (needs_drain_access(job) and drain_access is None)
+    if unchecked or (registry_to_query(job) and digests is None):
         return job.status
     errors = problems(job.spec) or (
         [f"spec.imageDigestGatter.registryAPI: {digests}"] if isinstance(digests, str) else []
     )
     errors += [f"spec.verify.pods: {pod_access}"] if pod_access else []
+    errors += [f"spec.drain: {drain_access}"] if drain_access else []
     names = () if errors else selected(job.spec, context.nodes)
     if len(names) > MAX_NODES:
         errors = [f"spec.labelSelector: {len(names)} nodes; a job has at most {MAX_NODES}; split it into several jobs"]
@@ -97,6 +100,11 @@ def registry_to_query(job: NodeUpgradeJob) -> RegistryAPI | None:
 def needs_pod_access(job: NodeUpgradeJob) -> bool:
     """Return whether the job is new and verifies Pods, so that the permission to list them must be checked first."""
     return job.spec.verification().pods and begins(job) and not job.metadata.deletion_timestamp
+
+
+def needs_drain_access(job: NodeUpgradeJob) -> bool:
+    """Return whether the job is new and drains, so that the permission to evict Pods must be checked first."""
+    return job.spec.drain is not None and begins(job) and not job.metadata.deletion_timestamp
 
 
 def begins(job: NodeUpgradeJob) -> bool:
@@ -147,9 +155,9 @@ def _on_hold(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
 
 
 def _delayed(entries: Sequence[NodeEntry], context: PlanContext) -> list[Note]:
-    """Return a note for each assigned node that is waiting for a failing preparation step."""
+    """Return a note for each assigned node that is waiting for a drain or a failing preparation step."""
     why = context.updates.delayed
-    unstarted = (one.node_name for one in entries if one.phase == IN_PROGRESS and not one.revision)
+    unstarted = (one.node_name for one in entries if one.phase == IN_PROGRESS and not one.action_flow)
     return [Note(node, why[node]) for node in unstarted if node in why] if why else []
 
 

@@ -1,5 +1,6 @@
 """Plan all jobs, oldest first, so that a newer job sees which nodes the older ones have claimed."""
 
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import product
 
@@ -10,6 +11,7 @@ from modules.taskmanager.cloud.plan.entries import entries_of
 from modules.taskmanager.cloud.plan.model import Fleet, Holder, PendingUpdates, Plan, PlanContext, Start
 from modules.taskmanager.cloud.plan.phases import begins, next_status
 from modules.taskmanager.cloud.plan.reports import merged_entries
+from modules.taskmanager.cloud.plan.windows import window_of
 from modules.taskmanager.codes import AFTER_SUCCESS
 
 
@@ -42,6 +44,7 @@ class Planner:
         self._context = PlanContext(nodes, fleet, updates, now)
         self._statuses: dict[str, JobStatus] = {}
         self._start: list[Start] = []
+        self._outside_window: list[Start] = []
 
     def steps(self) -> Iterator[tuple[Callable[[NodeUpgradeJob], None], NodeUpgradeJob]]:
         """Return (step, job) pairs in the order to run them. All jobs claim their nodes before the first is planned."""
@@ -52,7 +55,11 @@ class Planner:
 
     def result(self) -> Plan:
         """Return the plan that the steps produced."""
-        return Plan(self._statuses, tuple(self._start), min(self._context.requeue_times, default=None))
+        requeue_at, needs_version = (
+            min(self._context.requeue_times, default=None),
+            self._context.needs_api_server_version,
+        )
+        return Plan(self._statuses, tuple(self._start), requeue_at, tuple(self._outside_window), needs_version)
 
     def _merge_reports(self, job: NodeUpgradeJob) -> None:
         """Merge the job's pending reports, unless the job cannot be written now or is being deleted."""
@@ -78,10 +85,23 @@ class Planner:
             _claim(self._context.taken, self._nodes_in(IN_PROGRESS, job), job)
 
     def _claim_pending(self, job: NodeUpgradeJob) -> None:
-        """Register the job's interest in its Pending nodes or, before Init, in the nodes that it would select."""
-        if not (job.spec.suspend or job.spec.abort or job.metadata.deletion_timestamp):
-            names = selected(job.spec, self._context.nodes) if begins(job) else self._nodes_in(PENDING, job)
-            _claim(self._context.wanted, names, job)
+        """Register the job's interest in its Pending nodes or, before Init, in the nodes that it would select.
+
+        A job that waits for a window claims nothing, so that an urgent job need not wait for that window too.
+        """
+        if job.spec.suspend or job.spec.abort or job.metadata.deletion_timestamp:
+            return
+        names = selected(job.spec, self._context.nodes) if begins(job) else self._nodes_in(PENDING, job)
+        if job.spec.windows and not begins(job):
+            names = [name for name in names if self._is_in_window(job, name)]
+        _claim(self._context.wanted, names, job)
+
+    def _is_in_window(self, job: NodeUpgradeJob, node: str) -> bool:
+        """Return whether the node's window is open, and plan again when it closes."""
+        state = window_of(job, self._context.nodes.get(node), self._context.now)
+        if state.is_open and state.changes_at < math.inf:
+            self._context.requeue_times.append(state.changes_at)
+        return state.is_open
 
     def _nodes_in(self, phase: str, job: NodeUpgradeJob) -> list[str]:
         """Return the nodes in this phase, according to the stored status or any unanswered write."""
@@ -107,7 +127,8 @@ class Planner:
             adopted = entry.attempt > 0  # otherwise another controller assigned it, and it must be adopted first
             unfinished = entry.phase == IN_PROGRESS and entry.reason_code not in AFTER_SUCCESS
             if unfinished and adopted and (entry.node_name, entry.attempt) not in closed:
-                self._start.append(Start(uid, entry.node_name, entry.attempt))
+                is_open = not job.spec.windows or self._is_in_window(job, entry.node_name)
+                (self._start if is_open else self._outside_window).append(Start(uid, entry.node_name, entry.attempt))
 
 
 def _claim(holders: dict[str, Holder], names: Iterable[str], job: NodeUpgradeJob) -> None:

@@ -68,5 +68,7 @@ def _waiting(entry: NodeEntry, decision: Wait, context: PlanContext) -> NodeEntr
 
 def _assigned(entry: NodeEntry, context: PlanContext) -> NodeEntry:
     version = version_of(context.nodes[entry.node_name])
-    begun = msgspec.structs.replace(entry, historic_version=codes.clean_version(version), current_version="")
+    begun = msgspec.structs.replace(
+        entry, historic_version=codes.clean_version(version), current_version="", action_flow=None
+    )
     return moved(begun, context.now, IN_PROGRESS)

@@ -2,7 +2,7 @@
 
 import itertools
 
-from beehive.api.nodeupgradejob import ActionResult, JobStatus, NodeEntry
+from beehive.api.nodeupgradejob import ActionResult, Drain, JobStatus, NodeEntry, Window
 from beehive.environment import Environment, rfc3339
 from beehive.module_metrics import ModuleMetrics
 from modules.informer import Config, metrics
@@ -80,6 +80,13 @@ def test_dispatch_is_unanswered_until_first_report() -> None:
     assert metrics.unanswered([job(answered, legacy)], START) == 0  # type: ignore[list-item]
     assert metrics.unanswered([job(silent, phase="Failure")], START) == 0  # type: ignore[list-item]
     assert metrics.unanswered([job(entry("a", "InProgress", since=START + 90))], START) == 0  # type: ignore[list-item]
+
+
+def test_drain_and_closed_window_do_not_look_like_a_stuck_job() -> None:
+    status = JobStatus(phase="InProgress", in_progress=1, node_status=(entry("a", "InProgress", since=START - 700),))
+    assert metrics.unanswered([with_status(a_job(drain=Drain()), status)], START) == 100
+    jobs = [with_status(a_job(windows=one), status) for one in (None, (Window(start="01:00", end="02:00"),))]
+    assert [metrics.outside_window(jobs, hour * 3600) for hour in (1, 2)] == [0, 1]
 
 
 async def test_no_job_metrics_before_first_list() -> None:

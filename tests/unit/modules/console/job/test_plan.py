@@ -5,7 +5,15 @@ from typing import Any
 import pytest
 
 from beehive.api.node import ETCD_LABEL
-from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJob, RegistryAPI
+from beehive.api.nodeupgradejob import (
+    DisruptionBudget,
+    ImageDigests,
+    LabelSelector,
+    NodeUpgradeJob,
+    RegistryAPI,
+    Window,
+)
+from beehive.environment import from_rfc3339
 from beehive.errors import RejectedError
 from modules.console.job.plan import Preview, lines, plain, preview
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, plan
@@ -136,3 +144,17 @@ def test_unstarted_job_also_blocks() -> None:
     pins = ImageDigests(registry_api=RegistryAPI(host="r.io", token="t"))
     told = planned(a_job("a", name="south"), a_job("a", image_digest_gatter=pins), a={})
     assert [(group.phase, group.why) for group in told.groups] == [("Pending", "job north comes first")]
+
+
+def test_preview_answers_for_a_moment_and_names_what_uses_the_disruption_budget() -> None:
+    window = Window(days=("Sat",), start="22:00", end="04:00", time_zone="Europe/Berlin")
+    job = a_job("a1", "b1", "b2", windows=(window,), disruption_budget=DisruptionBudget(group_by=("site",)))
+    nodes = {name: a_node(name, ready=name != "a2", labels={"site": name[0]}) for name in ("a1", "a2", "b1", "b2")}
+    closed, opened = (preview(job, (), nodes, from_rfc3339(f"2027-01-02T{at}:00Z")) for at in ("20:59", "21:00"))
+    assert plain(closed)["window"] == {"open": False, "next": "2027-01-02T21:00:00Z", "closes": None}
+    assert [group.why for group in closed.groups] == ["the next maintenance window opens at 2027-01-02T21:00:00Z"]
+    assert plain(opened)["window"] == {"open": True, "next": "2027-01-09T21:00:00Z", "closes": "2027-01-03T03:00:00Z"}
+    assert [(group.nodes, group.why) for group in opened.groups] == [
+        (("b1", "b2"), ""),
+        (("a1",), "the disruption budget of site=a is used by a2 (not Ready)"),
+    ]

@@ -1,0 +1,56 @@
+"""The requests with which the task manager has the informer drain a node."""
+
+from msgspec import Struct
+
+from beehive.message import Request
+from beehive.messages.kubernetes import Rejected, Unreachable
+
+
+class NodePod(Struct, frozen=True, kw_only=True, gc=False):
+    """What a drain needs to know about a Pod."""
+
+    namespace: str
+    name: str
+    uid: str
+    created_at: str = ""
+    controller: str = ""
+    """The kind of the Pod's controller, or an empty string if it has none."""
+    is_mirror: bool = False
+    is_finished: bool = False
+    is_terminating: bool = False
+    is_beehive: bool = False
+    """Whether it is a replica of Beehive's cloud side."""
+    has_empty_dir: bool = False
+    tolerates_cordon: bool = False
+
+
+class NodePods(Struct, frozen=True, gc=False):
+    """All Pods that are bound to one node."""
+
+    items: tuple[NodePod, ...] = ()
+
+
+class Evicted(Struct, frozen=True, gc=False):
+    """The eviction was accepted, or the Pod is gone already."""
+
+
+class CheckDrainAccess(
+    Request[Rejected | Unreachable | None], frozen=True, kw_only=True, gc=False, tag="drain.check-drain-access"
+):
+    """A request to check the permission to list and evict Pods. The response is None if it is granted."""
+
+
+class ListNodePods(
+    Request[NodePods | Rejected | Unreachable], frozen=True, kw_only=True, gc=False, tag="drain.list-node-pods"
+):
+    """A request for the Pods of one node."""
+
+    node: str
+
+
+class EvictPod(Request[Evicted | Rejected | Unreachable], frozen=True, kw_only=True, gc=False, tag="drain.evict-pod"):
+    """A request to evict one Pod, which only the leader sends. `Rejected` names the PodDisruptionBudget that blocks."""
+
+    namespace: str
+    name: str
+    uid: str

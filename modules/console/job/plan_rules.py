@@ -1,0 +1,87 @@
+"""Preview the rules that depend on the time or on the order of nodes: windows, disruption budgets and version skew.
+
+A preview starts all nodes at once, so it runs the planner without these rules and applies them to the result.
+"""
+
+import math
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SKIPPED, JobStatus, NodeUpgradeJob
+from beehive.environment import rfc3339
+from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
+from modules.taskmanager.cloud.plan.entries import entries_of
+from modules.taskmanager.cloud.plan.model import Fleet, PendingUpdates, PlanContext, Wait
+from modules.taskmanager.cloud.plan.version_skew import is_control_plane, server_versions, step_of, violation
+from modules.taskmanager.cloud.plan.windows import in_window, window_of
+
+
+class WindowPreview(Struct, frozen=True):
+    """The state of a job's windows for its nodes together, which may be in different time zones."""
+
+    open: bool = True
+    """Whether a window is open for any node."""
+    next: str | None = None
+    """When a window next opens for a node."""
+    closes: str | None = None
+    """When the last of the open windows closes."""
+
+
+def without_rules(job: NodeUpgradeJob) -> NodeUpgradeJob:
+    """Return the job without the rules that `with_rules` applies."""
+    return replace(job, spec=replace(job.spec, windows=None, disruption_budget=None, allow_version_skew=True))
+
+
+def with_rules(
+    status: JobStatus, job: NodeUpgradeJob, nodes: Mapping[str, Node], now: float, api_server: str | None
+) -> JobStatus:
+    """Return the status in which the nodes that the rules hold back are Pending or Skipped, with the reason."""
+    context, servers = PlanContext(nodes, Fleet(), PendingUpdates(), now), server_versions(nodes)
+    started = {entry.node_name: entry for entry in entries_of(status) if entry.phase == IN_PROGRESS}
+    for name in sorted(started, key=lambda name: not is_control_plane(nodes[name])):
+        entry = started[name]
+        if problem := violation(job.spec, nodes[name], servers, api_server):
+            started[name] = replace(entry, phase=SKIPPED, reason=problem)
+            continue
+        if name in servers and step_of(job.spec, nodes[name]):
+            servers[name] = job.spec.version_for(name)
+        decisions = (gate(job, entry, context) for gate in (in_window, within_disruption_budget))
+        if wait := next((one for one in decisions if isinstance(one, Wait)), None):
+            started[name] = replace(entry, phase=PENDING, reason=wait.reason)
+    return replace(status, node_status=tuple(started.get(entry.node_name, entry) for entry in entries_of(status)))
+
+
+def window_preview(job: NodeUpgradeJob, nodes: Sequence[Node | None], now: float) -> WindowPreview:
+    """Return the state of the job's windows for these nodes."""
+    states = {window_of(job, node, now): node for node in nodes or (None,)}
+    closings = [state.changes_at for state in states if state.is_open]
+    openings = [
+        window_of(job, node, state.changes_at).changes_at if state.is_open else state.changes_at
+        for state, node in states.items()
+        if state.changes_at < math.inf
+    ]
+    return WindowPreview(bool(closings), _time(min(openings, default=math.inf)), _time(max(closings, default=math.inf)))
+
+
+def rule_remarks(job: NodeUpgradeJob, status: JobStatus, nodes: Mapping[str, Node], window: WindowPreview) -> list[str]:
+    """Return a sentence for each rule that affects the order or the time at which the nodes start."""
+    spec, result = job.spec, []
+    if window.closes:
+        result.append(f"A maintenance window is open until {window.closes}.")
+    if budget := spec.disruption_budget:
+        group = f"per {' and '.join(budget.group_by)}" if budget.group_by else "in the cluster"
+        result.append(f"At most {budget.max_unavailable:,} {group} may be unavailable, counting NotReady Nodes.")
+    if spec.drain:
+        result.append("Each node is drained first.")
+    started = [nodes[entry.node_name] for entry in entries_of(status) if entry.phase in (IN_PROGRESS, PENDING)]
+    steps = {is_control_plane(node): step for node in started if (step := step_of(spec, node))}
+    if len(steps) > 1:
+        result.append(f"The control-plane nodes go {'last' if steps[True].new < steps[True].old else 'first'}.")
+    return result
+
+
+def _time(at: float) -> str | None:
+    return rfc3339(at) if at < math.inf else None

@@ -1,0 +1,60 @@
+"""Limit how many nodes of a group, such as a site, are unavailable at once."""
+
+from collections import defaultdict
+from itertools import islice
+
+from beehive.api.node import Node, is_ready
+from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from modules.taskmanager.cloud.plan.model import ALLOW, Decision, PlanContext, Wait
+from modules.taskmanager.cloud.plan.summary import some
+
+Group = tuple[str | None, ...]
+"""A node's value for each label of `groupBy`, or None where it lacks the label."""
+
+
+class _Unavailable:
+    """The unavailable nodes by group during one planning pass, which only ever adds to `PlanContext.taken`."""
+
+    def __init__(self, keys: tuple[str, ...], context: PlanContext) -> None:
+        self._keys = keys
+        self._groups: defaultdict[Group, dict[str, str]] = defaultdict(dict)
+        self._taken = 0
+        for name, node in context.nodes.items():
+            if not is_ready(node):
+                self._groups[group_of(node, keys)][name] = "not Ready"
+
+    def in_group(self, group: Group, context: PlanContext) -> dict[str, str]:
+        """Return why each unavailable node of the group is unavailable, by name."""
+        for name in islice(reversed(context.taken), len(context.taken) - self._taken):
+            if name in context.nodes:
+                self._groups[group_of(context.nodes[name], self._keys)][name] = "in progress"
+        self._taken = len(context.taken)
+        return self._groups[group]
+
+
+def group_of(node: Node, keys: tuple[str, ...]) -> Group:
+    labels = node.metadata.labels or {}
+    return tuple(labels.get(key) for key in keys)
+
+
+def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Wait while the node's group has no room for another unavailable node.
+
+    A Node that is not Ready is unavailable already. It may start, because otherwise a broken group could not be
+    repaired.
+    """
+    budget, node = job.spec.disruption_budget, context.nodes[entry.node_name]
+    if budget is None or not is_ready(node):
+        return ALLOW
+    keys = budget.group_by or ()
+    group = group_of(node, keys)
+    unavailable = context.once((_Unavailable, keys), lambda: _Unavailable(keys, context)).in_group(group, context)
+    if len(unavailable) < budget.max_unavailable:
+        return ALLOW
+    return context.once((Wait, keys, group, len(unavailable)), lambda: _exhausted(keys, group, unavailable))
+
+
+def _exhausted(keys: tuple[str, ...], group: Group, unavailable: dict[str, str]) -> Wait:
+    terms = (f"!{key}" if value is None else f"{key}={value}" for key, value in zip(keys, group, strict=True))
+    names = some(sorted(unavailable), lambda name: f"{name} ({unavailable[name]})")
+    return Wait(f"the disruption budget of {','.join(terms) or 'the cluster'} is used by {names}")
